@@ -1,21 +1,26 @@
-//! The same verb under its usual other names, in every group of commands.
+//! Common aliases for subcommands, such as `ls` for `list`, in every command group.
 
 use clap::Command;
 
 const SYNONYMS: [&[&str]; 3] =
     [&["list", "ls"], &["delete", "remove", "release", "revoke", "rm"], &["create", "launch", "add"]];
 
-/// Where a group has one verb of a set, the others mean it too. Where it has two, they differ, and nothing is guessed.
+/// Recursively adds each subcommand's synonyms as aliases. If a group has two subcommands from the same set
+/// of synonyms, an alias would be ambiguous, so none is added.
 pub(crate) fn add(group: Command) -> Command {
-    let names: Vec<_> = group.get_subcommands().map(|verb| verb.get_name().to_owned()).collect();
-    let is_taken = |name: &&str| names.iter().any(|taken| taken == name);
-    group.mut_subcommands(|verb| {
-        let set = SYNONYMS.into_iter().find(|set| set.contains(&verb.get_name()));
-        let set = set.filter(|set| set.iter().copied().filter(is_taken).count() == 1).unwrap_or_default();
-        let known: Vec<_> = verb.get_all_aliases().map(str::to_owned).collect();
-        add(verb).aliases(
-            set.iter().copied().filter(|name| !is_taken(name) && !known.iter().any(|known| known == name)),
-        )
+    let names: Vec<_> = group.get_subcommands().map(|command| command.get_name().to_owned()).collect();
+    let is_taken = |name: &&str| names.iter().any(|existing| existing == name);
+    group.mut_subcommands(|command| {
+        let synonyms = SYNONYMS.into_iter().find(|synonyms| synonyms.contains(&command.get_name()));
+        let synonyms = synonyms
+            .filter(|synonyms| synonyms.iter().copied().filter(is_taken).count() == 1)
+            .unwrap_or_default();
+        let existing_aliases: Vec<_> = command.get_all_aliases().map(str::to_owned).collect();
+        let new_aliases = synonyms
+            .iter()
+            .copied()
+            .filter(|name| !is_taken(name) && !existing_aliases.iter().any(|alias| alias == name));
+        add(command).aliases(new_aliases)
     })
 }
 
@@ -27,11 +32,13 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn usual_spellings_are_understood_unless_they_are_ambiguous() {
-        let is_understood = |typed: &str| {
-            add(Cli::command()).try_get_matches_from(["photon"].into_iter().chain(typed.split(' '))).is_ok()
+    fn aliases_parse_unless_ambiguous() {
+        let parses = |command_line: &str| {
+            add(Cli::command())
+                .try_get_matches_from(["photon"].into_iter().chain(command_line.split(' ')))
+                .is_ok()
         };
-        for typed in [
+        for command_line in [
             "vm ls",
             "vm create debian",
             "node delete m2",
@@ -39,8 +46,8 @@ mod tests {
             "storage bucket rm b --cascade --project p",
             "net port create shop web",
         ] {
-            assert!(is_understood(typed), "{typed}");
+            assert!(parses(command_line), "{command_line}");
         }
-        assert!(!is_understood("net address-group rm office"));
+        assert!(!parses("net address-group rm office"));
     }
 }

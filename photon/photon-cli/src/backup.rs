@@ -1,7 +1,7 @@
 //! `photon backup`: the cloud's metadata and keys in one encrypted file.
 //!
-//! The data of objects and volumes stays on its disks. Before the snapshot is taken, the two services that have such data get a
-//! [hold](photon_records::BackupHold), by which they keep what is deleted from then on.
+//! Object and volume data is not copied. Before the snapshot is taken, LightningSTOR and PlasmaVMC each get a
+//! [hold](photon_records::BackupHold), which makes them retain data that is deleted afterwards.
 
 mod age;
 pub(crate) mod archive;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, remark},
 };
 use photon_up::{
@@ -35,7 +35,7 @@ use self::{
 };
 use crate::outcome::report;
 
-/// The file that a restore in place has in the data folder while the records are incomplete.
+/// The journal of an in-place restore. It exists in the data directory while the records are incomplete.
 pub(crate) const RESTORE_JOURNAL: &str = "unfinished-restore.json";
 pub(crate) const EXAMPLES: &str = "Examples:
   photon backup create /mnt/backups --passphrase-file /root/passphrase
@@ -50,17 +50,17 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "FOLDER", global = true)]
     data: Option<PathBuf>,
     #[command(subcommand)]
-    verb: Verb,
+    command: BackupCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum BackupCommand {
     /// Take a backup now.
     Create {
         /// A directory, or s3://BUCKET/PREFIX.
         destination: String,
         #[command(flatten)]
-        access: Access,
+        access: AccessOptions,
     },
     /// Back up now and then periodically, pruning the oldest backups.
     Schedule(schedule::Settings),
@@ -73,7 +73,7 @@ enum Verb {
         /// A file, or s3://BUCKET/KEY.
         backup: String,
         #[command(flatten)]
-        access: Access,
+        access: AccessOptions,
     },
     /// Delete a backup and free the data that only it references.
     Delete {
@@ -93,9 +93,9 @@ enum Verb {
     RunSchedule,
 }
 
-/// What it takes to read or write a backup.
+/// The passphrase and S3 options for reading or writing a backup.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
-pub(crate) struct Access {
+pub(crate) struct AccessOptions {
     /// Passphrase file. Keep a copy off this host: backups cannot be read without it.
     #[arg(long, value_name = "FILE", env = "PHOTON_PASSPHRASE_FILE")]
     pub(crate) passphrase_file: PathBuf,
@@ -103,34 +103,34 @@ pub(crate) struct Access {
     pub(crate) s3: S3Options,
 }
 
-pub(crate) async fn run(Backup { data, verb }: Backup, servers: Servers, output: Output) -> Result<()> {
+pub(crate) async fn run(Backup { data, command }: Backup, servers: Servers, output: Output) -> Result<()> {
     let workspace = Workspace::open(data.as_deref(), servers)?;
-    match verb {
-        Verb::Create { destination, access } => {
-            let folder = Location::parse(&destination, &access.s3)?;
-            Ok(output.row(
-                &create(&workspace, &workspace.admin()?, &folder, "manual", &access.passphrase_file).await?,
-            )?)
+    match command {
+        BackupCommand::Create { destination, access } => {
+            let dir = Location::parse(&destination, &access.s3)?;
+            let admin = workspace.admin()?;
+            let backup = create(&workspace, &admin, &dir, "manual", &access.passphrase_file).await?;
+            Ok(output.row(&backup)?)
         }
-        Verb::Schedule(settings) => Ok(output.row(&schedule::set(&workspace, settings).await?)?),
-        Verb::Unschedule => schedule::remove(&workspace),
-        Verb::RunSchedule => schedule::run_if_due(&workspace).await,
-        Verb::List => {
+        BackupCommand::Schedule(settings) => Ok(output.row(&schedule::set(&workspace, settings).await?)?),
+        BackupCommand::Unschedule => schedule::remove(&workspace),
+        BackupCommand::RunSchedule => schedule::run_if_due(&workspace).await,
+        BackupCommand::List => {
             output.rows(&Holds::open(&workspace.admin()?).await?.list().await?)?;
             schedule::report(&workspace)
         }
-        Verb::Verify { backup, access } => {
+        BackupCommand::Verify { backup, access } => {
             let Manifest { name, created_unix_ms, .. } =
                 Archive::open(&workspace, &backup, &access).await?.manifest;
-            Ok(report(&format!("{name} of {} is intact", shown_time(created_unix_ms)))?)
+            Ok(report(&format!("{name} of {} is intact", format_time(created_unix_ms)))?)
         }
-        Verb::Delete { name, keep_file, yes, s3 } => {
+        BackupCommand::Delete { name, keep_file, yes, s3 } => {
             let holds = Holds::open(&workspace.admin()?).await?;
             let backup = holds.list().await?.into_iter().find(|backup| backup.name == name);
             let backup = backup.ok_or_else(|| {
                 Status::not_found(format!("there is no backup {name:?}; see: photon backup list"))
             })?;
-            confirm(&format!("This deletes backup {name}."), yes, Alone::Refused)?;
+            confirm(&format!("This deletes backup {name}."), yes, NonInteractive::Refused)?;
             if !keep_file {
                 Location::parse(&backup.location, &s3)?.delete().await?;
             }
@@ -140,11 +140,11 @@ pub(crate) async fn run(Backup { data, verb }: Backup, servers: Servers, output:
     }
 }
 
-/// Writes a backup into a folder. `kind` becomes a part of its name.
+/// Writes a backup into a directory. `kind` becomes part of its name.
 pub(crate) async fn create(
     workspace: &Workspace,
     admin: &Admin,
-    folder: &Location,
+    dir: &Location,
     kind: &str,
     passphrase_file: &Path,
 ) -> Result<BackupRow> {
@@ -155,26 +155,27 @@ pub(crate) async fn create(
     let passphrase = age::read_passphrase(passphrase_file)?;
     let stores = Stores::locate(admin).await?;
     let manifest = Manifest::new(&admin.layout, kind, stores.map.clone())?;
-    let file = folder.join(&format!("{}{}", manifest.name, archive::EXTENSION));
+    let file = dir.join(&format!("{}{}", manifest.name, archive::EXTENSION));
     let backup = BackupRow {
         name: manifest.name.clone(),
         created_unix_ms: manifest.created_unix_ms,
         complete: true,
         location: file.to_string(),
     };
-    let holds = Holds::of(&stores).await?;
-    let written = async {
+    let holds = Holds::from_stores(&stores).await?;
+    let result = async {
         holds.create(&backup).await?;
-        file.upload(&Box::pin(archive::pack(workspace, &stores, &manifest, &passphrase)).await?).await
+        let packed_file = Box::pin(archive::pack(workspace, &stores, &manifest, &passphrase)).await?;
+        file.upload(&packed_file).await
     };
-    let written = written.await;
-    if written.is_err() && holds.remove(&backup.name).await.is_err() {
+    let result = result.await;
+    if result.is_err() && holds.remove(&backup.name).await.is_err() {
         remark(&format!(
             "the failed backup is still listed; remove it with: photon backup delete {}",
             backup.name
         ));
     }
-    if written.is_ok()
+    if result.is_ok()
         && let Err(error) = std::fs::write(
             workspace.data().join(photon_join::LAST_BACKUP_FILE),
             backup.created_unix_ms.to_string(),
@@ -182,11 +183,11 @@ pub(crate) async fn create(
     {
         remark(&format!("`photon doctor` will not know of this backup: {error}"));
     }
-    written.map(|()| backup).with_context(|| format!("no backup was written to {folder}"))
+    result.map(|()| backup).with_context(|| format!("no backup was written to {dir}"))
 }
 
-/// `2026-12-28T04:30:00Z`
-pub(crate) fn shown_time(unix_ms: u64) -> String {
+/// Formats a timestamp as RFC 3339, e.g. `2026-12-28T04:30:00Z`.
+pub(crate) fn format_time(unix_ms: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp((unix_ms / 1_000).cast_signed());
     time.ok().and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
 }

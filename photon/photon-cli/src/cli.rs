@@ -1,4 +1,4 @@
-//! The verbs of `photon`, and which module carries each out.
+//! The top-level commands of `photon`, and their dispatch to modules.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -141,7 +141,7 @@ const STORAGE_EXAMPLES: &str = "Examples:
 #[derive(Debug, Parser)]
 #[command(
     name = "photon",
-    // Whatever its file is called.
+    // Independent of the executable's file name.
     bin_name = "photon",
     version = photon_runtime::version::description(),
     about = "PhotonCloud's command line",
@@ -158,11 +158,11 @@ pub(crate) struct Cli {
     #[arg(long, global = true, display_order = 900, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
     pub(crate) timeout_s: u64,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Start and supervise all cloud services on this host.
     #[command(after_help = UP_EXAMPLES)]
     Up(Options),
@@ -187,10 +187,10 @@ enum Verb {
     },
     /// Show ChainFire members and registered services.
     #[command(subcommand, after_help = CLUSTER_EXAMPLES)]
-    Cluster(cluster::Verb),
+    Cluster(cluster::Command),
     /// Manage DNS zones and records.
     #[command(subcommand, after_help = DNS_EXAMPLES)]
-    Dns(dns::Verb),
+    Dns(dns::Command),
     /// Manage object storage: buckets, objects, access keys and disks.
     #[command(after_help = STORAGE_EXAMPLES)]
     Storage(Box<storage::Storage>),
@@ -208,7 +208,7 @@ enum Verb {
     Image(Box<image::Image>),
     /// Manage projects, each with its own buckets, load balancers, networks and instances.
     #[command(subcommand, after_help = PROJECT_EXAMPLES)]
-    Project(project::Verb),
+    Project(project::ProjectCommand),
     /// List, drain, remove and promote nodes.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
@@ -220,16 +220,16 @@ enum Verb {
     Restore(Box<restore::Restore>),
     /// Manage user tokens and node join tokens.
     #[command(subcommand, after_help = TOKEN_EXAMPLES)]
-    Token(token::Verb),
+    Token(token::TokenCommand),
     /// Migrate service records from ChainFire to FlareDB online.
     #[command(subcommand, after_help = MIGRATE_EXAMPLES)]
-    Migrate(migrate::Verb),
+    Migrate(migrate::Command),
     /// Manage contexts: saved endpoints and credentials.
     #[command(subcommand, after_help = CONTEXT_EXAMPLES)]
-    Context(context::Verb),
+    Context(context::Command),
     /// Issue certificates and tokens with the cloud's own certificate authority.
     #[command(subcommand, after_help = PKI_EXAMPLES)]
-    Pki(pki::Verb),
+    Pki(pki::PkiCommand),
     /// Print a shell completion script, e.g. `photon completions bash > /etc/bash_completion.d/photon`.
     Completions {
         /// Target shell.
@@ -245,80 +245,83 @@ enum Verb {
     Unit(UnitEvent),
 }
 
-/// Carries out one command line.
-///
-/// # Errors
-/// Whatever the verb failed with; [`crate::failure`] turns it into words and an exit code.
+/// Runs the parsed command. [`crate::failure`] turns an error into a message and an exit code.
 pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
     if matches!(
-        cli.verb,
-        Verb::Status { .. }
-            | Verb::Doctor
-            | Verb::Console
-            | Verb::Dns(_)
-            | Verb::Storage(_)
-            | Verb::Lb(_)
-            | Verb::Net(_)
-            | Verb::Vm(_)
-            | Verb::Image(_)
-            | Verb::Node(_)
+        cli.command,
+        Command::Status { .. }
+            | Command::Doctor
+            | Command::Console
+            | Command::Dns(_)
+            | Command::Storage(_)
+            | Command::Lb(_)
+            | Command::Net(_)
+            | Command::Vm(_)
+            | Command::Image(_)
+            | Command::Node(_)
     ) {
-        // The nodes that are known already have to do if this fails.
+        // Best effort: if the refresh fails, the cached node list is used.
         block_on(login::refresh(cli.context.as_deref())).ok();
     }
-    match cli.verb {
-        Verb::Up(options) => photon_up::run(&options, servers),
-        Verb::Down(down) => Ok(report(down.run()?)?),
-        Verb::Logs(logs) => logs.run(),
-        Verb::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
-        Verb::Login(wanted) => block_on(login::run(wanted, cli.context.as_deref(), cli.timeout_s)),
-        Verb::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Status { wait_s } => {
+    match cli.command {
+        Command::Up(options) => photon_up::run(&options, servers),
+        Command::Down(down) => Ok(report(down.run()?)?),
+        Command::Logs(logs) => logs.run(),
+        Command::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
+        Command::Login(args) => block_on(login::run(args, cli.context.as_deref(), cli.timeout_s)),
+        Command::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Status { wait_s } => {
             let wait = Duration::from_secs(wait_s);
             block_on(status::run(cli.context.as_deref(), cli.output, cli.timeout_s, wait))
         }
-        Verb::Cluster(verb) => {
-            block_on(cluster::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        Command::Cluster(command) => {
+            block_on(cluster::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Dns(verb) => block_on(dns::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Storage(verb) => {
-            block_on(storage::run(*verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        Command::Dns(command) => {
+            block_on(dns::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Lb(lb) => block_on(lb::run(*lb, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Net(net) => block_on(net::run(*net, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Vm(vm) => block_on(vm::run(*vm, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Image(image) => block_on(image::run(*image, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Project(verb) => {
-            block_on(project::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        Command::Storage(command) => {
+            block_on(storage::run(*command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Backup(backup) => block_on(backup::run(*backup, servers, cli.output)),
-        Verb::Restore(restore) => block_on(restore::run(*restore, servers)),
-        Verb::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
-        Verb::Node(node::Command::Online(verb)) => {
-            block_on(node::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        Command::Lb(lb) => block_on(lb::run(*lb, cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Net(net) => block_on(net::run(*net, cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Vm(vm) => block_on(vm::run(*vm, cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::Image(image) => {
+            block_on(image::run(*image, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Token(verb) => block_on(token::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Verb::Migrate(verb) => {
-            block_on(migrate::run(verb, cli.context.as_deref(), cli.output, cli.timeout_s))
+        Command::Project(command) => {
+            block_on(project::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Verb::Context(verb) => context::run(verb, cli.context.as_deref(), cli.output),
-        Verb::Pki(verb) => pki::run(verb),
-        Verb::Completions { shell } => Ok(completions(shell, Cli::command())?),
-        Verb::Man { folder } => Ok(manual(&folder, Cli::command())?),
-        Verb::Unit(event) => event.run(),
+        Command::Backup(backup) => block_on(backup::run(*backup, servers, cli.output)),
+        Command::Restore(restore) => block_on(restore::run(*restore, servers)),
+        Command::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
+        Command::Node(node::Command::Online(command)) => {
+            block_on(node::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Token(command) => {
+            block_on(token::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Migrate(command) => {
+            block_on(migrate::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Context(command) => context::run(command, cli.context.as_deref(), cli.output),
+        Command::Pki(command) => pki::run(command),
+        Command::Completions { shell } => Ok(completions(shell, Cli::command())?),
+        Command::Man { folder: dir } => Ok(manual(&dir, Cli::command())?),
+        Command::Unit(event) => event.run(),
     }
 }
 
-/// Runs one verb's calls on a runtime that lives as long as they do.
-fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
-    // Boxed, so that the scheduler is compiled once for all verbs.
-    let work: futures::future::LocalBoxFuture<'_, Result<()>> = Box::pin(work);
+/// Runs a command to completion on a new single-threaded runtime.
+fn block_on(future: impl Future<Output = Result<()>>) -> Result<()> {
+    // Boxed, so that the scheduler is compiled once for all commands.
+    let future: futures::future::LocalBoxFuture<'_, Result<()>> = Box::pin(future);
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("the async runtime did not start")?
-        .block_on(work)
+        .block_on(future)
 }
 
 #[cfg(test)]
@@ -326,14 +329,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verbs_and_their_options_do_not_contradict_each_other() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn help_of_every_group_of_verbs_has_examples() {
+    fn every_command_group_has_examples() {
         let photon = Cli::command();
-        let groups = photon.get_subcommands().filter(|verb| verb.has_subcommands());
+        let groups = photon.get_subcommands().filter(|subcommand| subcommand.has_subcommands());
         for command in groups.chain([&photon]) {
             let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             assert!(examples.starts_with("Examples:\n  photon "), "{} has no examples", command.get_name());
@@ -341,15 +344,15 @@ mod tests {
     }
 
     #[test]
-    fn help_shows_how_a_text_of_several_words_is_given() {
+    fn dns_examples_quote_multi_word_txt() {
         assert!(DNS_EXAMPLES.contains(" TXT \"v=spf1 mx -all\"\n"));
     }
 
     #[test]
-    fn every_verb_has_a_description() {
+    fn every_command_has_description() {
         fn visit(command: &clap::Command) {
             assert!(command.get_about().is_some(), "{} has no description", command.get_name());
-            command.get_subcommands().filter(|verb| verb.get_name() != "help").for_each(visit);
+            command.get_subcommands().filter(|subcommand| subcommand.get_name() != "help").for_each(visit);
         }
         visit(&Cli::command());
     }

@@ -1,7 +1,7 @@
-//! `photon cluster`: who belongs to ChainFire's cluster, and which services are registered there.
+//! `photon cluster`: ChainFire's members and the services registered in it.
 //!
-//! The members are what the cluster itself has agreed on; each is then asked how it is, all at once. One that does not
-//! answer is a row that says so.
+//! The member list comes from the cluster. Each member's status is then queried concurrently. An unreachable
+//! member still gets a row, which shows the error.
 
 use anyhow::{Context as _, Result};
 use chainfire_client::Registry;
@@ -26,7 +26,7 @@ use crate::{
 
 /// Subcommands for the cluster.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// List ChainFire members and their health.
     Members,
     /// List registered services, or the instances of one.
@@ -36,16 +36,16 @@ pub(crate) enum Verb {
     },
 }
 
-/// One member.
+/// A row of `photon cluster members`.
 #[derive(Debug, Serialize)]
 struct MemberRow {
-    /// Sixteen hexadecimal digits, as `etcdctl` writes them.
+    /// Sixteen hexadecimal digits, as `etcdctl` prints them.
     id: String,
     name: String,
     role: String,
     client_urls: Vec<String>,
     peer_urls: Vec<String>,
-    /// The version of etcd whose API it speaks.
+    /// The etcd API version that the member implements.
     version: String,
     why: String,
 }
@@ -67,33 +67,36 @@ impl Row for MemberRow {
     }
 }
 
-/// Carries out a verb on the cluster.
-///
-/// # Errors
-/// When no node of the context answers, the context cannot be used, or a service has no instance.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+/// Runs a `photon cluster` subcommand.
+pub(crate) async fn run(
+    command: Command,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     let context = context::load(context)?;
     let credentials = Credentials::read(&context)?;
     let timeout = Duration::from_secs(timeout_s);
     if context.chainfire_endpoints.is_empty() {
-        let words =
+        let message =
             "the context has no ChainFire; add it: photon context update NAME --chainfire-endpoint URL";
-        return Err(Misuse(words.to_owned()).into());
+        return Err(Misuse(message.to_owned()).into());
     }
-    match verb {
-        Verb::Members => {
-            let members = members(&credentials, &context.chainfire_endpoints, timeout).await?;
-            let rows = members.into_iter().map(async |member| row(&credentials, member, timeout).await);
+    match command {
+        Command::Members => {
+            let members = list_members(&credentials, &context.chainfire_endpoints, timeout).await?;
+            let rows =
+                members.into_iter().map(async |member| member_row(&credentials, member, timeout).await);
             Ok(output.rows(&join_all(rows).await)?)
         }
-        Verb::Services { name } => {
+        Command::Services { name } => {
             let registry = credentials.registry(context.chainfire_endpoints, timeout)?;
-            services(&registry, name.as_deref(), output).await
+            print_services(&registry, name.as_deref(), output).await
         }
     }
 }
 
-async fn services(registry: &Registry, name: Option<&str>, output: Output) -> Result<()> {
+async fn print_services(registry: &Registry, name: Option<&str>, output: Output) -> Result<()> {
     match name {
         Some(name) => output.rows(&listing::instances(registry, name).await?)?,
         None => output.rows(&listing::services(registry).await?)?,
@@ -101,30 +104,30 @@ async fn services(registry: &Registry, name: Option<&str>, output: Output) -> Re
     Ok(())
 }
 
-/// What the first node that answers knows.
-pub(crate) async fn members(
+/// Returns the member list from the first endpoint that responds.
+pub(crate) async fn list_members(
     credentials: &Credentials,
     endpoints: &[String],
     timeout: Duration,
 ) -> Result<Vec<Member>> {
-    let mut failed = None;
+    let mut last_error = None;
     for endpoint in endpoints {
-        let mut cluster = ClusterClient::new(credentials.caller(endpoint)?);
-        // What one node knows is there also when nobody leads, which is when people ask.
-        let asked = cluster.member_list(request(MemberListRequest { linearizable: false }, timeout)).await;
-        match asked {
-            Ok(answer) => return Ok(answer.into_inner().members),
-            Err(status) => failed = Some((status, endpoint)),
+        let mut cluster = ClusterClient::new(credentials.channel(endpoint)?);
+        // A serializable read also works without a leader, which is when operators need this list.
+        let result = cluster.member_list(request(MemberListRequest { linearizable: false }, timeout)).await;
+        match result {
+            Ok(response) => return Ok(response.into_inner().members),
+            Err(status) => last_error = Some((status, endpoint)),
         }
     }
-    let (status, endpoint) = failed.context("no node was asked")?;
-    let words = credentials.explain(&status);
-    Err(Status::new(status.code(), format!("{endpoint}: {words}"))).context("no node of ChainFire answered")
+    let (status, endpoint) = last_error.context("no node was asked")?;
+    let message = credentials.explain(&status);
+    Err(Status::new(status.code(), format!("{endpoint}: {message}"))).context("no node of ChainFire answered")
 }
 
-async fn row(credentials: &Credentials, member: Member, timeout: Duration) -> MemberRow {
+async fn member_row(credentials: &Credentials, member: Member, timeout: Duration) -> MemberRow {
     let status = match member.client_ur_ls.first() {
-        Some(endpoint) => ask(credentials, endpoint, timeout).await,
+        Some(endpoint) => fetch_status(credentials, endpoint, timeout).await,
         None => Err("it has not been started yet".to_owned()),
     };
     let role = match &status {
@@ -139,13 +142,17 @@ async fn row(credentials: &Credentials, member: Member, timeout: Duration) -> Me
         client_urls: member.client_ur_ls,
         peer_urls: member.peer_ur_ls,
         version: status.as_ref().map_or_else(|_| "-".to_owned(), |status| status.version.clone()),
-        why: status.map_or_else(|why| why, |status| status.errors.join("; ")),
+        why: status.map_or_else(|reason| reason, |status| status.errors.join("; ")),
     }
 }
 
-async fn ask(credentials: &Credentials, endpoint: &str, timeout: Duration) -> Result<StatusResponse, String> {
-    let caller = credentials.caller(endpoint).map_err(|error| error.to_string())?;
-    let asked: Result<_, Status> =
+async fn fetch_status(
+    credentials: &Credentials,
+    endpoint: &str,
+    timeout: Duration,
+) -> Result<StatusResponse, String> {
+    let caller = credentials.channel(endpoint).map_err(|error| error.to_string())?;
+    let result: Result<_, Status> =
         MaintenanceClient::new(caller).status(request(StatusRequest {}, timeout)).await;
-    asked.map(tonic::Response::into_inner).map_err(|status| credentials.explain(&status))
+    result.map(tonic::Response::into_inner).map_err(|status| credentials.explain(&status))
 }

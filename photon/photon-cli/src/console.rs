@@ -18,8 +18,9 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     let context = context::load(context)?;
     let first =
         join_endpoint(&context).ok_or_else(|| Misuse("the context has no service endpoints".to_owned()))?;
-    let endpoint = failover::choose(&failover::extended(vec![first], failover::roster(&context)));
-    let mut client = TokensClient::new(Credentials::read(&context)?.caller(&endpoint)?);
+    let candidates = failover::with_node_endpoints(vec![first], failover::roster(&context));
+    let endpoint = failover::choose(&candidates);
+    let mut client = TokensClient::new(Credentials::read(&context)?.channel(&endpoint)?);
     let link = client.create_console_link(request(Empty {}, Duration::from_secs(timeout_s))).await;
     let url = link.with_context(|| format!("cannot get a login link from {endpoint}"))?.into_inner().url;
     if output == Output::Json {
@@ -33,7 +34,7 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     Ok(())
 }
 
-/// `photon-join` on the host of any service in the context.
+/// Returns the `photon-join` URL on the host of the context's first service endpoint.
 fn join_endpoint(context: &Context) -> Option<String> {
     let services = [
         &context.plasmavmc_endpoint,
@@ -42,6 +43,7 @@ fn join_endpoint(context: &Context) -> Option<String> {
         &context.lightningstor_endpoint,
         &context.flashdns_endpoint,
     ];
-    let url: Uri = failover::split(services.into_iter().flatten().next()?).next()?.parse().ok()?;
+    let endpoints = services.into_iter().flatten().next()?;
+    let url: Uri = failover::split(endpoints).next()?.parse().ok()?;
     Some(format!("https://{}:{}", url.host()?, JoinService::USUAL.port))
 }

@@ -1,5 +1,5 @@
-//! `photon context`: where a cloud is and who you are there. `flaredb` and `chainfire` read the same file
-//! ([`photon_runtime::operator`]).
+//! `photon context`: saved endpoints and credentials for a cloud. `flaredb` and `chainfire` read the same
+//! file ([`photon_runtime::operator`]).
 
 use std::path::{Path, PathBuf};
 
@@ -19,11 +19,11 @@ use crate::{
 
 /// Subcommands for contexts.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Save a context and switch to it.
-    Set(Set),
+    Set(SetArgs),
     /// Update only the given fields of a context.
-    Update(Update),
+    Update(UpdateArgs),
     /// Switch the current context.
     Use {
         /// Context name.
@@ -40,9 +40,9 @@ pub(crate) enum Verb {
     },
 }
 
-/// A context as given on the command line.
+/// Arguments of `photon context set`.
 #[derive(Debug, Args)]
-pub(crate) struct Set {
+pub(crate) struct SetArgs {
     /// Context name.
     name: String,
     #[command(flatten)]
@@ -57,9 +57,9 @@ pub(crate) struct Set {
     identity: Identity,
 }
 
-/// Changes to a context.
+/// Arguments of `photon context update`.
 #[derive(Debug, Args)]
-pub(crate) struct Update {
+pub(crate) struct UpdateArgs {
     /// Context name.
     name: String,
     #[command(flatten)]
@@ -100,7 +100,7 @@ struct Endpoints {
     chainfire_endpoint: Vec<String>,
 }
 
-/// Your certificate.
+/// The client certificate and key.
 #[derive(Debug, Args)]
 struct Identity {
     /// Client certificate (PEM). ChainFire requires it when `client.tls` is `mutual` (the default).
@@ -112,14 +112,14 @@ struct Identity {
 }
 
 #[derive(Serialize)]
-struct Listed<'a> {
+struct ContextRow<'a> {
     name: &'a str,
     current: bool,
     #[serde(flatten)]
     context: &'a Context,
 }
 
-impl Row for Listed<'_> {
+impl Row for ContextRow<'_> {
     const COLUMNS: &'static [&'static str] = &[
         "CURRENT",
         "NAME",
@@ -151,72 +151,72 @@ impl Row for Listed<'_> {
     }
 }
 
-/// Carries out a verb on contexts.
-///
-/// # Errors
-/// When the file cannot be read, parsed or written, or the name is not in it.
-pub(crate) fn run(verb: Verb, named: Option<&str>, output: Output) -> Result<()> {
+/// Runs a `photon context` subcommand.
+pub(crate) fn run(command: Command, context_name: Option<&str>, output: Output) -> Result<()> {
     let path = Contexts::path()?;
     let mut contexts = Contexts::read(&path)?;
-    match verb {
-        Verb::Set(Set { name, endpoints, ca, token_file, identity }) => {
+    match command {
+        Command::Set(SetArgs { name, endpoints, ca, token_file, identity }) => {
             let context = Context { ca, token_file, ..Context::default() };
-            put(&mut contexts, name.clone(), changed(context, endpoints, identity)?);
+            insert_context(&mut contexts, name.clone(), apply_overrides(context, endpoints, identity)?);
             contexts.current = Some(name);
         }
-        Verb::Update(Update { name, endpoints, ca, token_file, identity }) => {
+        Command::Update(UpdateArgs { name, endpoints, ca, token_file, identity }) => {
             let old = contexts.select(Some(&name))?.1.clone();
             let ca = ca.unwrap_or_else(|| old.ca.clone());
             let token_file = token_file.unwrap_or_else(|| old.token_file.clone());
-            put(&mut contexts, name, changed(Context { ca, token_file, ..old }, endpoints, identity)?);
+            insert_context(
+                &mut contexts,
+                name,
+                apply_overrides(Context { ca, token_file, ..old }, endpoints, identity)?,
+            );
         }
-        Verb::Use { name } => {
+        Command::Use { name } => {
             contexts.select(Some(&name))?;
             contexts.current = Some(name);
         }
-        Verb::Delete { name } => {
+        Command::Delete { name } => {
             contexts.select(Some(&name))?;
             contexts.contexts.remove(&name);
             contexts.current = contexts.current.filter(|current| *current != name);
         }
-        Verb::List => return Ok(output.rows(&listed(&contexts).collect::<Vec<_>>())?),
-        Verb::Show => {
-            let (shown, _) = contexts.select(named)?;
-            let mut rows = listed(&contexts).filter(|listed| listed.name == shown);
-            return Ok(rows.try_for_each(|listed| output.row(&listed))?);
+        Command::List => return Ok(output.rows(&context_rows(&contexts).collect::<Vec<_>>())?),
+        Command::Show => {
+            let (selected_name, _) = contexts.select(context_name)?;
+            let mut rows = context_rows(&contexts).filter(|row| row.name == selected_name);
+            return Ok(rows.try_for_each(|row| output.row(&row))?);
         }
     }
     contexts.write(&path)?;
     Ok(report(&format!("wrote {}", path.display()))?)
 }
 
-/// The context called `name`, or the current one.
-///
-/// # Errors
-/// When there is none, with what to type to get one.
+/// Loads the context called `name`, or the current one.
 pub(crate) fn load(name: Option<&str>) -> Result<Context, ContextError> {
-    Ok(Contexts::read(&Contexts::path()?)?.select(name)?.1.clone())
+    let contexts = Contexts::read(&Contexts::path()?)?;
+    let (_, context) = contexts.select(name)?;
+    Ok(context.clone())
 }
 
-/// `context` with what was given put over it, and with paths that are good anywhere.
-fn changed(context: Context, endpoints: Endpoints, identity: Identity) -> Result<Context> {
+/// Returns `context` with the given options applied and all paths made absolute.
+fn apply_overrides(context: Context, endpoints: Endpoints, identity: Identity) -> Result<Context> {
     let absolute = |path: PathBuf| -> Result<PathBuf> {
-        let shown = path.display().to_string();
-        if hide(&shown) != shown {
-            let words = "--ca, --token-file, --cert and --key take the names of files, not what is in them";
-            return Err(Misuse(words.to_owned()).into());
+        let path_text = path.display().to_string();
+        if hide(&path_text) != path_text {
+            let message = "--ca, --token-file, --cert and --key take the names of files, not what is in them";
+            return Err(Misuse(message.to_owned()).into());
         }
-        std::path::absolute(&path).with_context(|| format!("{shown} is no path"))
+        std::path::absolute(&path).with_context(|| format!("{path_text} is no path"))
     };
-    let or = |given: Vec<String>, old| if given.is_empty() { old } else { given };
+    let new_or_old = |new: Vec<String>, old| if new.is_empty() { old } else { new };
     Ok(Context {
-        flaredb_endpoints: or(endpoints.flaredb_endpoint, context.flaredb_endpoints),
+        flaredb_endpoints: new_or_old(endpoints.flaredb_endpoint, context.flaredb_endpoints),
         flashdns_endpoint: endpoints.flashdns_endpoint.or(context.flashdns_endpoint),
         lightningstor_endpoint: endpoints.lightningstor_endpoint.or(context.lightningstor_endpoint),
         fiberlb_endpoint: endpoints.fiberlb_endpoint.or(context.fiberlb_endpoint),
         prismnet_endpoint: endpoints.prismnet_endpoint.or(context.prismnet_endpoint),
         plasmavmc_endpoint: endpoints.plasmavmc_endpoint.or(context.plasmavmc_endpoint),
-        chainfire_endpoints: or(endpoints.chainfire_endpoint, context.chainfire_endpoints),
+        chainfire_endpoints: new_or_old(endpoints.chainfire_endpoint, context.chainfire_endpoints),
         ca: absolute(context.ca)?,
         token_file: absolute(context.token_file)?,
         cert: identity.cert.or(context.cert).map(absolute).transpose()?,
@@ -224,8 +224,8 @@ fn changed(context: Context, endpoints: Endpoints, identity: Identity) -> Result
     })
 }
 
-/// Takes a context in, with a word about each file that is not there: it may come later.
-fn put(contexts: &mut Contexts, name: String, context: Context) {
+/// Inserts or replaces a context. A missing file is only a warning, because it may be created later.
+fn insert_context(contexts: &mut Contexts, name: String, context: Context) {
     let files = [Some(&context.ca), Some(&context.token_file), context.cert.as_ref(), context.key.as_ref()];
     for missing in files.into_iter().flatten().filter(|file| !Path::exists(file)) {
         remark(&format!("warning: {} does not exist", missing.display()));
@@ -233,8 +233,8 @@ fn put(contexts: &mut Contexts, name: String, context: Context) {
     contexts.contexts.insert(name, context);
 }
 
-fn listed(contexts: &Contexts) -> impl Iterator<Item = Listed<'_>> {
-    contexts.contexts.iter().map(|(name, context)| Listed {
+fn context_rows(contexts: &Contexts) -> impl Iterator<Item = ContextRow<'_>> {
+    contexts.contexts.iter().map(|(name, context)| ContextRow {
         name,
         current: contexts.current.as_deref() == Some(name),
         context,

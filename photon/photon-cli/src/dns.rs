@@ -1,8 +1,8 @@
 //! `photon dns`: zones and records.
 //!
-//! Names may be written with or without the final dot; a record's name is taken relative to its zone unless it
-//! ends with a dot or with the zone's own name, and `@` is the zone itself. Any other name is whole if it has dots inside,
-//! and a name of the zone if not; the server reads names in record data in the same way.
+//! The trailing dot of a name is optional. A record's name is relative to its zone unless it ends with a dot
+//! or with the zone's name, and `@` is the apex. Any other name is fully qualified if it contains a dot, and
+//! relative to the zone otherwise. The server applies the same rule to names in record data.
 
 mod dashes;
 pub(crate) mod display;
@@ -22,67 +22,71 @@ use clap::Subcommand;
 
 use photon_runtime::output::Output;
 
-pub(crate) use self::dashes::behind_spaces;
+pub(crate) use self::dashes::escape_dash_values;
 use crate::connect::FlashDns;
 
 /// Subcommands for zones and records.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Manage zones.
     #[command(subcommand)]
-    Zone(zone::Verb),
+    Zone(zone::Command),
     /// Manage record sets.
     #[command(subcommand)]
-    Record(record::Verb),
+    Record(record::Command),
     /// Manage TSIG keys for zone transfers and dynamic updates.
     #[command(subcommand)]
-    Key(key::Verb),
+    Key(key::Command),
     /// Manage the secondary servers that are notified of changes.
     #[command(subcommand)]
-    Secondary(secondary::Verb),
+    Secondary(secondary::Command),
     /// Sign zones and roll their keys.
     #[command(subcommand)]
-    Dnssec(dnssec::Verb),
+    Dnssec(dnssec::Command),
     /// Grant domains to projects.
     #[command(subcommand)]
     Domain(domain::Command),
 }
 
-/// Carries out a verb on zones or records.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+/// Runs a `photon dns` subcommand.
+pub(crate) async fn run(
+    command: Command,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     let client = || FlashDns::connect(context, timeout_s);
-    match verb {
-        Verb::Zone(verb) => zone::run(verb, client()?, output, Duration::from_secs(timeout_s)).await,
-        Verb::Record(verb) => record::run(verb, client()?, output).await,
-        Verb::Domain(command) => domain::run(command, context, output, timeout_s).await,
-        Verb::Key(verb) => key::run(verb, client()?, output).await,
-        Verb::Secondary(verb) => secondary::run(verb, client()?, output).await,
-        Verb::Dnssec(verb) => dnssec::run(verb, client()?, output).await,
+    match command {
+        Command::Zone(command) => zone::run(command, client()?, output, Duration::from_secs(timeout_s)).await,
+        Command::Record(command) => record::run(command, client()?, output).await,
+        Command::Domain(command) => domain::run(command, context, output, timeout_s).await,
+        Command::Key(command) => key::run(command, client()?, output).await,
+        Command::Secondary(command) => secondary::run(command, client()?, output).await,
+        Command::Dnssec(command) => dnssec::run(command, client()?, output).await,
     }
 }
 
-/// `name` with its final dot.
+/// Returns `name` with a trailing dot.
 fn absolute(name: &str) -> String {
     if name.ends_with('.') { name.to_owned() } else { format!("{name}.") }
 }
 
-/// A host or a mailbox: with dots inside it is whole. The server completes the others.
-fn whole(name: &str) -> String {
+/// Treats a host or mailbox name that contains a dot as fully qualified. Single labels and `user@domain` are
+/// left for the server to qualify.
+fn qualify_host(name: &str) -> String {
     if name.contains('.') && !name.contains('@') { absolute(name) } else { name.to_owned() }
 }
 
-/// A record's name as it is sent: the server tells how it completed one that may have been meant whole.
-fn owner(name: &str, zone: &str) -> String {
-    let within = within(name, zone);
-    let is_completed = name.contains('.') && !within.eq_ignore_ascii_case(&absolute(name));
-    if is_completed { name.to_owned() } else { within }
+/// Returns the owner name to send. A dotted relative name may have been meant as fully qualified, so it is
+/// sent unchanged and the server reports how it qualified it.
+fn owner_name(name: &str, zone: &str) -> String {
+    let qualified = qualify_in_zone(name, zone);
+    let is_ambiguous = name.contains('.') && !qualified.eq_ignore_ascii_case(&absolute(name));
+    if is_ambiguous { name.to_owned() } else { qualified }
 }
 
-/// The absolute name that `name` means inside `zone`.
-fn within(name: &str, zone: &str) -> String {
+/// Resolves `name` against `zone` to a fully qualified name.
+fn qualify_in_zone(name: &str, zone: &str) -> String {
     let zone = absolute(zone);
     if name == "@" || name.is_empty() {
         return zone;
@@ -91,9 +95,9 @@ fn within(name: &str, zone: &str) -> String {
         return name.to_owned();
     }
     let dotted = absolute(name);
-    let inside = dotted.to_ascii_lowercase();
+    let lowercase = dotted.to_ascii_lowercase();
     let suffix = zone.to_ascii_lowercase();
-    if inside == suffix || inside.ends_with(&format!(".{suffix}")) {
+    if lowercase == suffix || lowercase.ends_with(&format!(".{suffix}")) {
         dotted
     } else {
         format!("{name}.{zone}")
@@ -105,8 +109,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_names_are_relative_to_their_zone_unless_they_say_otherwise() {
-        for (name, meant) in [
+    fn record_names_default_to_zone_relative() {
+        for (name, expected) in [
             ("@", "example.org."),
             ("www", "www.example.org."),
             ("www.example.org", "www.example.org."),
@@ -115,24 +119,24 @@ mod tests {
             ("notexample.org", "notexample.org.example.org."),
             ("other.", "other."),
         ] {
-            assert_eq!(within(name, "example.org"), meant, "{name}");
+            assert_eq!(qualify_in_zone(name, "example.org"), expected, "{name}");
         }
-        for (name, sent) in
+        for (name, expected) in
             [("www", "www.example.org."), ("www.a", "www.a"), ("a.example.org", "a.example.org.")]
         {
-            assert_eq!(owner(name, "example.org"), sent);
+            assert_eq!(owner_name(name, "example.org"), expected);
         }
     }
 
     #[test]
-    fn hosts_with_dots_inside_are_whole() {
-        for (name, meant) in [
+    fn dotted_hosts_are_fully_qualified() {
+        for (name, expected) in [
             ("ns1", "ns1"),
             ("ns1.example.net", "ns1.example.net."),
             ("ns1.example.net.", "ns1.example.net."),
             ("admin@example.org", "admin@example.org"),
         ] {
-            assert_eq!(whole(name), meant);
+            assert_eq!(qualify_host(name), expected);
         }
     }
 }

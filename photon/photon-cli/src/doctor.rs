@@ -1,4 +1,5 @@
-//! `photon doctor`: gathers facts of all nodes, and shows what [`rules`] make of them. It changes nothing.
+//! `photon doctor`: collects diagnostics from all nodes and prints the findings of the [`rules`]. It is
+//! read-only.
 
 mod rules;
 
@@ -26,15 +27,17 @@ const PROBE_TIME: Duration = Duration::from_secs(2);
 
 /// Fails if a finding is an error.
 pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let (context, timeout) = (context::load(context)?, Duration::from_secs(timeout_s));
-    let (processes, of_nodes) =
+    let context = context::load(context)?;
+    let timeout = Duration::from_secs(timeout_s);
+    let (processes, node_findings) =
         tokio::join!(status::survey(&context, timeout_s), inspect_all(&context, timeout));
     let processes = processes?;
-    let mut findings: Vec<_> = Quorum::of(&processes, &context).and_then(rules::quorum).into_iter().collect();
-    findings.extend(processes.iter().filter_map(rules::process));
-    findings.extend(rules::reported(&processes));
-    findings.extend(rules::feature_levels(&processes));
-    findings.extend(of_nodes);
+    let mut findings: Vec<_> =
+        Quorum::from_rows(&processes, &context).and_then(rules::check_quorum).into_iter().collect();
+    findings.extend(processes.iter().filter_map(rules::check_process));
+    findings.extend(rules::reported_warnings(&processes));
+    findings.extend(rules::check_feature_levels(&processes));
+    findings.extend(node_findings);
     findings.extend(probe_overlay(&Credentials::read(&context)?, &processes, timeout).await);
     findings.sort_by_key(|finding| finding.level);
     if output == Output::Json || !findings.is_empty() {
@@ -52,24 +55,20 @@ async fn inspect_all(context: &Context, timeout: Duration) -> Vec<Finding> {
         nodes.push(("this node".to_owned(), Ipv4Addr::LOCALHOST.into()));
     }
     let checks = "clocks, disks, certificates and backups";
-    let mut findings = Vec::from_iter(
-        nodes
-            .is_empty()
-            .then(|| rules::skipped(checks, "cloud", "the context knows no nodes of `photon up`")),
-    );
+    let mut findings = Vec::new();
+    if nodes.is_empty() {
+        findings.push(rules::skipped(checks, "cloud", "the context knows no nodes of `photon up`"));
+    }
     let mut facts = Vec::new();
-    for (answer, (name, _)) in
-        join_all(nodes.iter().map(|(name, address)| inspect(context, name, *address, timeout)))
-            .await
-            .into_iter()
-            .zip(&nodes)
-    {
-        match answer {
-            Ok(found) => facts.push(found),
-            Err(why) => findings.push(rules::skipped(checks, name, &why)),
+    let inspections = nodes.iter().map(|(name, address)| inspect(context, name, *address, timeout));
+    let responses = join_all(inspections).await;
+    for (response, (name, _)) in responses.into_iter().zip(&nodes) {
+        match response {
+            Ok(node_facts) => facts.push(node_facts),
+            Err(reason) => findings.push(rules::skipped(checks, name, &reason)),
         }
     }
-    findings.extend(rules::nodes(&facts));
+    findings.extend(rules::check_nodes(&facts));
     findings
 }
 
@@ -79,14 +78,16 @@ async fn inspect(
     address: IpAddr,
     timeout: Duration,
 ) -> Result<NodeFacts, String> {
-    let (mut client, asked_ms) = (nodes::at(context, address).map_err(|error| error.to_string())?, unix_ms());
-    let found = client
+    let mut client = nodes::client_for_node(context, address).map_err(|error| error.to_string())?;
+    let sent_ms = unix_ms();
+    let inspection = client
         .inspect_node(request(Empty {}, timeout))
         .await
         .map_err(|status| status.message().to_owned())?
         .into_inner();
-    let ahead_ms = [unix_ms(), asked_ms].map(|own| found.unix_ms.cast_signed() - own.cast_signed());
-    Ok(NodeFacts { name: name.to_owned(), ahead_ms, found })
+    let clock_offset_ms =
+        [unix_ms(), sent_ms].map(|local_ms| inspection.unix_ms.cast_signed() - local_ms.cast_signed());
+    Ok(NodeFacts { name: name.to_owned(), clock_offset_ms, inspection })
 }
 
 async fn probe_overlay(
@@ -94,24 +95,25 @@ async fn probe_overlay(
     processes: &[ProcessRow],
     timeout: Duration,
 ) -> Vec<Finding> {
-    let asked: Vec<_> =
+    let targets: Vec<_> =
         processes.iter().filter(|row| row.service() == "prismnet" && row.is_ready()).collect();
     let probe = async |row: &&ProcessRow| {
-        let skipped = |why: &str| rules::skipped("the overlay", &row.name(), why);
-        let mut client =
-            HostsClient::new(credentials.caller(&row.endpoint).map_err(|error| skipped(&error.to_string()))?);
+        let skipped = |reason: &str| rules::skipped("the overlay", &row.name(), reason);
+        let channel = credentials.channel(&row.endpoint).map_err(|error| skipped(&error.to_string()))?;
+        let mut client = HostsClient::new(channel);
         client
             .probe_overlay(request(ProbeOverlayRequest {}, timeout + PROBE_TIME))
             .await
             .map_err(|status| skipped(status.message()))
     };
-    let (mut findings, mut answers) = (Vec::new(), Vec::new());
-    for answer in join_all(asked.iter().filter(|_| asked.len() > 1).map(probe)).await {
-        match answer {
-            Ok(answer) => answers.push(answer.into_inner()),
+    let mut findings = Vec::new();
+    let mut responses = Vec::new();
+    for response in join_all(targets.iter().filter(|_| targets.len() > 1).map(probe)).await {
+        match response {
+            Ok(response) => responses.push(response.into_inner()),
             Err(finding) => findings.push(finding),
         }
     }
-    findings.extend(rules::overlay(&answers));
+    findings.extend(rules::check_overlay(&responses));
     findings
 }

@@ -10,72 +10,71 @@ use photon_runtime::operator::{ContextError, Exit};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 use tonic::{Code, Status};
 
-use crate::service::Unserved;
+use crate::service::NotApplied;
 
-/// Some processes of the cloud are not ready; exits with 5, after each has been shown.
+/// Some processes are not ready. Returned after the status table is printed, and exits with code 5.
 #[derive(Debug, thiserror::Error)]
-#[error("{unwell} of {all} processes are not ready")]
+#[error("{not_ready} of {total} processes are not ready")]
 pub(crate) struct Unhealthy {
-    /// How many are not.
-    pub(crate) unwell: usize,
-    /// How many there are.
-    pub(crate) all: usize,
+    pub(crate) not_ready: usize,
+    pub(crate) total: usize,
 }
 
-/// A program in a virtual machine has ended with this code, and has said itself what there is to say. Exits with the same.
+/// A command in a guest exited with this code. `photon` exits with the same code and prints nothing more.
 #[derive(Debug, thiserror::Error)]
 #[error("it exited with {0}")]
-pub(crate) struct Ended(pub(crate) i32);
+pub(crate) struct GuestExit(pub(crate) i32);
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
-    if let Some(Ended(code)) = found(error) {
+    if let Some(GuestExit(code)) = find_cause(error) {
         return u8::try_from(*code).unwrap_or(u8::MAX).into();
     }
-    photon_runtime::operator::report(error.as_ref(), next_step(error), exit(error))
+    photon_runtime::operator::report(error.as_ref(), next_step(error), exit_code(error))
 }
 
-fn found<E: Error + 'static>(error: &anyhow::Error) -> Option<&E> {
+fn find_cause<E: Error + 'static>(error: &anyhow::Error) -> Option<&E> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-fn exit(error: &anyhow::Error) -> Exit {
-    if let Some(error) = found::<S3Error>(error) {
-        return of_storage(error);
+fn exit_code(error: &anyhow::Error) -> Exit {
+    if let Some(error) = find_cause::<S3Error>(error) {
+        return exit_for_s3_error(error);
     }
-    if found::<Misuse>(error).is_some() || found::<ContextError>(error).is_some() {
+    if find_cause::<Misuse>(error).is_some() || find_cause::<ContextError>(error).is_some() {
         return Exit::Usage;
     }
-    if found::<Unhealthy>(error).is_some() || found::<Unserved>(error).is_some() {
+    if find_cause::<Unhealthy>(error).is_some() || find_cause::<NotApplied>(error).is_some() {
         return Exit::Unavailable;
     }
-    let status = found::<Status>(error).map(|status| Exit::of(status.code()));
-    status.or_else(|| error.chain().find_map(of_cause)).unwrap_or(Exit::Failure)
+    let status = find_cause::<Status>(error).map(|status| Exit::of(status.code()));
+    status.or_else(|| error.chain().find_map(exit_for_cause)).unwrap_or(Exit::Failure)
 }
 
-fn of_storage(error: &S3Error) -> Exit {
+fn exit_for_s3_error(error: &S3Error) -> Exit {
     match error.status() {
         Some(StatusCode::NOT_FOUND) => Exit::NotFound,
         Some(StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED) => Exit::Conflict,
-        _ if error.is_passing() || matches!(error, S3Error::Unreached { .. }) => Exit::Unavailable,
+        _ if error.is_retryable() || matches!(error, S3Error::Unreached { .. }) => Exit::Unavailable,
         _ => Exit::Failure,
     }
 }
 
-/// The clusters' clients have judged statuses already.
-fn of_cause(cause: &(dyn Error + 'static)) -> Option<Exit> {
+/// Maps one cause in an error chain to an exit code. ChainFire and FlareDB client errors already carry a gRPC
+/// code.
+fn exit_for_cause(cause: &(dyn Error + 'static)) -> Option<Exit> {
     let chainfire = cause.downcast_ref().map(chainfire_client::Error::code);
     let flaredb = || cause.downcast_ref().map(flaredb_client::Error::code);
     if let Some(code) = chainfire.or_else(flaredb) {
         return Some(Exit::of(code));
     }
-    if let Some(exit) = cause.downcast_ref().and_then(of_edit) {
+    if let Some(exit) = cause.downcast_ref().and_then(exit_for_edit_error) {
         return Some(exit);
     }
     if cause.downcast_ref().is_some_and(CopyError::is_conflict) {
         return Some(Exit::Conflict);
     }
-    let is_in_the_way = |error: &MigrateError| {
+    let is_conflict = |error: &MigrateError| {
         use MigrateError::{Adrift, Differs, LockLost, Locked, NotNow, Occupied, Source, Target};
         match error {
             Locked { .. } | LockLost | Occupied { .. } | Adrift { .. } | NotNow { .. } | Differs { .. } => {
@@ -84,11 +83,11 @@ fn of_cause(cause: &(dyn Error + 'static)) -> Option<Exit> {
             Source(_) | Target(_) => false,
         }
     };
-    cause.downcast_ref().filter(|error| is_in_the_way(error)).map(|_| Exit::Conflict)
+    cause.downcast_ref().filter(|error| is_conflict(error)).map(|_| Exit::Conflict)
 }
 
-/// What the database has refused is judged by its own error.
-fn of_edit(error: &EditError) -> Option<Exit> {
+/// Returns `None` for store errors, which are classified by their source.
+fn exit_for_edit_error(error: &EditError) -> Option<Exit> {
     match error {
         EditError::Invalid { .. } => Some(Exit::Usage),
         EditError::Taken { .. } | EditError::Full { .. } | EditError::NoVoter { .. } => Some(Exit::Conflict),
@@ -98,7 +97,7 @@ fn of_edit(error: &EditError) -> Option<Exit> {
 }
 
 fn next_step(error: &anyhow::Error) -> Option<&'static str> {
-    let status = found::<Status>(error)?;
+    let status = find_cause::<Status>(error)?;
     Some(match status.code() {
         Code::Unauthenticated => "check the token of your context: photon context show",
         Code::PermissionDenied => {
@@ -109,9 +108,9 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
             "the change may or may not have happened: check before you retry"
         }
         Code::Unknown => "the outcome is unknown: check before you retry",
-        // What fails for another reason than somebody else's change says itself what to do.
+        // Only `Aborted` means a concurrent change. Other conflicts carry their own advice.
         Code::Aborted => "it was changed concurrently: show it again, then decide",
-        // Object storage and load balancing say themselves where to look.
+        // Storage and load balancer errors already name the `photon` command to run.
         Code::NotFound if !status.message().contains("photon ") => "list them with: photon dns zone list",
         _ => return None,
     })
@@ -123,27 +122,27 @@ mod tests {
 
     use super::*;
 
-    fn failed(status: Status) -> anyhow::Error {
+    fn wrap_status(status: Status) -> anyhow::Error {
         Err::<(), _>(status).context("zone example.org. was not created").unwrap_err()
     }
 
     #[test]
-    fn somebody_else_is_blamed_only_for_another_version() {
-        let next = |status| next_step(&failed(status));
+    fn concurrency_hint_only_for_aborted() {
+        let next = |status| next_step(&wrap_status(status));
         assert_eq!(next(Status::failed_precondition("www.example.org. A exists already")), None);
-        let changed = next(Status::aborted("expected version 3, found 4"));
-        assert!(changed.is_some_and(|next| next.starts_with("it was changed concurrently")));
+        let conflict_hint = next(Status::aborted("expected version 3, found 4"));
+        assert!(conflict_hint.is_some_and(|next| next.starts_with("it was changed concurrently")));
     }
 
     #[test]
-    fn nobody_is_sent_to_dns_for_what_is_elsewhere() {
-        let next = |words: &str| next_step(&failed(Status::not_found(words)));
+    fn dns_hint_is_omitted_for_other_services() {
+        let next = |message: &str| next_step(&wrap_status(Status::not_found(message)));
         assert!(next("example.org.: does not exist").is_some_and(|next| next.contains("dns")));
         assert_eq!(next("there is no disk \"7\"; `photon storage disk list` shows all"), None);
     }
 
     #[test]
-    fn exit_codes_of_object_storage_are_those_of_the_other_commands() {
+    fn s3_errors_map_to_standard_exit_codes() {
         for (status, exit) in [
             (StatusCode::NOT_FOUND, Exit::NotFound),
             (StatusCode::CONFLICT, Exit::Conflict),
@@ -151,16 +150,16 @@ mod tests {
             (StatusCode::SERVICE_UNAVAILABLE, Exit::Unavailable),
             (StatusCode::FORBIDDEN, Exit::Failure),
         ] {
-            let refused = S3Error::Refused { status, code: String::new(), message: String::new() };
-            assert_eq!(of_storage(&refused), exit, "{status}");
+            let error = S3Error::Refused { status, code: String::new(), message: String::new() };
+            assert_eq!(exit_for_s3_error(&error), exit, "{status}");
         }
     }
 
     #[test]
-    fn moves_that_meet_somebody_else_are_conflicts() {
+    fn migration_errors_map_to_exit_codes() {
         let locked = MigrateError::Locked { holder: "process 7 on db1".to_owned() };
-        assert_eq!(exit(&anyhow::Error::from(locked)), Exit::Conflict);
-        let away = flaredb_client::Error::NotFound { message: "no such namespace".to_owned() };
-        assert_eq!(exit(&anyhow::Error::from(MigrateError::Target(away))), Exit::NotFound);
+        assert_eq!(exit_code(&anyhow::Error::from(locked)), Exit::Conflict);
+        let not_found = flaredb_client::Error::NotFound { message: "no such namespace".to_owned() };
+        assert_eq!(exit_code(&anyhow::Error::from(MigrateError::Target(not_found))), Exit::NotFound);
     }
 }

@@ -1,4 +1,4 @@
-//! `photon image`: what instances of `photon vm` are made of.
+//! `photon image`: the images that instances are launched from.
 
 mod import;
 mod row;
@@ -7,19 +7,19 @@ mod source;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Output,
 };
 use plasmavmc_proto::v1::{
-    CaptureImageRequest, DeleteImageRequest, GetImageRequest, Image as Found, ListImagesRequest,
+    CaptureImageRequest, DeleteImageRequest, GetImageRequest, Image as ProtoImage, ListImagesRequest,
 };
 
 use self::row::ImageRow;
 use crate::{
     connect::PlasmaVmc,
     outcome::report,
-    service::{Owner, all, names::Names},
-    vm::{Session, answer, details, parse::Expected, transfer},
+    service::{ProjectScope, collect_pages, names::Names},
+    vm::{Session, check_response, details, parse::ExpectedVersion, transfer},
 };
 
 const IMPORT_EXAMPLES: &str = "Examples:
@@ -34,13 +34,13 @@ const IMPORT_EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub(crate) struct Image {
     #[command(flatten)]
-    owner: Owner,
+    owner: ProjectScope,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Import an image from a file, a URL or stdin.
     #[command(after_help = IMPORT_EXAMPLES)]
     Import(import::Import),
@@ -69,40 +69,35 @@ enum Verb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        expected: Expected,
+        expected: ExpectedVersion,
     },
 }
 
-/// Carries out a verb on images.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Runs a `photon image` subcommand.
 pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let client = PlasmaVmc::connect(context, timeout_s)?;
     let session = Session { client, project: image.owner.project, output };
-    match image.verb {
-        Verb::Import(wanted) => import::run(wanted, &session).await,
-        Verb::List => {
-            let images = all_of(&session.project, &session).await?.into_iter();
+    match image.command {
+        Command::Import(args) => import::run(args, &session).await,
+        Command::List => {
+            let images = list_images(&session.project, &session).await?.into_iter();
             Ok(output.rows(&images.map(ImageRow::from).collect::<Vec<_>>())?)
         }
-        Verb::Show { image } => show(&image, &session).await,
-        Verb::Capture { instance, name, description } => {
-            let failed = format!("image {name} was not made");
+        Command::Show { image } => show(&image, &session).await,
+        Command::Capture { instance, name, description } => {
+            let error_context = format!("image {name} was not made");
             let request = CaptureImageRequest { project: session.project(), instance, name, description };
-            show(
-                &transfer::follow(session.client.transfers().capture_image(request).await, None, failed)
-                    .await?,
-                &session,
-            )
-            .await
+            let response = session.client.transfers().capture_image(request).await;
+            let image = transfer::wait_for_transfer(response, None, error_context).await?;
+            show(&image, &session).await
         }
-        Verb::Delete { image, yes, expected } => {
-            confirm(&format!("This deletes image {image}."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), expected.version);
+        Command::Delete { image, yes, expected } => {
+            confirm(&format!("This deletes image {image}."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = expected.version;
             let request = DeleteImageRequest { project, image: image.clone(), expected_version };
-            let deleted = session.client.images().delete_image(session.request(request)).await;
-            answer(deleted, || format!("image {image} was not deleted"))?;
+            let response = session.client.images().delete_image(session.request(request)).await;
+            check_response(response, || format!("image {image} was not deleted"))?;
             Ok(report(&format!("deleted {image}"))?)
         }
     }
@@ -110,26 +105,23 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
 
 async fn show(image: &str, session: &Session) -> Result<()> {
     let request = GetImageRequest { project: session.project(), image: image.to_owned() };
-    let found = session.client.images().get_image(session.request(request)).await;
-    let row = ImageRow::from(answer(found, || format!("image {image} cannot be shown"))?);
-    details::print(&row, &row.facts(), session.output)
+    let response = session.client.images().get_image(session.request(request)).await;
+    let row = ImageRow::from(check_response(response, || format!("image {image} cannot be shown"))?);
+    details::print(&row, &row.details(), session.output)
 }
 
-/// The images of a project; all that the caller may know of, if none is named.
-async fn all_of(project: &str, session: &Session) -> Result<Vec<Found>> {
-    all(async |page_token| {
+/// Lists a project's images, or all images visible to the caller if `project` is empty.
+async fn list_images(project: &str, session: &Session) -> Result<Vec<ProtoImage>> {
+    collect_pages(async |page_token| {
         let request = ListImagesRequest { project: project.to_owned(), page_size: 0, page_token };
-        let listed = session.client.images().list_images(session.request(request)).await;
-        let page = answer(listed, || "the images cannot be listed".to_owned())?;
+        let response = session.client.images().list_images(session.request(request)).await;
+        let page = check_response(response, || "the images cannot be listed".to_owned())?;
         Ok((page.images, page.next_page_token))
     })
     .await
 }
 
-/// What the images are called, those that are for all projects too.
-///
-/// # Errors
-/// The call's status.
+/// Returns image names by ID, including those of public images.
 pub(crate) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of("", session).await?.into_iter().map(|image| (image.id, image.name)).collect())
+    Ok(list_images("", session).await?.into_iter().map(|image| (image.id, image.name)).collect())
 }

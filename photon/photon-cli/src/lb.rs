@@ -1,7 +1,7 @@
-//! `photon lb`: load balancers, where they listen, and who answers.
+//! `photon lb`: load balancers, listeners, pools and members.
 //!
-//! Whatever changes something waits until every machine works by it, and says for which ones it waits. What machines make of a load
-//! balancer is told by `photon lb show`, in their own words.
+//! A command that changes something waits until every node has applied the change, and shows which nodes are
+//! pending. `photon lb show` prints the status that each node reports for a load balancer.
 
 mod address_pool;
 mod balancer;
@@ -38,7 +38,7 @@ use tonic::{Response, Status};
 
 use crate::{
     connect::FiberLb,
-    service::{self, Owner, Unserved, after, all, called, change},
+    service::{self, NotApplied, ProjectScope, change, collect_pages, name_or_id, partial_success_note},
 };
 
 const CREATE_EXAMPLES: &str = "Examples:
@@ -99,7 +99,7 @@ const POLICY_EXAMPLES: &str = "Examples:
   photon lb policy create web --if 'header User-Agent matches (?i)bot' --reject
   photon lb policy list web";
 
-const MACHINE_EXAMPLES: &str = "Examples:
+const NODE_EXAMPLES: &str = "Examples:
   photon lb machine list
   photon lb machine remove host-3";
 
@@ -115,13 +115,13 @@ const MEMBER_EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub(crate) struct Lb {
     #[command(flatten)]
-    owner: Owner,
+    owner: ProjectScope,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Create a load balancer with its members, and wait until every node serves it.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(balancer::Create),
@@ -137,7 +137,8 @@ enum Verb {
         /// Load balancer name or ID.
         name: String,
     },
-    /// Show the access log, merged from all nodes. Enable it with --access-log on `create` or `listener update`.
+    /// Show the access log, merged from all nodes. Enable it with --access-log on `create` or
+    /// `listener update`.
     Logs(logs::Logs),
     /// Rename, enable or disable a load balancer, or set its description.
     Update(balancer::Update),
@@ -154,58 +155,58 @@ enum Verb {
     },
     /// Manage listeners (frontend ports).
     #[command(subcommand, after_help = LISTENER_EXAMPLES)]
-    Listener(listener::ListenerVerb),
+    Listener(listener::ListenerCommand),
     /// Manage pools (groups of backend members).
     #[command(subcommand, after_help = POOL_EXAMPLES)]
-    Pool(pool::PoolVerb),
+    Pool(pool::PoolCommand),
     /// Manage L7 policies, which route requests to another pool, redirect or reject them.
     #[command(subcommand, after_help = POLICY_EXAMPLES)]
-    Policy(policy::PolicyVerb),
+    Policy(policy::PolicyCommand),
     /// Manage pool members (backend servers).
     #[command(subcommand, after_help = MEMBER_EXAMPLES)]
-    Member(member::MemberVerb),
+    Member(member::MemberCommand),
     /// Manage HTTPS certificates, and CAs for verifying clients and members.
     #[command(subcommand, after_help = CERTIFICATE_EXAMPLES)]
-    Certificate(certificate::CertificateVerb),
+    Certificate(certificate::CertificateCommand),
     /// Manage pools of virtual IPs that fail over between nodes.
     #[command(subcommand, after_help = ADDRESS_POOL_EXAMPLES)]
-    AddressPool(address_pool::AddressPoolVerb),
+    AddressPool(address_pool::AddressPoolCommand),
     /// List load balancer nodes, or remove a lost one.
-    #[command(subcommand, after_help = MACHINE_EXAMPLES)]
-    Machine(machine::MachineVerb),
+    #[command(subcommand, after_help = NODE_EXAMPLES)]
+    Machine(machine::NodeCommand),
 }
 
-/// What every verb works with.
+/// The client, project and output format shared by all subcommands.
 type Session = service::Session<FiberLb>;
 
-/// Carries out a verb on load balancing.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Runs a `photon lb` subcommand.
 pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let session =
         Session { client: FiberLb::connect(context, timeout_s)?, project: lb.owner.project, output };
-    match lb.verb {
-        Verb::Create(wanted) => balancer::create(wanted, &session).await,
-        Verb::List => balancer::list(&session).await,
-        Verb::Show { name } => show::run(&name, &session).await,
-        Verb::Stats { name } => stats::run(&name, &session).await,
-        Verb::Logs(options) => logs::run(options, &session).await,
-        Verb::Update(wanted) => balancer::update(wanted, &session).await,
-        Verb::Delete(wanted) => balancer::delete(wanted, &session).await,
-        Verb::Site(command) => site::run(command, &session).await,
-        Verb::Names { conflicts } => names::list(conflicts, &session).await,
-        Verb::Listener(verb) => listener::run(verb, &session).await,
-        Verb::Pool(verb) => pool::run(verb, &session).await,
-        Verb::Policy(verb) => policy::run(verb, &session).await,
-        Verb::Member(verb) => member::run(verb, &session).await,
-        Verb::Certificate(verb) => certificate::run(verb, &session).await,
-        Verb::AddressPool(verb) => address_pool::run(verb, &session).await,
-        Verb::Machine(verb) => machine::run(verb, &session).await,
+    match lb.command {
+        Command::Create(args) => balancer::create(args, &session).await,
+        Command::List => balancer::list(&session).await,
+        Command::Show { name } => show::run(&name, &session).await,
+        Command::Stats { name } => stats::run(&name, &session).await,
+        Command::Logs(options) => logs::run(options, &session).await,
+        Command::Update(args) => balancer::update(args, &session).await,
+        Command::Delete(args) => balancer::delete(args, &session).await,
+        Command::Site(command) => site::run(command, &session).await,
+        Command::Names { conflicts } => names::list(conflicts, &session).await,
+        Command::Listener(command) => listener::run(command, &session).await,
+        Command::Pool(command) => pool::run(command, &session).await,
+        Command::Policy(command) => policy::run(command, &session).await,
+        Command::Member(command) => member::run(command, &session).await,
+        Command::Certificate(command) => certificate::run(command, &session).await,
+        Command::AddressPool(command) => address_pool::run(command, &session).await,
+        Command::Machine(command) => machine::run(command, &session).await,
     }
 }
 
-/// What a call was answered with. Otherwise, `what` says what did not happen.
-pub(crate) fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    convert::WORDS.answer(answered, what)
+/// Unwraps an RPC response. An error is rewritten in the CLI's terms and gets `error_context` as its context.
+pub(crate) fn check_response<T>(
+    result: Result<Response<T>, Status>,
+    error_context: impl FnOnce() -> String,
+) -> Result<T> {
+    convert::TRANSLATION.check_response(result, error_context)
 }

@@ -1,10 +1,10 @@
 //! `photon`: one command line for the whole cloud.
 //!
-//! Data goes to stdout, talk to stderr. Every verb prints a table for people or, with `--output json`, the same
-//! facts for programs. An error says what failed, why, and what to do next, and its exit code tells the kind:
-//! 64 usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
+//! Data goes to stdout, messages to stderr. Every command prints a table or, with `--output json`, the same
+//! data as JSON. An error states what failed, why, and what to do next. The exit code identifies its kind: 64
+//! usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
 //!
-//! Start at [`cli`] for the verbs; each service has a module of its own.
+//! [`cli`] defines the top-level commands, and each service has its own module.
 
 mod aliases;
 mod backup;
@@ -40,16 +40,17 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use photon_runtime::output;
 pub use photon_up::Servers;
 
-/// The whole `main` of `photon`, which starts servers from where they are.
+/// The entry point of `photon`. `servers` specifies where to find the server programs.
 #[must_use]
 pub fn main(servers: Servers) -> ExitCode {
-    let matches =
-        aliases::add(cli::Cli::command()).try_get_matches_from(dns::behind_spaces(std::env::args_os()));
+    let command = aliases::add(cli::Cli::command());
+    let args = dns::escape_dash_values(std::env::args_os());
+    let matches = command.try_get_matches_from(args);
     let cli = match matches.and_then(|matches| cli::Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return failure::usage(&error),
     };
-    match outcome::in_format(cli.output, || cli::run(cli, servers)) {
+    match outcome::run_with_format(cli.output, || cli::run(cli, servers)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error),
     }

@@ -1,6 +1,7 @@
-//! `photon login`: a context for another computer, from one line.
+//! `photon login`: creates a context on another computer from a single pasted command.
 //!
-//! The line has the voters' addresses, the hash of the CA's key and a token. The token goes only to a server that this CA has signed.
+//! The command contains the voters' addresses, the hash of the CA's public key and a token. The token is sent
+//! only to a server whose certificate that CA has signed.
 
 use std::{
     fs,
@@ -18,9 +19,9 @@ use photon_join::{
     cloud::{Empty, ListNodesResponse, Node, nodes_client::NodesClient},
 };
 use photon_runtime::{
-    ClientTls, Introduction, Secret, WholeFile, authority_sha256,
+    CaPin, ClientTls, Secret, WholeFile, authority_sha256,
     operator::Contexts,
-    roster::{Listed, Roster},
+    roster::{Roster, RosterNode},
 };
 use photon_up::layout::JoinService;
 use tokio::time::{sleep, timeout};
@@ -36,14 +37,14 @@ use crate::{
     outcome::report,
 };
 
-/// The folder beside the contexts, with one for each login.
-const FOLDER: &str = "logins";
+/// The directory next to the contexts file that has one subdirectory per login.
+const LOGINS_DIR: &str = "logins";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
-/// A new token counts after at most this time.
+/// The longest time until the servers accept a newly created token.
 const TOKEN_DELAY: Duration = Duration::from_secs(3);
 
-/// Where the cloud is, and who you are.
+/// Arguments of `photon login`.
 #[derive(Debug, Args)]
 pub(crate) struct Login {
     /// Comma-separated addresses or host names of voters.
@@ -64,8 +65,10 @@ pub(crate) struct Login {
 }
 
 fn sha256(text: &str) -> Result<[u8; 32], &'static str> {
-    let bytes: Option<Vec<u8>> =
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect();
+    let bytes: Option<Vec<u8>> = (0..text.len())
+        .step_by(2)
+        .map(|offset| u8::from_str_radix(text.get(offset..offset + 2)?, 16).ok())
+        .collect();
     bytes.and_then(|bytes| bytes.try_into().ok()).ok_or("expected 64 hexadecimal digits")
 }
 
@@ -77,13 +80,13 @@ fn name(text: &str) -> Result<String, &'static str> {
         .ok_or("expected letters, digits, '-', '_' and '.'")
 }
 
-/// Whether `photon login` has made a context.
+/// Whether the context was created by `photon login`.
 pub(crate) fn is_login(context: &Context) -> bool {
-    context.ca.ancestors().nth(2).is_some_and(|folder| folder.ends_with(FOLDER))
+    context.ca.ancestors().nth(2).is_some_and(|dir| dir.ends_with(LOGINS_DIR))
 }
 
-/// The line for the cloud of a context, up to the token.
-pub(crate) fn command(context: &Context, name: &str) -> Result<String> {
+/// Returns the `photon login` command for a context's cloud. The caller appends the token.
+pub(crate) fn command_prefix(context: &Context, name: &str) -> Result<String> {
     let voters: Vec<_> = failover::roster(context)
         .iter()
         .filter(|node| node.voter)
@@ -93,41 +96,41 @@ pub(crate) fn command(context: &Context, name: &str) -> Result<String> {
         !voters.is_empty(),
         Misuse("other computers cannot reach this cloud; start it with `photon up --address IP`".to_owned())
     );
-    let authority =
+    let ca_hash =
         authority_sha256(&fs::read(&context.ca)?).context("the context's CA is not a certificate")?;
-    let authority = authority.map(|byte| format!("{byte:02x}")).concat();
-    Ok(format!("photon login {} --name={name} --ca-sha256 {authority} --token ", voters.join(",")))
+    let ca_hash = ca_hash.map(|byte| format!("{byte:02x}")).concat();
+    Ok(format!("photon login {} --name={name} --ca-sha256 {ca_hash} --token ", voters.join(",")))
 }
 
 pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> Result<()> {
-    let Some((authority, token)) = login.ca_sha256.zip(login.token) else {
+    let Some((ca_hash, token)) = login.ca_sha256.zip(login.token) else {
         let context = context::load(current)?;
-        return Ok(report(
-            &(command(&context, &login.name)? + fs::read_to_string(&context.token_file)?.trim()),
-        )?);
+        let prefix = command_prefix(&context, &login.name)?;
+        let token = fs::read_to_string(&context.token_file)?;
+        return Ok(report(&(prefix + token.trim()))?);
     };
     let token =
         if token.expose() == "-" { io::read_to_string(io::stdin())? } else { token.expose().to_owned() };
     let path = Contexts::path()?;
     let mut contexts = Contexts::read(&path)?;
-    let is_renewed = |old: &Context| {
-        is_login(old) && fs::read(&old.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(authority))
+    let is_same_cloud_login = |old: &Context| {
+        is_login(old) && fs::read(&old.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(ca_hash))
     };
     ensure!(
-        contexts.contexts.get(&login.name).is_none_or(is_renewed),
+        contexts.contexts.get(&login.name).is_none_or(is_same_cloud_login),
         Misuse(format!("there is a context {:?} already; choose another name with --name", login.name))
     );
-    let (address, ca) = introduce(&login.voters, Introduction(authority))?;
+    let (address, ca) = fetch_ca(&login.voters, CaPin(ca_hash))?;
     let tls = ClientTls {
         ca_pem: Some(ca.clone().into_bytes()),
         token: Some(token.trim().parse()?),
         ..ClientTls::default()
     };
     let ListNodesResponse { nodes, is_operator } =
-        first_call(&tls, address, timeout_s).await.context("you are not logged in")?;
+        list_nodes_with_retry(&tls, address, timeout_s).await.context("you are not logged in")?;
 
-    let folder = std::path::absolute(path.with_file_name(FOLDER))?.join(&login.name);
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+    let dir = std::path::absolute(path.with_file_name(LOGINS_DIR))?.join(&login.name);
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
     let context = Context {
         flaredb_endpoints: is_operator.then(|| url(address, 7001)).into_iter().collect(),
         flashdns_endpoint: Some(url(address, 7201)),
@@ -135,12 +138,12 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
         fiberlb_endpoint: Some(url(address, 7203)),
         prismnet_endpoint: Some(url(address, 7204)),
         plasmavmc_endpoint: Some(url(address, 7205)),
-        ca: folder.join("ca.crt"),
-        token_file: folder.join("token"),
+        ca: dir.join("ca.crt"),
+        token_file: dir.join("token"),
         ..Context::default()
     };
-    write(&context.ca, &ca)?;
-    write(&context.token_file, token.trim())?;
+    write_atomically(&context.ca, &ca)?;
+    write_atomically(&context.token_file, token.trim())?;
     write_roster(&context, nodes)?;
     contexts.contexts.insert(login.name.clone(), context);
     contexts.current = Some(login.name.clone());
@@ -148,13 +151,13 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     Ok(report(&format!("logged in; the current context is {}", login.name))?)
 }
 
-/// The first voter that shows the CA's certificate, and that certificate.
-fn introduce(voters: &[String], authority: Introduction) -> Result<(IpAddr, String)> {
+/// Returns the address of the first voter that presents the pinned CA certificate, and that certificate.
+fn fetch_ca(voters: &[String], ca_hash: CaPin) -> Result<(IpAddr, String)> {
     let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
     for voter in
         voters.iter().flat_map(|voter| (voter.as_str(), photon_join::PORT).to_socket_addrs()).flatten()
     {
-        match authority.authority_pem(voter) {
+        match ca_hash.authority_pem(voter) {
             Ok(ca) => return Ok((voter.ip(), ca)),
             Err(error) => failure = error.into(),
         }
@@ -162,9 +165,14 @@ fn introduce(voters: &[String], authority: Introduction) -> Result<(IpAddr, Stri
     Err(failure.context("you are not logged in"))
 }
 
-async fn first_call(tls: &ClientTls, address: IpAddr, timeout_s: u64) -> Result<ListNodesResponse> {
+async fn list_nodes_with_retry(
+    tls: &ClientTls,
+    address: IpAddr,
+    timeout_s: u64,
+) -> Result<ListNodesResponse> {
     let channel = tls.endpoint(&url(address, JoinService::USUAL.port))?.connect_lazy();
-    let (mut client, started) = (NodesClient::with_interceptor(channel, tls.bearer()), Instant::now());
+    let mut client = NodesClient::with_interceptor(channel, tls.bearer());
+    let started = Instant::now();
     loop {
         match client.list_nodes(request(Empty {}, Duration::from_secs(timeout_s))).await {
             // The node has just started.
@@ -174,39 +182,38 @@ async fn first_call(tls: &ClientTls, address: IpAddr, timeout_s: u64) -> Result<
             Err(status) if status.code() == Code::Unauthenticated && started.elapsed() < TOKEN_DELAY => {
                 sleep(TOKEN_DELAY / 10).await
             }
-            answer => return Ok(answer?.into_inner()),
+            response => return Ok(response?.into_inner()),
         }
     }
 }
 
-/// Has a login learn of the nodes that have come and gone.
-pub(crate) async fn refresh(named: Option<&str>) -> Result<()> {
-    let context = context::load(named)?;
-    if !is_login(&context)
-        || fs::metadata(context.ca.with_file_name(ROSTER))?
-            .modified()?
-            .elapsed()
-            .is_ok_and(|age| age < REFRESH_INTERVAL)
-    {
+/// Updates the cached node list of a `photon login` context, if it is stale.
+pub(crate) async fn refresh(context_name: Option<&str>) -> Result<()> {
+    let context = context::load(context_name)?;
+    if !is_login(&context) {
         return Ok(());
     }
-    let listed = timeout(REFRESH_TIMEOUT, nodes::at_voter(&context, "")?.list_nodes(Empty {})).await??;
-    write_roster(&context, listed.into_inner().nodes)
+    let modified_at = fs::metadata(context.ca.with_file_name(ROSTER))?.modified()?;
+    if modified_at.elapsed().is_ok_and(|age| age < REFRESH_INTERVAL) {
+        return Ok(());
+    }
+    let response =
+        timeout(REFRESH_TIMEOUT, nodes::client_for_voter(&context, "")?.list_nodes(Empty {})).await??;
+    write_roster(&context, response.into_inner().nodes)
 }
 
 fn write_roster(context: &Context, nodes: Vec<Node>) -> Result<()> {
     ensure!(!nodes.is_empty(), "the cloud lists no nodes at the moment");
-    let listed = |Node { name, address, voter, .. }| {
-        Ok(Listed { name, address: address.parse()?, voter, keys: [].into() })
+    let to_entry = |Node { name, address, voter, .. }| {
+        Ok(RosterNode { name, address: address.parse()?, voter, keys: [].into() })
     };
-    write(
-        &context.ca.with_file_name(ROSTER),
-        &Roster { machines: nodes.into_iter().map(listed).collect::<Result<_>>()? }.text(),
-    )
+    let roster = Roster { machines: nodes.into_iter().map(to_entry).collect::<Result<_>>()? };
+    write_atomically(&context.ca.with_file_name(ROSTER), &roster.text())
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
-    let written = WholeFile::create(path)
-        .and_then(|whole| whole.file()?.write_all(text.as_bytes()).and_then(|()| whole.finish()));
-    written.with_context(|| format!("{} cannot be written", path.display()))
+fn write_atomically(path: &Path, text: &str) -> Result<()> {
+    let result = WholeFile::create(path).and_then(|atomic_file| {
+        atomic_file.file()?.write_all(text.as_bytes()).and_then(|()| atomic_file.finish())
+    });
+    result.with_context(|| format!("{} cannot be written", path.display()))
 }

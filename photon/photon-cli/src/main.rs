@@ -1,4 +1,5 @@
-//! The command line alone, without the servers, for its own tests. People get it as `photon` from the package of that name.
+//! The CLI without the servers, for this crate's tests. The released `photon` binary is built by the `photon`
+//! package.
 
 use std::process::ExitCode;
 

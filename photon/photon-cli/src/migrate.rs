@@ -1,7 +1,7 @@
-//! `photon migrate`: a service's records move from ChainFire to FlareDB while the service works, and can go back.
+//! `photon migrate`: online migration of a service's records from ChainFire to FlareDB, with rollback.
 //!
-//! Every verb looks at the two clusters to find out how far a move is, so any of them may be typed anywhere, at any time,
-//! and again after a crash.
+//! Every subcommand reads the migration's state from the two clusters, so it can be run from any host at any
+//! time, and again after a crash.
 
 mod all;
 mod copy;
@@ -17,7 +17,7 @@ use metadata_store::{
     Namespace, SERVICES,
     migrate::{Difference, Keys, MigrateError, Migration, Phase, Plan, Verified},
 };
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use serde::Serialize;
 
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
 
 /// Migration subcommands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     #[command(flatten)]
     Online(Online),
     /// Copy a stopped service's records between any two backends.
@@ -41,25 +41,26 @@ pub(crate) enum Verb {
 pub(crate) enum Online {
     /// Preview a migration without changing anything.
     Plan(Services),
-    /// Migrate all services to FlareDB, complete the migrations and set `metadata.backend` on every node. Run it again to resume.
+    /// Migrate all services to FlareDB, complete the migrations and set `metadata.backend` on every node. Run
+    /// it again to resume.
     All {
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Migrate a service's records to FlareDB, then keep ChainFire in sync until `complete` or `rollback`. Resumes an interrupted
-    /// migration.
-    Run(Move),
+    /// Migrate a service's records to FlareDB, then keep ChainFire in sync until `complete` or `rollback`.
+    /// Resumes an interrupted migration.
+    Run(RunArgs),
     /// Pause a migration until `resume`, even if the copying process restarts.
     Pause(Service),
     /// Resume a paused or interrupted migration, unless another process is running it.
-    Resume(Move),
+    Resume(RunArgs),
     /// Show migration progress.
     Status(Services),
     /// Compare every record in both stores. Available after the copy, until the migration is completed.
     Verify(Service),
-    /// Migrate the records back to ChainFire, including later changes. Also ends an outage caused by a migration that stopped between
-    /// closing ChainFire and opening FlareDB.
+    /// Migrate the records back to ChainFire, including later changes. Also ends an outage caused by a
+    /// migration that stopped between closing ChainFire and opening FlareDB.
     Rollback(Service),
     /// Complete the migration and delete the records in ChainFire. Cannot be undone.
     Complete {
@@ -79,9 +80,9 @@ pub(crate) struct Service {
     service: String,
 }
 
-/// A service whose records this process moves.
+/// Arguments of `photon migrate run` and `resume`.
 #[derive(Debug, Args)]
-pub(crate) struct Move {
+pub(crate) struct RunArgs {
     #[command(flatten)]
     service: Service,
     /// Write metrics to this file every second, for the Prometheus node_exporter textfile collector.
@@ -89,7 +90,7 @@ pub(crate) struct Move {
     metrics: Option<PathBuf>,
 }
 
-/// Some services.
+/// An optional list of services.
 #[derive(Debug, Args)]
 pub(crate) struct Services {
     /// Service names. Default: all that have records.
@@ -99,31 +100,31 @@ pub(crate) struct Services {
 
 impl Service {
     fn namespace(&self) -> Result<Namespace> {
-        let found = SERVICES.into_iter().find(|service| service.name == self.service);
-        found.with_context(|| format!("there is no service {:?}", self.service))
+        let namespace = SERVICES.into_iter().find(|service| service.name == self.service);
+        namespace.with_context(|| format!("there is no service {:?}", self.service))
     }
 }
 
 impl Services {
     fn namespaces(&self) -> impl Iterator<Item = Namespace> {
-        let named = |service: &Namespace| {
+        let is_selected = |service: &Namespace| {
             self.services.is_empty() || self.services.iter().any(|name| name == service.name)
         };
-        SERVICES.into_iter().filter(named)
+        SERVICES.into_iter().filter(is_selected)
     }
 
-    /// What is found for each. Who has named none sees those that have records to move, by `has_records`; one that works with
-    /// FlareDB without ever having moved has none, and is returned separately.
+    /// Runs `query` for each selected service. If no service was named, those without records are omitted,
+    /// and those that use FlareDB without ever having migrated are returned separately.
     async fn rows<T>(
         &self,
         clusters: &Clusters,
-        ask: impl AsyncFn(Migration) -> Result<T, MigrateError>,
+        query: impl AsyncFn(Migration) -> Result<T, MigrateError>,
         has_records: impl Fn(&T) -> bool,
     ) -> Result<(Vec<T>, Vec<Namespace>)> {
         let mut rows = Vec::new();
         let mut occupied = Vec::new();
         for namespace in self.namespaces() {
-            match ask(clusters.migration(namespace)?).await {
+            match query(clusters.migration(namespace)?).await {
                 Err(MigrateError::Occupied { .. }) if self.services.is_empty() => {
                     occupied.push(namespace);
                 }
@@ -162,25 +163,25 @@ impl Row for PlanRow {
     }
 }
 
-/// What both clusters hold of a service.
+/// The result of comparing a service's records in both clusters.
 #[derive(Debug, Serialize)]
 struct VerifiedRow {
     service: String,
-    /// The revision that both are of.
+    /// The revision at which both clusters were compared.
     revision: u64,
     source_records: u64,
     source_digest: String,
     target_records: u64,
     target_digest: String,
-    /// How many records are not the same.
+    /// The number of records that differ.
     differing: usize,
-    /// The first of them.
+    /// The first few differences.
     differences: Vec<Difference>,
 }
 
 impl VerifiedRow {
-    fn new(service: String, found: &Verified) -> Self {
-        let Verified { revision, source, target, differing, differences } = found;
+    fn new(service: String, comparison: &Verified) -> Self {
+        let Verified { revision, source, target, differing, differences } = comparison;
         Self {
             service,
             revision: *revision,
@@ -199,30 +200,32 @@ impl Row for VerifiedRow {
         &["SERVICE", "REVISION", "CHAINFIRE", "FLAREDB", "DIFFERENT", "DIGESTS"];
 
     fn cells(&self) -> Vec<String> {
-        // People compare the beginnings.
-        let start = |digest: &str| digest.chars().take(16).collect::<String>();
+        // A prefix is enough for a visual comparison.
+        let abbreviate = |digest: &str| digest.chars().take(16).collect::<String>();
         vec![
             self.service.clone(),
             self.revision.to_string(),
             self.source_records.to_string(),
             self.target_records.to_string(),
             self.differing.to_string(),
-            format!("{} {}", start(&self.source_digest), start(&self.target_digest)),
+            format!("{} {}", abbreviate(&self.source_digest), abbreviate(&self.target_digest)),
         ]
     }
 }
 
-/// Carries out a verb on moves.
-///
-/// # Errors
-/// When a cluster does not answer, or the move does not allow it; the message says what is in the way.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
-    let verb = match verb {
-        Verb::Copy(options) => return Box::pin(copy::run(options, context, output, timeout_s)).await,
-        Verb::Online(verb) => verb,
+/// Runs a `photon migrate` subcommand.
+pub(crate) async fn run(
+    command: Command,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
+    let command = match command {
+        Command::Copy(options) => return Box::pin(copy::run(options, context, output, timeout_s)).await,
+        Command::Online(command) => command,
     };
     let clusters = Clusters::new(context::load(context)?, Duration::from_secs(timeout_s))?;
-    match verb {
+    match command {
         Online::All { yes } => Box::pin(all::run(&clusters, yes)).await,
         Online::Plan(services) => {
             let plan = async |migration: Migration| migration.plan().await.map(PlanRow);
@@ -240,9 +243,11 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             clusters.explain_occupied(occupied).await?;
             Ok(output.rows(&rows)?)
         }
-        Online::Run(Move { service, metrics }) => {
+        Online::Run(RunArgs { service, metrics }) => {
             let migration = clusters.migration(service.namespace()?)?;
-            ended(progress::shown(&migration, metrics.as_deref(), migration.run()).await?)
+            report_final_phase(
+                progress::with_progress(&migration, metrics.as_deref(), migration.run()).await?,
+            )
         }
         Online::Pause(service) => {
             clusters.migration(service.namespace()?)?.pause().await?;
@@ -252,39 +257,39 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             ));
             Ok(())
         }
-        Online::Resume(Move { service, metrics }) => {
+        Online::Resume(RunArgs { service, metrics }) => {
             let migration = clusters.migration(service.namespace()?)?;
             migration.resume().await?;
-            match progress::shown(&migration, metrics.as_deref(), migration.run()).await {
+            match progress::with_progress(&migration, metrics.as_deref(), migration.run()).await {
                 Err(MigrateError::Locked { holder }) => {
                     remark(&format!("{holder} goes on"));
                     Ok(())
                 }
-                done => ended(done?),
+                result => report_final_phase(result?),
             }
         }
         Online::Verify(service) => {
-            let found = clusters.migration(service.namespace()?)?.verify().await?;
-            output.row(&VerifiedRow::new(service.service, &found))?;
-            Ok(found.check()?)
+            let comparison = clusters.migration(service.namespace()?)?.verify().await?;
+            output.row(&VerifiedRow::new(service.service, &comparison))?;
+            Ok(comparison.check()?)
         }
         Online::Rollback(service) => {
             let migration = clusters.migration(service.namespace()?)?;
-            ended(progress::shown(&migration, None, migration.roll_back()).await?)
+            report_final_phase(progress::with_progress(&migration, None, migration.roll_back()).await?)
         }
         Online::Complete { service, yes } => {
-            let what = format!(
+            let warning = format!(
                 "This deletes {}'s records in ChainFire, and makes a rollback impossible.",
                 service.service
             );
-            confirm(&what, yes, Alone::Done)?;
+            confirm(&warning, yes, NonInteractive::Done)?;
             let migration = clusters.migration(service.namespace()?)?;
-            ended(progress::shown(&migration, None, migration.complete()).await?)
+            report_final_phase(progress::with_progress(&migration, None, migration.complete()).await?)
         }
     }
 }
 
-fn ended(phase: Phase) -> Result<()> {
+fn report_final_phase(phase: Phase) -> Result<()> {
     remark(match phase {
         Phase::Untouched => "the records are in ChainFire, with everything that was written since",
         Phase::Copying => "the service works with ChainFire again, and the copy was discarded",
@@ -302,14 +307,14 @@ struct Clusters {
 
 impl Clusters {
     fn new(context: Context, timeout: Duration) -> Result<Self> {
-        for (endpoints, what) in
+        for (endpoints, cluster) in
             [(&context.chainfire_endpoints, "chainfire"), (&context.flaredb_endpoints, "flaredb")]
         {
             if endpoints.is_empty() {
-                let missing = format!(
-                    "the context has no {what}; add it: photon context update NAME --{what}-endpoint URL"
+                let message = format!(
+                    "the context has no {cluster}; add it: photon context update NAME --{cluster}-endpoint URL"
                 );
-                return Err(Misuse(missing).into());
+                return Err(Misuse(message).into());
             }
         }
         Ok(Self { credentials: Credentials::read(&context)?, context, timeout })
@@ -319,7 +324,7 @@ impl Clusters {
         self.credentials.flaredb(self.context.flaredb_endpoints.clone(), self.timeout)
     }
 
-    async fn chainfire_keys(&self, service: Namespace) -> Result<i64> {
+    async fn count_chainfire_keys(&self, service: Namespace) -> Result<i64> {
         let client = self.credentials.chainfire(self.context.chainfire_endpoints.clone(), self.timeout)?;
         let (key, range_end) = KeyRange::prefix(service.prefix.as_bytes().to_vec()).into_request();
         let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
@@ -330,7 +335,7 @@ impl Clusters {
     async fn explain_occupied(&self, services: Vec<Namespace>) -> Result<()> {
         for service in services {
             let name = service.name;
-            remark(&match self.chainfire_keys(service).await? {
+            remark(&match self.count_chainfire_keys(service).await? {
                 0 => format!("{name} works with FlareDB already: nothing to move"),
                 _ => format!(
                     "{name} has records in both ChainFire and FlareDB; see: photon migrate plan {name}"
@@ -356,42 +361,44 @@ mod tests {
 
     use super::*;
 
-    /// Two clusters, neither of which is asked anything.
+    /// Returns two placeholder clusters, which the tests never contact.
     fn clusters() -> Clusters {
-        let folder = tempfile::tempdir().unwrap();
-        let (ca, token_file) = (folder.path().join("ca.crt"), folder.path().join("ada.token"));
+        let dir = tempfile::tempdir().unwrap();
+        let ca = dir.path().join("ca.crt");
+        let token_file = dir.path().join("ada.token");
         fs::write(&ca, "").unwrap();
         fs::write(&token_file, Token::generate().expose()).unwrap();
         let endpoints = vec!["http://127.0.0.1:1".to_owned()];
-        let (flaredb_endpoints, chainfire_endpoints) = (endpoints.clone(), endpoints);
+        let flaredb_endpoints = endpoints.clone();
+        let chainfire_endpoints = endpoints;
         let context =
             Context { flaredb_endpoints, chainfire_endpoints, ca, token_file, ..Context::default() };
         Clusters::new(context, Duration::from_secs(1)).unwrap()
     }
 
-    /// The numbers of records that are shown where the second service that is asked for has one, and the others none.
-    async fn shown(services: &[&str]) -> Vec<u64> {
+    /// Returns the listed record counts when only the second queried service has a record.
+    async fn listed_counts(services: &[&str]) -> Vec<u64> {
         let services = Services { services: services.iter().copied().map(str::to_owned).collect() };
-        let asked = Cell::new(0);
+        let calls = Cell::new(0);
         let count = async |_migration: Migration| {
-            asked.set(asked.get() + 1);
-            Ok::<_, MigrateError>(u64::from(asked.get() == 2))
+            calls.set(calls.get() + 1);
+            Ok::<_, MigrateError>(u64::from(calls.get() == 2))
         };
         services.rows(&clusters(), count, |records| *records > 0).await.unwrap().0
     }
 
     #[tokio::test]
-    async fn service_without_records_is_shown_to_nobody_but_who_names_it() {
-        assert_eq!(shown(&[]).await, [1]);
-        assert_eq!(shown(&["flashdns"]).await, [0]);
+    async fn empty_service_is_listed_only_when_named() {
+        assert_eq!(listed_counts(&[]).await, [1]);
+        assert_eq!(listed_counts(&["flashdns"]).await, [0]);
     }
 
     #[tokio::test]
-    async fn service_that_works_with_flaredb_already_keeps_nobody_from_seeing_the_others() {
-        let asked = Cell::new(0_u64);
+    async fn service_already_in_flaredb_does_not_fail_listing() {
+        let calls = Cell::new(0_u64);
         let count = async |_migration: Migration| {
-            asked.set(asked.get() + 1);
-            match asked.get() {
+            calls.set(calls.get() + 1);
+            match calls.get() {
                 1 => Err(MigrateError::Occupied { namespace: "fiberlb".to_owned(), records: 7 }),
                 records => Ok(records),
             }

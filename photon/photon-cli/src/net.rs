@@ -1,8 +1,9 @@
-//! `photon net`: networks, who is in them, and who may send what to whom.
+//! `photon net`: networks, subnets, ports, routers and security groups.
 //!
-//! Whatever changes something waits until every machine works by it, and says for which ones it waits. What machines make of a port is
-//! told by `photon net show` and `photon net port show`, in their own words. `photon net why` says what stops packets, `photon net trace` what
-//! the program really does with one, and `photon net flows` what has become of others.
+//! A command that changes something waits until every node has applied the change, and shows which nodes are
+//! pending. `photon net show` and `photon net port show` print the status that nodes report for a port.
+//! `photon net why` explains what blocks traffic, `photon net trace` runs a test packet through the real data
+//! path, and `photon net flows` shows flow logs.
 
 mod access;
 mod address_group;
@@ -33,7 +34,10 @@ use tonic::{Response, Status};
 
 use crate::{
     connect::{FiberLb, PrismNet},
-    service::{self, Owner, Unserved, addresses, after, all, called, change, duration::span, names},
+    service::{
+        self, NotApplied, ProjectScope, addresses, change, collect_pages, duration::parse_duration,
+        name_or_id, names, partial_success_note,
+    },
 };
 
 const CREATE_EXAMPLES: &str = "Examples:
@@ -96,7 +100,7 @@ const FLOATING_IP_EXAMPLES: &str = "Examples:
   photon net floating-ip list
   photon net floating-ip release 192.0.2.10";
 
-const MACHINE_EXAMPLES: &str = "Examples:
+const NODE_EXAMPLES: &str = "Examples:
   photon net machine list
   photon net machine remove host-3";
 
@@ -125,13 +129,13 @@ const GRAPH_EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub(crate) struct Net {
     #[command(flatten)]
-    owner: Owner,
+    owner: ProjectScope,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Create a network with its subnets.
     #[command(after_help = CREATE_EXAMPLES)]
     Create(network::Create),
@@ -142,10 +146,12 @@ enum Verb {
         /// Network name or ID.
         network: String,
     },
-    /// Check reachability between ports and name the rule, route or missing resource that blocks it. Sends no packets.
+    /// Check reachability between ports and name the rule, route or missing resource that blocks it. Sends no
+    /// packets.
     #[command(after_help = WHY_EXAMPLES)]
     Why(why::Why),
-    /// Trace a test packet through the real data path and show each decision. Delivers nothing and changes no state. Operators only.
+    /// Trace a test packet through the real data path and show each decision. Delivers nothing and changes no
+    /// state. Operators only.
     #[command(after_help = TRACE_EXAMPLES)]
     Trace(trace::Trace),
     /// Show flow logs: allowed flows with their matching rules, and denied traffic.
@@ -160,11 +166,12 @@ enum Verb {
     Delete(network::Delete),
     /// Manage subnets.
     #[command(subcommand, after_help = SUBNET_EXAMPLES)]
-    Subnet(subnet::SubnetVerb),
+    Subnet(subnet::SubnetCommand),
     /// Manage ports (virtual network interfaces).
     #[command(subcommand, after_help = PORT_EXAMPLES)]
-    Port(port::PortVerb),
-    /// Attach a port to a network namespace or virtual machine, and wait until it is active on every node. Operators only.
+    Port(port::PortCommand),
+    /// Attach a port to a network namespace or virtual machine, and wait until it is active on every node.
+    /// Operators only.
     #[command(after_help = PLUG_EXAMPLES)]
     Plug(plug::Plug),
     /// Detach a port. It keeps its addresses. Operators only.
@@ -178,61 +185,61 @@ enum Verb {
     Access(access::Command),
     /// Manage security groups and their rules.
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
-    Group(group::GroupVerb),
+    Group(group::GroupCommand),
     /// Manage address groups (named address sets for rules).
     #[command(subcommand, after_help = ADDRESS_GROUP_EXAMPLES)]
-    AddressGroup(address_group::AddressGroupVerb),
+    AddressGroup(address_group::AddressGroupCommand),
     /// Manage routers, which connect subnets to each other and to external networks.
     #[command(subcommand, after_help = ROUTER_EXAMPLES)]
-    Router(router::RouterVerb),
+    Router(router::RouterCommand),
     /// Manage floating IPs (external addresses that can move between ports).
     #[command(subcommand, after_help = FLOATING_IP_EXAMPLES)]
-    FloatingIp(floating_ip::FloatingIpVerb),
+    FloatingIp(floating_ip::FloatingIpCommand),
     /// Encrypt guest traffic between nodes with WireGuard. Operators only.
     #[command(subcommand, after_help = encryption::EXAMPLES)]
     Encryption(encryption::Command),
     /// List network nodes, or remove a lost one.
-    #[command(subcommand, after_help = MACHINE_EXAMPLES)]
-    Machine(machine::MachineVerb),
+    #[command(subcommand, after_help = NODE_EXAMPLES)]
+    Machine(machine::NodeCommand),
 }
 
-/// What every verb works with.
+/// The client, project and output format shared by all subcommands.
 type Session = service::Session<PrismNet>;
 
-/// Carries out a verb on networks.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Runs a `photon net` subcommand.
 pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let session =
         Session { client: PrismNet::connect(context, timeout_s)?, project: net.owner.project, output };
-    match net.verb {
-        Verb::Create(wanted) => network::create(wanted, &session).await,
-        Verb::List => network::list(&session).await,
-        Verb::Show { network } => show::network(&network, &session).await,
-        Verb::Why(asked) => why::run(asked, &session, || FiberLb::connect(context, timeout_s)).await,
-        Verb::Connect(wanted) => tunnel::run(wanted, &session).await,
-        Verb::Defaults(wanted) => defaults::run(wanted, &session).await,
-        Verb::Access(command) => access::run(command, &session).await,
-        Verb::Trace(wanted) => trace::run(wanted, &session).await,
-        Verb::Flows(wanted) => flows::run(wanted, &session).await,
-        Verb::Graph(wanted) => graph::run(wanted, &session).await,
-        Verb::Update(wanted) => network::update(wanted, &session).await,
-        Verb::Delete(wanted) => network::delete(wanted, &session).await,
-        Verb::Subnet(verb) => subnet::run(verb, &session).await,
-        Verb::Port(verb) => port::run(verb, &session).await,
-        Verb::Plug(wanted) => plug::plug(wanted, &session).await,
-        Verb::Unplug(wanted) => plug::unplug(wanted, &session).await,
-        Verb::Group(verb) => group::run(verb, &session).await,
-        Verb::AddressGroup(verb) => address_group::run(verb, &session).await,
-        Verb::Router(verb) => router::run(verb, &session).await,
-        Verb::FloatingIp(verb) => floating_ip::run(verb, &session).await,
-        Verb::Encryption(command) => encryption::run(command, &session).await,
-        Verb::Machine(verb) => machine::run(verb, &session).await,
+    match net.command {
+        Command::Create(args) => network::create(args, &session).await,
+        Command::List => network::list(&session).await,
+        Command::Show { network } => show::network(&network, &session).await,
+        Command::Why(args) => why::run(args, &session, || FiberLb::connect(context, timeout_s)).await,
+        Command::Connect(args) => tunnel::run(args, &session).await,
+        Command::Defaults(args) => defaults::run(args, &session).await,
+        Command::Access(command) => access::run(command, &session).await,
+        Command::Trace(args) => trace::run(args, &session).await,
+        Command::Flows(args) => flows::run(args, &session).await,
+        Command::Graph(args) => graph::run(args, &session).await,
+        Command::Update(args) => network::update(args, &session).await,
+        Command::Delete(args) => network::delete(args, &session).await,
+        Command::Subnet(command) => subnet::run(command, &session).await,
+        Command::Port(command) => port::run(command, &session).await,
+        Command::Plug(args) => plug::plug(args, &session).await,
+        Command::Unplug(args) => plug::unplug(args, &session).await,
+        Command::Group(command) => group::run(command, &session).await,
+        Command::AddressGroup(command) => address_group::run(command, &session).await,
+        Command::Router(command) => router::run(command, &session).await,
+        Command::FloatingIp(command) => floating_ip::run(command, &session).await,
+        Command::Encryption(command) => encryption::run(command, &session).await,
+        Command::Machine(command) => machine::run(command, &session).await,
     }
 }
 
-/// What a call was answered with. Otherwise, `what` says what did not happen.
-fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    convert::WORDS.answer(answered, what)
+/// Unwraps an RPC response. An error is rewritten in the CLI's terms and gets `error_context` as its context.
+fn check_response<T>(
+    result: Result<Response<T>, Status>,
+    error_context: impl FnOnce() -> String,
+) -> Result<T> {
+    convert::TRANSLATION.check_response(result, error_context)
 }

@@ -1,4 +1,4 @@
-//! `photon node`: the machines of the cloud.
+//! `photon node`: manages the nodes of the cloud.
 
 mod drain;
 mod list;
@@ -12,7 +12,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use photon_join::cloud::NodeRequest;
 use photon_projects::{EditError, Editor, Machine};
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 
 use crate::{
     connect::nodes,
@@ -23,18 +23,18 @@ use crate::{
     project,
 };
 
-/// Subcommands that need a working cloud, and the one that does not.
+/// Subcommands for nodes. All but `recover` need a running cloud.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
-    Online(Verb),
+    Online(OnlineCommand),
     /// Recover from permanent quorum loss: make this stopped node the only voter, keeping its data.
     Recover(crate::restore::Recover),
 }
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum OnlineCommand {
     /// List nodes.
     List,
     /// Prepare a node for temporary shutdown: check quorum, migrate its instances and cordon it.
@@ -58,7 +58,8 @@ pub(crate) enum Verb {
         /// Node name or number.
         node: String,
     },
-    /// Remove a node, running or not, and invalidate its certificates. If it was a FlareDB and ChainFire voter, a standby replaces it.
+    /// Remove a node, running or not, and invalidate its certificates. If it was a FlareDB and ChainFire
+    /// voter, a standby replaces it.
     Remove {
         /// Node name or number.
         node: String,
@@ -68,64 +69,66 @@ pub(crate) enum Verb {
     },
 }
 
-/// The machine that a verb is about, in its cloud.
-struct Meant<'a> {
-    machine: Machine,
+/// The node that a command acts on, with the other nodes and access to the cloud.
+struct TargetNode<'a> {
+    node: Machine,
     others: Vec<Machine>,
     editor: Editor,
     context: &'a Context,
     timeout_s: u64,
 }
 
-impl Meant<'_> {
+impl TargetNode<'_> {
     fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout_s)
     }
 }
 
-/// Carries out a verb on machines.
-///
-/// # Errors
-/// When the context has no FlareDB, it does not answer, or it refuses the change.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+/// Runs a `photon node` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
+/// rejects the change.
+pub(crate) async fn run(
+    command: OnlineCommand,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     let context = context::load(context)?;
-    let find = async |named: &str| {
-        let editor = project::open(&context, timeout_s).await?.ok_or_else(|| missing(named))?;
+    let find = async |name: &str| {
+        let editor = project::open(&context, timeout_s).await?.ok_or_else(|| node_not_found(name))?;
         let mut others = editor.machines().await?;
-        let at = others.iter().position(|machine| machine.is_called(named)).ok_or_else(|| missing(named))?;
-        anyhow::Ok(Meant { machine: others.remove(at), others, editor, context: &context, timeout_s })
+        let index =
+            others.iter().position(|node| node.is_called(name)).ok_or_else(|| node_not_found(name))?;
+        anyhow::Ok(TargetNode { node: others.remove(index), others, editor, context: &context, timeout_s })
     };
-    match verb {
-        Verb::List => list::run(&context, output, timeout_s).await,
-        Verb::Maintenance { node, cancel } => maintenance::run(&find(&node).await?, cancel).await,
-        // ChainFire takes a certificate, which only nodes have.
-        Verb::Promote { node } if is_login(&context) => Ok(report(
-            &nodes::at_voter(&context, "")?.promote_node(NodeRequest { node }).await?.into_inner().message,
-        )?),
-        Verb::Drain { node, cancel } => drain::run(&find(&node).await?, cancel).await,
-        Verb::Promote { node } => voters::promote(&find(&node).await?).await,
-        Verb::Remove { node, yes } => {
-            let meant = find(&node).await?;
-            let name = &meant.machine.name;
+    match command {
+        OnlineCommand::List => list::run(&context, output, timeout_s).await,
+        OnlineCommand::Maintenance { node, cancel } => maintenance::run(&find(&node).await?, cancel).await,
+        // ChainFire requires a client certificate, which only nodes have, so delegate to a voter.
+        OnlineCommand::Promote { node } if is_login(&context) => {
+            let mut client = nodes::client_for_voter(&context, "")?;
+            let response = client.promote_node(NodeRequest { node }).await?;
+            Ok(report(&response.into_inner().message)?)
+        }
+        OnlineCommand::Drain { node, cancel } => drain::run(&find(&node).await?, cancel).await,
+        OnlineCommand::Promote { node } => voters::promote(&find(&node).await?).await,
+        OnlineCommand::Remove { node, yes } => {
+            let target = find(&node).await?;
+            let name = &target.node.name;
             confirm(
                 &format!("This removes {name} from the cloud, and revokes its certificates."),
                 yes,
-                Alone::Done,
+                NonInteractive::Done,
             )?;
             if !is_login(&context) {
-                return remove::run(&meant).await;
+                return remove::run(&target).await;
             }
-            Ok(report(
-                &nodes::at_voter(&context, name)?
-                    .remove_node(NodeRequest { node })
-                    .await?
-                    .into_inner()
-                    .message,
-            )?)
+            let mut client = nodes::client_for_voter(&context, name)?;
+            let response = client.remove_node(NodeRequest { node }).await?;
+            Ok(report(&response.into_inner().message)?)
         }
     }
 }
 
-fn missing(node: &str) -> EditError {
+fn node_not_found(node: &str) -> EditError {
     EditError::Missing { what: "node", name: node.to_owned() }
 }

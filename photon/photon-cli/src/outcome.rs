@@ -1,4 +1,5 @@
-//! Output of commands without rows: sentences, or with `--output json` one object, `{"message": …}`.
+//! Result messages of commands that print no rows: plain lines, or a single `{"message": …}` object with
+//! `--output json`.
 
 use std::{
     io,
@@ -7,25 +8,29 @@ use std::{
 
 use photon_runtime::output::{Output, line};
 
-/// Set while JSON is wanted.
-static COLLECTED: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
+/// The buffered messages. Initialized only for JSON output.
+static BUFFERED_MESSAGES: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
 
-/// Says what was done.
-pub(crate) fn report(sentence: &str) -> io::Result<()> {
-    let Some(collected) = COLLECTED.get() else { return line(sentence) };
-    collected.lock().unwrap_or_else(PoisonError::into_inner).push(sentence.to_owned());
+/// Prints a result message, or buffers it if the output format is JSON.
+pub(crate) fn report(message: &str) -> io::Result<()> {
+    let Some(buffer) = BUFFERED_MESSAGES.get() else { return line(message) };
+    buffer.lock().unwrap_or_else(PoisonError::into_inner).push(message.to_owned());
     Ok(())
 }
 
-/// Runs a command, and prints what it has reported in the format that is wanted.
-pub(crate) fn in_format(output: Output, command: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// Runs `command` and prints its [`report`] messages in the format `output`.
+pub(crate) fn run_with_format(
+    output: Output,
+    command: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     if output == Output::Table {
         return command();
     }
-    let (collected, done) = (COLLECTED.get_or_init(Mutex::default), command());
-    let message = collected.lock().unwrap_or_else(PoisonError::into_inner).join("\n");
+    let buffer = BUFFERED_MESSAGES.get_or_init(Mutex::default);
+    let result = command();
+    let message = buffer.lock().unwrap_or_else(PoisonError::into_inner).join("\n");
     if !message.is_empty() {
         line(&serde_json::to_string_pretty(&serde_json::json!({ "message": message }))?)?;
     }
-    done
+    result
 }

@@ -1,9 +1,16 @@
-//! `photon pki`: the cloud's own certificate authority in one folder, and the tokens of its people.
+//! `photon pki`: manages the cloud's certificate authority and user tokens in one directory.
 //!
-//! The folder has `ca.crt` and `ca.key`, `cluster` (the cloud's name), `<service>-<node>.crt` and `.key`,
-//! `user-<name>.crt` and `.key`, `tokens.toml` (hashes, for the servers), `<name>.token` (the secret, for its owner) and
-//! `sealing.toml` (the keys of stored secrets, for the servers that store some). Whatever is secret is
-//! readable by its owner only. An authority that is there is never replaced: every certificate would be void.
+//! The directory contains:
+//! - `ca.crt` and `ca.key`
+//! - `cluster`: the cloud's name
+//! - `<service>-<node>.crt` and `.key`
+//! - `user-<name>.crt` and `.key`
+//! - `tokens.toml`: token hashes, for the servers
+//! - `<name>.token`: the token itself, for its owner
+//! - `sealing.toml`: the keys with which servers encrypt stored secrets
+//!
+//! Secret files are readable only by their owner. An existing CA is never replaced, because that would
+//! invalidate every certificate.
 
 use std::{
     borrow::Cow,
@@ -26,17 +33,18 @@ use crate::{failure::Misuse, outcome::report};
 
 /// Subcommands for the certificate authority.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum PkiCommand {
     /// Create a certificate authority, e.g. `photon pki init --dir pki --cluster photon`.
     Init(Init),
-    /// Issue a certificate, e.g. `photon pki issue --dir pki --service flaredb --node 1 --address db1.example.org`.
+    /// Issue a certificate, e.g. `photon pki issue --dir pki --service flaredb --node 1 --address
+    /// db1.example.org`.
     Issue(Issue),
     /// Create a user token, e.g. `photon pki token --dir pki --name ada --role viewer`.
     Token(NewToken),
     /// Create the key that services use to encrypt stored secrets from now on. Older keys still decrypt.
     SealingKey(NewSealingKey),
     /// Revoke a user token. Takes effect on each node that receives the new tokens.toml.
-    Revoke(Revoked),
+    Revoke(RevokeToken),
 }
 
 /// Specification of a certificate authority.
@@ -46,7 +54,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Cloud name, included in every certificate.
-    #[arg(long, value_name = "NAME", value_parser = name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     cluster: String,
     /// CA validity in days.
     #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=3_653))]
@@ -60,16 +68,16 @@ pub(crate) struct Issue {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// The service, e.g. flaredb.
-    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "user")]
+    #[arg(long, value_name = "NAME", value_parser = parse_name, required_unless_present = "user")]
     service: Option<String>,
     /// Node ID within the service, e.g. 1.
-    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "user")]
+    #[arg(long, value_name = "NAME", value_parser = parse_name, required_unless_present = "user")]
     node: Option<String>,
     /// DNS name or IP address of the process, without a port. Repeatable.
-    #[arg(long = "address", value_name = "HOST", required_unless_present = "user", value_parser = host)]
+    #[arg(long = "address", value_name = "HOST", required_unless_present = "user", value_parser = parse_host)]
     addresses: Vec<String>,
     /// Issue to this ChainFire user instead of a service.
-    #[arg(long, value_name = "NAME", value_parser = name, conflicts_with_all = ["service", "node", "addresses"])]
+    #[arg(long, value_name = "NAME", value_parser = parse_name, conflicts_with_all = ["service", "node", "addresses"])]
     user: Option<String>,
     /// Certificate validity in days.
     #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3_653))]
@@ -83,7 +91,7 @@ pub(crate) struct NewToken {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Token owner, as shown in the change log.
-    #[arg(long, value_name = "NAME", value_parser = name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     name: String,
     /// Role to grant.
     #[arg(long, value_enum)]
@@ -100,22 +108,22 @@ pub(crate) struct NewSealingKey {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Key name, recorded with every secret it encrypts.
-    #[arg(long, value_name = "NAME", value_parser = name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     name: String,
 }
 
-/// A token that is to end.
+/// The token to revoke.
 #[derive(Debug, Args)]
-pub(crate) struct Revoked {
+pub(crate) struct RevokeToken {
     /// CA directory.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Token owner.
-    #[arg(long, value_name = "NAME", value_parser = name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     name: String,
 }
 
-/// What a token's owner may do.
+/// The role that a token grants.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Role {
     /// All user operations.
@@ -133,26 +141,26 @@ impl From<Role> for photon_runtime::Role {
     }
 }
 
-/// Names end up in certificates and in names of files.
-fn name(text: &str) -> Result<String, String> {
-    no_secret(text)?;
+/// Validates a name for use in certificates and file names.
+fn parse_name(text: &str) -> Result<String, String> {
+    reject_secret(text)?;
     match Identity::new("cluster", text, "node") {
         Ok(_) => Ok(text.to_owned()),
         Err(_not_an_identity) => Err("expected up to 63 letters, digits, '.', '_' and '-'".to_owned()),
     }
 }
 
-/// A token that was pasted into the wrong place would be in a file's name, or in a certificate, for everybody to read.
-fn no_secret(text: &str) -> Result<(), String> {
+/// Rejects a token pasted by mistake, which would otherwise leak into a file name or a certificate.
+fn reject_secret(text: &str) -> Result<(), String> {
     match hide(text) {
         Cow::Borrowed(_) => Ok(()),
         Cow::Owned(_) => Err("expected a name, and this is a secret".to_owned()),
     }
 }
 
-/// What stands in a certificate as an address: no URL, and no port.
-fn host(text: &str) -> Result<String, String> {
-    no_secret(text)?;
+/// Validates a certificate's subject alternative name: a DNS name or IP address, without scheme or port.
+fn parse_host(text: &str) -> Result<String, String> {
+    reject_secret(text)?;
     let is_label = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'*');
     match text.parse::<IpAddr>().is_ok() || (!text.is_empty() && text.bytes().all(is_label)) {
         true => Ok(text.to_owned()),
@@ -160,27 +168,25 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Carries out a verb on the certificate authority.
-///
-/// # Errors
-/// When a file is there that must not be replaced, is missing, or cannot be written.
-pub(crate) fn run(verb: Verb) -> Result<()> {
-    match verb {
-        Verb::Init(init) => init.run(),
-        Verb::Issue(issue) => issue.run(),
-        Verb::Token(token) => token.run(),
-        Verb::Revoke(revoked) => revoked.run(),
-        Verb::SealingKey(key) => key.run(),
+/// Runs a `photon pki` subcommand.
+pub(crate) fn run(command: PkiCommand) -> Result<()> {
+    match command {
+        PkiCommand::Init(init) => init.run(),
+        PkiCommand::Issue(issue) => issue.run(),
+        PkiCommand::Token(token) => token.run(),
+        PkiCommand::Revoke(revoke) => revoke.run(),
+        PkiCommand::SealingKey(key) => key.run(),
     }
 }
 
 impl Init {
     fn run(self) -> Result<()> {
-        let (cert, key) = (self.dir.join("ca.crt"), self.dir.join("ca.key"));
-        if let Some(there) = [&cert, &key].into_iter().find(|file| file.exists()) {
-            let there = there.display();
+        let cert = self.dir.join("ca.crt");
+        let key = self.dir.join("ca.key");
+        if let Some(existing_file) = [&cert, &key].into_iter().find(|file| file.exists()) {
+            let existing_file = existing_file.display();
             return Err(Misuse(format!(
-                "{there} already exists, and replacing it invalidates every certificate; choose another --dir"
+                "{existing_file} already exists, and replacing it invalidates every certificate; choose another --dir"
             ))
             .into());
         }
@@ -195,28 +201,28 @@ impl Init {
 impl Issue {
     fn run(self) -> Result<()> {
         let ca = Issued {
-            cert_pem: read_authority(&self.dir, "ca.crt")?,
-            key_pem: read_authority(&self.dir, "ca.key")?,
+            cert_pem: read_ca_file(&self.dir, "ca.crt")?,
+            key_pem: read_ca_file(&self.dir, "ca.key")?,
         };
-        let (holder, issued) = match (&self.user, self.service.as_ref().zip(self.node.as_ref())) {
+        let (holder, certificate) = match (&self.user, self.service.as_ref().zip(self.node.as_ref())) {
             (Some(user), _) => {
                 (format!("user-{user}"), pki::issue_to_person(&ca, user, Validity::days(self.days)?)?)
             }
             (None, Some((service, node))) => {
-                (format!("{service}-{node}"), self.issue_to_process(&ca, service, node)?)
+                (format!("{service}-{node}"), self.issue_to_service(&ca, service, node)?)
             }
             (None, None) => {
                 return Err(Misuse("give the owner: --service and --node, or --user".to_owned()).into());
             }
         };
-        let file = |ending| self.dir.join(format!("{holder}.{ending}"));
-        write_private(&file("key"), &issued.key_pem)?;
-        write_public(&file("crt"), &issued.cert_pem)
+        let file = |extension| self.dir.join(format!("{holder}.{extension}"));
+        write_private(&file("key"), &certificate.key_pem)?;
+        write_public(&file("crt"), &certificate.cert_pem)
     }
 
-    fn issue_to_process(&self, ca: &Issued, service: &str, node: &str) -> Result<Issued> {
-        let cluster = read_authority(&self.dir, "cluster")?;
-        let (addresses, dns_names) = split(&self.addresses);
+    fn issue_to_service(&self, ca: &Issued, service: &str, node: &str) -> Result<Issued> {
+        let cluster = read_ca_file(&self.dir, "cluster")?;
+        let (addresses, dns_names) = split_hosts(&self.addresses);
         let leaf = Leaf {
             identity: Identity::new(cluster.trim(), service, node)?,
             dns_names,
@@ -227,80 +233,82 @@ impl Issue {
     }
 }
 
-/// The hashes that the servers have.
-const TOKENS: &str = "tokens.toml";
+/// The file of token hashes that the servers read.
+const TOKENS_FILE: &str = "tokens.toml";
 
-fn known_tokens(dir: &Path) -> Result<String> {
-    known(&dir.join(TOKENS))
+fn read_tokens_file(dir: &Path) -> Result<String> {
+    read_or_empty(&dir.join(TOKENS_FILE))
 }
 
-/// The text of a file, which is empty before there is one.
-fn known(known: &Path) -> Result<String> {
-    match read_text(known) {
+/// Reads a file, treating a missing file as empty.
+fn read_or_empty(path: &Path) -> Result<String> {
+    match read_text(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.with_context(|| format!("{} cannot be read", known.display())),
+        result => result.with_context(|| format!("{} cannot be read", path.display())),
     }
 }
 
 impl NewToken {
     fn run(self) -> Result<()> {
-        let known = self.dir.join(TOKENS);
-        let refused = |error| Misuse(format!("{}: {error}", known.display()));
+        let tokens_path = self.dir.join(TOKENS_FILE);
+        let to_misuse = |error| Misuse(format!("{}: {error}", tokens_path.display()));
         let file = self.dir.join(format!("{}.token", self.name));
-        let mut text = known_tokens(&self.dir)?;
-        // Whether there is one is not asked for: a new one is wanted in any case.
-        if let (true, Ok(without)) = (self.replace, remove_token(&text, &self.name)) {
-            text = without;
+        let mut text = read_tokens_file(&self.dir)?;
+        // `--replace` also succeeds if the user has no token yet.
+        if let (true, Ok(remaining)) = (self.replace, remove_token(&text, &self.name)) {
+            text = remaining;
         } else if remove_token(&text, &self.name).is_ok() {
-            let words = format!("{} has a token; --replace makes a new one and revokes it", self.name);
-            return Err(Misuse(words).into());
+            let message = format!("{} has a token; --replace makes a new one and revokes it", self.name);
+            return Err(Misuse(message).into());
         }
         let token = Token::generate();
-        let longer = add_token(&text, &self.name, &token, self.role.into()).map_err(refused)?;
-        // The secret first: a hash whose token nobody has would be refused as taken the next time.
+        let new_text = add_token(&text, &self.name, &token, self.role.into()).map_err(to_misuse)?;
+        // Write the token first. If only the hash were written, the token would be lost and a retry would be
+        // rejected as a duplicate.
         write_private(&file, &format!("{}\n", token.expose()))?;
-        write_private(&known, &longer)
+        write_private(&tokens_path, &new_text)
     }
 }
 
 impl NewSealingKey {
     fn run(self) -> Result<()> {
         let file = self.dir.join("sealing.toml");
-        let longer = add_sealing_key(&known(&file)?, &self.name);
-        let longer = longer.map_err(|error| Misuse(format!("{}: {error}", file.display())))?;
-        write_private(&file, &longer)
+        let new_text = add_sealing_key(&read_or_empty(&file)?, &self.name);
+        let new_text = new_text.map_err(|error| Misuse(format!("{}: {error}", file.display())))?;
+        write_private(&file, &new_text)
     }
 }
 
-impl Revoked {
+impl RevokeToken {
     fn run(self) -> Result<()> {
-        let known = self.dir.join(TOKENS);
-        let refused = |error| Misuse(format!("{}: {error}", known.display()));
-        let shorter = remove_token(&known_tokens(&self.dir)?, &self.name).map_err(refused)?;
-        write_private(&known, &shorter)?;
-        // Its owner may have taken it along.
-        let _gone = fs::remove_file(self.dir.join(format!("{}.token", self.name)));
+        let tokens_path = self.dir.join(TOKENS_FILE);
+        let to_misuse = |error| Misuse(format!("{}: {error}", tokens_path.display()));
+        let new_text = remove_token(&read_tokens_file(&self.dir)?, &self.name).map_err(to_misuse)?;
+        write_private(&tokens_path, &new_text)?;
+        // The owner may have moved the token file elsewhere.
+        let _result = fs::remove_file(self.dir.join(format!("{}.token", self.name)));
         Ok(())
     }
 }
 
-fn split(hosts: &[String]) -> (Vec<IpAddr>, Vec<String>) {
+fn split_hosts(hosts: &[String]) -> (Vec<IpAddr>, Vec<String>) {
     let addresses = hosts.iter().filter_map(|host| host.parse().ok()).collect();
     let names = hosts.iter().filter(|host| host.parse::<IpAddr>().is_err()).cloned().collect();
     (addresses, names)
 }
 
-fn read_authority(dir: &Path, file: &str) -> Result<String> {
+fn read_ca_file(dir: &Path, file: &str) -> Result<String> {
     let path = dir.join(file);
     match read_text(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let (dir, path) = (dir.display(), path.display());
+            let dir = dir.display();
+            let path = path.display();
             Err(Misuse(format!(
                 "{path} does not exist; create a CA: photon pki init --dir {dir} --cluster NAME"
             ))
             .into())
         }
-        read => read.with_context(|| format!("{} cannot be read", path.display())),
+        result => result.with_context(|| format!("{} cannot be read", path.display())),
     }
 }
 
@@ -320,15 +328,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_told_apart_into_addresses_and_names() {
+    fn hosts_split_into_addresses_and_names() {
         let hosts = ["127.0.0.1", "::1", "localhost", "db1.example.org"].map(str::to_owned);
-        let (addresses, names) = split(&hosts);
+        let (addresses, names) = split_hosts(&hosts);
         assert_eq!(addresses, ["127.0.0.1".parse::<IpAddr>().unwrap(), "::1".parse().unwrap()]);
         assert_eq!(names, ["localhost", "db1.example.org"]);
     }
 
     #[test]
-    fn address_is_a_host_and_no_url() {
+    fn host_rejects_urls_and_ports() {
         for (text, accepted) in [
             ("10.0.0.1", true),
             ("::1", true),
@@ -337,16 +345,16 @@ mod tests {
             ("10.0.0.1:7001", false),
             ("", false),
         ] {
-            assert_eq!(host(text).is_ok(), accepted, "{text}");
+            assert_eq!(parse_host(text).is_ok(), accepted, "{text}");
         }
     }
 
     #[test]
-    fn names_cannot_leave_the_folder() {
+    fn name_rejects_path_traversal() {
         for (text, accepted) in
             [("admin", true), ("db-1.a_b", true), ("../x", false), ("a/b", false), ("", false)]
         {
-            assert_eq!(name(text).is_ok(), accepted, "{text}");
+            assert_eq!(parse_name(text).is_ok(), accepted, "{text}");
         }
     }
 }

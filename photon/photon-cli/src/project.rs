@@ -1,4 +1,4 @@
-//! `photon project`: what people use together, and others do not see.
+//! `photon project`: manages projects, which isolate one team's resources from those of others.
 
 mod delete;
 mod limits;
@@ -21,7 +21,7 @@ use crate::{
 
 /// Subcommands for projects.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum ProjectCommand {
     /// Create a project, e.g. `photon project create shop`.
     Create {
         /// Project name: up to 64 letters, digits, '-', '_' and '.'.
@@ -36,8 +36,8 @@ pub(crate) enum Verb {
     },
     /// Set a project's quotas and budgets; see `photon project show`. Existing resources over quota are kept.
     Limit(Box<limits::Limit>),
-    /// Delete a project with its tokens and domain grants. It must have no buckets, access keys, load balancers, networks, routers, floating IPs, instances,
-    /// volumes, images, instance backups or DNS zones.
+    /// Delete a project with its tokens and domain grants. It must have no buckets, access keys, load
+    /// balancers, networks, routers, floating IPs, instances, volumes, images, instance backups or DNS zones.
     Delete {
         /// Project name or ID.
         project: String,
@@ -75,18 +75,21 @@ impl Row for ProjectRow {
     }
 }
 
-/// Carries out a verb on projects.
-///
-/// # Errors
-/// When the context has no FlareDB, it does not answer, or it refuses the change.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+/// Runs a `photon project` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
+/// rejects the change.
+pub(crate) async fn run(
+    command: ProjectCommand,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     let context = context::load(context)?;
-    match verb {
-        Verb::Create { name } => {
-            let created = create(&context, timeout_s).await?.create_project(&name).await?;
-            Ok(output.row(&ProjectRow::from(created))?)
+    match command {
+        ProjectCommand::Create { name } => {
+            let project = open_or_create(&context, timeout_s).await?.create_project(&name).await?;
+            Ok(output.row(&ProjectRow::from(project))?)
         }
-        Verb::List => {
+        ProjectCommand::List => {
             let projects = match open(&context, timeout_s).await? {
                 Some(editor) => editor.projects().await?,
                 None => vec![Project::default()],
@@ -94,24 +97,22 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
             let rows: Vec<_> = projects.into_iter().map(ProjectRow::from).collect();
             Ok(output.rows(&rows)?)
         }
-        Verb::Rename { project, name } => {
+        ProjectCommand::Rename { project, name } => {
             let editor = open(&context, timeout_s).await?;
             let editor =
                 editor.ok_or_else(|| EditError::Missing { what: "project", name: project.clone() })?;
-            Ok(output.row(&ProjectRow::from(editor.rename_project(&project, &name).await?))?)
+            let renamed_project = editor.rename_project(&project, &name).await?;
+            Ok(output.row(&ProjectRow::from(renamed_project))?)
         }
-        Verb::Show { project } => {
+        ProjectCommand::Show { project } => {
             limits::show(&project.unwrap_or_default(), &context, timeout_s, output).await
         }
-        Verb::Limit(limit) => limits::limit(*limit, &context, timeout_s, output).await,
-        Verb::Delete { project, yes } => delete::run(&project, yes, &context, timeout_s).await,
+        ProjectCommand::Limit(limit) => limits::limit(*limit, &context, timeout_s, output).await,
+        ProjectCommand::Delete { project, yes } => delete::run(&project, yes, &context, timeout_s).await,
     }
 }
 
-/// The projects and tokens of a cloud, if anybody has made any yet.
-///
-/// # Errors
-/// When the context has no FlareDB, or it does not answer.
+/// Opens the store of projects and tokens. Returns `None` if its namespace has not been created yet.
 pub(crate) async fn open(context: &Context, timeout_s: u64) -> Result<Option<Editor>> {
     match connect(context, timeout_s, false).await? {
         Ok(editor) => Ok(Some(editor)),
@@ -120,11 +121,8 @@ pub(crate) async fn open(context: &Context, timeout_s: u64) -> Result<Option<Edi
     }
 }
 
-/// The same for who is about to make some.
-///
-/// # Errors
-/// Also when the caller may not write them.
-pub(crate) async fn create(context: &Context, timeout_s: u64) -> Result<Editor> {
+/// Like [`open`], but creates the namespace if it is missing, which requires write access.
+pub(crate) async fn open_or_create(context: &Context, timeout_s: u64) -> Result<Editor> {
     Ok(connect(context, timeout_s, true).await??)
 }
 
@@ -133,10 +131,10 @@ async fn connect(context: &Context, timeout_s: u64, create: bool) -> Result<Resu
     Ok(store.map(|store| Editor::new(Arc::new(store))))
 }
 
-/// The FlareDB of a context.
+/// Returns a client for the context's FlareDB.
 pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
     let voters = failover::roster(context).into_iter().filter(|node| node.voter);
-    let endpoints = failover::extended(context.flaredb_endpoints.clone(), voters);
+    let endpoints = failover::with_node_endpoints(context.flaredb_endpoints.clone(), voters);
     if endpoints.is_empty() && crate::login::is_login(context) {
         return Err(Misuse(
             "this needs an operator; to log in as one, type at a voter: photon login --print".to_owned(),
@@ -144,10 +142,10 @@ pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
         .into());
     }
     if endpoints.is_empty() {
-        let words = "the context has no FlareDB, which keeps projects and their tokens. A cloud without it has the project \
+        let message = "the context has no FlareDB, which keeps projects and their tokens. A cloud without it has the project \
                      default alone, and operators by photon pki token. If it has one: photon context update NAME \
                      --flaredb-endpoint URL";
-        return Err(Misuse(words.to_owned()).into());
+        return Err(Misuse(message.to_owned()).into());
     }
     Credentials::read(context)?.flaredb(endpoints, Duration::from_secs(timeout_s))
 }

@@ -1,6 +1,7 @@
 //! `photon restore` and `photon node recover`.
 //!
-//! A restore takes users' records back, but not the infrastructure: which nodes and disks there are stays as it is now.
+//! A restore rolls back users' records but not the infrastructure: the current set of nodes and disks is
+//! kept.
 
 mod backends;
 mod in_place;
@@ -12,7 +13,7 @@ use std::{net::IpAddr, path::PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use photon_up::{
     Servers,
     admin::Workspace,
@@ -20,7 +21,7 @@ use photon_up::{
 };
 
 use crate::{
-    backup::{Access, archive::Archive, shown_time, stores::Stores},
+    backup::{AccessOptions, archive::Archive, format_time, stores::Stores},
     failure::Misuse,
     outcome::report,
 };
@@ -29,13 +30,13 @@ pub(crate) const EXAMPLES: &str = "Examples:
   photon restore /mnt/backups/NAME.tar.age --passphrase-file /root/passphrase
   photon restore NAME.tar.age --passphrase-file passphrase --address 10.0.0.9
 Run it on a voter of the running cloud, or on a new host before its first `photon up`.";
-/// What the node of a cloud with one host is called.
-const SOLE_NODE: &str = "node-1";
-const NEXT: &str = "Start the node with `photon up`, or `photon up --install`.";
-const ORPHANS: &str =
+/// The node name in a single-node cloud.
+const SINGLE_NODE_NAME: &str = "node-1";
+const START_HINT: &str = "Start the node with `photon up`, or `photon up --install`.";
+const ORPHANS_HINT: &str =
     "For data that is newer than the backup, see `photon storage orphan list` and `photon vm orphan list`.";
 
-/// Which backup is restored, and where.
+/// Arguments of `photon restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     /// A file, or s3://BUCKET/KEY.
@@ -43,23 +44,25 @@ pub(crate) struct Restore {
     /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Rebuild this stopped node as the only voter, even if it already has a cloud. Its databases and keys are moved aside.
+    /// Rebuild this stopped node as the only voter, even if it already has a cloud. Its databases and keys
+    /// are moved aside.
     #[arg(long)]
     rebuild: bool,
     /// On a new host: the address advertised to other nodes. Default: that of the node that took the backup.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
-    /// On a new host: the node name, whose instances it takes over. Default: that of the node that took the backup.
+    /// On a new host: the node name, whose instances it takes over. Default: that of the node that took the
+    /// backup.
     #[arg(long, value_name = "NAME", requires = "address")]
     name: Option<String>,
     /// Skip confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    access: Access,
+    access: AccessOptions,
 }
 
-/// Which node has survived.
+/// Arguments of `photon node recover`.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Data directory, as passed to `photon up --data`.
@@ -78,11 +81,11 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
         Misuse("this folder has a cloud; --address needs --rebuild".to_owned())
     );
     let archive = Archive::open(&workspace, &restore.backup, &restore.access).await?;
-    let time = shown_time(archive.manifest.created_unix_ms);
+    let time = format_time(archive.manifest.created_unix_ms);
     if is_in_place {
         let skipped = Box::pin(in_place::run(&workspace, &archive, &restore)).await?;
         let exceptions: String = skipped.into_keys().flat_map(|name| [", except for ", name]).collect();
-        return Ok(report(&format!("The cloud is as it was at {time}{exceptions}.\n{ORPHANS}"))?);
+        return Ok(report(&format!("The cloud is as it was at {time}{exceptions}.\n{ORPHANS_HINT}"))?);
     }
     if workspace.has_cloud() {
         confirm(
@@ -90,30 +93,30 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
                 "This replaces the cloud of this node by the backup of {time}, without its other voters."
             ),
             restore.yes,
-            Alone::Refused,
+            NonInteractive::Refused,
         )?;
     }
     Box::pin(rebuild(&workspace, &archive, &restore)).await?;
-    Ok(report(&format!("This node has the cloud as it was at {time}. {NEXT}\n{ORPHANS}"))?)
+    Ok(report(&format!("This node has the cloud as it was at {time}. {START_HINT}\n{ORPHANS_HINT}"))?)
 }
 
 async fn rebuild(workspace: &Workspace, archive: &Archive, restore: &Restore) -> Result<()> {
     let Archive { manifest, flaredb, chainfire } = archive;
-    let name = restore.name.as_deref().or(manifest.node.as_deref()).unwrap_or(SOLE_NODE);
+    let name = restore.name.as_deref().or(manifest.node.as_deref()).unwrap_or(SINGLE_NODE_NAME);
     let address = restore.address.or_else(|| manifest.node.as_ref().map(|_| manifest.address));
     let keys = manifest
         .keys
         .iter()
         .map(|(name, text)| photon_join::File { name: name.clone(), contents: text.clone().into() });
     let keys: Vec<_> = keys.collect();
-    let from = Rebuild {
+    let source = Rebuild {
         node: address.map(|address| (name, address)),
         keys: &keys,
         edits: &manifest.edits,
         flaredb,
         chainfire,
     };
-    let recovery = Recovery::rebuild(workspace, &from)?;
+    let recovery = Recovery::rebuild(workspace, &source)?;
     let stores = backends::rebuild(&recovery.admin, archive).await?;
     records::forget_pending_uploads(&stores).await?;
     nodes::replace_voters(&stores, Some(manifest.address)).await?;
@@ -124,11 +127,11 @@ async fn rebuild(workspace: &Workspace, archive: &Archive, restore: &Restore) ->
 pub(crate) async fn recover(Recover { data, yes }: Recover, servers: Servers) -> Result<()> {
     let workspace = Workspace::open(data.as_deref(), servers)?;
     let warning = "This removes all other voters for good. Changes that only they have stored are lost.";
-    confirm(warning, yes, Alone::Refused)?;
+    confirm(warning, yes, NonInteractive::Refused)?;
     let recovery = Recovery::force_quorum(&workspace)?;
     let stores = Stores::locate(&recovery.admin).await?;
     records::forget_pending_uploads(&stores).await?;
     nodes::replace_voters(&stores, None).await?;
     recovery.finish()?;
-    Ok(report(&format!("This node is the only voter. {NEXT} Then join two more."))?)
+    Ok(report(&format!("This node is the only voter. {START_HINT} Then join two more."))?)
 }

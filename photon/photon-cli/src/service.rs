@@ -1,7 +1,8 @@
 //! Command support shared by `photon lb`, `photon net` and `photon vm`.
 //!
-//! Where all machines follow the same records, whatever changes something waits until every one works by it ([`Session::until_served`]). Refusals
-//! are told in the words of the command line ([`Translation`]).
+//! In services whose nodes all apply the same records, a mutating command waits until every node has applied
+//! the change ([`Session::wait_until_applied`]). API errors are rewritten in command-line terms
+//! ([`Translation`]).
 
 pub(crate) mod addresses;
 pub(crate) mod change;
@@ -13,36 +14,37 @@ use std::{cell::RefCell, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use photon_runtime::{operator::told, output::Output};
+use photon_runtime::{operator::with_progress, output::Output};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
 use self::change::Wait;
-pub(crate) use self::translation::{Translation, called};
+pub(crate) use self::translation::{Translation, name_or_id};
 
-/// So long a service waits before it says who is behind: less than any call may take.
-const LOOK_MS: u32 = 500;
-/// What takes longer does not come about by waiting.
-const AT_MOST: Duration = Duration::from_secs(60);
+/// How long the server waits in each poll before it reports the lagging nodes. Shorter than any request
+/// deadline.
+const POLL_WAIT_MS: u32 = 500;
+/// How long to wait for all nodes to apply a change. A node that needs longer is assumed to be stuck.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A service that verbs call.
+/// The client of a service that commands call.
 pub(crate) trait Service {
-    /// How its API and its commands call the same things.
-    const WORDS: Translation;
+    /// Maps the API's terms to the command line's.
+    const TRANSLATION: Translation;
 
-    /// A request with the deadline of this command.
+    /// Wraps `message` in a request with this command's deadline.
     fn request<T>(&self, message: T) -> Request<T>;
 }
 
-/// One whose machines all follow the same records.
-pub(crate) trait Follows: Service {
-    /// The machines that do not work by a change yet, `wait_ms` later at most.
-    async fn behind(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status>;
+/// A service whose nodes all apply the same versioned records.
+pub(crate) trait VersionedService: Service {
+    /// Waits up to `wait_ms` for all nodes to apply `version`, and returns the names of those that have not.
+    async fn lagging_nodes(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status>;
 }
 
 /// Project scope of a command.
 #[derive(Debug, Args)]
-pub(crate) struct Owner {
+pub(crate) struct ProjectScope {
     /// Project name or ID. Default: your project; for operators, `default`, or all projects when listing.
     #[arg(
         long,
@@ -55,22 +57,22 @@ pub(crate) struct Owner {
     pub(crate) project: String,
 }
 
-/// What every verb of a service works with.
+/// The client and options shared by all commands of a service.
 #[derive(Debug)]
 pub(crate) struct Session<S> {
     pub(crate) client: S,
-    /// As it was given; the server knows what an empty one means.
+    /// The value of `--project`. If it is empty, the server applies its default.
     pub(crate) project: String,
     pub(crate) output: Output,
 }
 
-/// Something was changed as it was wanted, but does not work everywhere; exits with 5.
+/// A change was stored but is not in effect on every node. The exit code is 5.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unserved(pub(crate) String);
+pub(crate) struct NotApplied(pub(crate) String);
 
 impl<S: Service> Session<S> {
-    /// A request with the deadline of this command.
+    /// Wraps `message` in a request with this command's deadline.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         self.client.request(message)
     }
@@ -79,63 +81,68 @@ impl<S: Service> Session<S> {
         self.project.clone()
     }
 
-    /// A command of the service as it can be typed next.
-    pub(crate) fn command(&self, words: &[&str]) -> String {
-        S::WORDS.command(&self.project, words)
+    /// Formats a follow-up command of this service, for use in a hint.
+    pub(crate) fn command(&self, args: &[&str]) -> String {
+        S::TRANSLATION.command(&self.project, args)
     }
 }
 
-impl<S: Follows> Session<S> {
-    /// Waits until all machines work by a change, if that is wanted.
-    ///
-    /// # Errors
-    /// [`Unserved`] when one does not in time.
-    pub(crate) async fn until_served(&self, version: u64, wait: &Wait) -> Result<()> {
+impl<S: VersionedService> Session<S> {
+    /// Waits until all nodes have applied `version`, unless `--no-wait` was given. Fails with [`NotApplied`]
+    /// on timeout.
+    pub(crate) async fn wait_until_applied(&self, version: u64, wait: &Wait) -> Result<()> {
         if wait.no_wait {
             return Ok(());
         }
-        let behind = RefCell::new(vec!["the machines".to_owned()]);
-        let words = || format!("waiting for {}", behind.borrow().join(", "));
-        let served = timeout(AT_MOST, told(self.look(version, &behind), words)).await;
-        served.unwrap_or_else(|_elapsed| {
-            let (seconds, names) = (AT_MOST.as_secs(), behind.borrow().join(", "));
-            Err(Unserved(format!(
+        let lagging = RefCell::new(vec!["the machines".to_owned()]);
+        let progress_message = || format!("waiting for {}", lagging.borrow().join(", "));
+        let polling = with_progress(self.poll_until_applied(version, &lagging), progress_message);
+        let result = timeout(APPLY_TIMEOUT, polling).await;
+        result.unwrap_or_else(|_elapsed| {
+            let seconds = APPLY_TIMEOUT.as_secs();
+            let names = lagging.borrow().join(", ");
+            Err(NotApplied(format!(
                 "the change is made, but after {seconds} s these nodes have not applied it: {names}. `photon status` \
                  shows which processes are down. To forget a node that is gone for good: photon {} machine remove NAME",
-                S::WORDS.verb
+                S::TRANSLATION.subcommand
             ))
             .into())
         })
     }
 
-    async fn look(&self, version: u64, behind: &RefCell<Vec<String>>) -> Result<()> {
+    async fn poll_until_applied(&self, version: u64, lagging: &RefCell<Vec<String>>) -> Result<()> {
         loop {
-            let answered = self.client.behind(version, LOOK_MS).await;
-            let waiting_for = answered
-                .map_err(|status| S::WORDS.explain(status))
+            let response = self.client.lagging_nodes(version, POLL_WAIT_MS).await;
+            let waiting_for = response
+                .map_err(|status| S::TRANSLATION.explain(status))
                 .context("the change is made, but it is unknown whether all nodes have applied it")?;
             if waiting_for.is_empty() {
                 return Ok(());
             }
-            behind.replace(waiting_for);
+            lagging.replace(waiting_for);
         }
     }
 }
 
-/// Everything that a list has. `page` asks for one page of it, and returns what the next one begins with.
-pub(crate) async fn all<T>(mut page: impl AsyncFnMut(String) -> Result<(Vec<T>, String)>) -> Result<Vec<T>> {
-    let (mut all, mut page_token) = (Vec::new(), String::new());
+/// Collects all pages of a list. `fetch_page` takes a page token and returns the page's items and the next
+/// token.
+pub(crate) async fn collect_pages<T>(
+    mut fetch_page: impl AsyncFnMut(String) -> Result<(Vec<T>, String)>,
+) -> Result<Vec<T>> {
+    let mut all_items = Vec::new();
+    let mut page_token = String::new();
     loop {
-        let (items, next_page_token) = page(page_token).await?;
-        all.extend(items);
+        let (items, next_page_token) = fetch_page(page_token).await?;
+        all_items.extend(items);
         if next_page_token.is_empty() {
-            return Ok(all);
+            return Ok(all_items);
         }
         page_token = next_page_token;
     }
 }
 
-/// Of several changes, those before one that fails are made already.
-pub(crate) fn after(changed: usize) -> &'static str {
-    if changed == 0 { "" } else { "; those before it were" }
+/// Returns the suffix for an error in a batch, which notes that the preceding changes succeeded. Empty if the
+/// first change failed.
+pub(crate) fn partial_success_note(changed_count: usize) -> &'static str {
+    if changed_count == 0 { "" } else { "; those before it were" }
 }

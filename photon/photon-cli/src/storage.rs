@@ -1,5 +1,5 @@
-//! `photon storage`: who may use the object storage, its disks, and everyday work with buckets and objects. What else S3 can
-//! do is for S3's own tools.
+//! `photon storage`: manages access to object storage, its disks, and common bucket and object operations.
+//! Other S3 features are left to standard S3 tools.
 
 mod bucket;
 mod clear;
@@ -25,7 +25,7 @@ use clap::Subcommand;
 use lightningstor_client::{Account, S3, S3Error, Trusted};
 use photon_runtime::{operator::Misuse, output::Output};
 
-use crate::{connect::LightningStor, service::Owner};
+use crate::{connect::LightningStor, service::ProjectScope};
 
 pub(crate) use self::{import::secrets, progress::Progress, size::parse_size};
 
@@ -66,38 +66,38 @@ const QUOTA_EXAMPLES: &str = "Examples:
 #[derive(Debug, clap::Args)]
 pub(crate) struct Storage {
     #[command(flatten)]
-    owner: Owner,
+    owner: ProjectScope,
     #[command(subcommand)]
-    verb: Verb,
+    command: StorageCommand,
 }
 
 /// Subcommands for object storage.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum StorageCommand {
     /// Manage buckets.
     #[command(subcommand, after_help = BUCKET_EXAMPLES)]
-    Bucket(bucket::BucketVerb),
+    Bucket(bucket::BucketCommand),
     /// List, upload, download and delete objects.
     #[command(subcommand, after_help = OBJECT_EXAMPLES)]
-    Object(object::ObjectVerb),
+    Object(object::ObjectCommand),
     /// Copy buckets and their contents from another S3 service, such as MinIO, Ceph or AWS.
     #[command(after_help = IMPORT_EXAMPLES)]
     Import(import::Import),
     /// Manage S3 access keys.
     #[command(subcommand)]
-    Key(key::KeyVerb),
+    Key(key::KeyCommand),
     /// List, drain and remove storage disks.
     #[command(subcommand)]
-    Disk(disk::DiskVerb),
+    Disk(disk::DiskCommand),
     /// Manage bucket policies, which grant access outside the project or to the public.
     #[command(subcommand, after_help = POLICY_EXAMPLES)]
-    Policy(policy::PolicyVerb),
+    Policy(policy::PolicyCommand),
     /// Manage bucket quotas.
     #[command(subcommand, after_help = QUOTA_EXAMPLES)]
-    Quota(quota::QuotaVerb),
+    Quota(quota::QuotaCommand),
     /// Replicate buckets continuously to another S3 service.
     #[command(subcommand, after_help = replication::EXAMPLES)]
-    Replication(replication::Verb),
+    Replication(replication::ReplicationCommand),
     /// Show each bucket's usage and quota.
     Usage {
         /// Show the system project's buckets instead, which hold images and instance backups. Operators only.
@@ -108,54 +108,53 @@ pub(crate) enum Verb {
     Doctor(doctor::Doctor),
     /// Manage orphans: on-disk data without a record, such as objects newer than a restored backup.
     #[command(subcommand)]
-    Orphan(orphan::Verb),
+    Orphan(orphan::OrphanCommand),
 }
 
-/// Carries out a verb on object storage.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Runs a `photon storage` subcommand.
 pub(crate) async fn run(
-    Storage { owner, verb }: Storage,
+    Storage { owner, command }: Storage,
     context: Option<&str>,
     output: Output,
     timeout_s: u64,
 ) -> Result<()> {
-    if !owner.project.is_empty() && matches!(verb, Verb::Disk(_) | Verb::Doctor(_) | Verb::Orphan(_)) {
+    if !owner.project.is_empty()
+        && matches!(command, StorageCommand::Disk(_) | StorageCommand::Doctor(_) | StorageCommand::Orphan(_))
+    {
         return Err(Misuse("this command applies to all projects; leave out --project".to_owned()).into());
     }
     let mut client = LightningStor::connect(context, timeout_s)?;
     client.project = owner.project;
-    match verb {
-        Verb::Key(verb) => key::run(verb, &client, output).await,
-        Verb::Disk(verb) => disk::run(verb, &client, output).await,
-        Verb::Bucket(verb) => bucket::run(verb, &client, context, output).await,
-        Verb::Object(verb) => object::run(verb, &client, context, output).await,
-        Verb::Import(import) => import::run(import, &client, context, output).await,
-        Verb::Policy(verb) => policy::run(verb, &client, context).await,
-        Verb::Quota(verb) => quota::run(verb, &client).await,
-        Verb::Orphan(verb) => orphan::run(verb, &client, output).await,
-        Verb::Replication(verb) => replication::run(verb, &client, output).await,
-        Verb::Usage { system } => usage::run(&client, system, output).await,
-        Verb::Doctor(verb) => doctor::run(&verb, &client, output, timeout_s).await,
+    match command {
+        StorageCommand::Key(command) => key::run(command, &client, output).await,
+        StorageCommand::Disk(command) => disk::run(command, &client, output).await,
+        StorageCommand::Bucket(command) => bucket::run(command, &client, context, output).await,
+        StorageCommand::Object(command) => object::run(command, &client, context, output).await,
+        StorageCommand::Import(import) => import::run(import, &client, context, output).await,
+        StorageCommand::Policy(command) => policy::run(command, &client, context).await,
+        StorageCommand::Quota(command) => quota::run(command, &client).await,
+        StorageCommand::Orphan(command) => orphan::run(command, &client, output).await,
+        StorageCommand::Replication(command) => replication::run(command, &client, output).await,
+        StorageCommand::Usage { system } => usage::run(&client, system, output).await,
+        StorageCommand::Doctor(command) => doctor::run(&command, &client, output, timeout_s).await,
     }
 }
 
-/// A project's name. Servers that are older than projects tell the id alone.
-fn known(id: &str, name: String) -> String {
+/// Returns a project's name, or its ID for servers that predate projects and return no name.
+fn project_label(id: &str, name: String) -> String {
     if name.is_empty() { id.to_owned() } else { name }
 }
 
-/// A client of S3 that says what to type where it does not trust the server.
+/// Creates an S3 client whose certificate errors include a hint on configuring the CA.
 pub(crate) fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
     let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
-    Ok(s3.advising("check the CA: --ca FILE, or photon context show"))
+    Ok(s3.with_certificate_hint("check the CA: --ca FILE, or photon context show"))
 }
 
-/// Says what S3 has not done and, where that is known, what to type next.
-fn failed(error: impl Into<anyhow::Error>, bucket: &str, what: &str) -> anyhow::Error {
+/// Adds `message` to an S3 error as context, with a suggested command for known error codes.
+fn with_s3_hint(error: impl Into<anyhow::Error>, bucket: &str, message: &str) -> anyhow::Error {
     let error = error.into();
-    let next = match error.downcast_ref().map_or("", S3Error::code) {
+    let hint = match error.downcast_ref().map_or("", S3Error::code) {
         "NoSuchBucket" => {
             format!("; see photon storage bucket list, or photon storage bucket create {bucket}")
         }
@@ -166,10 +165,10 @@ fn failed(error: impl Into<anyhow::Error>, bucket: &str, what: &str) -> anyhow::
         "NoSuchKey" | "NotFound" => format!("; see: photon storage object list {bucket}"),
         _ => String::new(),
     };
-    error.context(format!("{what}{next}"))
+    error.context(format!("{message}{hint}"))
 }
 
-/// A time of S3's, as people read it.
-fn time(text: &str) -> String {
+/// Formats an S3 timestamp as `YYYY-MM-DD HH:MM:SS`.
+fn format_timestamp(text: &str) -> String {
     text.get(..19).unwrap_or(text).replace('T', " ")
 }

@@ -1,6 +1,6 @@
-//! `photon token`: who works in which project, and what they may do there.
+//! `photon token`: manages the tokens that grant users a role in a project.
 //!
-//! A token is printed when it is made, and never again: the cloud has its hash alone.
+//! A token is printed only once, at creation, because the cloud stores only its hash.
 
 mod join;
 
@@ -21,8 +21,9 @@ use crate::{
 
 /// Subcommands for tokens.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
-    /// Create a token and print it only once, e.g. `photon token create ci --project shop --role editor > ci.token`.
+pub(crate) enum TokenCommand {
+    /// Create a token and print it only once, e.g. `photon token create ci --project shop --role editor >
+    /// ci.token`.
     Create(Create),
     /// List tokens by name, without their secrets.
     List {
@@ -59,10 +60,10 @@ pub(crate) struct Create {
     #[arg(long, conflicts_with = "join")]
     login: bool,
     #[command(flatten)]
-    ticket: join::Ticket,
+    ticket: join::JoinTokenOptions,
 }
 
-/// What a token's owner may do.
+/// The role that a token grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Role {
     /// Read-only access to the project.
@@ -74,7 +75,7 @@ enum Role {
 }
 
 #[derive(Debug, Serialize)]
-struct Created {
+struct CreatedToken {
     name: String,
     role: &'static str,
     /// The project's id.
@@ -95,7 +96,7 @@ struct TokenRow {
 }
 
 impl TokenRow {
-    /// `names` are those of the projects, by their ids.
+    /// `names` maps project IDs to names.
     fn new(record: TokenRecord, names: &HashMap<String, String>) -> Self {
         let TokenRecord { name, grant, created_unix_ms } = record;
         let project = grant.project().map(str::to_owned);
@@ -113,17 +114,20 @@ impl Row for TokenRow {
     }
 }
 
-/// Carries out a verb on tokens.
-///
-/// # Errors
-/// When the context has no FlareDB, it does not answer, or it refuses the change.
-pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
+/// Runs a `photon token` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
+/// rejects the change.
+pub(crate) async fn run(
+    command: TokenCommand,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     let context = context::load(context)?;
-    match verb {
-        Verb::Create(wanted) => create(wanted, &context, output, timeout_s).await,
-        Verb::List { join: true } => join::list(&context, output, timeout_s).await,
-        Verb::List { join: false } => Ok(output.rows(&list(&context, timeout_s).await?)?),
-        Verb::Revoke { name, join } => {
+    match command {
+        TokenCommand::Create(args) => create(args, &context, output, timeout_s).await,
+        TokenCommand::List { join: true } => join::list(&context, output, timeout_s).await,
+        TokenCommand::List { join: false } => Ok(output.rows(&list(&context, timeout_s).await?)?),
+        TokenCommand::Revoke { name, join } => {
             let editor = project::open(&context, timeout_s).await?;
             let editor = editor.ok_or_else(|| EditError::Missing { what: "token", name: name.clone() })?;
             if join {
@@ -136,8 +140,8 @@ pub(crate) async fn run(verb: Verb, context: Option<&str>, output: Output, timeo
     }
 }
 
-async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let Create { name, project, role, join, login, ticket } = wanted;
+async fn create(args: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
+    let Create { name, project, role, join, login, ticket } = args;
     if join {
         return join::create(&ticket, context, output, timeout_s).await;
     }
@@ -145,11 +149,11 @@ async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u6
         return Err(Misuse("give a name and --role, or --join".to_owned()).into());
     };
     if role == Role::Admin && project.is_some() {
-        let words = "an admin works in all projects; leave out --project, or choose --role editor";
-        return Err(Misuse(words.to_owned()).into());
+        let message = "an admin works in all projects; leave out --project, or choose --role editor";
+        return Err(Misuse(message.to_owned()).into());
     }
-    let command = login.then(|| crate::login::command(context, &name)).transpose()?;
-    let editor = project::create(context, timeout_s).await?;
+    let command = login.then(|| crate::login::command_prefix(context, &name)).transpose()?;
+    let editor = project::open_or_create(context, timeout_s).await?;
     let project = editor.project(project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?.id;
     let grant = match role {
         Role::Viewer => Grant::Viewer { project },
@@ -158,34 +162,35 @@ async fn create(wanted: Create, context: &Context, output: Output, timeout_s: u6
     };
     let token = editor.create_token(&name, grant.clone()).await?.expose().to_owned();
     let login = command.map(|command| command + &token);
-    let next = match login {
+    let hint = match login {
         Some(_) => "The line is shown this once, and holds the token. Its owner pastes it at their computer."
             .to_owned(),
-        None => next(&name, context),
+        None => setup_hint(&name, context),
     };
     match output {
         Output::Table => line(login.as_ref().unwrap_or(&token))?,
         Output::Json => {
-            let (role, project) = (grant.role(), grant.project().map(str::to_owned));
-            line(&serde_json::to_string_pretty(&Created { name, role, project, token, login })?)?;
+            let role = grant.role();
+            let project = grant.project().map(str::to_owned);
+            line(&serde_json::to_string_pretty(&CreatedToken { name, role, project, token, login })?)?;
         }
     }
-    remark(&next);
+    remark(&hint);
     Ok(())
 }
 
-/// What its owner does with a token.
-fn next(name: &str, context: &Context) -> String {
+/// Returns instructions for setting up a context with the new token.
+fn setup_hint(name: &str, context: &Context) -> String {
     let storage = context.lightningstor_endpoint.as_deref().unwrap_or("URL");
-    let balancing = context.fiberlb_endpoint.iter().map(|url| format!(" --fiberlb-endpoint {url}"));
+    let lb = context.fiberlb_endpoint.iter().map(|url| format!(" --fiberlb-endpoint {url}"));
     let networking = context.prismnet_endpoint.iter().map(|url| format!(" --prismnet-endpoint {url}"));
-    let machines = context.plasmavmc_endpoint.iter().map(|url| format!(" --plasmavmc-endpoint {url}"));
+    let compute = context.plasmavmc_endpoint.iter().map(|url| format!(" --plasmavmc-endpoint {url}"));
     let dns = context.flashdns_endpoint.iter().map(|url| format!(" --flashdns-endpoint {url}"));
-    let others: String = balancing.chain(networking).chain(machines).chain(dns).collect();
+    let other_endpoints: String = lb.chain(networking).chain(compute).chain(dns).collect();
     format!(
         "The token is shown this once, and is valid within seconds. Its owner saves it in a file that nobody \
          else may read, and names that in a context:\n  photon context set {name} --lightningstor-endpoint \
-         {storage}{others} --ca {} --token-file {name}.token",
+         {storage}{other_endpoints} --ca {} --token-file {name}.token",
         context.ca.display()
     )
 }
@@ -199,6 +204,6 @@ async fn list(context: &Context, timeout_s: u64) -> Result<Vec<TokenRow>> {
     let names = projects.map(|project| (project.id, project.name)).collect();
     let mut rows: Vec<_> =
         editor.tokens().await?.into_iter().map(|record| TokenRow::new(record, &names)).collect();
-    rows.sort_by(|one, other| one.name.cmp(&other.name));
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }

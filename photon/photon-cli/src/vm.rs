@@ -1,7 +1,7 @@
-//! `photon vm`: virtual machines, and what they have.
+//! `photon vm`: manages instances and their resources.
 //!
-//! Whatever takes long is waited for, with a word about what is being done (`operation`). Why an instance does not run is told by
-//! `photon vm show`, in the words of its machine. What instances are made of is managed by `photon image`.
+//! Commands wait for long-running operations and show their progress (`operation`). `photon vm show` prints
+//! the node's reason if an instance is not running. Images are managed by `photon image`.
 
 mod backup;
 mod console;
@@ -37,7 +37,9 @@ use tonic::{Response, Status};
 use crate::{
     connect::{FiberLb, PlasmaVmc, PrismNet},
     lb::forward,
-    service::{self, Owner, Unserved, all, called, change, duration::span, names},
+    service::{
+        self, NotApplied, ProjectScope, change, collect_pages, duration::parse_duration, name_or_id, names,
+    },
 };
 
 const LAUNCH_EXAMPLES: &str = "Examples:
@@ -109,7 +111,7 @@ const GROUP_EXAMPLES: &str = "Examples:
   photon vm launch debian web-1 --group web
   photon vm group delete web";
 
-const MACHINE_EXAMPLES: &str = "Examples:
+const NODE_EXAMPLES: &str = "Examples:
   photon vm machine list
   photon vm machine cordon host-3
   photon vm machine drain host-3
@@ -120,13 +122,13 @@ const MACHINE_EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub(crate) struct Vm {
     #[command(flatten)]
-    owner: Owner,
+    owner: ProjectScope,
     #[command(subcommand)]
-    verb: Verb,
+    command: VmCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum VmCommand {
     /// Create an instance from an image and wait until it is running.
     #[command(after_help = LAUNCH_EXAMPLES)]
     Launch(Box<launch::Launch>),
@@ -142,7 +144,7 @@ enum Verb {
         instance: String,
     },
     #[command(flatten)]
-    Power(power::Order),
+    Power(power::PowerCommand),
     /// Migrate an instance with its disks and snapshots to another node, without a restart.
     #[command(after_help = MOVE_EXAMPLES)]
     Move(moves::Move),
@@ -150,7 +152,8 @@ enum Verb {
     Resize(instance::Resize),
     /// Change the name, description, tags, hardware or CD of an instance.
     Update(instance::Update),
-    /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a terminal.
+    /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a
+    /// terminal.
     Delete(instance::Delete),
     /// Print an instance's serial console log.
     Log(console::Log),
@@ -183,85 +186,79 @@ enum Verb {
     Exec(exec::Exec),
     /// Manage snapshots of all of an instance's disks.
     #[command(subcommand, after_help = SNAPSHOT_EXAMPLES)]
-    Snapshot(snapshot::SnapshotVerb),
+    Snapshot(snapshot::SnapshotCommand),
     /// Manage templates: pre-booted systems for fast instance launches.
     #[command(subcommand, after_help = TEMPLATE_EXAMPLES)]
-    Template(template::TemplateVerb),
+    Template(template::TemplateCommand),
     /// Manage volumes: disks that outlive instances.
     #[command(subcommand, after_help = VOLUME_EXAMPLES)]
-    Volume(volume::VolumeVerb),
+    Volume(volume::VolumeCommand),
     /// Manage SSH public keys for new instances.
     #[command(subcommand, after_help = KEY_EXAMPLES)]
-    Key(key::KeyVerb),
+    Key(key::KeyCommand),
     /// Manage placement groups (affinity and anti-affinity).
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
-    Group(group::GroupVerb),
+    Group(group::GroupCommand),
     /// List, cordon, drain, uncordon and remove compute nodes. Operators only.
-    #[command(subcommand, after_help = MACHINE_EXAMPLES)]
-    Machine(machine::MachineVerb),
+    #[command(subcommand, after_help = NODE_EXAMPLES)]
+    Machine(machine::NodeCommand),
     /// Manage orphans: volumes with no record on their node, e.g. after a restore. Operators only.
     #[command(subcommand)]
-    Orphan(orphan::Verb),
+    Orphan(orphan::OrphanCommand),
 }
 
-/// What every verb works with.
+/// The client and options shared by all `photon vm` commands.
 pub(crate) type Session = service::Session<PlasmaVmc>;
 
-/// Carries out a verb on virtual machines.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Runs a `photon vm` subcommand.
 pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let client = PlasmaVmc::connect(context, timeout_s)?;
     let session = Session { client, project: vm.owner.project, output };
-    match vm.verb {
-        Verb::Launch(wanted) => {
-            launch::run(*wanted, &session, PrismNet::connect(context, timeout_s).ok()).await
+    match vm.command {
+        VmCommand::Launch(args) => {
+            launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok()).await
         }
-        Verb::Ssh(wanted) => {
-            ssh::run(wanted, &session, &PrismNet::connect(context, timeout_s)?, context).await
+        VmCommand::Ssh(args) => {
+            ssh::run(args, &session, &PrismNet::connect(context, timeout_s)?, context).await
         }
-        Verb::Forward(wanted) => {
+        VmCommand::Forward(args) => {
             let client = FiberLb::connect(context, timeout_s)?;
-            forward::run(wanted, &service::Session { client, project: session.project, output }).await
+            forward::run(args, &service::Session { client, project: session.project, output }).await
         }
-        Verb::List { machine } => instance::list(&machine, &session).await,
-        Verb::Show { instance } => instance::show(&instance, &session).await,
-        Verb::Power(order) => power::run(order, &session).await,
-        Verb::Move(wanted) => moves::run(wanted, &session).await,
-        Verb::Resize(wanted) => instance::resize(wanted, &session).await,
-        Verb::Update(wanted) => instance::update(wanted, &session).await,
-        Verb::Delete(wanted) => instance::delete(wanted, &session).await,
-        Verb::Log(wanted) => console::log(wanted, &session).await,
-        Verb::Console { instance } => console::open(&instance, &session).await,
-        Verb::Screen(wanted) => screen::run(wanted, &session).await,
-        Verb::Export { instance, file } => {
+        VmCommand::List { machine: node } => instance::list(&node, &session).await,
+        VmCommand::Show { instance } => instance::show(&instance, &session).await,
+        VmCommand::Power(command) => power::run(command, &session).await,
+        VmCommand::Move(args) => moves::run(args, &session).await,
+        VmCommand::Resize(args) => instance::resize(args, &session).await,
+        VmCommand::Update(args) => instance::update(args, &session).await,
+        VmCommand::Delete(args) => instance::delete(args, &session).await,
+        VmCommand::Log(args) => console::log(args, &session).await,
+        VmCommand::Console { instance } => console::open(&instance, &session).await,
+        VmCommand::Screen(args) => screen::run(args, &session).await,
+        VmCommand::Export { instance, file } => {
             let disk = instance::find(&instance, &session).await?.volumes.into_iter().next();
-            transfer::export(
-                disk.with_context(|| format!("instance {instance} has no disk"))?.volume_id,
-                &file,
-                &session,
-            )
-            .await
+            let disk = disk.with_context(|| format!("instance {instance} has no disk"))?;
+            transfer::export(disk.volume_id, &file, &session).await
         }
-        Verb::Backup(wanted) => {
-            backup::run(*wanted, &session, PrismNet::connect(context, timeout_s).ok()).await
+        VmCommand::Backup(args) => {
+            backup::run(*args, &session, PrismNet::connect(context, timeout_s).ok()).await
         }
-        Verb::Exec(wanted) => exec::run(wanted, &session).await,
-        Verb::Snapshot(verb) => snapshot::run(verb, &session).await,
-        Verb::Template(verb) => template::run(verb, &session).await,
-        Verb::Volume(verb) => volume::run(verb, &session).await,
-        Verb::Key(verb) => key::run(verb, &session).await,
-        Verb::Group(verb) => group::run(verb, &session).await,
-        Verb::Orphan(verb) => orphan::run(verb, &session).await,
-        Verb::Machine(verb) => machine::run(verb, &session).await,
+        VmCommand::Exec(args) => exec::run(args, &session).await,
+        VmCommand::Snapshot(command) => snapshot::run(command, &session).await,
+        VmCommand::Template(command) => template::run(command, &session).await,
+        VmCommand::Volume(command) => volume::run(command, &session).await,
+        VmCommand::Key(command) => key::run(command, &session).await,
+        VmCommand::Group(command) => group::run(command, &session).await,
+        VmCommand::Orphan(command) => orphan::run(command, &session).await,
+        VmCommand::Machine(command) => machine::run(command, &session).await,
     }
 }
 
-/// What a call was answered with. Otherwise, `what` says what did not happen.
-///
-/// # Errors
-/// The call's status.
-pub(crate) fn answer<T>(answered: Result<Response<T>, Status>, what: impl FnOnce() -> String) -> Result<T> {
-    convert::WORDS.answer(answered, what)
+/// Returns the response's message. On failure, translates the status into command-line terms and adds
+/// `error_context` to it.
+pub(crate) fn check_response<T>(
+    response: Result<Response<T>, Status>,
+    error_context: impl FnOnce() -> String,
+) -> Result<T> {
+    convert::TRANSLATION.check_response(response, error_context)
 }

@@ -1,5 +1,5 @@
-//! The file of a backup: an encrypted tar archive with a manifest, which has the keys, a snapshot of each database,
-//! and a dump of each service that uses neither.
+//! The backup file format: an encrypted tar archive. It contains a manifest (which includes the keys), a
+//! snapshot of each database, and a dump of each service that uses neither database.
 
 use std::{
     collections::BTreeMap,
@@ -19,32 +19,32 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Access, age, dump,
+    AccessOptions, age, dump, format_time,
     location::Location,
-    shown_time,
     stores::{Store, StoreMap, Stores},
 };
 
 pub(super) const EXTENSION: &str = ".tar.age";
-/// All records are in FlareDB.
+/// The format version used when all records are in FlareDB.
 const FORMAT: u64 = 1;
-/// Some are elsewhere. Releases that would restore only FlareDB refuse this format.
+/// The format version used when some records are in another backend. Releases that restore only FlareDB
+/// reject it.
 const FORMAT_ANY_BACKEND: u64 = 2;
 const MANIFEST: &str = "manifest.json";
 const FLAREDB: &str = "flaredb.snapshot";
 const CHAINFIRE: &str = "chainfire.snapshot";
 const MEMBERS: [&str; 3] = [MANIFEST, FLAREDB, CHAINFIRE];
 
-/// What a backup has beside the snapshots.
+/// A backup's metadata, keys and configuration edits.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Manifest {
     format: u64,
     pub(crate) name: String,
     pub(crate) created_unix_ms: u64,
-    /// The node that took it; `None`: the cloud had only that host.
+    /// The node that took the backup, or `None` in a single-host cloud.
     pub(crate) node: Option<String>,
     pub(crate) address: IpAddr,
-    /// Files of the folder `pki`.
+    /// The files in the `pki` directory, by name.
     pub(crate) keys: BTreeMap<String, String>,
     pub(crate) edits: ConfigEdits,
     /// Empty in backups of earlier releases.
@@ -52,26 +52,26 @@ pub(crate) struct Manifest {
     stores: StoreMap,
 }
 
-/// A backup that was decrypted and found intact.
+/// A decrypted and verified backup.
 pub(crate) struct Archive {
     pub(crate) manifest: Manifest,
     pub(crate) flaredb: PathBuf,
     pub(crate) chainfire: PathBuf,
 }
 
-/// What the names of a cloud's backups of one kind begin with. Several clouds can share a destination.
+/// Returns the name prefix of this cloud's backups of one kind. It includes a hash of the CA, so several
+/// clouds can share a destination.
 pub(super) fn name_prefix(layout: &Layout, kind: &str) -> Result<String> {
-    let cloud = digest(&SHA256, &fs::read(layout.ca())?)
-        .as_ref()
-        .first_chunk()
-        .map_or(0, |bytes| u32::from_be_bytes(*bytes));
+    let ca_digest = digest(&SHA256, &fs::read(layout.ca())?);
+    let cloud = ca_digest.as_ref().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
     Ok(format!("photon-{cloud:08x}-{kind}-"))
 }
 
 impl Manifest {
     pub(super) fn new(layout: &Layout, kind: &str, stores: StoreMap) -> Result<Self> {
-        let (keys, now) = (CredentialStore::new(layout.pki()).cloud_keys()?.into_iter(), unix_ms());
-        let time = shown_time(now).replace(['-', ':', 'Z'], "");
+        let keys = CredentialStore::new(layout.pki()).cloud_keys()?.into_iter();
+        let now = unix_ms();
+        let time = format_time(now).replace(['-', ':', 'Z'], "");
         let is_flaredb_only = stores.values().all(|store| *store == Store::Flaredb);
         Ok(Self {
             format: if is_flaredb_only { FORMAT } else { FORMAT_ANY_BACKEND },
@@ -99,7 +99,7 @@ pub(super) async fn pack(
     admin.snapshot("flaredb", "save", &workspace.path(FLAREDB))?;
     admin.snapshot("chainfire", "save", &workspace.path(CHAINFIRE))?;
     let mut members = MEMBERS.map(str::to_owned).to_vec();
-    for service in SERVICES.into_iter().filter(|service| stores.of(*service).needs_dump()) {
+    for service in SERVICES.into_iter().filter(|service| stores.store_for(*service).needs_dump()) {
         let name = dump::file_name(service);
         dump::save(&*stores.open(service.prefix).await?, service, &workspace.path(&name)).await?;
         members.push(name);
@@ -107,33 +107,35 @@ pub(super) async fn pack(
     // After a cutover between the two snapshots, neither may have the records.
     ensure!(Stores::locate(admin).await?.map == stores.map, "a service was migrated meanwhile; try again");
     photon_runtime::pki::write_private(&workspace.path(MANIFEST), &serde_json::to_vec_pretty(manifest)?)?;
-    let ((plain, into), packed) = (io::pipe()?, workspace.path("packed"));
-    let (tarred, encrypted) = beside(
+    let (pipe_reader, pipe_writer) = io::pipe()?;
+    let packed_file = workspace.path("packed");
+    let (tar_result, encrypt_result) = run_pipeline(
         || {
-            let mut archive = tar::Builder::new(into);
+            let mut archive = tar::Builder::new(pipe_writer);
             for name in &members {
                 archive.append_path_with_name(workspace.path(name), name)?;
                 fs::remove_file(workspace.path(name))?;
             }
             Ok(archive.finish()?)
         },
-        || age::encrypt(BufReader::new(plain), File::create(&packed)?, passphrase, age::COST),
+        || age::encrypt(BufReader::new(pipe_reader), File::create(&packed_file)?, passphrase, age::COST),
     );
-    encrypted.and(tarred).map(|()| packed)
+    encrypt_result.and(tar_result).map(|()| packed_file)
 }
 
 impl Archive {
     /// Fetches and unpacks a backup in the workspace.
-    pub(crate) async fn open(workspace: &Workspace, backup: &str, access: &Access) -> Result<Self> {
+    pub(crate) async fn open(workspace: &Workspace, backup: &str, access: &AccessOptions) -> Result<Self> {
         let passphrase = age::read_passphrase(&access.passphrase_file)?;
-        let opened = async {
+        let fetch = async {
             let file = Location::parse(backup, &access.s3)?.open(&workspace.path("fetched")).await?;
             Self::unpack(file, &workspace.path("unpacked"), &passphrase)
         };
-        opened.await.with_context(|| format!("{backup} cannot be used, and nothing was changed"))
+        fetch.await.with_context(|| format!("{backup} cannot be used, and nothing was changed"))
     }
 
-    /// Where a service's records were. `restored` is a FlareDB with the backup's snapshot.
+    /// Returns the store that held a service's records at backup time. `restored` is a FlareDB loaded from
+    /// the backup's snapshot.
     pub(crate) async fn store_of(&self, service: Namespace, restored: &Stores<'_>) -> Result<Store> {
         if let Some(store) = self.manifest.stores.get(service.name) {
             return Ok(store.clone());
@@ -148,56 +150,56 @@ impl Archive {
         self.flaredb.with_file_name(dump::file_name(service))
     }
 
-    fn unpack(file: File, folder: &Path, passphrase: &str) -> Result<Self> {
-        fs::create_dir(folder)?;
-        let (mut plain, into) = io::pipe()?;
-        let (decrypted, extracted) = beside(
-            || age::decrypt(BufReader::new(file), into, passphrase),
+    fn unpack(file: File, dir: &Path, passphrase: &str) -> Result<Self> {
+        fs::create_dir(dir)?;
+        let (mut pipe_reader, pipe_writer) = io::pipe()?;
+        let (decrypt_result, extract_result) = run_pipeline(
+            || age::decrypt(BufReader::new(file), pipe_writer, passphrase),
             || {
-                let extracted = extract(&mut plain, folder);
-                // The file is known to be intact only at its end.
-                io::copy(&mut plain, &mut io::sink())?;
-                extracted
+                let extract_result = extract(&mut pipe_reader, dir);
+                // Drain the pipe: the file is authenticated only once it has been decrypted to the end.
+                io::copy(&mut pipe_reader, &mut io::sink())?;
+                extract_result
             },
         );
-        decrypted.and(extracted)?;
-        let manifest: serde_json::Value = serde_json::from_slice(
-            &fs::read(folder.join(MANIFEST)).context("it is not a PhotonCloud backup")?,
-        )?;
+        decrypt_result.and(extract_result)?;
+        let manifest: serde_json::Value =
+            serde_json::from_slice(&fs::read(dir.join(MANIFEST)).context("it is not a PhotonCloud backup")?)?;
         ensure!(
             manifest["format"] == FORMAT || manifest["format"] == FORMAT_ANY_BACKEND,
             "it has format {}; use the release that wrote it",
             manifest["format"]
         );
-        ensure!(MEMBERS.iter().all(|name| folder.join(name).exists()), "it lacks a snapshot");
+        ensure!(MEMBERS.iter().all(|name| dir.join(name).exists()), "it lacks a snapshot");
         Ok(Self {
             manifest: serde_json::from_value(manifest)?,
-            flaredb: folder.join(FLAREDB),
-            chainfire: folder.join(CHAINFIRE),
+            flaredb: dir.join(FLAREDB),
+            chainfire: dir.join(CHAINFIRE),
         })
     }
 }
 
-/// Writes the members that a backup has, and no other path.
-fn extract(archive: impl io::Read, folder: &Path) -> Result<()> {
+/// Extracts the expected archive members and ignores every other path.
+fn extract(archive: impl io::Read, dir: &Path) -> Result<()> {
     let mut members = MEMBERS.map(str::to_owned).to_vec();
     members.extend(SERVICES.map(dump::file_name));
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
         if let Some(name) = members.iter().find(|name| *entry.path_bytes() == *name.as_bytes()) {
-            io::copy(&mut entry, &mut File::create(folder.join(name))?)?;
+            io::copy(&mut entry, &mut File::create(dir.join(name))?)?;
         }
     }
     Ok(())
 }
 
 /// Runs the two ends of a pipe at the same time.
-fn beside(
+fn run_pipeline(
     writer: impl FnOnce() -> Result<()> + Send,
     reader: impl FnOnce() -> Result<()>,
 ) -> (Result<()>, Result<()>) {
     thread::scope(|scope| {
-        let (writing, read) = (scope.spawn(writer), reader());
-        (writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), read)
+        let writer_thread = scope.spawn(writer);
+        let read_result = reader();
+        (writer_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), read_result)
     })
 }

@@ -44,7 +44,7 @@ pub(crate) async fn save(store: &dyn MetadataStore, service: Namespace, file: &P
 pub(crate) async fn load(file: &Path, store: &dyn MetadataStore) -> Result<()> {
     let mut reader = Reader::open(file)?;
     let mut batch = Batch::default();
-    while let Some((key, value)) = reader.record()? {
+    while let Some((key, value)) = reader.read_record()? {
         if let Some(writes) = batch.push(Write::Put { key, value }) {
             store.commit(Commit { writes, ..Commit::default() }).await?;
         }
@@ -58,7 +58,7 @@ pub(crate) async fn load(file: &Path, store: &dyn MetadataStore) -> Result<()> {
 /// Makes a fenced store equal to a dump. It writes only the differences, which keeps the outage short.
 pub(crate) async fn apply(file: &Path, target: &dyn RestoreTarget) -> Result<()> {
     let mut reader = Reader::open(file)?;
-    let mut desired = reader.record()?;
+    let mut desired = reader.read_record()?;
     let mut page = VecDeque::from(target.read(Bytes::new()).await?);
     let mut batch = Batch::default();
     while desired.is_some() || !page.is_empty() {
@@ -69,7 +69,7 @@ pub(crate) async fn apply(file: &Path, target: &dyn RestoreTarget) -> Result<()>
             page = target.read(format!("{}\0", old.key).into()).await?.into();
         }
         if new.is_some() {
-            desired = reader.record()?;
+            desired = reader.read_record()?;
         }
         let write = match (old, new) {
             (Some(old), Some((_, value))) if old.value == value => None,
@@ -93,15 +93,15 @@ impl Reader {
         Ok(Self(BufReader::new(File::open(file)?)))
     }
 
-    fn record(&mut self) -> Result<Option<(String, Bytes)>> {
+    fn read_record(&mut self) -> Result<Option<(String, Bytes)>> {
         if self.0.fill_buf()?.is_empty() {
             return Ok(None);
         }
-        let key = String::from_utf8(self.field()?)?;
-        Ok(Some((key, self.field()?.into())))
+        let key = String::from_utf8(self.read_field()?)?;
+        Ok(Some((key, self.read_field()?.into())))
     }
 
-    fn field(&mut self) -> Result<Vec<u8>> {
+    fn read_field(&mut self) -> Result<Vec<u8>> {
         let mut length = [0; 4];
         self.0.read_exact(&mut length)?;
         let length = usize::try_from(u32::from_be_bytes(length))?;

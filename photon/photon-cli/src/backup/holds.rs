@@ -1,4 +1,4 @@
-//! The backups that a cloud knows: their holds in the stores of LightningSTOR and PlasmaVMC.
+//! The list of a cloud's backups, recorded as holds in the stores of LightningSTOR and PlasmaVMC.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,18 +10,18 @@ use photon_up::admin::Admin;
 use serde::Serialize;
 
 use super::{
-    shown_time,
+    format_time,
     stores::{Store, Stores, describe, namespace_of},
 };
 
 const HOLDERS: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
 
-/// A backup.
+/// A row of `photon backup list`.
 #[derive(Debug, Serialize)]
 pub(crate) struct BackupRow {
     pub(crate) name: String,
     pub(crate) created_unix_ms: u64,
-    /// The deleted objects and volumes that it refers to are still kept.
+    /// True if all deleted objects and volumes that the backup references are still retained.
     pub(crate) complete: bool,
     pub(crate) location: String,
 }
@@ -31,28 +31,28 @@ impl Row for BackupRow {
 
     fn cells(&self) -> Vec<String> {
         let state = if self.complete { "complete" } else { "incomplete" };
-        vec![self.name.clone(), shown_time(self.created_unix_ms), state.to_owned(), self.location.clone()]
+        vec![self.name.clone(), format_time(self.created_unix_ms), state.to_owned(), self.location.clone()]
     }
 }
 
-/// Opens a holder's store, and moves into it the holds that earlier releases wrote to FlareDB whatever the
-/// backend was. There they protected nothing, and blocked a migration.
+/// Opens a service's store and moves misplaced holds into it. Earlier releases wrote holds to FlareDB
+/// regardless of the backend, where they protected nothing and blocked migration.
 async fn open_holder(stores: &Stores<'_>, prefix: &str) -> Result<Arc<dyn MetadataStore>> {
     let service = namespace_of(prefix)?;
     let store = stores.open(prefix).await?;
-    if *stores.of(service) == Store::Flaredb {
+    if *stores.store_for(service) == Store::Flaredb {
         return Ok(store);
     }
     let namespace = describe(&stores.flaredb, service).await?;
     if namespace.is_none_or(|namespace| namespace.r#move.is_some()) {
         return Ok(store);
     }
-    let unused = FlareDbStore::over(stores.flaredb.clone(), service, false).await?;
-    let misplaced = BackupHolds::new(&unused, prefix);
+    let flaredb_store = FlareDbStore::over(stores.flaredb.clone(), service, false).await?;
+    let misplaced = BackupHolds::new(&flaredb_store, prefix);
     let holds = BackupHolds::new(store.as_ref(), prefix);
-    let (known, _) = holds.list().await?;
+    let (existing, _) = holds.list().await?;
     for hold in misplaced.list().await?.0 {
-        if !known.iter().any(|known| known.name == hold.name) {
+        if !existing.iter().any(|existing| existing.name == hold.name) {
             holds.create(&hold.name, &hold.location, hold.created_unix_ms).await?;
             holds.mark_incomplete(&hold.name).await?;
         }
@@ -68,21 +68,21 @@ pub(crate) struct Holds([Arc<dyn MetadataStore>; 2]);
 impl Holds {
     pub(crate) async fn open(admin: &Admin) -> Result<Self> {
         let stores = Box::pin(Stores::locate(admin)).await?;
-        Box::pin(Self::of(&stores)).await
+        Box::pin(Self::from_stores(&stores)).await
     }
 
-    pub(crate) async fn of(stores: &Stores<'_>) -> Result<Self> {
+    pub(crate) async fn from_stores(stores: &Stores<'_>) -> Result<Self> {
         Ok(Self([open_holder(stores, HOLDERS[0]).await?, open_holder(stores, HOLDERS[1]).await?]))
     }
 
-    fn each(&self) -> impl Iterator<Item = BackupHolds<'_>> {
+    fn per_service(&self) -> impl Iterator<Item = BackupHolds<'_>> {
         self.0.iter().zip(HOLDERS).map(|(store, prefix)| BackupHolds::new(store.as_ref(), prefix))
     }
 
-    /// All backups, the oldest first.
+    /// Lists all backups, oldest first.
     pub(crate) async fn list(&self) -> Result<Vec<BackupRow>> {
         let mut intact = BTreeMap::<_, usize>::new();
-        for holds in self.each() {
+        for holds in self.per_service() {
             for BackupHold { name, location, created_unix_ms, is_incomplete, .. } in holds.list().await?.0 {
                 *intact.entry((created_unix_ms, name, location)).or_default() += usize::from(!is_incomplete);
             }
@@ -97,14 +97,14 @@ impl Holds {
     }
 
     pub(super) async fn create(&self, backup: &BackupRow) -> Result<()> {
-        for holds in self.each() {
+        for holds in self.per_service() {
             holds.create(&backup.name, &backup.location, backup.created_unix_ms).await?;
         }
         Ok(())
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<()> {
-        for holds in self.each() {
+        for holds in self.per_service() {
             holds.remove(name).await?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Backup locations: a local folder or any S3 service.
+//! Backup locations: a local directory or any S3 service.
 
 use std::{
     fmt,
@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Result, ensure};
 use clap::Args;
 use futures::{TryStreamExt as _, stream};
-use lightningstor_client::{Account, At, Pages, S3, Trusted};
+use lightningstor_client::{Account, ObjectRef, Pages, S3, Trusted};
 use photon_runtime::WholeFile;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ use crate::{
     failure::Misuse,
     storage::{
         self, Progress,
-        upload::{Piece, in_parts, part_bytes, ranges},
+        upload::{Piece, part_bytes, ranges, upload_multipart},
     },
 };
 
@@ -45,17 +45,17 @@ pub(crate) struct S3Options {
 }
 
 impl S3Options {
-    /// With its secret. `location` is what it is needed for.
+    /// Returns the S3 account, including its secret key. `location` is used only in the error message.
     pub(crate) fn account(&self, location: &str) -> Result<Account> {
-        let given = self.endpoint.clone().zip(self.access_key.clone());
-        let (endpoint, access_key) =
-            given.ok_or_else(|| Misuse(format!("{location} needs --endpoint and --access-key")))?;
+        let endpoint_and_key = self.endpoint.clone().zip(self.access_key.clone());
+        let (endpoint, access_key) = endpoint_and_key
+            .ok_or_else(|| Misuse(format!("{location} needs --endpoint and --access-key")))?;
         let (secret_key, session_token) = storage::secrets(self.secret_key_file.as_deref())?;
         Ok(Account { endpoint, region: self.region.clone(), access_key, secret_key, session_token })
     }
 }
 
-/// A file or folder.
+/// A file or directory, local or in S3.
 pub(crate) enum Location {
     Local(PathBuf),
     Remote { s3: Arc<S3>, bucket: String, key: String },
@@ -80,8 +80,8 @@ impl Location {
             scheme.eq_ignore_ascii_case("s3") && !bucket.is_empty(),
             Misuse("expected a path, or s3://BUCKET/PATH with --endpoint URL".to_owned())
         );
-        let s3 =
-            storage::open(options.account(text)?, &options.ca.clone().map_or(Trusted::System, Trusted::Ca))?;
+        let trust = options.ca.clone().map_or(Trusted::System, Trusted::Ca);
+        let s3 = storage::open(options.account(text)?, &trust)?;
         Ok(Self::Remote {
             s3: Arc::new(s3),
             bucket: bucket.to_owned(),
@@ -89,17 +89,17 @@ impl Location {
         })
     }
 
-    /// A file in this folder.
+    /// Returns the location of a file in this directory.
     pub(super) fn join(&self, name: &str) -> Self {
         match self {
             Self::Local(path) => Self::Local(path.join(name)),
             Self::Remote { s3, bucket, key } => {
-                Self::Remote { s3: Arc::clone(s3), bucket: bucket.clone(), key: child(key, name) }
+                Self::Remote { s3: Arc::clone(s3), bucket: bucket.clone(), key: child_key(key, name) }
             }
         }
     }
 
-    /// Names of the files in this folder that begin so, in order.
+    /// Returns the sorted names of the files in this directory that start with `prefix`.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
         let mut names = Vec::new();
         match self {
@@ -107,11 +107,12 @@ impl Location {
                 fs::read_dir(path)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()),
             ),
             Self::Remote { s3, bucket, key } => {
-                let (folder, wanted) = (child(key, ""), child(key, prefix));
-                let mut pages = Pages::new(s3, bucket, &wanted, false);
+                let dir = child_key(key, "");
+                let key_prefix = child_key(key, prefix);
+                let mut pages = Pages::new(s3, bucket, &key_prefix, false);
                 while let Some(page) = pages.next().await? {
                     names.extend(
-                        page.iter().filter_map(|listed| Some(listed.key.strip_prefix(&folder)?.to_owned())),
+                        page.iter().filter_map(|entry| Some(entry.key.strip_prefix(&dir)?.to_owned())),
                     );
                 }
             }
@@ -121,14 +122,14 @@ impl Location {
         Ok(names)
     }
 
-    /// Writes this file, whole or not at all.
+    /// Atomically copies the local file at `path` to this location.
     pub(super) async fn upload(&self, path: &Path) -> Result<()> {
         match self {
             Self::Local(target) => {
                 target.parent().into_iter().try_for_each(fs::create_dir_all)?;
-                let whole = WholeFile::create(target)?;
-                io::copy(&mut File::open(path)?, &mut whole.file()?)?;
-                Ok(whole.finish()?)
+                let atomic_file = WholeFile::create(target)?;
+                io::copy(&mut File::open(path)?, &mut atomic_file.file()?)?;
+                Ok(atomic_file.finish()?)
             }
             Self::Remote { s3, bucket, key } => {
                 let bytes = fs::metadata(path)?.len();
@@ -137,19 +138,25 @@ impl Location {
                 );
                 let progress = Progress::new(Some(bytes));
                 Ok(progress
-                    .shown(in_parts(s3, At::new(bucket, key), http::HeaderMap::new(), pieces, &progress))
+                    .display_during(upload_multipart(
+                        s3,
+                        ObjectRef::new(bucket, key),
+                        http::HeaderMap::new(),
+                        pieces,
+                        &progress,
+                    ))
                     .await?)
             }
         }
     }
 
-    /// Opens this file. One in S3 is fetched to `spool` first.
+    /// Opens this file. An S3 object is downloaded to `spool` first.
     pub(super) async fn open(&self, spool: &Path) -> Result<File> {
         match self {
             Self::Local(path) => Ok(File::open(path)?),
             Self::Remote { s3, bucket, key } => {
-                let (mut data, mut file) =
-                    (s3.open(At::new(bucket, key), None, None).await?.data, File::create(spool)?);
+                let mut data = s3.open(ObjectRef::new(bucket, key), None, None).await?.data;
+                let mut file = File::create(spool)?;
                 while let Some(piece) = data.try_next().await? {
                     file.write_all(&piece)?;
                 }
@@ -158,16 +165,16 @@ impl Location {
         }
     }
 
-    /// Deletes this file, if it is there.
+    /// Deletes this file if it exists.
     pub(super) async fn delete(&self) -> Result<()> {
         match self {
             Self::Local(path) if !path.try_exists()? => Ok(()),
             Self::Local(path) => Ok(fs::remove_file(path)?),
-            Self::Remote { s3, bucket, key } => Ok(s3.delete(At::new(bucket, key)).await?),
+            Self::Remote { s3, bucket, key } => Ok(s3.delete(ObjectRef::new(bucket, key)).await?),
         }
     }
 }
 
-fn child(folder: &str, name: &str) -> String {
-    if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") }
+fn child_key(dir: &str, name: &str) -> String {
+    if dir.is_empty() { name.to_owned() } else { format!("{dir}/{name}") }
 }

@@ -10,18 +10,17 @@ use photon_up::{admin::Workspace, schedule::FILE};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Access,
+    AccessOptions,
     archive::{EXTENSION, name_prefix},
-    create,
+    create, format_time,
     holds::{BackupRow, Holds},
     location::Location,
-    shown_time,
 };
-use crate::{failure::Misuse, outcome, service::duration::span};
+use crate::{failure::Misuse, outcome, service::duration::parse_duration};
 
 const KIND: &str = "scheduled";
-/// A failed backup is tried again after this time at the latest.
-const RETRY: Duration = Duration::from_secs(15 * 60);
+/// The longest delay before a failed backup is retried.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// When backups are taken, and where they go.
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -29,20 +28,20 @@ pub(super) struct Settings {
     /// A directory, or s3://BUCKET/PREFIX.
     destination: String,
     /// Backup interval, e.g. 6h.
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = span)]
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     every: Duration,
     /// Number of scheduled backups to keep.
     #[arg(long, value_name = "NUMBER", default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     keep: u16,
     #[command(flatten)]
-    access: Access,
+    access: AccessOptions,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Schedule {
     settings: Settings,
     next_unix_s: u64,
-    /// Why the last attempt has failed.
+    /// The error of the last attempt, if it failed.
     error: Option<String>,
 }
 
@@ -56,28 +55,28 @@ impl Schedule {
         file.exists().then(read).transpose()
     }
 
-    /// Plans the backup behind an attempt that was begun at this time.
+    /// Saves the schedule, with the next backup timed from the start of the last attempt.
     fn write(
         workspace: &Workspace,
         settings: Settings,
-        begun_unix_ms: u64,
+        started_unix_ms: u64,
         error: Option<String>,
     ) -> Result<()> {
-        let pause = if error.is_some() { settings.every.min(RETRY) } else { settings.every };
-        let schedule = Self { settings, next_unix_s: begun_unix_ms / 1_000 + pause.as_secs(), error };
-        let whole = WholeFile::create(&workspace.data().join(FILE))?;
-        whole.file()?.write_all(&serde_json::to_vec_pretty(&schedule)?)?;
-        Ok(whole.finish()?)
+        let delay = if error.is_some() { settings.every.min(RETRY_DELAY_MAX) } else { settings.every };
+        let schedule = Self { settings, next_unix_s: started_unix_ms / 1_000 + delay.as_secs(), error };
+        let atomic_file = WholeFile::create(&workspace.data().join(FILE))?;
+        atomic_file.file()?.write_all(&serde_json::to_vec_pretty(&schedule)?)?;
+        Ok(atomic_file.finish()?)
     }
 }
 
 /// Replaces the schedule, once a first backup has shown that the settings work.
 pub(super) async fn set(workspace: &Workspace, mut settings: Settings) -> Result<BackupRow> {
-    let Access { passphrase_file, s3 } = &mut settings.access;
-    let folder = Location::parse(&settings.destination, s3)?;
+    let AccessOptions { passphrase_file, s3 } = &mut settings.access;
+    let dir = Location::parse(&settings.destination, s3)?;
     ensure!(!settings.every.is_zero(), Misuse("--every must be longer than 0".to_owned()));
     ensure!(
-        matches!(folder, Location::Local(_)) || s3.secret_key_file.is_some(),
+        matches!(dir, Location::Local(_)) || s3.secret_key_file.is_some(),
         Misuse("a schedule needs --secret-key-file".to_owned())
     );
     for file in [passphrase_file].into_iter().chain(&mut s3.secret_key_file).chain(&mut s3.ca) {
@@ -90,8 +89,8 @@ pub(super) async fn set(workspace: &Workspace, mut settings: Settings) -> Result
         );
         *file = path::absolute(&file)?;
     }
-    settings.destination = folder.to_string();
-    let backup = take(workspace, &settings).await?;
+    settings.destination = dir.to_string();
+    let backup = back_up_and_prune(workspace, &settings).await?;
     Schedule::write(workspace, settings, backup.created_unix_ms, None)?;
     Ok(backup)
 }
@@ -104,7 +103,7 @@ pub(super) fn remove(workspace: &Workspace) -> Result<()> {
     Ok(outcome::report("this node takes no scheduled backups")?)
 }
 
-/// Says when the next backup is due, and fails if the last one has.
+/// Prints when the next backup is due. Returns an error if the last one failed.
 pub(super) fn report(workspace: &Workspace) -> Result<()> {
     match Schedule::read(workspace)? {
         None => remark("This node takes no scheduled backups; see: photon backup schedule --help"),
@@ -113,7 +112,7 @@ pub(super) fn report(workspace: &Workspace) -> Result<()> {
             remark(&format!(
                 "The next backup goes to {} at {}.",
                 settings.destination,
-                shown_time(next_unix_s * 1_000)
+                format_time(next_unix_s * 1_000)
             ));
         }
     }
@@ -127,17 +126,19 @@ pub(super) async fn run_if_due(workspace: &Workspace) -> Result<()> {
     else {
         return Ok(());
     };
-    let taken = take(workspace, &settings).await;
-    Schedule::write(workspace, settings, now, taken.as_ref().err().map(|error| format!("{error:#}")))?;
-    Ok(outcome::report(&format!("wrote {}", taken?.location))?)
+    let result = back_up_and_prune(workspace, &settings).await;
+    Schedule::write(workspace, settings, now, result.as_ref().err().map(|error| format!("{error:#}")))?;
+    Ok(outcome::report(&format!("wrote {}", result?.location))?)
 }
 
-/// Takes a backup, and only then deletes the oldest. Files are counted, so a failed attempt displaces no good one.
-async fn take(workspace: &Workspace, settings: &Settings) -> Result<BackupRow> {
-    let (admin, folder) = (workspace.admin()?, Location::parse(&settings.destination, &settings.access.s3)?);
-    let backup = create(workspace, &admin, &folder, KIND, &settings.access.passphrase_file).await?;
+/// Takes a backup and only then deletes the oldest ones. Retention counts files, so a failed attempt never
+/// evicts a good backup.
+async fn back_up_and_prune(workspace: &Workspace, settings: &Settings) -> Result<BackupRow> {
+    let admin = workspace.admin()?;
+    let dir = Location::parse(&settings.destination, &settings.access.s3)?;
+    let backup = create(workspace, &admin, &dir, KIND, &settings.access.passphrase_file).await?;
     let prefix = name_prefix(&admin.layout, KIND)?;
-    let files = folder.list(&prefix).await?;
+    let files = dir.list(&prefix).await?;
     let mut names: Vec<_> = files
         .iter()
         .filter_map(|file| file.strip_suffix(EXTENSION))
@@ -147,7 +148,7 @@ async fn take(workspace: &Workspace, settings: &Settings) -> Result<BackupRow> {
     let holds = Holds::open(&admin).await?;
     for name in names {
         holds.remove(name).await?;
-        folder.join(&format!("{name}{EXTENSION}")).delete().await?;
+        dir.join(&format!("{name}{EXTENSION}")).delete().await?;
     }
     Ok(backup)
 }

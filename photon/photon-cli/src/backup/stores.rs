@@ -73,7 +73,7 @@ impl<'a> Stores<'a> {
         Ok(Self { admin, flaredb, map })
     }
 
-    /// Finds the current stores. It creates nothing.
+    /// Finds each service's current store, without creating anything.
     pub(crate) async fn locate(admin: &'a Admin) -> Result<Self> {
         let mut stores = Self::new(admin, StoreMap::new())?;
         for service in SERVICES {
@@ -82,7 +82,7 @@ impl<'a> Stores<'a> {
             let migration = stores.migration(service).await?;
             let mut store = Store::resolve(settings.as_ref(), migration.as_ref());
             if store == Store::Chainfire || settings.is_some_and(|settings| settings.uses_own_chainfire()) {
-                store = match chainfire(admin, service).await?.gate_state().await? {
+                store = match connect_chainfire(admin, service).await?.gate_state().await? {
                     GateState::Open => Store::Chainfire,
                     GateState::Fenced => bail!("a restore of {name} is unfinished; run it again on its node"),
                     GateState::Copied => bail!("{name} was copied to another store; update its [metadata]"),
@@ -95,18 +95,18 @@ impl<'a> Stores<'a> {
         Ok(stores)
     }
 
-    pub(crate) fn of(&self, service: Namespace) -> &Store {
+    pub(crate) fn store_for(&self, service: Namespace) -> &Store {
         self.map.get(service.name).unwrap_or(&Store::Flaredb)
     }
 
-    /// Opens the store that has this key.
+    /// Opens the store that contains this key.
     pub(crate) async fn open(&self, key: &str) -> Result<Arc<dyn MetadataStore>> {
         let namespace = namespace_of(key)?;
-        Ok(match self.of(namespace) {
+        Ok(match self.store_for(namespace) {
             Store::Flaredb => {
                 Arc::new(FlareDbStore::over(self.flaredb.clone(), namespace, true).await.context(NO_FLAREDB)?)
             }
-            Store::Chainfire => Arc::new(chainfire(self.admin, namespace).await?.store()),
+            Store::Chainfire => Arc::new(connect_chainfire(self.admin, namespace).await?.store()),
             Store::Embedded(dir) => Arc::new(Box::pin(EmbeddedAdmin::connect(dir, namespace)).await?),
             Store::External => {
                 let settings = Backends::of(&self.admin.layout).settings(namespace.name)?;
@@ -117,7 +117,7 @@ impl<'a> Stores<'a> {
         })
     }
 
-    /// The migration that a service's FlareDB namespace records.
+    /// Returns the migration recorded in a service's FlareDB namespace.
     pub(crate) async fn migration(&self, service: Namespace) -> Result<Option<v1::Move>> {
         let namespace = describe(&self.flaredb, service).await?;
         Ok(namespace.and_then(|namespace| namespace.r#move))
@@ -140,7 +140,7 @@ pub(crate) async fn describe(flaredb: &RdbClient, service: Namespace) -> Result<
     }
 }
 
-pub(crate) async fn chainfire(admin: &Admin, service: Namespace) -> Result<ChainFireAdmin> {
+pub(crate) async fn connect_chainfire(admin: &Admin, service: Namespace) -> Result<ChainFireAdmin> {
     let credentials = credentials(admin, "photon", "admin")?;
     let client = Box::pin(ChainFireAdmin::connect(admin.layout.member_urls(), TIMEOUT, credentials, service));
     client.await.context("ChainFire cannot be used; see: photon status")

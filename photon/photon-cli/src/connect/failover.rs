@@ -1,4 +1,5 @@
-//! Chooses a node that answers. Candidates are a context's endpoints, and the same port on each node of the roster beside its CA.
+//! Endpoint failover. The candidates are a context's endpoints, plus the same port on each node in the roster
+//! file next to its CA certificate.
 
 use std::{
     net::{IpAddr, SocketAddr, TcpStream},
@@ -9,17 +10,17 @@ use std::{
 
 use anyhow::Result;
 use http::Uri;
-use photon_runtime::roster::{Listed, Roster};
+use photon_runtime::roster::{Roster, RosterNode};
 
-use super::{Caller, Credentials};
+use super::{AuthChannel, Credentials};
 use crate::context::Context;
 
-/// How long a candidate is ahead of the next one (RFC 8305 §5).
-const HEAD_START: Duration = Duration::from_millis(250);
+/// The delay before the next candidate is tried (RFC 8305 §5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The nodes that this computer knows of; none, unless it is a node or has logged in.
-pub(crate) fn roster(context: &Context) -> Vec<Listed> {
+/// Returns the locally cached node list. It is empty unless this host is a node or has run `photon login`.
+pub(crate) fn roster(context: &Context) -> Vec<RosterNode> {
     Roster::read(&context.ca.with_file_name(photon_join::ROSTER)).unwrap_or_default().machines
 }
 
@@ -27,28 +28,34 @@ pub(crate) fn url(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
 }
 
-/// The URLs in a list with commas.
+/// Splits a comma-separated list of URLs.
 pub(crate) fn split(endpoints: &str) -> impl Iterator<Item = String> {
     endpoints.split(',').map(|endpoint| endpoint.trim().to_owned())
 }
 
-/// `endpoints`, and then the first one's port at these nodes.
-pub(crate) fn extended(mut endpoints: Vec<String>, nodes: impl IntoIterator<Item = Listed>) -> Vec<String> {
+/// Appends a URL for each node to `endpoints`, using the port of the first endpoint.
+pub(crate) fn with_node_endpoints(
+    mut endpoints: Vec<String>,
+    nodes: impl IntoIterator<Item = RosterNode>,
+) -> Vec<String> {
     let port = endpoints.first().and_then(|first| first.parse::<Uri>().ok()?.port_u16());
-    for other in nodes.into_iter().filter_map(|node| Some(url(node.address, port?))) {
-        if !endpoints.contains(&other) {
-            endpoints.push(other);
+    for node_url in nodes.into_iter().filter_map(|node| Some(url(node.address, port?))) {
+        if !endpoints.contains(&node_url) {
+            endpoints.push(node_url);
         }
     }
     endpoints
 }
 
-/// A connection to any process of a service.
-pub(super) fn caller(context: &Context, endpoints: &str) -> Result<Caller> {
-    Credentials::read(context)?.caller(&choose(&extended(split(endpoints).collect(), roster(context))))
+/// Returns a channel to any reachable process of a service.
+pub(super) fn open_channel(context: &Context, endpoints: &str) -> Result<AuthChannel> {
+    let credentials = Credentials::read(context)?;
+    let candidates = with_node_endpoints(split(endpoints).collect(), roster(context));
+    credentials.channel(&choose(&candidates))
 }
 
-/// The first candidate that accepts a connection, or else the first one, whose call then says what is wrong.
+/// Returns the first candidate that accepts a TCP connection. If none does, returns the first one, so that
+/// the RPC reports the error.
 pub(crate) fn choose(candidates: &[String]) -> String {
     let (sender, outcomes) = mpsc::sync_channel(candidates.len());
     for candidate in candidates.iter().filter(|_| candidates.len() > 1).cloned() {
@@ -60,13 +67,13 @@ pub(crate) fn choose(candidates: &[String]) -> String {
                 .and_then(|url| TcpStream::connect(url.authority()?.as_str()).ok());
             sender.send(stream.map(|_| candidate))
         });
-        if let Ok(Some(found)) = outcomes.recv_timeout(HEAD_START) {
-            return found;
+        if let Ok(Some(reachable)) = outcomes.recv_timeout(ATTEMPT_DELAY) {
+            return reachable;
         }
     }
     drop(sender);
-    let late = std::iter::from_fn(|| outcomes.recv_timeout(CONNECT_TIMEOUT).ok()).flatten().next();
-    late.or_else(|| candidates.first().cloned()).unwrap_or_default()
+    let late_success = std::iter::from_fn(|| outcomes.recv_timeout(CONNECT_TIMEOUT).ok()).flatten().next();
+    late_success.or_else(|| candidates.first().cloned()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -76,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn candidate_that_does_not_listen_is_passed_over() {
+    fn choose_skips_unreachable_candidates() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let candidates: Vec<_> =

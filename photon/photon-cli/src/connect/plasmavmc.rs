@@ -1,4 +1,4 @@
-//! PlasmaVMC's control API. Any of its processes will do.
+//! A client for PlasmaVMC's control API, which every PlasmaVMC process serves.
 
 use std::time::Duration;
 
@@ -12,110 +12,97 @@ use plasmavmc_proto::v1::{
 };
 use tonic::Request;
 
-use super::{ANSWER_BYTES_MAX, Caller, failover, named, request};
+use super::{AuthChannel, RESPONSE_BYTES_MAX, failover, request, require_endpoint};
 use crate::context::{self, Context};
 
-/// What a program has printed may be as long as that by itself.
-const PRINTED_BYTES_MAX: usize = 3 * ANSWER_BYTES_MAX;
+/// A guest command's output alone can reach the normal response limit.
+const EXEC_RESPONSE_BYTES_MAX: usize = 3 * RESPONSE_BYTES_MAX;
 
 /// PlasmaVMC's control API.
 #[derive(Clone, Debug)]
 pub(crate) struct PlasmaVmc {
-    caller: Caller,
+    channel: AuthChannel,
     timeout: Duration,
 }
 
 impl PlasmaVmc {
-    /// Gets ready to call the PlasmaVMC of a context.
-    ///
-    /// # Errors
-    /// When there is no such context, it has no PlasmaVMC, or its files cannot be used.
+    /// Loads a context and creates a client for its PlasmaVMC endpoint.
     pub(crate) fn connect(context: Option<&str>, timeout_s: u64) -> Result<Self> {
-        Self::of(&context::load(context)?, timeout_s)
+        Self::from_context(&context::load(context)?, timeout_s)
     }
 
-    /// The same for a context that was read already.
-    ///
-    /// # Errors
-    /// When it has no PlasmaVMC, or its files cannot be used.
-    pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
-        let endpoint = named(context.plasmavmc_endpoint.as_deref(), "PlasmaVMC", "--plasmavmc-endpoint")?;
-        let caller = failover::caller(context, endpoint)?;
-        Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
+    /// Like [`Self::connect`], for a loaded context.
+    pub(crate) fn from_context(context: &Context, timeout_s: u64) -> Result<Self> {
+        let endpoint =
+            require_endpoint(context.plasmavmc_endpoint.as_deref(), "PlasmaVMC", "--plasmavmc-endpoint")?;
+        let channel = failover::open_channel(context, endpoint)?;
+        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
     }
 
-    /// Calls on instances.
-    pub(crate) fn instances(&self) -> InstancesClient<Caller> {
-        InstancesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn instances(&self) -> InstancesClient<AuthChannel> {
+        InstancesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on what is being done to instances.
-    pub(crate) fn operations(&self) -> OperationsClient<Caller> {
-        OperationsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for long-running instance operations.
+    pub(crate) fn operations(&self) -> OperationsClient<AuthChannel> {
+        OperationsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on consoles, and on programs in guests.
-    pub(crate) fn consoles(&self) -> ConsolesClient<Caller> {
-        ConsolesClient::new(self.caller.clone()).max_decoding_message_size(PRINTED_BYTES_MAX)
+    /// Returns the client for consoles and for running commands in guests.
+    pub(crate) fn consoles(&self) -> ConsolesClient<AuthChannel> {
+        ConsolesClient::new(self.channel.clone()).max_decoding_message_size(EXEC_RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on backups and their targets.
-    pub(crate) fn backups(&self) -> BackupsClient<Caller> {
-        BackupsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for backups and backup targets.
+    pub(crate) fn backups(&self) -> BackupsClient<AuthChannel> {
+        BackupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Long calls that read disks.
-    pub(crate) fn transfers(&self) -> TransfersClient<Caller> {
-        TransfersClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for long-running RPCs that read disks.
+    pub(crate) fn transfers(&self) -> TransfersClient<AuthChannel> {
+        TransfersClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on images.
-    pub(crate) fn images(&self) -> ImagesClient<Caller> {
-        ImagesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn images(&self) -> ImagesClient<AuthChannel> {
+        ImagesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on volumes.
-    pub(crate) fn volumes(&self) -> VolumesClient<Caller> {
-        VolumesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn volumes(&self) -> VolumesClient<AuthChannel> {
+        VolumesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on snapshots.
-    pub(crate) fn snapshots(&self) -> SnapshotsClient<Caller> {
-        SnapshotsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn snapshots(&self) -> SnapshotsClient<AuthChannel> {
+        SnapshotsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on templates.
-    pub(crate) fn templates(&self) -> TemplatesClient<Caller> {
-        TemplatesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn templates(&self) -> TemplatesClient<AuthChannel> {
+        TemplatesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on public keys of SSH.
-    pub(crate) fn key_pairs(&self) -> KeyPairsClient<Caller> {
-        KeyPairsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn key_pairs(&self) -> KeyPairsClient<AuthChannel> {
+        KeyPairsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on groups of instances.
-    pub(crate) fn groups(&self) -> GroupsClient<Caller> {
-        GroupsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn groups(&self) -> GroupsClient<AuthChannel> {
+        GroupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on the machines that instances are at.
-    pub(crate) fn machines(&self) -> MachinesClient<Caller> {
-        MachinesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn nodes(&self) -> MachinesClient<AuthChannel> {
+        MachinesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on what projects have and may have.
-    pub(crate) fn projects(&self) -> ProjectsClient<Caller> {
-        ProjectsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for project usage and quotas.
+    pub(crate) fn projects(&self) -> ProjectsClient<AuthChannel> {
+        ProjectsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// A request with the deadline of this command.
+    /// Wraps a message in a request with this command's timeout.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         request(message, self.timeout)
     }
 
-    /// A request that may take so much longer, because something else than the service takes its time.
-    pub(crate) fn patient_request<T>(&self, message: T, longer: Duration) -> Request<T> {
-        request(message, self.timeout.saturating_add(longer))
+    /// Like [`Self::request`], with extra time for RPCs that wait on something outside the service.
+    pub(crate) fn request_with_extra_time<T>(&self, message: T, extra_time: Duration) -> Request<T> {
+        request(message, self.timeout.saturating_add(extra_time))
     }
 }

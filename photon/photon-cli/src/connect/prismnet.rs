@@ -1,4 +1,4 @@
-//! PrismNET's control API. Any of its processes will do.
+//! A client for PrismNET's control API, which every PrismNET process serves.
 
 use std::time::Duration;
 
@@ -13,101 +13,88 @@ use prismnet_proto::v1::{
 };
 use tonic::Request;
 
-use super::{ANSWER_BYTES_MAX, Caller, failover, named, request};
+use super::{AuthChannel, RESPONSE_BYTES_MAX, failover, request, require_endpoint};
 use crate::context::{self, Context};
 
 /// PrismNET's control API.
 #[derive(Clone, Debug)]
 pub(crate) struct PrismNet {
-    caller: Caller,
+    channel: AuthChannel,
     timeout: Duration,
 }
 
 impl PrismNet {
-    /// Gets ready to call the PrismNET of a context.
-    ///
-    /// # Errors
-    /// When there is no such context, it has no PrismNET, or its files cannot be used.
+    /// Loads a context and creates a client for its PrismNET endpoint.
     pub(crate) fn connect(context: Option<&str>, timeout_s: u64) -> Result<Self> {
-        Self::of(&context::load(context)?, timeout_s)
+        Self::from_context(&context::load(context)?, timeout_s)
     }
 
-    /// The same for a context that was read already.
-    ///
-    /// # Errors
-    /// When it has no PrismNET, or its files cannot be used.
-    pub(crate) fn of(context: &Context, timeout_s: u64) -> Result<Self> {
-        let endpoint = named(context.prismnet_endpoint.as_deref(), "PrismNET", "--prismnet-endpoint")?;
-        let caller = failover::caller(context, endpoint)?;
-        Ok(Self { caller, timeout: Duration::from_secs(timeout_s) })
+    /// Like [`Self::connect`], for a loaded context.
+    pub(crate) fn from_context(context: &Context, timeout_s: u64) -> Result<Self> {
+        let endpoint =
+            require_endpoint(context.prismnet_endpoint.as_deref(), "PrismNET", "--prismnet-endpoint")?;
+        let channel = failover::open_channel(context, endpoint)?;
+        Ok(Self { channel, timeout: Duration::from_secs(timeout_s) })
     }
 
-    /// Calls on networks.
-    pub(crate) fn networks(&self) -> NetworksClient<Caller> {
-        NetworksClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn networks(&self) -> NetworksClient<AuthChannel> {
+        NetworksClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on subnets.
-    pub(crate) fn subnets(&self) -> SubnetsClient<Caller> {
-        SubnetsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn subnets(&self) -> SubnetsClient<AuthChannel> {
+        SubnetsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on ports.
-    pub(crate) fn ports(&self) -> PortsClient<Caller> {
-        PortsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn ports(&self) -> PortsClient<AuthChannel> {
+        PortsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on security groups and their rules.
-    pub(crate) fn security_groups(&self) -> SecurityGroupsClient<Caller> {
-        SecurityGroupsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn security_groups(&self) -> SecurityGroupsClient<AuthChannel> {
+        SecurityGroupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on groups of addresses.
-    pub(crate) fn address_groups(&self) -> AddressGroupsClient<Caller> {
-        AddressGroupsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn address_groups(&self) -> AddressGroupsClient<AuthChannel> {
+        AddressGroupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on routers.
-    pub(crate) fn routers(&self) -> RoutersClient<Caller> {
-        RoutersClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn routers(&self) -> RoutersClient<AuthChannel> {
+        RoutersClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on floating IPs.
-    pub(crate) fn floating_ips(&self) -> FloatingIpsClient<Caller> {
-        FloatingIpsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn floating_ips(&self) -> FloatingIpsClient<AuthChannel> {
+        FloatingIpsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls that explain what becomes of packets.
-    pub(crate) fn explanations(&self) -> ExplanationsClient<Caller> {
-        ExplanationsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for packet tracing.
+    pub(crate) fn explanations(&self) -> ExplanationsClient<AuthChannel> {
+        ExplanationsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on encryption between nodes.
-    pub(crate) fn encryption(&self) -> EncryptionClient<Caller> {
-        EncryptionClient::new(self.caller.clone())
+    /// Returns the client for encryption between nodes.
+    pub(crate) fn encryption(&self) -> EncryptionClient<AuthChannel> {
+        EncryptionClient::new(self.channel.clone())
     }
 
-    /// Calls on guests' access to the nodes.
-    pub(crate) fn node_access(&self) -> NodeAccessClient<Caller> {
-        NodeAccessClient::new(self.caller.clone())
+    /// Returns the client that controls guests' access to nodes.
+    pub(crate) fn node_access(&self) -> NodeAccessClient<AuthChannel> {
+        NodeAccessClient::new(self.channel.clone())
     }
 
-    /// Calls on default networks and tunnels.
-    pub(crate) fn hosts(&self) -> HostsClient<Caller> {
-        HostsClient::new(self.caller.clone())
+    /// Returns the client for default networks and tunnels.
+    pub(crate) fn hosts(&self) -> HostsClient<AuthChannel> {
+        HostsClient::new(self.channel.clone())
     }
 
-    /// Calls on the machines that are in networks.
-    pub(crate) fn machines(&self) -> MachinesClient<Caller> {
-        MachinesClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    pub(crate) fn nodes(&self) -> MachinesClient<AuthChannel> {
+        MachinesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Calls on what projects have and may have.
-    pub(crate) fn projects(&self) -> ProjectsClient<Caller> {
-        ProjectsClient::new(self.caller.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns the client for project usage and quotas.
+    pub(crate) fn projects(&self) -> ProjectsClient<AuthChannel> {
+        ProjectsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// A request with the deadline of this command.
+    /// Wraps a message in a request with this command's timeout.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         request(message, self.timeout)
     }

@@ -6,41 +6,46 @@ use flashdns_proto::v1;
 
 use crate::output::remark;
 
-/// Tells on stderr what is odd but was done all the same.
-pub(super) fn notes(notes: &[String]) {
+/// Prints the server's non-fatal warnings to stderr.
+pub(super) fn print_notes(notes: &[String]) {
     notes.iter().for_each(|note| remark(&format!("note: {note}")));
 }
 
-/// Seconds and above of a time in UTC: `2026-12-18 05:20:54`.
-pub(crate) fn utc(unix_ms: i64) -> String {
+/// Formats a timestamp in UTC, to the second: `2026-12-18 05:20:54`.
+pub(crate) fn format_utc(unix_ms: i64) -> String {
     let seconds = unix_ms.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let days = seconds.div_euclid(86_400);
+    let second = seconds.rem_euclid(86_400);
     // Years begin in March here, so that a leap day is the last of its year; 400 years have 146,097 days.
-    let since = days + 719_468;
-    let (era, day) = (since.div_euclid(146_097), since.rem_euclid(146_097));
+    let days_since_year_zero = days + 719_468;
+    let era = days_since_year_zero.div_euclid(146_097);
+    let day = days_since_year_zero.rem_euclid(146_097);
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    let year = year + era * 400 + next;
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let (month, year_carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    let year = year + era * 400 + year_carry;
+    let hour = second / 3600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
 }
 
-/// Where a record set stands in a list: what is above comes first, and the zone's own SOA and NS records before all.
-pub(super) fn place(set: &v1::RecordSet) -> (Vec<String>, u8, String) {
+/// Sorts parent names before their children, and within a name SOA and NS before other types.
+pub(super) fn sort_key(set: &v1::RecordSet) -> (Vec<String>, u8, String) {
     let rank = match set.r#type.as_str() {
         "SOA" => 0,
         "NS" => 1,
         _ => 2,
     };
-    (labels(&set.name), rank, set.r#type.clone())
+    (reversed_labels(&set.name), rank, set.r#type.clone())
 }
 
 /// The labels of a name from the last to the first, in lower case.
-fn labels(name: &str) -> Vec<String> {
-    let (mut labels, mut escaped) = (vec![String::new()], false);
+fn reversed_labels(name: &str) -> Vec<String> {
+    let mut labels = vec![String::new()];
+    let mut escaped = false;
     for character in name.chars() {
         if character == '.' && !escaped {
             labels.push(String::new());
@@ -54,16 +59,13 @@ fn labels(name: &str) -> Vec<String> {
     labels
 }
 
-/// Whether a person is there to be asked; a script goes on without a question.
-pub(super) fn is_watched() -> bool {
+/// Whether the user can be prompted. Scripts proceed without confirmation.
+pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks a person.
-///
-/// # Errors
-/// When the terminal is gone.
-pub(super) fn confirmed(question: &str) -> io::Result<bool> {
+/// Prompts with a yes/no question. The default is no.
+pub(super) fn prompt_yes_no(question: &str) -> io::Result<bool> {
     write!(io::stderr(), "{question} [y/N] ")?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
@@ -75,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_written_as_people_read_them() {
+    fn formats_utc_timestamps() {
         for (unix_ms, text) in [
             (0, "1970-01-01 00:00:00"),
             (951_782_399_999, "2000-02-28 23:59:59"),
@@ -85,12 +87,12 @@ mod tests {
             (4_107_542_400_000, "2100-03-01 00:00:00"),
             (-1, "1969-12-31 23:59:59"),
         ] {
-            assert_eq!(utc(unix_ms), text);
+            assert_eq!(format_utc(unix_ms), text);
         }
     }
 
     #[test]
-    fn zone_itself_comes_first_in_a_list() {
+    fn apex_records_sort_first() {
         let set = |name: &str, rtype: &str| v1::RecordSet {
             name: name.to_owned(),
             r#type: rtype.to_owned(),
@@ -105,7 +107,7 @@ mod tests {
             set(r"a\.b.example.org.", "A"),
             set("example.org.", "SOA"),
         ];
-        sets.sort_by_cached_key(place);
+        sets.sort_by_cached_key(sort_key);
         let order: Vec<String> = sets.iter().map(|set| format!("{} {}", set.name, set.r#type)).collect();
         assert_eq!(
             order,

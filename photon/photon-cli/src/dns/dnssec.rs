@@ -6,7 +6,7 @@ use flashdns_proto::v1;
 use serde::Serialize;
 use serde_json::json;
 
-use super::display::utc;
+use super::display::format_utc;
 use crate::{
     connect::FlashDns,
     output::{Output, Row, line, remark},
@@ -14,8 +14,9 @@ use crate::{
 
 /// Subcommands for DNSSEC.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
-    /// Sign a zone, or change its policy, and print the DS record, e.g. `photon dns dnssec enable example.org`.
+pub(crate) enum Command {
+    /// Sign a zone, or change its policy, and print the DS record, e.g.
+    /// `photon dns dnssec enable example.org`.
     Enable {
         /// Zone name.
         zone: String,
@@ -81,15 +82,15 @@ impl Row for KeyRow {
     const COLUMNS: &'static [&'static str] = &["KEY TAG", "ROLE", "STATE", "NEXT STEP (UTC)"];
 
     fn cells(&self) -> Vec<String> {
-        let next = if self.next_unix_ms == 0 { String::new() } else { utc(self.next_unix_ms) };
+        let next = if self.next_unix_ms == 0 { String::new() } else { format_utc(self.next_unix_ms) };
         vec![self.tag.to_string(), self.role.to_uppercase(), self.state.clone(), next]
     }
 }
 
-pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
+pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> Result<()> {
     let mut api = client.settings();
-    let (response, action) = match verb {
-        Verb::Enable { zone, policy } => {
+    let (response, action) = match command {
+        Command::Enable { zone, policy } => {
             let Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
                 policy;
             let policy = Some(v1::DnssecPolicy {
@@ -104,17 +105,17 @@ pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<
                 "enable DNSSEC",
             )
         }
-        Verb::Show { zone } => {
+        Command::Show { zone } => {
             (api.get_dnssec(client.request(v1::GetDnssecRequest { zone })).await, "get the DNSSEC status")
         }
-        Verb::Rollover { zone, role } => (
+        Command::Rollover { zone, role } => (
             api.roll_dnssec_key(client.request(v1::RollDnssecKeyRequest { zone, role })).await,
             "start the rollover",
         ),
-        Verb::ConfirmDs { zone } => {
+        Command::ConfirmDs { zone } => {
             (api.confirm_ds(client.request(v1::ConfirmDsRequest { zone })).await, "confirm the DS")
         }
-        Verb::Disable { zone, now } => (
+        Command::Disable { zone, now } => (
             api.disable_dnssec(client.request(v1::DisableDnssecRequest { zone, now })).await,
             "disable DNSSEC",
         ),
@@ -122,7 +123,7 @@ pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<
     show(response.with_context(|| format!("could not {action}"))?.into_inner(), output)
 }
 
-fn policy(policy: v1::DnssecPolicy) -> Policy {
+fn policy_from_proto(policy: v1::DnssecPolicy) -> Policy {
     let v1::DnssecPolicy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
         policy;
     Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s }
@@ -135,7 +136,7 @@ fn show(status: v1::Dnssec, output: Output) -> Result<()> {
     if output == Output::Json {
         let object = json!({
             "zone": zone, "state": state, "ds": ds, "dnskey": dnskey, "action": action, "keys": keys, "problem": problem,
-            "policy": status.policy.map(policy), "signatures_expire_unix_ms": signatures_expire_unix_ms,
+            "policy": status.policy.map(policy_from_proto), "signatures_expire_unix_ms": signatures_expire_unix_ms,
         });
         return Ok(line(&serde_json::to_string_pretty(&object)?)?);
     }

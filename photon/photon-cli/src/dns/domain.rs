@@ -45,7 +45,7 @@ pub(crate) enum Command {
 #[derive(Debug, Serialize)]
 struct GrantRow {
     domain: String,
-    /// Absent for members.
+    /// `None` if the caller is a project member.
     project_id: Option<String>,
     project_name: Option<String>,
 }
@@ -68,7 +68,7 @@ pub(super) async fn run(
     let context = context::load(context)?;
     match command {
         Command::Grant { domain, project } => {
-            let editor = project::create(&context, timeout_s).await?;
+            let editor = project::open_or_create(&context, timeout_s).await?;
             refuse_outdated_nodes(&context).await?;
             editor.grant_domain(&domain, &project).await?;
             Ok(report(&format!("granted {} to project {project}", normalize(&domain)))?)
@@ -84,7 +84,8 @@ pub(super) async fn run(
     }
 }
 
-/// An older node would ignore a grant. A node that is down does not keep the operator from settling a conflict.
+/// Fails if a node is too old to enforce grants. Unreachable nodes are ignored, so that they cannot stop the
+/// operator from resolving a conflict.
 async fn refuse_outdated_nodes(context: &Context) -> Result<()> {
     let files = CredentialFiles {
         ca: Some(context.ca.clone()),
@@ -100,7 +101,7 @@ async fn refuse_outdated_nodes(context: &Context) -> Result<()> {
 async fn list(context: &Context, timeout_s: u64) -> Result<Vec<GrantRow>> {
     // Members have no access to the database.
     if context.flaredb_endpoints.is_empty() {
-        return list_own(&FlashDns::of(context, timeout_s)?).await;
+        return list_own(&FlashDns::from_context(context, timeout_s)?).await;
     }
     let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
     let projects = editor.projects().await?;

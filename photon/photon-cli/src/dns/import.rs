@@ -1,7 +1,7 @@
-//! `photon dns zone import`: reads a zone file, with the files that it includes, and shows how far the server is with it.
+//! `photon dns zone import`: uploads a zone file and its includes, and shows the server's progress.
 //!
-//! Files are opened here, where the person who names them may read them, and never by the server. The command waits for as
-//! long as the server says that it goes on.
+//! Files are opened by the CLI with the user's permissions, never by the server. The command waits as long as
+//! the server keeps reporting progress.
 
 use std::{
     collections::BTreeMap,
@@ -20,16 +20,16 @@ use tonic::{Request, Status};
 use super::{absolute, key_file};
 use crate::{connect::FlashDns, output::remark};
 
-/// Files that one zone file may include.
+/// The maximum number of files that a zone file may include.
 const INCLUDED_MAX: usize = 1000;
 
-/// Octets of a file that are sent in a second at least, or the server counts as gone.
-const BYTES_A_SECOND: usize = 1 << 20;
+/// The slowest upload rate that the timeout allows for.
+const UPLOAD_BYTES_PER_S_MIN: usize = 1 << 20;
 
-/// How often it is told how far the import is where there is no terminal.
-const TOLD_EVERY: Duration = Duration::from_secs(5);
+/// The interval between progress lines when stderr is not a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What to import.
+/// Arguments of `photon dns zone import`.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     /// Zone name. The zone is created if it does not exist.
@@ -54,31 +54,30 @@ pub(crate) struct Import {
     comment: String,
 }
 
-/// Imports a zone file; answers the zone and what there is to tell of it.
-///
-/// # Errors
-/// When a file cannot be read, or the call's status.
+/// Imports a zone and returns the server's final message, which contains the zone and any notes.
 pub(super) async fn run(
     import: Import,
     client: &FlashDns,
     idle_timeout: Duration,
 ) -> Result<v1::ImportZoneFileResponse> {
-    let failed = || format!("zone {} was not imported", import.zone);
+    let error_context = || format!("zone {} was not imported", import.zone);
 
     let apex = match (import.keep_apex, import.replace_apex) {
         (true, _) => v1::Apex::Zone,
         (_, true) => v1::Apex::File,
         _ => v1::Apex::Auto,
     };
-    let (name, comment, apex) = (absolute(&import.zone), import.comment, apex.into());
+    let name = absolute(&import.zone);
+    let comment = import.comment;
+    let apex = apex.into();
     let mut zones = client.zones();
-    let begun = if let Some(file) = &import.file {
-        let (zone_file, included) = read(file)?;
+    let response = if let Some(file) = &import.file {
+        let (zone_file, included) = read_with_includes(file)?;
         let bytes = zone_file.len() + included.iter().map(|file| file.text.len()).sum::<usize>();
         let request =
             v1::ImportZoneFileRequest { name, zone_file: zone_file.into(), comment, apex, included };
-        let sending = idle_timeout + Duration::from_secs((bytes / BYTES_A_SECOND) as u64);
-        within(sending, zones.import_zone_file(Request::new(request))).await
+        let upload_timeout = idle_timeout + Duration::from_secs((bytes / UPLOAD_BYTES_PER_S_MIN) as u64);
+        with_timeout(upload_timeout, zones.import_zone_file(Request::new(request))).await
     } else {
         let key = import.key_file.as_deref().map(key_file::read).transpose()?;
         let request = v1::ImportZoneTransferRequest {
@@ -88,65 +87,69 @@ pub(super) async fn run(
             comment,
             apex,
         };
-        within(idle_timeout, zones.import_zone_transfer(Request::new(request))).await
+        with_timeout(idle_timeout, zones.import_zone_transfer(Request::new(request))).await
     };
-    let begun = begun.with_context(failed)?;
-    let (mut news, mut screen) = (begun.into_inner(), Screen::new());
+    let response = response.with_context(error_context)?;
+    let mut updates = response.into_inner();
+    let mut progress = ImportProgress::new();
     loop {
-        match within(idle_timeout, news.message()).await.with_context(failed)? {
+        match with_timeout(idle_timeout, updates.message()).await.with_context(error_context)? {
             Some(message) if message.zone.is_some() => {
-                screen.end();
+                progress.finish();
                 return Ok(message);
             }
-            Some(message) => screen.show(message.stored, message.record_sets),
+            Some(message) => progress.show(message.stored, message.record_sets),
             None => {
                 return Err(Status::unknown("the server ended the call without an answer"))
-                    .with_context(failed);
+                    .with_context(error_context);
             }
         }
     }
 }
 
-/// Waits for a word of the server, for as long as the person does.
-async fn within<T>(limit: Duration, word: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let late = |_elapsed| {
+/// Awaits a server response, failing with `DEADLINE_EXCEEDED` after `limit`.
+async fn with_timeout<T>(
+    limit: Duration,
+    future: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let timeout_error = |_elapsed| {
         let seconds = limit.as_secs();
         Status::deadline_exceeded(format!(
             "no response from the server for {seconds} s; increase --timeout-s to wait longer"
         ))
     };
-    timeout(limit, word).await.map_err(late)?
+    timeout(limit, future).await.map_err(timeout_error)?
 }
 
-/// A zone file with all that it includes, by the names that it has for them.
-fn read(file: &Path) -> Result<(Vec<u8>, Vec<v1::IncludedFile>)> {
+/// Reads a zone file and, recursively, its includes, which are named as in their `$INCLUDE` directives.
+fn read_with_includes(file: &Path) -> Result<(Vec<u8>, Vec<v1::IncludedFile>)> {
     let open =
         |path: &Path| std::fs::read(path).with_context(|| format!("{} cannot be read", path.display()));
     let text = open(file)?;
-    let folder = file.parent().unwrap_or_else(|| Path::new(""));
-    let mut found: BTreeMap<String, Vec<u8>> = BTreeMap::new();
-    let mut names = included(&text);
+    let dir = file.parent().unwrap_or_else(|| Path::new(""));
+    let mut contents: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+    let mut names = parse_includes(&text);
     while let Some(name) = names.pop() {
-        if found.contains_key(&name) {
+        if contents.contains_key(&name) {
             continue;
         }
-        ensure!(found.len() < INCLUDED_MAX, "{} includes more than {INCLUDED_MAX} files", file.display());
-        let path = folder.join(&name);
+        ensure!(contents.len() < INCLUDED_MAX, "{} includes more than {INCLUDED_MAX} files", file.display());
+        let path = dir.join(&name);
         let text = open(&path).with_context(|| format!("{} includes {name}", file.display()))?;
         remark(&format!("included {}", path.display()));
-        names.extend(included(&text));
-        found.insert(name, text);
+        names.extend(parse_includes(&text));
+        contents.insert(name, text);
     }
     let file = |(name, text): (String, Vec<u8>)| v1::IncludedFile { name, text: text.into() };
-    Ok((text, found.into_iter().map(file).collect()))
+    Ok((text, contents.into_iter().map(file).collect()))
 }
 
-/// The files that the lines of a zone file name with `$INCLUDE`.
-fn included(text: &[u8]) -> Vec<String> {
+/// Returns the file names in a zone file's `$INCLUDE` directives.
+fn parse_includes(text: &[u8]) -> Vec<String> {
     let name = |line: &[u8]| {
         let line = String::from_utf8_lossy(line);
-        let (word, rest) = line.split_once([' ', '\t'])?;
-        let rest = word.eq_ignore_ascii_case("$INCLUDE").then_some(rest)?.trim_start();
+        let (directive, rest) = line.split_once([' ', '\t'])?;
+        let rest = directive.eq_ignore_ascii_case("$INCLUDE").then_some(rest)?.trim_start();
         let quoted = rest.strip_prefix('"').and_then(|rest| rest.split('"').next());
         let bare = || rest.split([' ', '\t', '\r', ';']).next().unwrap_or_default();
         Some(quoted.unwrap_or_else(bare).to_owned()).filter(|name| !name.is_empty())
@@ -154,42 +157,42 @@ fn included(text: &[u8]) -> Vec<String> {
     text.split(|&octet| octet == b'\n').filter_map(name).collect()
 }
 
-/// A bar on a terminal, and a line now and then elsewhere.
-struct Screen {
+/// Shows a progress bar on a terminal, and periodic progress lines otherwise.
+struct ImportProgress {
     bar: Option<ProgressBar>,
-    told: Instant,
+    last_report: Instant,
 }
 
-impl Screen {
-    fn new() -> Screen {
+impl ImportProgress {
+    fn new() -> ImportProgress {
         let bar = std::io::stderr().is_terminal().then(|| ProgressBar::new(0));
         let style = ProgressStyle::with_template("{spinner} {wide_bar} {pos}/{len} record sets");
         if let (Some(bar), Ok(style)) = (&bar, style) {
             bar.set_style(style);
             bar.enable_steady_tick(Duration::from_millis(120));
         }
-        Screen { bar, told: Instant::now() }
+        ImportProgress { bar, last_report: Instant::now() }
     }
 
-    fn show(&mut self, stored: u64, all: u64) {
+    fn show(&mut self, stored: u64, total: u64) {
         match &self.bar {
             Some(bar) => {
-                bar.set_length(all);
+                bar.set_length(total);
                 bar.set_position(stored);
             }
-            None if self.told.elapsed() >= TOLD_EVERY => {
-                self.told = Instant::now();
-                remark(&if all == 0 {
+            None if self.last_report.elapsed() >= PROGRESS_INTERVAL => {
+                self.last_report = Instant::now();
+                remark(&if total == 0 {
                     "the server is reading the zone".to_owned()
                 } else {
-                    format!("{stored} of {all} record sets are stored")
+                    format!("{stored} of {total} record sets are stored")
                 });
             }
             None => (),
         }
     }
 
-    fn end(&self) {
+    fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
@@ -201,22 +204,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn included_files_are_found_however_they_are_written() {
+    fn parses_include_syntax_variants() {
         let text = b"$TTL 1h\n$INCLUDE a.zone\r\n$include \"b c.zone\" sub ; why\n; $INCLUDE no\nx TXT \"$INCLUDE no\"\n$INCLUDE\td;x\n";
-        assert_eq!(included(text), ["a.zone", "b c.zone", "d"]);
+        assert_eq!(parse_includes(text), ["a.zone", "b c.zone", "d"]);
     }
 
     #[test]
-    fn files_are_read_from_the_folder_of_the_first_and_only_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    fn includes_resolve_against_main_file_and_load_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("main", "$INCLUDE one\n$INCLUDE two\n");
         write("one", "$INCLUDE two\n");
         write("two", "$INCLUDE one\n");
-        let (_, included) = read(&folder.path().join("main")).unwrap();
+        let (_, included) = read_with_includes(&dir.path().join("main")).unwrap();
         assert_eq!(included.iter().map(|file| file.name.as_str()).collect::<Vec<_>>(), ["one", "two"]);
         write("main", "$INCLUDE three\n");
-        let error = format!("{:#}", read(&folder.path().join("main")).unwrap_err());
+        let error = format!("{:#}", read_with_includes(&dir.path().join("main")).unwrap_err());
         assert!(error.contains("includes three") && error.contains("cannot be read"), "{error}");
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 
 /// Subcommands for TSIG keys.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Create a key and print it once, e.g. `photon dns key create example.org certbot --acme > certbot.key`.
     Create(Create),
     /// List a zone's keys and their permissions.
@@ -96,16 +96,16 @@ impl Row for KeyRow {
     }
 }
 
-pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
-    match verb {
-        Verb::Create(arguments) => create(arguments, &client, output).await,
-        Verb::List { zone } => {
-            let listed =
+pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> Result<()> {
+    match command {
+        Command::Create(arguments) => create(arguments, &client, output).await,
+        Command::List { zone } => {
+            let response =
                 client.settings().list_tsig_keys(client.request(v1::ListTsigKeysRequest { zone })).await;
-            let keys = listed.context("could not list the keys")?.into_inner().keys;
+            let keys = response.context("could not list the keys")?.into_inner().keys;
             Ok(output.rows(&keys.into_iter().map(KeyRow::from).collect::<Vec<_>>())?)
         }
-        Verb::Delete { zone, name } => {
+        Command::Delete { zone, name } => {
             let request = client.request(v1::DeleteTsigKeyRequest { zone, name: name.clone() });
             client.settings().delete_tsig_key(request).await.context("could not delete the key")?;
             Ok(report(&format!("deleted key {name}"))?)
@@ -122,9 +122,9 @@ async fn create(arguments: Create, client: &FlashDns, output: Output) -> Result<
         None => v1::TsigKey { algorithm, ..Default::default() },
     };
     let key = Some(v1::TsigKey { name, transfer, update: update || acme, names, types, ..base });
-    let created =
+    let response =
         client.settings().create_tsig_key(client.request(v1::CreateTsigKeyRequest { zone, key })).await;
-    let key = created.context("could not create the key")?.into_inner();
+    let key = response.context("could not create the key")?.into_inner();
     if key_file.is_some() {
         output.row(&KeyRow { secret: String::new(), ..key.into() })?;
     } else if output == Output::Json {

@@ -5,32 +5,31 @@ use clap::{Args, Subcommand};
 use flashdns_proto::v1::{self, record_set_change::Precondition};
 use serde::Serialize;
 
-use super::{absolute, display, owner, within};
+use super::{absolute, display, owner_name, qualify_in_zone};
 use crate::{
     connect::FlashDns,
     outcome::report,
     output::{Output, Row},
 };
 
-/// How many rows one page of a listing asks for.
-const PAGE_ROWS: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Subcommands for record sets.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Create a record set, e.g. `photon dns record create example.org www A 192.0.2.1 192.0.2.2`.
-    Create(Set),
+    Create(RecordSetArgs),
     /// List the record sets of a zone.
     List {
         /// Zone name.
         zone: String,
     },
     /// Show one record set.
-    Show(Which),
+    Show(RecordSetRef),
     /// Replace the records of a record set.
     Update {
         #[command(flatten)]
-        set: Set,
+        set: RecordSetArgs,
         /// Only if the record set is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
@@ -38,7 +37,7 @@ pub(crate) enum Verb {
     /// Delete a record set.
     Delete {
         #[command(flatten)]
-        which: Which,
+        target: RecordSetRef,
         /// Only if the record set is still at this version.
         #[arg(long, default_value_t = 0)]
         if_version: u64,
@@ -48,9 +47,9 @@ pub(crate) enum Verb {
     },
 }
 
-/// Names one record set.
+/// Identifies one record set.
 #[derive(Debug, Args)]
-pub(crate) struct Which {
+pub(crate) struct RecordSetRef {
     /// Zone name.
     zone: String,
     /// Owner name, relative to the zone; `@` is the apex.
@@ -61,9 +60,9 @@ pub(crate) struct Which {
 
 /// Specification of a record set.
 #[derive(Debug, Args)]
-pub(crate) struct Set {
+pub(crate) struct RecordSetArgs {
     #[command(flatten)]
-    which: Which,
+    target: RecordSetRef,
     /// Record data, one argument per record, e.g. 192.0.2.1, "10 mail.example.org" or "v=spf1 mx -all".
     #[arg(required = true)]
     data: Vec<String>,
@@ -104,26 +103,25 @@ impl Row for RecordSetRow {
     }
 }
 
-/// Carries out a verb on record sets.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
-    match verb {
-        Verb::Create(set) => write(&client, set, Precondition::Absent, 0, output).await,
-        Verb::Update { set, if_version } => {
+/// Runs a `photon dns record` subcommand.
+pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> Result<()> {
+    match command {
+        Command::Create(set) => write(&client, set, Precondition::Absent, 0, output).await,
+        Command::Update { set, if_version } => {
             write(&client, set, Precondition::Present, if_version, output).await
         }
-        Verb::List { zone } => list(&client, &zone, output).await,
-        Verb::Show(which) => show(&client, &which, output).await,
-        Verb::Delete { which, if_version, comment } => delete(&client, &which, if_version, comment).await,
+        Command::List { zone } => list(&client, &zone, output).await,
+        Command::Show(target) => show(&client, &target, output).await,
+        Command::Delete { target, if_version, comment } => {
+            delete(&client, &target, if_version, comment).await
+        }
     }
 }
 
-fn change(which: &Which, precondition: Precondition, version: u64) -> v1::RecordSetChange {
+fn new_change(target: &RecordSetRef, precondition: Precondition, version: u64) -> v1::RecordSetChange {
     v1::RecordSetChange {
-        name: owner(&which.name, &which.zone),
-        r#type: which.r#type.to_ascii_uppercase(),
+        name: owner_name(&target.name, &target.zone),
+        r#type: target.r#type.to_ascii_uppercase(),
         precondition: precondition.into(),
         version,
         ..Default::default()
@@ -136,57 +134,59 @@ async fn commit(
     change: v1::RecordSetChange,
     comment: String,
 ) -> Result<v1::ChangeRecordSetsResponse> {
-    let what = format!("{} {} was not changed", within(&change.name, zone), change.r#type);
+    let error_context = format!("{} {} was not changed", qualify_in_zone(&change.name, zone), change.r#type);
     let request = v1::ChangeRecordSetsRequest {
         zone: absolute(zone),
         changes: vec![change],
         comment,
         ..Default::default()
     };
-    let changed = client.record_sets().change_record_sets(client.request(request)).await;
-    Ok(changed.context(what)?.into_inner())
+    let response = client.record_sets().change_record_sets(client.request(request)).await;
+    Ok(response.context(error_context)?.into_inner())
 }
 
 async fn write(
     client: &FlashDns,
-    set: Set,
+    set: RecordSetArgs,
     precondition: Precondition,
     if_version: u64,
     output: Output,
 ) -> Result<()> {
-    let mut wanted = change(&set.which, precondition, if_version);
-    wanted.data = set.data;
-    wanted.ttl_s = set.ttl_s.unwrap_or_default();
-    wanted.exact_ttl_s = set.ttl_s;
-    wanted.keep_ttl = set.ttl_s.is_none();
-    let changed = commit(client, &set.which.zone, wanted, set.comment).await?;
-    display::notes(&changed.notes);
-    Ok(output.rows(&changed.record_sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?)
+    let mut update = new_change(&set.target, precondition, if_version);
+    update.data = set.data;
+    update.ttl_s = set.ttl_s.unwrap_or_default();
+    update.exact_ttl_s = set.ttl_s;
+    update.keep_ttl = set.ttl_s.is_none();
+    let response = commit(client, &set.target.zone, update, set.comment).await?;
+    display::print_notes(&response.notes);
+    Ok(output.rows(&response.record_sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?)
 }
 
-async fn delete(client: &FlashDns, which: &Which, if_version: u64, comment: String) -> Result<()> {
-    let gone = change(which, Precondition::Present, if_version);
-    let words = format!("deleted {} {}", within(&gone.name, &which.zone), gone.r#type);
-    commit(client, &which.zone, gone, comment).await?;
-    Ok(report(&words)?)
+async fn delete(client: &FlashDns, target: &RecordSetRef, if_version: u64, comment: String) -> Result<()> {
+    let deletion = new_change(target, Precondition::Present, if_version);
+    let message = format!("deleted {} {}", qualify_in_zone(&deletion.name, &target.zone), deletion.r#type);
+    commit(client, &target.zone, deletion, comment).await?;
+    Ok(report(&message)?)
 }
 
-async fn show(client: &FlashDns, which: &Which, output: Output) -> Result<()> {
+async fn show(client: &FlashDns, target: &RecordSetRef, output: Output) -> Result<()> {
     let request = v1::GetRecordSetRequest {
-        zone: absolute(&which.zone),
-        name: within(&which.name, &which.zone),
-        r#type: which.r#type.to_ascii_uppercase(),
+        zone: absolute(&target.zone),
+        name: qualify_in_zone(&target.name, &target.zone),
+        r#type: target.r#type.to_ascii_uppercase(),
     };
-    let found = client.record_sets().get_record_set(client.request(request)).await;
-    Ok(output.row(&RecordSetRow::from(found.context("could not get the record set")?.into_inner()))?)
+    let response = client.record_sets().get_record_set(client.request(request)).await;
+    let record_set = response.context("could not get the record set")?.into_inner();
+    Ok(output.row(&RecordSetRow::from(record_set))?)
 }
 
 async fn list(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
-    let (mut sets, mut page_token) = (Vec::new(), String::new());
+    let mut sets = Vec::new();
+    let mut page_token = String::new();
     loop {
         let request = v1::ListRecordSetsRequest {
             zone: absolute(zone),
-            page_size: PAGE_ROWS,
+            page_size: PAGE_SIZE,
             page_token,
             name: String::new(),
         };
@@ -194,7 +194,7 @@ async fn list(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
         let page = page.with_context(|| format!("could not list the records of {zone}"))?.into_inner();
         sets.extend(page.record_sets);
         if page.next_page_token.is_empty() {
-            sets.sort_by_cached_key(display::place);
+            sets.sort_by_cached_key(display::sort_key);
             return Ok(output.rows(&sets.into_iter().map(RecordSetRow::from).collect::<Vec<_>>())?);
         }
         page_token = page.next_page_token;

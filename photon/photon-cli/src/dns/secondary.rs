@@ -13,7 +13,7 @@ use crate::{
 
 /// Subcommands for secondaries.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Notify a server of changes, e.g. `photon dns secondary add example.org 192.0.2.2 --key ns2`.
     Add {
         /// Zone name.
@@ -61,21 +61,21 @@ impl Row for SecondaryRow {
     }
 }
 
-pub(super) async fn run(verb: Verb, client: FlashDns, output: Output) -> Result<()> {
+pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> Result<()> {
     let mut api = client.settings();
-    match verb {
-        Verb::Add { zone, address, key } => {
+    match command {
+        Command::Add { zone, address, key } => {
             let request =
                 client.request(v1::AddSecondaryRequest { zone, address, key: key.unwrap_or_default() });
-            let added = api.add_secondary(request).await.context("could not add the secondary")?;
-            Ok(output.row(&SecondaryRow::from(added.into_inner()))?)
+            let response = api.add_secondary(request).await.context("could not add the secondary")?;
+            Ok(output.row(&SecondaryRow::from(response.into_inner()))?)
         }
-        Verb::List { zone } => {
-            let listed = api.list_secondaries(client.request(v1::ListSecondariesRequest { zone })).await;
-            let secondaries = listed.context("could not list the secondaries")?.into_inner().secondaries;
+        Command::List { zone } => {
+            let response = api.list_secondaries(client.request(v1::ListSecondariesRequest { zone })).await;
+            let secondaries = response.context("could not list the secondaries")?.into_inner().secondaries;
             Ok(output.rows(&secondaries.into_iter().map(SecondaryRow::from).collect::<Vec<_>>())?)
         }
-        Verb::Remove { zone, address } => {
+        Command::Remove { zone, address } => {
             let request = client.request(v1::RemoveSecondaryRequest { zone, address: address.clone() });
             api.remove_secondary(request).await.context("could not remove the secondary")?;
             Ok(report(&format!("removed secondary {address}"))?)

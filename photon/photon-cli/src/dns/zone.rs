@@ -1,4 +1,4 @@
-//! `photon dns zone`: zones as wholes, their zone files and their change log.
+//! `photon dns zone`: zones, zone files and the change log.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use flashdns_proto::v1;
 use serde::Serialize;
 
-use super::{absolute, display, import, whole};
+use super::{absolute, display, import, qualify_host};
 use crate::{
     connect::FlashDns,
     failure::Misuse,
@@ -15,12 +15,11 @@ use crate::{
     output::{self, Output, Row},
 };
 
-/// How many rows one page of a listing asks for.
-const PAGE_ROWS: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Subcommands for zones.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Create a zone, e.g. `photon dns zone create example.org`.
     Create {
         /// Zone name.
@@ -126,7 +125,7 @@ pub(crate) struct SoaArgs {
 }
 
 impl SoaArgs {
-    /// What was given, 0 as well.
+    /// Returns the timers from the command line, distinguishing an explicit 0 from an omitted option.
     fn times(&self) -> v1::SoaTimes {
         v1::SoaTimes {
             refresh_s: self.refresh_s,
@@ -137,11 +136,11 @@ impl SoaArgs {
         }
     }
 
-    /// `soa` with what was given on the command line put over it.
-    fn over(self, soa: v1::Soa) -> v1::Soa {
+    /// Overrides the fields of `soa` that were given on the command line.
+    fn apply_to(self, soa: v1::Soa) -> v1::Soa {
         v1::Soa {
-            primary: self.primary.map_or(soa.primary, |name| whole(&name)),
-            mailbox: self.mailbox.map_or(soa.mailbox, |name| whole(&name)),
+            primary: self.primary.map_or(soa.primary, |name| qualify_host(&name)),
+            mailbox: self.mailbox.map_or(soa.mailbox, |name| qualify_host(&name)),
             refresh_s: self.refresh_s.unwrap_or(soa.refresh_s),
             retry_s: self.retry_s.unwrap_or(soa.retry_s),
             expire_s: self.expire_s.unwrap_or(soa.expire_s),
@@ -151,7 +150,7 @@ impl SoaArgs {
     }
 }
 
-/// The condition that says whether the data plane answers with the zone.
+/// The type of the condition that is true while the data plane serves the zone.
 const SERVED: &str = "Served";
 
 #[derive(Serialize)]
@@ -161,19 +160,19 @@ struct ZoneRow {
     record_sets: u64,
     version: u64,
     served: bool,
-    /// Absent for a zone of the operator.
+    /// `None` for an operator-owned zone.
     project_id: Option<String>,
     project_name: Option<String>,
-    /// What is wrong with it, served or not.
+    /// The messages of all failed conditions. A zone that is served can still have problems.
     problems: Vec<String>,
 }
 
 impl From<v1::Zone> for ZoneRow {
     fn from(zone: v1::Zone) -> Self {
-        let failed = || zone.conditions.iter().filter(|condition| !condition.ok);
+        let failed_conditions = || zone.conditions.iter().filter(|condition| !condition.ok);
         Self {
-            served: !failed().any(|condition| condition.r#type == SERVED),
-            problems: failed().map(|condition| condition.message.clone()).collect(),
+            served: !failed_conditions().any(|condition| condition.r#type == SERVED),
+            problems: failed_conditions().map(|condition| condition.message.clone()).collect(),
             project_id: Some(zone.project_id).filter(|id| !id.is_empty()),
             project_name: Some(zone.project_name).filter(|name| !name.is_empty()),
             name: zone.name,
@@ -205,7 +204,7 @@ impl Row for ZoneRow {
 struct ChangeRow {
     serial: u32,
     at_unix_ms: i64,
-    /// The same for people, in UTC.
+    /// `at_unix_ms` formatted in UTC.
     at: String,
     actor: String,
     comment: String,
@@ -215,22 +214,22 @@ struct ChangeRow {
 
 impl From<v1::Change> for ChangeRow {
     fn from(change: v1::Change) -> Self {
-        let words = |sets: Vec<v1::RecordSet>| {
+        let format_sets = |sets: Vec<v1::RecordSet>| {
             sets.into_iter()
                 .map(|set| format!("{} {} {}", set.name, set.r#type, set.data.join(" ")))
                 .collect::<Vec<_>>()
         };
-        let mut added = words(change.added);
+        let mut added = format_sets(change.added);
         if change.unlisted {
             added.push("(an import, too large to be listed)".to_owned());
         }
         Self {
             serial: change.serial,
             at_unix_ms: change.at_unix_ms,
-            at: display::utc(change.at_unix_ms),
+            at: display::format_utc(change.at_unix_ms),
             actor: change.actor,
             comment: change.comment,
-            removed: words(change.removed),
+            removed: format_sets(change.removed),
             added,
         }
     }
@@ -251,50 +250,47 @@ impl Row for ChangeRow {
     }
 }
 
-/// Carries out a verb on zones.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: Verb, client: FlashDns, output: Output, timeout: Duration) -> Result<()> {
-    match verb {
-        Verb::Create { zone, project, name_servers, soa, comment } => {
+/// Runs a `photon dns zone` subcommand.
+pub(super) async fn run(command: Command, client: FlashDns, output: Output, timeout: Duration) -> Result<()> {
+    match command {
+        Command::Create { zone, project, name_servers, soa, comment } => {
             let request = v1::CreateZoneRequest {
                 name: absolute(&zone),
                 soa_times: Some(soa.times()),
-                soa: Some(soa.over(v1::Soa::default())),
-                name_servers: name_servers.iter().map(|name| whole(name)).collect(),
+                soa: Some(soa.apply_to(v1::Soa::default())),
+                name_servers: name_servers.iter().map(|name| qualify_host(name)).collect(),
                 comment,
             };
-            let created = match project {
+            let response = match project {
                 None => client.zones().create_zone(client.request(request)).await,
                 Some(project) => {
                     let request = v1::CreateProjectZoneRequest { project, zone: Some(request) };
                     client.project_zones().create_project_zone(client.request(request)).await
                 }
             };
-            show(created.with_context(|| format!("zone {zone} was not created"))?, output)
+            print_zone(response.with_context(|| format!("zone {zone} was not created"))?, output)
         }
-        Verb::List { project } => list(&client, project, output).await,
-        Verb::Assign { zone, project } => assign(&client, &zone, project, output).await,
-        Verb::Unassign { zone } => assign(&client, &zone, String::new(), output).await,
-        Verb::Show { zone } => show_one(&client, &zone, output).await,
-        Verb::Update { zone, soa, if_version, comment } => {
+        Command::List { project } => list(&client, project, output).await,
+        Command::Assign { zone, project } => assign(&client, &zone, project, output).await,
+        Command::Unassign { zone } => assign(&client, &zone, String::new(), output).await,
+        Command::Show { zone } => show_zone(&client, &zone, output).await,
+        Command::Update { zone, soa, if_version, comment } => {
             update(&client, &zone, soa, if_version, comment, output).await
         }
-        Verb::Delete { zone, yes, if_version } => delete(&client, &zone, yes, if_version).await,
-        Verb::Import(import) => {
-            let imported = import::run(import, &client, timeout).await?;
-            display::notes(&imported.notes);
-            Ok(output.row(&ZoneRow::from(imported.zone.unwrap_or_default()))?)
+        Command::Delete { zone, yes, if_version } => delete(&client, &zone, yes, if_version).await,
+        Command::Import(import) => {
+            let response = import::run(import, &client, timeout).await?;
+            display::print_notes(&response.notes);
+            Ok(output.row(&ZoneRow::from(response.zone.unwrap_or_default()))?)
         }
-        Verb::Export { zone } => export(&client, &zone).await,
-        Verb::History { zone } => history(&client, &zone, output).await,
+        Command::Export { zone } => export(&client, &zone).await,
+        Command::History { zone } => history(&client, &zone, output).await,
     }
 }
 
-fn show(zone: tonic::Response<v1::Zone>, output: Output) -> Result<()> {
+fn print_zone(zone: tonic::Response<v1::Zone>, output: Output) -> Result<()> {
     let zone = zone.into_inner();
-    display::notes(&zone.notes);
+    display::print_notes(&zone.notes);
     Ok(output.row(&ZoneRow::from(zone))?)
 }
 
@@ -307,14 +303,14 @@ async fn get(client: &FlashDns, zone: &str) -> Result<tonic::Response<v1::Zone>>
         .with_context(|| format!("could not get zone {zone}"))
 }
 
-async fn show_one(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
-    show(get(client, zone).await?, output)
+async fn show_zone(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
+    print_zone(get(client, zone).await?, output)
 }
 
 async fn assign(client: &FlashDns, zone: &str, project: String, output: Output) -> Result<()> {
     let request = v1::AssignZoneRequest { name: absolute(zone), project };
-    let assigned = client.project_zones().assign_zone(client.request(request)).await;
-    show(assigned.with_context(|| format!("the owner of zone {zone} was not changed"))?, output)
+    let response = client.project_zones().assign_zone(client.request(request)).await;
+    print_zone(response.with_context(|| format!("the owner of zone {zone} was not changed"))?, output)
 }
 
 async fn list(client: &FlashDns, project: Option<String>, output: Output) -> Result<()> {
@@ -326,9 +322,10 @@ async fn list(client: &FlashDns, project: Option<String>, output: Output) -> Res
     let is_selected = |zone: &v1::Zone| {
         project.as_ref().is_none_or(|project| [&zone.project_id, &zone.project_name].contains(&project))
     };
-    let (mut rows, mut page_token) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page_token = String::new();
     loop {
-        let request = v1::ListZonesRequest { page_size: PAGE_ROWS, page_token };
+        let request = v1::ListZonesRequest { page_size: PAGE_SIZE, page_token };
         let page =
             client.zones().list_zones(client.request(request)).await.context("could not list zones")?;
         let page = page.into_inner();
@@ -348,47 +345,48 @@ async fn update(
     comment: String,
     output: Output,
 ) -> Result<()> {
-    let now = get(client, zone).await?.into_inner();
+    let current = get(client, zone).await?.into_inner();
     let request = v1::UpdateZoneRequest {
         name: absolute(zone),
         soa_times: Some(soa.times()),
-        soa: Some(soa.over(now.soa.unwrap_or_default())),
-        // The fields that were not given come from `now`, so nothing may have changed since.
-        expected_version: if if_version == 0 { now.version } else { if_version },
+        soa: Some(soa.apply_to(current.soa.unwrap_or_default())),
+        // Omitted fields are copied from `current`, so the update must fail if the zone has changed since.
+        expected_version: if if_version == 0 { current.version } else { if_version },
         comment,
     };
-    let updated = client.zones().update_zone(client.request(request)).await;
-    show(updated.with_context(|| format!("zone {zone} was not updated"))?, output)
+    let response = client.zones().update_zone(client.request(request)).await;
+    print_zone(response.with_context(|| format!("zone {zone} was not updated"))?, output)
 }
 
 async fn delete(client: &FlashDns, zone: &str, yes: bool, if_version: u64) -> Result<()> {
-    if !yes && display::is_watched() {
+    if !yes && display::is_interactive() {
         let v1::Zone { name, record_sets, .. } = get(client, zone).await?.into_inner();
-        if !display::confirmed(&format!("{name} has {record_sets} record sets. Delete it?"))? {
+        if !display::prompt_yes_no(&format!("{name} has {record_sets} record sets. Delete it?"))? {
             return Err(Misuse(format!("{name} was not deleted; answer y, or pass --yes")).into());
         }
     }
     let request = v1::DeleteZoneRequest { name: absolute(zone), expected_version: if_version };
-    let deleted = client.zones().delete_zone(client.request(request)).await;
-    deleted.with_context(|| format!("zone {zone} was not deleted"))?;
+    let response = client.zones().delete_zone(client.request(request)).await;
+    response.with_context(|| format!("zone {zone} was not deleted"))?;
     Ok(report(&format!("deleted {}", absolute(zone)))?)
 }
 
 async fn export(client: &FlashDns, zone: &str) -> Result<()> {
-    let failed = || format!("could not export zone {zone}");
+    let error_context = || format!("could not export zone {zone}");
     let request = v1::ExportZoneRequest { name: absolute(zone) };
     let mut chunks =
-        client.zones().export_zone(client.request(request)).await.with_context(failed)?.into_inner();
-    while let Some(chunk) = chunks.message().await.with_context(failed)? {
+        client.zones().export_zone(client.request(request)).await.with_context(error_context)?.into_inner();
+    while let Some(chunk) = chunks.message().await.with_context(error_context)? {
         output::bytes(chunk.text.as_bytes())?;
     }
     Ok(())
 }
 
 async fn history(client: &FlashDns, zone: &str, output: Output) -> Result<()> {
-    let (mut rows, mut page_token) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page_token = String::new();
     loop {
-        let request = v1::ListChangesRequest { zone: absolute(zone), page_size: PAGE_ROWS, page_token };
+        let request = v1::ListChangesRequest { zone: absolute(zone), page_size: PAGE_SIZE, page_token };
         let page = client.zones().list_changes(client.request(request)).await;
         let page = page.with_context(|| format!("could not get the history of {zone}"))?.into_inner();
         rows.extend(page.changes.into_iter().map(ChangeRow::from));
@@ -404,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_when_a_change_was_made_and_programs_get_milliseconds() {
+    fn change_time_is_utc_in_table_and_millis_in_json() {
         let row = ChangeRow::from(v1::Change { at_unix_ms: 951_782_400_000, ..v1::Change::default() });
         assert_eq!(row.cells()[1], "2000-02-29 00:00:00");
         assert_eq!(serde_json::to_value(&row).unwrap()["at_unix_ms"], 951_782_400_000_i64);

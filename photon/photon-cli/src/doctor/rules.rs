@@ -1,4 +1,4 @@
-//! Diagnostic rules and their remedies. Pure.
+//! Diagnostic rules and their suggested fixes. This module does no I/O.
 
 use indicatif::HumanBytes;
 use photon_join::cloud::Inspection;
@@ -11,11 +11,11 @@ use crate::{
 };
 
 const DAY_S: u64 = 24 * 3_600;
-/// At five minutes, nodes refuse each other.
+/// At five minutes of clock skew, nodes reject each other.
 const SKEW_WARNING_MS: i64 = 1_000;
 const SKEW_ERROR_MS: i64 = 60_000;
 const FREE_ERROR_BYTES: u64 = 1 << 30;
-/// Certificates of nodes are renewed with ten days left.
+/// Node certificates are renewed ten days before they expire.
 const CERTIFICATE_WARNING_DAYS: u64 = 7;
 const BACKUP_WARNING_DAYS: u64 = 2;
 
@@ -49,13 +49,13 @@ impl Row for Finding {
     }
 }
 
-/// What a node has said of itself.
+/// A node's inspection report and measured clock offset.
 #[derive(Debug)]
 pub(super) struct NodeFacts {
     pub(super) name: String,
-    /// How far its clock is ahead of this computer's: at least, and at most.
-    pub(super) ahead_ms: [i64; 2],
-    pub(super) found: Inspection,
+    /// Lower and upper bound on how far the node's clock is ahead of the local one.
+    pub(super) clock_offset_ms: [i64; 2],
+    pub(super) inspection: Inspection,
 }
 
 fn finding(is_error: bool, check: &str, subject: &str, found: String, fix: &str) -> Finding {
@@ -68,18 +68,18 @@ fn finding(is_error: bool, check: &str, subject: &str, found: String, fix: &str)
     }
 }
 
-pub(super) fn skipped(what: &str, subject: &str, why: &str) -> Finding {
+pub(super) fn skipped(checks: &str, subject: &str, reason: &str) -> Finding {
     finding(
         false,
         "skipped",
         subject,
-        format!("{what}: {why}"),
+        format!("{checks}: {reason}"),
         "ask as an admin, when the node runs this version",
     )
 }
 
-pub(super) fn quorum(quorum: Quorum) -> Option<Finding> {
-    let fix = match quorum.spare() {
+pub(super) fn check_quorum(quorum: Quorum) -> Option<Finding> {
+    let fix = match quorum.failure_tolerance() {
         None => "start the other voters; if they are lost for good: photon node recover",
         Some(_) if quorum.ready < quorum.voters => {
             "start the missing voter, or replace it: photon node remove NAME"
@@ -90,9 +90,9 @@ pub(super) fn quorum(quorum: Quorum) -> Option<Finding> {
     Some(finding(quorum.ready < quorum.voters, "quorum", "cloud", quorum.to_string(), fix))
 }
 
-pub(super) fn process(row: &ProcessRow) -> Option<Finding> {
+pub(super) fn check_process(row: &ProcessRow) -> Option<Finding> {
     let (check, fix) = match row.why.split(':').next() {
-        // A node that is alone says so.
+        // A ready node without peers reports a gossip note, which is not a problem.
         Some("" | "gossip") if row.is_ready() => return None,
         Some("damage") => ("disk", "check its disk, then delete those files".to_owned()),
         Some("disks") => ("disk", "photon storage disk list; photon storage doctor".to_owned()),
@@ -102,13 +102,13 @@ pub(super) fn process(row: &ProcessRow) -> Option<Finding> {
 }
 
 /// The warnings that the processes report themselves.
-pub(super) fn reported(rows: &[ProcessRow]) -> impl Iterator<Item = Finding> {
+pub(super) fn reported_warnings(rows: &[ProcessRow]) -> impl Iterator<Item = Finding> {
     warnings::distinct(rows).into_iter().map(|(warning, subject)| {
         finding(false, &warning.check, &subject, warning.problem.clone(), &warning.fix)
     })
 }
 
-pub(super) fn feature_levels(rows: &[ProcessRow]) -> Option<Finding> {
+pub(super) fn check_feature_levels(rows: &[ProcessRow]) -> Option<Finding> {
     let newest = rows.iter().filter_map(|row| row.feature_level).max()?;
     let outdated = rows.iter().find(|row| row.feature_level.is_some_and(|level| level < newest))?;
     let found =
@@ -122,45 +122,50 @@ pub(super) fn feature_levels(rows: &[ProcessRow]) -> Option<Finding> {
     ))
 }
 
-pub(super) fn nodes(all: &[NodeFacts]) -> Vec<Finding> {
-    let mut by_clock: Vec<_> = all.iter().collect();
-    by_clock.sort_by_key(|node| node.ahead_ms);
-    let Some(median) = by_clock.get(all.len() / 2) else { return Vec::new() };
-    let of_nodes = all.iter().flat_map(|node| [clock(node, median), disk(node), certificate(node)]);
-    of_nodes.chain([backup(all, median.found.unix_ms)]).flatten().collect()
+pub(super) fn check_nodes(facts: &[NodeFacts]) -> Vec<Finding> {
+    let mut by_clock: Vec<_> = facts.iter().collect();
+    by_clock.sort_by_key(|node| node.clock_offset_ms);
+    let Some(median) = by_clock.get(facts.len() / 2) else { return Vec::new() };
+    let node_findings =
+        facts.iter().flat_map(|node| [check_clock(node, median), check_disk(node), check_certificate(node)]);
+    node_findings.chain([check_backup(facts, median.inspection.unix_ms)]).flatten().collect()
 }
 
-fn clock(node: &NodeFacts, median: &NodeFacts) -> Option<Finding> {
-    let skew_ms = (node.ahead_ms[0] - median.ahead_ms[1]).max(median.ahead_ms[0] - node.ahead_ms[1]);
+fn check_clock(node: &NodeFacts, median: &NodeFacts) -> Option<Finding> {
+    let skew_ms = (node.clock_offset_ms[0] - median.clock_offset_ms[1])
+        .max(median.clock_offset_ms[0] - node.clock_offset_ms[1]);
     let found = format!("its clock is {} s off that of {}", skew_ms / 1_000, median.name);
     (skew_ms > SKEW_WARNING_MS).then(|| {
         finding(skew_ms > SKEW_ERROR_MS, "clock", &node.name, found, "on both: timedatectl set-ntp true")
     })
 }
 
-fn disk(NodeFacts { name, found, .. }: &NodeFacts) -> Option<Finding> {
-    let is_full = found.disk_free_bytes < FREE_ERROR_BYTES;
-    let words = format!(
+fn check_disk(NodeFacts { name, inspection, .. }: &NodeFacts) -> Option<Finding> {
+    let is_full = inspection.disk_free_bytes < FREE_ERROR_BYTES;
+    let message = format!(
         "{} of {} are free for the data folder",
-        HumanBytes(found.disk_free_bytes),
-        HumanBytes(found.disk_bytes)
+        HumanBytes(inspection.disk_free_bytes),
+        HumanBytes(inspection.disk_bytes)
     );
-    (is_full || found.disk_free_bytes < found.disk_bytes / 10).then(|| {
-        finding(is_full, "disk", name, words, "enlarge the disk, or delete objects, volumes or images")
+    (is_full || inspection.disk_free_bytes < inspection.disk_bytes / 10).then(|| {
+        finding(is_full, "disk", name, message, "enlarge the disk, or delete objects, volumes or images")
     })
 }
 
-fn certificate(NodeFacts { name, found, .. }: &NodeFacts) -> Option<Finding> {
-    let days =
-        found.certificate_expires_unix_s.checked_sub(found.unix_ms / 1_000).map(|left_s| left_s / DAY_S);
-    let end = days.map_or_else(|| "has expired".to_owned(), |days| format!("expires in {days} days"));
+fn check_certificate(NodeFacts { name, inspection, .. }: &NodeFacts) -> Option<Finding> {
+    let days = inspection
+        .certificate_expires_unix_s
+        .checked_sub(inspection.unix_ms / 1_000)
+        .map(|left_s| left_s / DAY_S);
+    let expiry = days.map_or_else(|| "has expired".to_owned(), |days| format!("expires in {days} days"));
     let fix = "see why it is not renewed (photon logs photon-join), or issue it again (photon pki issue)";
-    (days < Some(CERTIFICATE_WARNING_DAYS))
-        .then(|| finding(days.is_none(), "certificate", name, format!("{} {end}", found.certificate), fix))
+    (days < Some(CERTIFICATE_WARNING_DAYS)).then(|| {
+        finding(days.is_none(), "certificate", name, format!("{} {expiry}", inspection.certificate), fix)
+    })
 }
 
-fn backup(all: &[NodeFacts], now_ms: u64) -> Option<Finding> {
-    let last_ms = all.iter().map(|node| node.found.backup_unix_ms).max()?;
+fn check_backup(facts: &[NodeFacts], now_ms: u64) -> Option<Finding> {
+    let last_ms = facts.iter().map(|node| node.inspection.backup_unix_ms).max()?;
     let found = match now_ms.saturating_sub(last_ms) / 1_000 / DAY_S {
         _ if last_ms == 0 => "no node that answers has taken a backup".to_owned(),
         ..BACKUP_WARNING_DAYS => return None,
@@ -175,27 +180,27 @@ fn backup(all: &[NodeFacts], now_ms: u64) -> Option<Finding> {
     ))
 }
 
-pub(super) fn overlay(all: &[ProbeOverlayResponse]) -> impl Iterator<Item = Finding> {
-    let nodes = || all.iter().filter(|answer| !answer.node.is_empty());
-    nodes().filter_map(move |to| {
-        if !to.is_listening {
+pub(super) fn check_overlay(responses: &[ProbeOverlayResponse]) -> impl Iterator<Item = Finding> {
+    let nodes = || responses.iter().filter(|response| !response.node.is_empty());
+    nodes().filter_map(move |receiver| {
+        if !receiver.is_listening {
             return Some(finding(
                 false,
                 "skipped",
-                &to.node,
+                &receiver.node,
                 "the overlay: it has no tunnel yet".to_owned(),
                 "ask again once a guest runs there",
             ));
         }
         let silent: Vec<_> = nodes()
-            .filter(|from| from.node != to.node && !to.heard.contains(&from.node))
-            .map(|from| from.node.as_str())
+            .filter(|sender| sender.node != receiver.node && !receiver.heard.contains(&sender.node))
+            .map(|sender| sender.node.as_str())
             .collect();
         let fix =
             "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net machine list; \
              with encryption: photon net encryption show";
         (!silent.is_empty()).then(|| {
-            finding(true, "overlay", &to.node, format!("it gets no VXLAN from {}", silent.join(", ")), fix)
+            finding(true, "overlay", &receiver.node, format!("it gets no VXLAN from {}", silent.join(", ")), fix)
         })
     })
 }
@@ -206,39 +211,50 @@ mod tests {
 
     const NOW_S: u64 = 1_800_000_000;
 
-    /// The findings of three healthy nodes, after a change to the first, which takes the backups.
-    fn after(change: impl Fn(&mut NodeFacts)) -> String {
-        let found = Inspection {
+    /// Applies `change` to the first of three healthy nodes (the one that takes backups) and returns the
+    /// findings.
+    fn findings_after(change: impl Fn(&mut NodeFacts)) -> String {
+        let inspection = Inspection {
             unix_ms: NOW_S * 1_000,
             disk_bytes: 100 << 30,
             disk_free_bytes: 50 << 30,
             certificate_expires_unix_s: NOW_S + 10 * DAY_S,
             ..Inspection::default()
         };
-        // The clock of the computer that asks is an hour behind.
-        let mut all = ["a", "b", "c"].map(|name| NodeFacts {
+        // The CLI host's clock is an hour behind.
+        let mut facts = ["a", "b", "c"].map(|name| NodeFacts {
             name: name.to_owned(),
-            ahead_ms: [3_600_000, 3_600_020],
-            found: found.clone(),
+            clock_offset_ms: [3_600_000, 3_600_020],
+            inspection: inspection.clone(),
         });
-        all[0].found.backup_unix_ms = (NOW_S - DAY_S) * 1_000;
-        change(&mut all[0]);
-        nodes(&all).iter().map(|finding| finding.cells()[..3].join(" ")).collect()
+        facts[0].inspection.backup_unix_ms = (NOW_S - DAY_S) * 1_000;
+        change(&mut facts[0]);
+        check_nodes(&facts).iter().map(|finding| finding.cells()[..3].join(" ")).collect()
     }
 
     #[test]
-    fn each_fault_is_found_at_its_node() {
-        assert_eq!(after(|_| ()), "");
-        assert_eq!(after(|node| node.ahead_ms[0] -= 9_000), "", "a slow answer is no skew");
-        assert_eq!(after(|node| node.ahead_ms = [3_605_000; 2]), "warning clock a");
-        assert_eq!(after(|node| node.ahead_ms = [0; 2]), "error clock a");
-        assert_eq!(after(|node| node.found.disk_free_bytes = 5 << 30), "warning disk a");
-        assert_eq!(after(|node| node.found.disk_free_bytes = 0), "error disk a");
+    fn faults_are_attributed_to_the_right_node() {
+        assert_eq!(findings_after(|_| ()), "");
         assert_eq!(
-            after(|node| node.found.certificate_expires_unix_s = NOW_S + DAY_S),
+            findings_after(|node| node.clock_offset_ms[0] -= 9_000),
+            "",
+            "a slow response must not count as skew"
+        );
+        assert_eq!(findings_after(|node| node.clock_offset_ms = [3_605_000; 2]), "warning clock a");
+        assert_eq!(findings_after(|node| node.clock_offset_ms = [0; 2]), "error clock a");
+        assert_eq!(findings_after(|node| node.inspection.disk_free_bytes = 5 << 30), "warning disk a");
+        assert_eq!(findings_after(|node| node.inspection.disk_free_bytes = 0), "error disk a");
+        assert_eq!(
+            findings_after(|node| node.inspection.certificate_expires_unix_s = NOW_S + DAY_S),
             "warning certificate a"
         );
-        assert_eq!(after(|node| node.found.certificate_expires_unix_s = NOW_S - 1), "error certificate a");
-        assert_eq!(after(|node| node.found.backup_unix_ms -= 2_000 * DAY_S), "warning backup cloud");
+        assert_eq!(
+            findings_after(|node| node.inspection.certificate_expires_unix_s = NOW_S - 1),
+            "error certificate a"
+        );
+        assert_eq!(
+            findings_after(|node| node.inspection.backup_unix_ms -= 2_000 * DAY_S),
+            "warning backup cloud"
+        );
     }
 }

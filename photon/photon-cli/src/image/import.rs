@@ -1,4 +1,4 @@
-//! `photon image import`: an image on its way from a file to the cloud.
+//! `photon image import`: uploads an image to PlasmaVMC.
 
 use std::path::{Path, PathBuf};
 
@@ -17,13 +17,12 @@ use super::{
 use crate::{
     failure::Misuse,
     storage::Progress,
-    vm::{Session, answer, parse},
+    vm::{Session, check_response, parse},
 };
 
-/// So many messages are read ahead.
-const PIECES_AHEAD: usize = 4;
-/// How compressed files end. PlasmaVMC unpacks them.
-const COMPRESSED: [&str; 4] = ["bz2", "gz", "xz", "zst"];
+const READ_AHEAD_CHUNKS: usize = 4;
+/// Extensions of the compression formats that PlasmaVMC decompresses.
+const COMPRESSED_EXTENSIONS: [&str; 4] = ["bz2", "gz", "xz", "zst"];
 
 /// Specification of an image.
 #[derive(Debug, Args)]
@@ -89,8 +88,7 @@ enum Format {
 }
 
 impl Format {
-    /// As the API has it.
-    fn number(self) -> i32 {
+    fn to_proto(self) -> i32 {
         let format = match self {
             Self::Raw => ImageFormat::Raw,
             Self::Qcow2 => ImageFormat::Qcow2,
@@ -109,14 +107,14 @@ impl Import {
     fn spec(&self, project: String) -> Result<ImageSpec> {
         let name = match &self.name {
             Some(name) => name.clone(),
-            None => name_of(&self.file)?,
+            None => default_name(&self.file)?,
         };
         let format = self.format.or_else(|| self.initrd.is_some().then_some(Format::Kernel));
         Ok(ImageSpec {
             project,
             name,
             description: self.description.clone(),
-            format: format.map(Format::number).unwrap_or_default(),
+            format: format.map(Format::to_proto).unwrap_or_default(),
             sha256: self.sha256.to_ascii_lowercase(),
             is_public: self.public,
             member: self.member.clone().unwrap_or_default(),
@@ -127,34 +125,33 @@ impl Import {
     }
 }
 
-/// What an image is called by its file.
-fn name_of(file: &Path) -> Result<String> {
+/// Derives the default image name from a file name or URL.
+fn default_name(file: &Path) -> Result<String> {
     let file = source::url(file).and_then(|url| url.split(['?', '#']).next()).map_or(file, Path::new);
-    let is_compressed = file.extension().is_some_and(|found| COMPRESSED.iter().any(|known| found == *known));
-    let packed = if is_compressed { file.file_stem().map(Path::new) } else { None };
-    let name = packed.unwrap_or(file).file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    let is_compressed = file
+        .extension()
+        .is_some_and(|extension| COMPRESSED_EXTENSIONS.iter().any(|known| extension == *known));
+    let inner_file = if is_compressed { file.file_stem().map(Path::new) } else { None };
+    let name = inner_file.unwrap_or(file).file_stem().unwrap_or_default().to_string_lossy().into_owned();
     if file.as_os_str() == STDIN || name.is_empty() {
-        let words = "an image from stdin needs a name: photon image import - --name NAME";
-        return Err(Misuse(words.to_owned()).into());
+        let message = "an image from stdin needs a name: photon image import - --name NAME";
+        return Err(Misuse(message.to_owned()).into());
     }
     Ok(name)
 }
 
-/// Imports an image, and shows it.
-///
-/// # Errors
-/// When a file cannot be read, or is no image.
-pub(super) async fn run(wanted: Import, session: &Session) -> Result<()> {
-    let spec = wanted.spec(session.project())?;
-    let mut sources = vec![Source::open(&wanted.file).await?];
-    if let Some(initrd) = &wanted.initrd {
+/// Imports an image and prints it.
+pub(super) async fn run(args: Import, session: &Session) -> Result<()> {
+    let spec = args.spec(session.project())?;
+    let mut sources = vec![Source::open(&args.file).await?];
+    if let Some(initrd) = &args.initrd {
         sources.push(Source::open(initrd).await?);
     }
     let progress = Progress::new(sources.iter().map(|source| source.bytes).sum());
-    let imported = progress.shown(import(spec, &mut sources, &progress, session)).await?;
-    let row = ImageRow::from(imported);
+    let image = progress.display_during(import(spec, &mut sources, &progress, session)).await?;
+    let row = ImageRow::from(image);
     session.output.row(&row)?;
-    remark(&format!("To start an instance of it: {}", session.command(&["launch", &row.called()])));
+    remark(&format!("To start an instance of it: {}", session.command(&["launch", &row.display_name()])));
     Ok(())
 }
 
@@ -164,43 +161,44 @@ async fn import(
     progress: &Progress,
     session: &Session,
 ) -> Result<Image> {
-    let failed = format!("image {} was not imported", spec.name);
-    let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
+    let error_context = format!("image {} was not imported", spec.name);
+    let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
     let next = |mut steps: mpsc::Receiver<Step>| async move {
         let step = Some(steps.recv().await?);
         Some((ImportImageRequest { step }, steps))
     };
-    // It takes as long as the data needs.
+    // No timeout: the duration depends on the image size.
     let request = Request::new(stream::unfold(receiver, next));
     let mut images = session.client.images();
     let mut call = Box::pin(images.import_image(request));
-    let answered = tokio::select! {
-        answered = &mut call => answered,
-        sent = send(spec, sources, &sender, progress) => {
-            // If something cannot be read, the call is given up: to whom it goes, an end would be that of the image.
-            sent?;
+    let response = tokio::select! {
+        response = &mut call => response,
+        send_result = send(spec, sources, &sender, progress) => {
+            // On a read error, cancel the RPC. The server would treat a clean end of stream as the end of the
+            // image.
+            send_result?;
             drop(sender);
-            progress.note("are being checked and stored".to_owned());
+            progress.set_message("are being checked and stored".to_owned());
             call.await
         }
     };
-    answer(answered, || failed)
+    check_response(response, || error_context)
 }
 
-/// Sends what an image is, then its data, then what its kernel starts with.
+/// Sends the spec, the image data and then the initrd, if any.
 async fn send(
     spec: ImageSpec,
     sources: &mut [Source],
-    to: &mpsc::Sender<Step>,
+    sender: &mpsc::Sender<Step>,
     progress: &Progress,
 ) -> Result<()> {
-    let mut before = Step::Spec(spec);
+    let mut header = Step::Spec(spec);
     for source in sources {
-        if to.send(before).await.is_err() {
+        if sender.send(header).await.is_err() {
             return Ok(());
         }
-        source.send(to, progress).await?;
-        before = Step::BeginsInitrd(true);
+        source.send(sender, progress).await?;
+        header = Step::BeginsInitrd(true);
     }
     Ok(())
 }
@@ -210,21 +208,21 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::image::source::PIECE_BYTES;
+    use crate::image::source::CHUNK_BYTES;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         import: Import,
     }
 
-    fn spec(words: &str) -> Result<ImageSpec> {
-        let typed = Typed::try_parse_from(["import"].into_iter().chain(words.split(' ')))?;
-        typed.import.spec("shop".to_owned())
+    fn spec(args: &str) -> Result<ImageSpec> {
+        let cli = TestCli::try_parse_from(["import"].into_iter().chain(args.split(' ')))?;
+        cli.import.spec("shop".to_owned())
     }
 
     #[test]
-    fn image_is_called_like_its_file() {
+    fn name_defaults_to_file_stem() {
         assert_eq!(spec("images/debian-13.1.qcow2").unwrap().name, "debian-13.1");
         assert_eq!(spec("alpine.raw.xz").unwrap().name, "alpine");
         assert_eq!(spec("debian.qcow2 --name debian").unwrap().name, "debian");
@@ -233,8 +231,8 @@ mod tests {
     }
 
     #[test]
-    fn file_with_an_initrd_is_a_kernel() {
-        let format = |words: &str| spec(words).unwrap().format();
+    fn initrd_implies_kernel_format() {
+        let format = |args: &str| spec(args).unwrap().format();
         assert_eq!(format("vmlinuz"), ImageFormat::Unspecified);
         assert_eq!(format("vmlinuz --initrd initrd.img"), ImageFormat::Kernel);
         assert_eq!(format("disk.img --format raw"), ImageFormat::Raw);
@@ -245,15 +243,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_of_a_file_is_sent_in_order() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn sends_all_chunks_in_order() {
+        let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, bytes: usize| {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             std::fs::write(&path, vec![b'x'; bytes]).unwrap();
             path
         };
-        let bytes = usize::try_from(PIECE_BYTES).unwrap();
-        let (kernel, initrd) = (write("kernel", bytes + 1), write("initrd", 3));
+        let bytes = usize::try_from(CHUNK_BYTES).unwrap();
+        let kernel = write("kernel", bytes + 1);
+        let initrd = write("initrd", 3);
         let mut sources = [Source::open(&kernel).await.unwrap(), Source::open(&initrd).await.unwrap()];
         let (sender, mut receiver) = mpsc::channel(8);
         send(ImageSpec::default(), &mut sources, &sender, &Progress::new(None)).await.unwrap();

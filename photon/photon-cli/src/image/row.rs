@@ -1,4 +1,4 @@
-//! An image in tables, and as JSON with the API's own names.
+//! Table and JSON output for images. JSON uses the API's field names.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,14 @@ use plasmavmc_proto::v1::Image;
 use serde::Serialize;
 
 use crate::{
-    dns::display::utc,
-    service::called,
+    dns::display::format_utc,
+    service::name_or_id,
     vm::{
-        details::{Detail, facts, tags},
-        parse::{MIB, shown},
+        details::{Detail, detail_lines, tags},
+        parse::{MIB, format_size},
     },
 };
 
-/// An image, as the API has it.
 #[derive(Debug, Serialize)]
 pub(super) struct ImageRow {
     id: String,
@@ -56,37 +55,37 @@ impl From<Image> for ImageRow {
 }
 
 impl ImageRow {
-    pub(super) fn called(&self) -> String {
-        called(&self.name, &self.id)
+    pub(super) fn display_name(&self) -> String {
+        name_or_id(&self.name, &self.id)
     }
 
-    /// What a disk has that is made of it; nothing, if none is.
-    fn disk(&self) -> String {
-        if self.disk_bytes == 0 { String::new() } else { shown(self.disk_bytes) }
+    /// Formats the size of a disk created from the image. Empty if the image has no disk.
+    fn disk_size(&self) -> String {
+        if self.disk_bytes == 0 { String::new() } else { format_size(self.disk_bytes) }
     }
 
-    fn whose(&self) -> String {
+    fn visibility(&self) -> String {
         if self.is_public { "all projects" } else { "its project" }.to_owned()
     }
 
-    /// Everything that people may want to know.
-    pub(super) fn facts(&self) -> Vec<Detail> {
+    /// Returns the rows of `photon image show`.
+    pub(super) fn details(&self) -> Vec<Detail> {
         let memory = match self.memory_mib_min {
             0 => String::new(),
-            mib => format!("at least {}", shown(u64::from(mib) * MIB)),
+            mib => format!("at least {}", format_size(u64::from(mib) * MIB)),
         };
-        facts([
-            ("image", self.called()),
+        detail_lines([
+            ("image", self.display_name()),
             ("format", self.format.to_ascii_lowercase()),
-            ("disk", self.disk()),
+            ("disk", self.disk_size()),
             ("memory", memory),
             ("kernel arguments", self.kernel_arguments.clone()),
-            ("for", self.whose()),
-            ("stored", shown(self.stored_bytes)),
+            ("for", self.visibility()),
+            ("stored", format_size(self.stored_bytes)),
             ("sha256", self.sha256.clone()),
             ("tags", tags(&self.tags)),
             ("description", self.description.clone()),
-            ("created", format!("{} (UTC)", utc(self.created_unix_ms))),
+            ("created", format!("{} (UTC)", format_utc(self.created_unix_ms))),
             ("id", self.id.clone()),
         ])
     }
@@ -97,11 +96,11 @@ impl Row for ImageRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            self.called(),
+            self.display_name(),
             self.format.to_ascii_lowercase(),
-            self.disk(),
-            shown(self.stored_bytes),
-            self.whose(),
+            self.disk_size(),
+            format_size(self.stored_bytes),
+            self.visibility(),
             self.description.clone(),
         ]
     }
@@ -114,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn image_says_what_disk_it_makes() {
+    fn row_shows_format_sizes_and_visibility() {
         let image = Image {
             name: "debian".to_owned(),
             format: ImageFormat::Qcow2.into(),
@@ -126,7 +125,7 @@ mod tests {
         };
         let row = ImageRow::from(image);
         assert_eq!(row.cells(), ["debian", "qcow2", "3 GiB", "350 MiB", "all projects", ""]);
-        let facts = row.facts().iter().map(|fact| fact.cells().join(": ")).collect::<Vec<_>>().join("\n");
+        let facts = row.details().iter().map(|fact| fact.cells().join(": ")).collect::<Vec<_>>().join("\n");
         expect_test::expect![[r#"
             image: debian
             format: qcow2

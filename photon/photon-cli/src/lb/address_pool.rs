@@ -1,4 +1,5 @@
-//! `photon lb address-pool`: addresses that load balancers may get, and that one machine at a time has, or all of them.
+//! `photon lb address-pool`: pools of virtual IPs, each held by one node at a time (ARP) or by all nodes
+//! (BGP).
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -9,7 +10,7 @@ use fiberlb_proto::v1::{
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use super::{Session, answer, change::Wait};
+use super::{Session, change::Wait, check_response};
 use crate::{
     outcome::report,
     service::addresses::{Range, range},
@@ -17,7 +18,7 @@ use crate::{
 
 /// Subcommands for address pools.
 #[derive(Debug, Subcommand)]
-pub(super) enum AddressPoolVerb {
+pub(super) enum AddressPoolCommand {
     /// Create a pool of addresses for load balancers.
     Create(Create),
     /// List address pools.
@@ -46,7 +47,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     interface: String,
     #[command(flatten)]
-    machines: Machines,
+    nodes: NodeArgs,
     #[command(flatten)]
     wait: Wait,
 }
@@ -57,12 +58,12 @@ pub(super) struct Update {
     /// Address pool name.
     pool: String,
     #[command(flatten)]
-    machines: Machines,
+    nodes: NodeArgs,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// How the network learns where an address is.
+/// How a virtual IP is announced to the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Announce {
     /// One node at a time holds an address and announces it on the local network.
@@ -80,10 +81,11 @@ impl From<Announce> for AddressAnnouncement {
     }
 }
 
-/// Who may have the addresses.
+/// The nodes that may hold the addresses.
 #[derive(Debug, Args)]
-struct Machines {
-    /// Node that may hold the addresses. Repeat in failover order. Default: all current nodes; with bgp, future nodes too.
+struct NodeArgs {
+    /// Node that may hold the addresses. Repeat in failover order. Default: all current nodes; with bgp,
+    /// future nodes too.
     #[arg(long = "machine", value_name = "NAME")]
     machines: Vec<String>,
 }
@@ -121,55 +123,55 @@ impl Row for AddressPoolRow {
             self.last_address.clone(),
             self.announcement.to_owned(),
             self.interface.clone(),
-            // Only with BGP are there none.
+            // The list can be empty only with BGP, where it means all nodes.
             if self.machines.is_empty() { "all".to_owned() } else { self.machines.join(", ") },
         ]
     }
 }
 
-/// Carries out a verb on address pools.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: AddressPoolVerb, session: &Session) -> Result<()> {
+/// Runs a `photon lb address-pool` subcommand.
+pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Result<()> {
     let mut pools = session.client.address_pools();
-    match verb {
-        AddressPoolVerb::Create(Create { pool, range, announce, interface, machines, wait }) => {
+    match command {
+        AddressPoolCommand::Create(Create { pool, range, announce, interface, nodes, wait }) => {
             let Range(first, last) = range;
             let request = CreateAddressPoolRequest {
                 name: pool.clone(),
                 first_address: first.to_string(),
                 last_address: last.to_string(),
                 interface,
-                machines: machines.machines,
+                machines: nodes.machines,
                 announcement: AddressAnnouncement::from(announce).into(),
             };
-            let created = pools.create_address_pool(session.request(request)).await;
-            let created = answer(created, || format!("address pool {pool} was not created"))?;
-            show(created, &wait, session).await
+            let response = pools.create_address_pool(session.request(request)).await;
+            let address_pool = check_response(response, || format!("address pool {pool} was not created"))?;
+            show(address_pool, &wait, session).await
         }
-        AddressPoolVerb::List => {
-            let listed = pools.list_address_pools(session.request(ListAddressPoolsRequest {})).await;
-            let listed = answer(listed, || "the address pools cannot be listed".to_owned())?.address_pools;
-            Ok(session.output.rows(&listed.into_iter().map(AddressPoolRow::from).collect::<Vec<_>>())?)
+        AddressPoolCommand::List => {
+            let response = pools.list_address_pools(session.request(ListAddressPoolsRequest {})).await;
+            let address_pools =
+                check_response(response, || "the address pools cannot be listed".to_owned())?.address_pools;
+            Ok(session
+                .output
+                .rows(&address_pools.into_iter().map(AddressPoolRow::from).collect::<Vec<_>>())?)
         }
-        AddressPoolVerb::Update(Update { pool, machines, wait }) => {
-            let request = UpdateAddressPoolRequest { name: pool.clone(), machines: machines.machines };
-            let updated = pools.update_address_pool(session.request(request)).await;
-            let updated = answer(updated, || format!("address pool {pool} was not changed"))?;
-            show(updated, &wait, session).await
+        AddressPoolCommand::Update(Update { pool, nodes, wait }) => {
+            let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.machines };
+            let response = pools.update_address_pool(session.request(request)).await;
+            let address_pool = check_response(response, || format!("address pool {pool} was not changed"))?;
+            show(address_pool, &wait, session).await
         }
-        AddressPoolVerb::Delete { pool } => {
+        AddressPoolCommand::Delete { pool } => {
             let request = DeleteAddressPoolRequest { name: pool.clone() };
-            let deleted = pools.delete_address_pool(session.request(request)).await;
-            answer(deleted, || format!("address pool {pool} was not deleted"))?;
+            let response = pools.delete_address_pool(session.request(request)).await;
+            check_response(response, || format!("address pool {pool} was not deleted"))?;
             Ok(report(&format!("deleted {pool}"))?)
         }
     }
 }
 
-/// Shows an address pool once all machines know it.
+/// Waits until all nodes have applied an address pool, then prints it.
 async fn show(pool: AddressPool, wait: &Wait, session: &Session) -> Result<()> {
-    session.until_served(pool.version, wait).await?;
+    session.wait_until_applied(pool.version, wait).await?;
     Ok(session.output.rows(&[AddressPoolRow::from(pool)])?)
 }

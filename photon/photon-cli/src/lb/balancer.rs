@@ -1,4 +1,4 @@
-//! `photon lb create`, `list`, `update` and `delete`: load balancers as wholes.
+//! `photon lb create`, `list`, `update` and `delete`.
 
 use std::net::IpAddr;
 
@@ -9,26 +9,28 @@ use fiberlb_proto::v1::{
     LoadBalancerSpec, PoolSpec, SessionPersistence, UpdateLoadBalancerRequest,
 };
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, Unserved, all, answer,
-    change::{Change, Naming, State, Terms, Wait},
+    NotApplied, Session,
+    change::{Change, Naming, State, Wait, WriteOptions},
     check::CheckArgs,
+    check_response,
     clients::{WebOptions, persistence},
+    collect_pages,
     https::Identity,
     listener,
     parse::{self, Port},
     pool::Algorithm,
     rows::BalancerRow,
     show,
-    streams::{self, Introduction, Speech},
+    streams::{self, BackendProtocol, ProxyProtocolArgs},
     target::{self, Target},
-    tls::Members,
+    tls::PoolTlsArgs,
 };
 use crate::outcome::report;
 
@@ -49,8 +51,8 @@ pub(super) struct Create {
     listen: Vec<Port>,
     #[command(flatten)]
     identity: Identity,
-    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
-    /// Repeatable or comma-separated.
+    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT,
+    /// group:NAME:PORT, ADDRESS:PORT@SUBNET. Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
     /// Listen only on this address. Default: all addresses of every node.
@@ -67,12 +69,12 @@ pub(super) struct Create {
     dns_name: Option<String>,
     /// Backend protocol. Default: udp for UDP ports, tcp if all other ports are TCP, otherwise http.
     #[arg(long, value_enum, ignore_case = true)]
-    protocol: Option<Speech>,
+    protocol: Option<BackendProtocol>,
     /// Balancing algorithm. Default: round-robin; source-ip-port for UDP.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), or by client address
-    /// (source-ip). Default: none.
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
+    /// (app-cookie:JSESSIONID), or by client address (source-ip). Default: none.
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     /// Log each HTTP request or TCP connection; see `photon lb logs`.
@@ -81,13 +83,13 @@ pub(super) struct Create {
     #[command(flatten)]
     web: WebOptions,
     #[command(flatten)]
-    introduction: Introduction,
+    proxy_protocol: ProxyProtocolArgs,
     #[command(flatten)]
     wait: Wait,
     #[command(flatten, next_help_heading = "Health checks")]
     check: CheckArgs,
     #[command(flatten, next_help_heading = "TLS with members")]
-    tls: Members,
+    tls: PoolTlsArgs,
 }
 
 /// Changes to a load balancer.
@@ -95,14 +97,15 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Load balancer name or ID.
     balancer: String,
-    /// Name in a `photon dns` zone; its records track the load balancer's addresses. An empty string clears it. Operators only.
+    /// Name in a `photon dns` zone; its records track the load balancer's addresses. An empty string clears
+    /// it. Operators only.
     #[arg(long, value_name = "NAME")]
     dns_name: Option<String>,
     #[command(flatten)]
     change: Change,
 }
 
-/// Which load balancer goes, and with what.
+/// Arguments of `photon lb delete`.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
     /// Load balancer name or ID.
@@ -114,30 +117,32 @@ pub(super) struct Delete {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    terms: Terms,
+    terms: WriteOptions,
 }
 
-/// A load balancer, and where it listens.
+/// A row of `photon lb list`: a load balancer and its listener ports.
 #[derive(Debug, Serialize)]
-struct Listed {
+struct BalancerListRow {
     #[serde(flatten)]
     balancer: BalancerRow,
     protocol_ports: Vec<u32>,
 }
 
-impl Row for Listed {
+impl Row for BalancerListRow {
     const COLUMNS: &'static [&'static str] =
         &["LOAD BALANCER", "PROJECT", "ADDRESS", "PORTS", "STATE", "DESCRIPTION"];
 
     fn cells(&self) -> Vec<String> {
-        let (mut cells, ports) = (self.balancer.cells(), self.protocol_ports.iter().map(ToString::to_string));
+        let mut cells = self.balancer.cells();
+        let ports = self.protocol_ports.iter().map(ToString::to_string);
         cells.insert(3, ports.collect::<Vec<_>>().join(", "));
         cells
     }
 }
 
 impl Create {
-    /// All in one request. Listeners are named after the load balancer and their ports, so that commands can name them.
+    /// Builds one spec for the load balancer and all its parts. Listeners are named `NAME-PORT`, so that
+    /// later commands can refer to them.
     fn spec(self) -> Result<LoadBalancerSpec> {
         let Self {
             name,
@@ -150,14 +155,14 @@ impl Create {
             algorithm,
             persistence,
             check,
-            introduction,
+            proxy_protocol,
             tls,
             ..
         } = self;
         let mut listeners: Vec<_> =
-            listen.iter().map(|port| streams::listener(*port, &name, &listen)).collect();
+            listen.iter().map(|port| streams::listener_spec(*port, &name, &listen)).collect();
         let certificate = identity.apply(&name, &listen, &mut listeners)?;
-        // UDP has no access log. With UDP ports alone, the server says so.
+        // UDP has no access log. If all ports are UDP, pass the option on so that the server rejects it.
         let is_all_udp = listen.iter().all(|port| port.is_udp());
         for (port, listener) in listen.iter().zip(&mut listeners) {
             self.web.apply(listener);
@@ -165,18 +170,18 @@ impl Create {
         }
         let pool = PoolSpec {
             name: Some(name.clone()),
-            lb_algorithm: Algorithm::number(algorithm),
+            lb_algorithm: Algorithm::to_proto(algorithm),
             fail_open: check.fail_open,
             close_on_down: check.close_on_down,
             health_monitor: Some(check.spec()),
             session_persistence: persistence,
-            proxy_protocol: introduction.number(),
+            proxy_protocol: proxy_protocol.to_proto(),
             tls: tls.spec(),
             ..target::pool(&members)
         };
         Ok(LoadBalancerSpec {
             listeners,
-            pools: streams::pools(pool, protocol, &listen),
+            pools: streams::pool_specs(pool, protocol, &listen),
             certificates: certificate.into_iter().collect(),
             vip_address: address.map(|address| address.to_string()),
             address_pool: address_pool.unwrap_or_default(),
@@ -188,53 +193,52 @@ impl Create {
     }
 }
 
-/// Creates a load balancer and shows what the machines make of it.
-///
-/// # Errors
-/// The call's status, or [`Unserved`] when clients do not reach it everywhere.
-pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let ports: Vec<String> = wanted.listen.iter().map(ToString::to_string).collect();
-    parse::once(&ports)?;
-    parse::once(&wanted.members)?;
-    let wait = Wait { no_wait: wanted.wait.no_wait };
-    wanted.web.ensure_supported(session).await?;
-    let is_ordered = wanted.identity.is_ordered();
-    submit(wanted.spec()?, is_ordered, wait, session).await
+/// Creates a load balancer and prints its status. Fails with [`NotApplied`] if some node does not serve it.
+pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
+    let ports: Vec<String> = args.listen.iter().map(ToString::to_string).collect();
+    parse::ensure_unique(&ports)?;
+    parse::ensure_unique(&args.members)?;
+    let wait = Wait { no_wait: args.wait.no_wait };
+    args.web.ensure_supported(session).await?;
+    let uses_acme = args.identity.uses_acme();
+    submit(args.spec()?, uses_acme, wait, session).await
 }
 
-/// Has FiberLB create a load balancer, and waits for its listeners and for a certificate that `is_ordered`.
+/// Creates a load balancer, then waits for its listeners and, if `uses_acme`, for its certificate.
 pub(super) async fn submit(
     spec: LoadBalancerSpec,
-    is_ordered: bool,
+    uses_acme: bool,
     wait: Wait,
     session: &Session,
 ) -> Result<()> {
-    let (name, project, spec) = (spec.name().to_owned(), session.project(), Some(spec));
+    let name = spec.name().to_owned();
+    let project = session.project();
+    let spec = Some(spec);
     let request = CreateLoadBalancerRequest { project, spec, no_wait: wait.no_wait };
-    let created = session.client.load_balancers().create_load_balancer(session.request(request)).await;
-    let has_certificate = created.as_ref().is_err_and(|status| {
+    let response = session.client.load_balancers().create_load_balancer(session.request(request)).await;
+    let has_certificate = response.as_ref().is_err_and(|status| {
         status.code() == Code::AlreadyExists && status.message().contains("has a certificate")
     });
-    let next = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
-    let created = answer(created, || format!("load balancer {name} was not created{next}"))?;
+    let hint = if has_certificate { "; to use the existing certificate: --certificate NAME" } else { "" };
+    let balancer = check_response(response, || format!("load balancer {name} was not created{hint}"))?;
     if wait.no_wait {
-        return show::run(&created.id, session).await;
+        return show::run(&balancer.id, session).await;
     }
-    session.until_served(created.version, &wait).await?;
-    let issued = if is_ordered { session.until_issued(&name, "").await?.1 } else { Ok(()) };
-    let shown = session.first_status(&created.id).await?;
-    shown.print(session.output)?;
-    match shown.refusal() {
-        Some(why) => Err(Unserved(format!("load balancer {name} was created, but {why}")).into()),
-        None => issued,
+    session.wait_until_applied(balancer.version, &wait).await?;
+    let issue_result = if uses_acme { session.wait_until_issued(&name, "").await?.1 } else { Ok(()) };
+    let overview = session.status_after_first_checks(&balancer.id).await?;
+    overview.print(session.output)?;
+    match overview.unserved_reason() {
+        Some(reason) => Err(NotApplied(format!("load balancer {name} was created, but {reason}")).into()),
+        None => issue_result,
     }
 }
 
-pub(super) async fn all_of(session: &Session) -> Result<Vec<LoadBalancer>> {
-    all(async |page_token| {
+pub(super) async fn list_all(session: &Session) -> Result<Vec<LoadBalancer>> {
+    collect_pages(async |page_token| {
         let request = ListLoadBalancersRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.load_balancers().list_load_balancers(session.request(request)).await;
-        let page = answer(listed, || "the load balancers cannot be listed".to_owned())?;
+        let response = session.client.load_balancers().list_load_balancers(session.request(request)).await;
+        let page = check_response(response, || "the load balancers cannot be listed".to_owned())?;
         Ok((page.load_balancers, page.next_page_token))
     })
     .await
@@ -242,21 +246,18 @@ pub(super) async fn all_of(session: &Session) -> Result<Vec<LoadBalancer>> {
 
 /// Lists load balancers with their ports.
 pub(super) async fn list(session: &Session) -> Result<()> {
-    let balancers = all_of(session).await?;
-    let listeners = listener::all_of(session, "").await?;
+    let balancers = list_all(session).await?;
+    let listeners = listener::list_all(session, "").await?;
     let row = |balancer: LoadBalancer| {
         let balancer = BalancerRow::from(balancer);
-        let own = listeners.iter().filter(|listener| listener.load_balancer_id == balancer.id);
-        let protocol_ports = own.map(|listener| listener.protocol_port).collect();
-        Listed { balancer, protocol_ports }
+        let own_listeners = listeners.iter().filter(|listener| listener.load_balancer_id == balancer.id);
+        let protocol_ports = own_listeners.map(|listener| listener.protocol_port).collect();
+        BalancerListRow { balancer, protocol_ports }
     };
     Ok(session.output.rows(&balancers.into_iter().map(row).collect::<Vec<_>>())?)
 }
 
-/// Changes a load balancer.
-///
-/// # Errors
-/// As above.
+/// Updates a load balancer and waits until the nodes have applied the change.
 pub(super) async fn update(Update { balancer, dns_name, change }: Update, session: &Session) -> Result<()> {
     let Change { naming: Naming { name, description }, state, terms } = change;
     let admin_state_up = state.map(State::admin_state_up);
@@ -268,38 +269,35 @@ pub(super) async fn update(Update { balancer, dns_name, change }: Update, sessio
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.load_balancers().update_load_balancer(session.request(request)).await;
-    let updated = answer(updated, || format!("load balancer {balancer} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    let id = updated.id.clone();
-    session.output.row(&BalancerRow::from(updated))?;
-    session.ensure_read(&id, &terms.wait).await
+    let response = session.client.load_balancers().update_load_balancer(session.request(request)).await;
+    let updated_balancer = check_response(response, || format!("load balancer {balancer} was not changed"))?;
+    session.wait_until_applied(updated_balancer.version, &terms.wait).await?;
+    let id = updated_balancer.id.clone();
+    session.output.row(&BalancerRow::from(updated_balancer))?;
+    session.ensure_nodes_support(&id, &terms.wait).await
 }
 
-/// Deletes a load balancer, and waits until no machine serves it.
-///
-/// # Errors
-/// As above, and when the person has thought better of it.
+/// Deletes a load balancer after confirmation, and waits until no node serves it.
 pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
     let Delete { balancer, cascade, yes, terms } = delete;
-    let with = if cascade { " with its listeners, pools and members" } else { "" };
-    confirm(&format!("This deletes load balancer {balancer}{with}."), yes, Alone::Done)?;
+    let scope = if cascade { " with its listeners, pools and members" } else { "" };
+    confirm(&format!("This deletes load balancer {balancer}{scope}."), yes, NonInteractive::Done)?;
     let request = DeleteLoadBalancerRequest {
         project: session.project(),
         load_balancer: balancer.clone(),
         expected_version: terms.if_version,
         cascade,
     };
-    let deleted = session.client.load_balancers().delete_load_balancer(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
-    let deleted = answer(deleted, || match is_used {
+    let response = session.client.load_balancers().delete_load_balancer(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["delete", &balancer, "--cascade"]);
-            format!("load balancer {balancer} was not deleted; to delete its listeners and pools too: {next}")
+            let hint = session.command(&["delete", &balancer, "--cascade"]);
+            format!("load balancer {balancer} was not deleted; to delete its listeners and pools too: {hint}")
         }
         false => format!("load balancer {balancer} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {balancer}"))?)
 }
 
@@ -310,15 +308,15 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         create: Create,
     }
 
     #[test]
-    fn load_balancer_is_one_request_whose_parts_have_names() {
-        let words = "create web --listen 80,8080/http --member 10.0.0.5:8080 --check http:/health";
-        let spec = Typed::parse_from(words.split(' ')).create.spec().unwrap();
+    fn create_builds_one_spec_with_named_parts() {
+        let command_line = "create web --listen 80,8080/http --member 10.0.0.5:8080 --check http:/health";
+        let spec = TestCli::parse_from(command_line.split(' ')).create.spec().unwrap();
         let names: Vec<_> = spec.listeners.iter().filter_map(|listener| listener.name.as_deref()).collect();
         assert_eq!(names, ["web-80", "web-8080"]);
         let [pool] = &spec.pools[..] else { panic!("{spec:?}") };

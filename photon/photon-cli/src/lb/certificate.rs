@@ -1,4 +1,5 @@
-//! `photon lb certificate`: what listeners show clients that speak HTTPS, and what others are verified by.
+//! `photon lb certificate`: server certificates for HTTPS listeners, and CAs and CRLs for verifying clients
+//! and members.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use fiberlb_proto::v1::{
     ListCertificatesRequest, UpdateCertificateRequest,
 };
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use serde::Serialize;
@@ -17,17 +18,18 @@ use time::OffsetDateTime;
 use tonic::Code;
 
 use super::{
-    Session, all, answer,
-    change::{Terms, Wait},
-    https,
+    Session,
+    change::{Wait, WriteOptions},
+    check_response, collect_pages, https,
     issue::{self, AcmeRow},
 };
 use crate::outcome::report;
 
 /// Subcommands for certificates.
 #[derive(Debug, Subcommand)]
-pub(super) enum CertificateVerb {
-    /// Upload a certificate and private key, request one from a CA, or upload a CA or CRL for verifying clients or members.
+pub(super) enum CertificateCommand {
+    /// Upload a certificate and private key, request one from a CA, or upload a CA or CRL for verifying
+    /// clients or members.
     Create(Create),
     /// List certificates with their host names and expiry dates.
     List,
@@ -46,7 +48,7 @@ pub(super) enum CertificateVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -63,7 +65,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    instead: Instead,
+    source: AlternativeSource,
     /// Description.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -84,7 +86,7 @@ pub(super) struct Update {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    instead: Instead,
+    source: AlternativeSource,
     /// New name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -92,13 +94,14 @@ pub(super) struct Update {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
-    terms: Terms,
+    terms: WriteOptions,
 }
 
-/// What can be given in place of a certificate's file.
+/// Alternatives to a certificate file.
 #[derive(Debug, Args)]
-struct Instead {
-    /// Instead of a file, request an automatically renewed ACME certificate for these host names. Repeatable or comma-separated.
+struct AlternativeSource {
+    /// Instead of a file, request an automatically renewed ACME certificate for these host names. Repeatable
+    /// or comma-separated.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with_all = ["certificate", "ca", "crl"])]
     acme: Vec<String>,
     /// Instead of a certificate, upload this CA bundle for verifying clients or members.
@@ -109,12 +112,15 @@ struct Instead {
     crl: Option<PathBuf>,
 }
 
-impl Instead {
-    /// What was given, with what is in the files.
+impl AlternativeSource {
+    /// Builds the spec, reading all the given files.
     fn read(self, certificate: Option<&Path>, key: Option<&Path>) -> Result<CertificateSpec> {
-        let spec = certificate.map(|certificate| https::read(certificate, key)).transpose()?;
-        let (ca, crl) = (self.ca.as_deref().map(https::file), self.crl.as_deref().map(https::file));
-        let (ca, crl, acme) = (ca.transpose()?, crl.transpose()?, issue::spec(self.acme));
+        let spec = certificate.map(|certificate| https::read_certificate(certificate, key)).transpose()?;
+        let ca = self.ca.as_deref().map(https::read_file);
+        let crl = self.crl.as_deref().map(https::read_file);
+        let ca = ca.transpose()?;
+        let crl = crl.transpose()?;
+        let acme = issue::spec(self.acme);
         Ok(CertificateSpec { ca, crl, acme, ..spec.unwrap_or_default() })
     }
 }
@@ -166,7 +172,7 @@ impl Row for CertificateRow {
     fn cells(&self) -> Vec<String> {
         let expires = OffsetDateTime::from_unix_timestamp(self.not_after_unix_ms / 1_000);
         let is_placeholder = self.acme.as_ref().is_some_and(|acme| acme.placeholder);
-        // Somebody may have stored just a key.
+        // The entry may contain only a key.
         let expires = expires.ok().filter(|_| !self.certificate.is_empty() && !is_placeholder);
         let renewal = self.acme.as_ref().map(|acme| acme.renewal(OffsetDateTime::now_utc()));
         vec![
@@ -179,95 +185,97 @@ impl Row for CertificateRow {
     }
 }
 
-/// Carries out a verb on certificates.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: CertificateVerb, session: &Session) -> Result<()> {
-    match verb {
-        CertificateVerb::Create(wanted) => create(wanted, session).await,
-        CertificateVerb::List => list(session).await,
-        CertificateVerb::Show { certificate } => {
-            let found = session.certificate(&certificate).await?;
-            Ok(session.output.row(&CertificateRow::from(found))?)
+/// Runs a `photon lb certificate` subcommand.
+pub(super) async fn run(command: CertificateCommand, session: &Session) -> Result<()> {
+    match command {
+        CertificateCommand::Create(args) => create(args, session).await,
+        CertificateCommand::List => list(session).await,
+        CertificateCommand::Show { certificate } => {
+            let certificate = session.certificate(&certificate).await?;
+            Ok(session.output.row(&CertificateRow::from(certificate))?)
         }
-        CertificateVerb::Update(wanted) => update(wanted, session).await,
-        CertificateVerb::Delete { certificate, yes, terms } => {
+        CertificateCommand::Update(args) => update(args, session).await,
+        CertificateCommand::Delete { certificate, yes, terms } => {
             delete(&certificate, yes, &terms, session).await
         }
     }
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { name, certificate, key, instead, description, wait } = wanted;
-    let spec = instead.read(certificate.as_deref(), key.as_deref())?;
-    let is_ordered = spec.acme.is_some() && !wait.no_wait;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { name, certificate, key, source, description, wait } = args;
+    let spec = source.read(certificate.as_deref(), key.as_deref())?;
+    let wait_for_acme = spec.acme.is_some() && !wait.no_wait;
     let spec = Some(CertificateSpec { name: Some(name.clone()), description, ..spec });
     let request = CreateCertificateRequest { project: session.project(), spec };
-    let created = session.client.certificates().create_certificate(session.request(request)).await;
-    let is_there = created.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists);
-    let created = answer(created, || match is_there {
+    let response = session.client.certificates().create_certificate(session.request(request)).await;
+    let already_exists = response.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists);
+    let certificate = check_response(response, || match already_exists {
         true => {
-            let next = session.command(&["certificate", "update", &name, "--certificate", "FILE"]);
-            format!("certificate {name} was not created; replace the old one: {next}")
+            let hint = session.command(&["certificate", "update", &name, "--certificate", "FILE"]);
+            format!("certificate {name} was not created; replace the old one: {hint}")
         }
         false => format!("certificate {name} was not created"),
     })?;
-    show(created, is_ordered, session).await
+    show(certificate, wait_for_acme, session).await
 }
 
-/// Shows a certificate after a change; one that `is_ordered`, once the CA has signed it.
-async fn show(changed: Certificate, is_ordered: bool, session: &Session) -> Result<()> {
-    let (found, outcome) = match is_ordered {
-        true => session.until_issued(&changed.id, &changed.fingerprint).await?,
-        false => (changed, Ok(())),
+/// Prints a created or updated certificate. With `wait_for_acme`, first waits until the CA has issued it.
+async fn show(certificate: Certificate, wait_for_acme: bool, session: &Session) -> Result<()> {
+    let (certificate, outcome) = match wait_for_acme {
+        true => session.wait_until_issued(&certificate.id, &certificate.fingerprint).await?,
+        false => (certificate, Ok(())),
     };
-    session.output.row(&CertificateRow::from(found))?;
+    session.output.row(&CertificateRow::from(certificate))?;
     outcome
 }
 
 async fn list(session: &Session) -> Result<()> {
-    let certificates = all(async |page_token| {
+    let certificates = collect_pages(async |page_token| {
         let request = ListCertificatesRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.certificates().list_certificates(session.request(request)).await;
-        let page = answer(listed, || "the certificates cannot be listed".to_owned())?;
+        let response = session.client.certificates().list_certificates(session.request(request)).await;
+        let page = check_response(response, || "the certificates cannot be listed".to_owned())?;
         Ok((page.certificates, page.next_page_token))
     });
     let rows: Vec<_> = certificates.await?.into_iter().map(CertificateRow::from).collect();
     Ok(session.output.rows(&rows)?)
 }
 
-async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { named, certificate, key, instead, name, description, terms } = wanted;
-    let files = instead.read(certificate.as_deref(), key.as_deref())?;
-    let is_ordered = files.acme.is_some() && !terms.wait.no_wait;
+async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { named: name_or_id, certificate, key, source, name, description, terms } = args;
+    let files = source.read(certificate.as_deref(), key.as_deref())?;
+    let wait_for_acme = files.acme.is_some() && !terms.wait.no_wait;
     let request = UpdateCertificateRequest {
         project: session.project(),
-        certificate: named.clone(),
+        certificate: name_or_id.clone(),
         spec: Some(CertificateSpec { name, description, ..files }),
         expected_version: terms.if_version,
     };
-    let updated = session.client.certificates().update_certificate(session.request(request)).await;
-    let updated = answer(updated, || format!("certificate {named} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    show(updated, is_ordered, session).await
+    let response = session.client.certificates().update_certificate(session.request(request)).await;
+    let certificate = check_response(response, || format!("certificate {name_or_id} was not changed"))?;
+    session.wait_until_applied(certificate.version, &terms.wait).await?;
+    show(certificate, wait_for_acme, session).await
 }
 
-async fn delete(named: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes certificate {named} with its private key."), yes, Alone::Done)?;
-    let (project, certificate) = (session.project(), named.to_owned());
+async fn delete(name_or_id: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+    confirm(
+        &format!("This deletes certificate {name_or_id} with its private key."),
+        yes,
+        NonInteractive::Done,
+    )?;
+    let project = session.project();
+    let certificate = name_or_id.to_owned();
     let request = DeleteCertificateRequest { project, certificate, expected_version: terms.if_version };
-    let deleted = session.client.certificates().delete_certificate(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| {
+    let response = session.client.certificates().delete_certificate(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
     });
-    let deleted = answer(deleted, || match is_used {
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["listener", "update", "LISTENER", "--certificate", "NAME"]);
-            format!("certificate {named} was not deleted; give the listener another one: {next}")
+            let hint = session.command(&["listener", "update", "LISTENER", "--certificate", "NAME"]);
+            format!("certificate {name_or_id} was not deleted; give the listener another one: {hint}")
         }
-        false => format!("certificate {named} was not deleted"),
+        false => format!("certificate {name_or_id} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
-    Ok(report(&format!("deleted {named}"))?)
+    session.wait_until_applied(response.version, &terms.wait).await?;
+    Ok(report(&format!("deleted {name_or_id}"))?)
 }

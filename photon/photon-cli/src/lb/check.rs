@@ -3,25 +3,26 @@
 use clap::Args;
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
-/// What a check is.
+/// The value of `--check`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Check {
     None,
     Tcp,
-    /// A request, for this path if one is told.
+    /// An HTTP request, with an optional path.
     Http(Option<String>),
-    /// The same over TLS.
+    /// An HTTPS request, with an optional path.
     Https(Option<String>),
     Tls,
     Udp,
     Grpc,
 }
 
-/// How members are checked.
+/// Health check options for a pool's members.
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// Health check type: `tcp` (connect), `http:/PATH` or `https:/PATH` (request), `tls` (handshake), `grpc` (gRPC health service),
-    /// `udp` (healthy unless datagrams are refused) or `none`. Default: tcp; udp for UDP members.
+    /// Health check type: `tcp` (connect), `http:/PATH` or `https:/PATH` (request), `tls` (handshake), `grpc`
+    /// (gRPC health service), `udp` (healthy unless datagrams are refused) or `none`. Default: tcp; udp for
+    /// UDP members.
     #[arg(long, value_name = "HOW", value_parser = check)]
     check: Option<Check>,
     /// Check interval in milliseconds. Default: 5000.
@@ -42,7 +43,8 @@ pub(super) struct CheckArgs {
     /// Host header for HTTP checks. Default: the member's address.
     #[arg(long, value_name = "HOST")]
     check_host: Option<String>,
-    /// Send traffic to all members while fewer than 10% are up. Use false for a database primary. Default: true.
+    /// Send traffic to all members while fewer than 10% are up. Use false for a database primary. Default:
+    /// true.
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     pub(super) fail_open: Option<bool>,
     /// Close a member's connections when it is marked down. Default: false.
@@ -51,7 +53,8 @@ pub(super) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// What was given. What was not, a new pool gets by default, and another one keeps.
+    /// Builds the spec. Omitted options get their defaults in a new pool and keep their values in an existing
+    /// one.
     pub(super) fn spec(self) -> HealthMonitorSpec {
         let (kind, url_path) = match self.check {
             None => (HealthMonitorType::Unspecified, None),
@@ -88,7 +91,7 @@ fn check(text: &str) -> Result<Check, &'static str> {
         ("grpc", None) => Ok(Check::Grpc),
         ("http", None) => Ok(Check::Http(None)),
         ("https", None) => Ok(Check::Https(None)),
-        // A whole URL is none.
+        // Only a path is accepted, not a full URL.
         ("http", Some(path)) if is_path(path) => Ok(Check::Http(Some(path.to_owned()))),
         ("https", Some(path)) if is_path(path) => Ok(Check::Https(Some(path.to_owned()))),
         _ => Err("expected tcp, tls, udp, grpc, none, or http: or https: and a path, such as http:/health"),
@@ -104,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn check_is_a_word_or_a_path() {
+    fn parses_check_type_and_path() {
         assert_eq!(
             (check("tcp"), check("TCP"), check("none")),
             (Ok(Check::Tcp), Ok(Check::Tcp), Ok(Check::None))
@@ -116,8 +119,8 @@ mod tests {
             (check("tls"), check("udp"), check("grpc")),
             (Ok(Check::Tls), Ok(Check::Udp), Ok(Check::Grpc))
         );
-        for wrong in ["", "http:", "http:health", "tls:/health", "http://10.0.0.5/health", "tcp:80"] {
-            assert!(check(wrong).is_err(), "{wrong}");
+        for invalid in ["", "http:", "http:health", "tls:/health", "http://10.0.0.5/health", "tcp:80"] {
+            assert!(check(invalid).is_err(), "{invalid}");
         }
     }
 }

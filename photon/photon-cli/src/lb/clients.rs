@@ -10,10 +10,7 @@ use tonic::Code;
 
 use super::Session;
 
-/// How clients come back to their member, as `--persistence` takes it.
-///
-/// # Errors
-/// When it is no such way.
+/// Parses the value of `--persistence`.
 pub(super) fn persistence(text: &str) -> Result<SessionPersistence, &'static str> {
     let (kind, cookie) = text.split_once(':').map_or((text, ""), |(kind, cookie)| (kind, cookie));
     let kind = match kind.to_ascii_lowercase().replace('_', "-").as_str() {
@@ -33,8 +30,8 @@ pub(super) fn persistence(text: &str) -> Result<SessionPersistence, &'static str
     Ok(SessionPersistence { r#type: kind.into(), cookie_name: cookie.to_owned() })
 }
 
-/// The same as it can be typed.
-pub(super) fn words(persistence: &SessionPersistence) -> String {
+/// Formats session persistence in the syntax of `--persistence`.
+pub(super) fn format_persistence(persistence: &SessionPersistence) -> String {
     match persistence.r#type() {
         Type::Unspecified | Type::None => "none".to_owned(),
         Type::SourceIp => "source-ip".to_owned(),
@@ -46,14 +43,16 @@ pub(super) fn words(persistence: &SessionPersistence) -> String {
 /// Host names and trusted proxies of an HTTP or HTTPS listener.
 #[derive(Debug, Args)]
 pub(super) struct WebOptions {
-    /// Serve only this host name, e.g. shop.example or '*.shop.example', and share the port. Repeatable; replaces the list, and an empty
-    /// string clears it.
+    /// Serve only this host name, e.g. shop.example or '*.shop.example', and share the port. Repeatable;
+    /// replaces the list, and an empty string clears it.
     #[arg(long = "host", value_name = "NAME", value_delimiter = ',')]
     pub(super) hosts: Vec<String>,
-    /// Replace the client's Forwarded, X-Forwarded-* and X-Real-IP headers with FiberLB's own. Default: false.
+    /// Replace the client's Forwarded, X-Forwarded-* and X-Real-IP headers with FiberLB's own. Default:
+    /// false.
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     pub(super) replace_forwarded_headers: Option<bool>,
-    /// Accept forwarding headers only from this CIDR; implies --replace-forwarded-headers. Repeatable; an empty string clears the list.
+    /// Accept forwarding headers only from this CIDR; implies --replace-forwarded-headers. Repeatable; an
+    /// empty string clears the list.
     #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
     pub(super) trusted_proxies: Vec<String>,
 }
@@ -92,18 +91,20 @@ impl WebOptions {
 
 /// Client allowlist, rate limits and forwarded headers.
 #[derive(Debug, Args)]
-pub(super) struct Treatment {
+pub(super) struct ClientOptions {
     /// Allow only clients in this CIDR, e.g. 10.0.0.0/8. Repeatable; an empty string allows all.
     #[arg(long = "allow", value_name = "CIDR", value_delimiter = ',')]
     allowed: Vec<String>,
-    /// Maximum requests per second per client on each node; 0: unlimited. Excess requests get 429. Default: 0.
+    /// Maximum requests per second per client on each node; 0: unlimited. Excess requests get 429.
+    /// Default: 0.
     #[arg(long, value_name = "COUNT")]
     client_request_limit: Option<u32>,
-    /// Maximum concurrent connections per client on each node; 0: unlimited. Excess connections get 429. Default: 0.
+    /// Maximum concurrent connections per client on each node; 0: unlimited. Excess connections get 429.
+    /// Default: 0.
     #[arg(long, value_name = "COUNT")]
     client_connection_limit: Option<u32>,
-    /// Send the client address to members in X-Forwarded-For. If false, the client's header is passed through, so the client must be a
-    /// proxy. Default: true.
+    /// Send the client address to members in X-Forwarded-For. If false, the client's header is passed
+    /// through, so the client must be a proxy. Default: true.
     #[arg(long, value_name = "true|false")]
     x_forwarded_for: Option<bool>,
     /// Like --x-forwarded-for, for the port the client connected to. Default: true.
@@ -114,8 +115,8 @@ pub(super) struct Treatment {
     x_forwarded_proto: Option<bool>,
 }
 
-impl Treatment {
-    /// Adds to the specification what was given.
+impl ClientOptions {
+    /// Copies the given options into `spec`.
     pub(super) fn apply(self, spec: &mut ListenerSpec) {
         if !self.allowed.is_empty() {
             let cidrs = self.allowed.into_iter().filter(|cidr| !cidr.is_empty()).collect();
@@ -136,13 +137,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn persistence_is_a_word_or_a_cookie() {
+    fn persistence_round_trips_and_rejects_invalid_input() {
         for text in ["none", "source-ip", "cookie", "app-cookie:JSESSIONID"] {
-            assert_eq!(words(&persistence(text).unwrap()), text);
+            assert_eq!(format_persistence(&persistence(text).unwrap()), text);
         }
-        assert_eq!(words(&persistence("HTTP_COOKIE").unwrap()), "cookie");
-        for wrong in ["", "app-cookie", "app-cookie:", "cookie:SID", "ip"] {
-            assert!(persistence(wrong).is_err(), "{wrong}");
+        assert_eq!(format_persistence(&persistence("HTTP_COOKIE").unwrap()), "cookie");
+        for invalid in ["", "app-cookie", "app-cookie:", "cookie:SID", "ip"] {
+            assert!(persistence(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Conditions of policies as people say them: `path starts with /api`.
+//! The text syntax of L7 policy rules, such as `path starts with /api`.
 
 use fiberlb_proto::v1::{CompareType, PolicyRule, RuleType};
 
-/// What is expected where none is understood.
-const EXPECTED: &str = "expected a condition such as 'host = shop.example.org', 'path starts with /api', 'header X-Beta = 1', \
+/// The error message for a condition that cannot be parsed.
+const SYNTAX_ERROR: &str = "expected a condition such as 'host = shop.example.org', 'path starts with /api', 'header X-Beta = 1', \
                         'cookie theme = dark', 'type = jpg', 'certificate = true' or 'subject CN = ada'";
 
-/// How comparisons are said, and what the opposite of each is. The first way is the one in which they are shown.
+/// Each comparison operator, its negation and its type. The first entry of each type is used for output.
 const COMPARISONS: [(&str, &str, CompareType); 9] = [
     ("=", "!=", CompareType::EqualTo),
     ("starts with", "does not start with", CompareType::StartsWith),
@@ -19,42 +19,40 @@ const COMPARISONS: [(&str, &str, CompareType); 9] = [
     ("~", "!~", CompareType::Regex),
 ];
 
-/// Parts of a request. Some have a name of their own behind the word.
-const PARTS: [(&str, RuleType, bool); 9] = [
+/// Each rule keyword, its type, and whether a key (such as a header name) follows it.
+const RULE_TYPES: [(&str, RuleType, bool); 9] = [
     ("host", RuleType::HostName, false),
     ("path", RuleType::Path, false),
     ("type", RuleType::FileType, false),
     ("header", RuleType::Header, true),
     ("cookie", RuleType::Cookie, true),
-    // Of the client's certificate.
+    // These three test the client certificate.
     ("certificate", RuleType::SslConnHasCert, false),
     ("verification", RuleType::SslVerifyResult, false),
     ("subject", RuleType::SslDnField, true),
     ("extension", RuleType::FileType, false),
 ];
 
-/// Reads a condition.
-///
-/// # Errors
-/// What is expected instead.
+/// Parses a condition.
 pub(super) fn condition(text: &str) -> Result<PolicyRule, String> {
-    read(text).ok_or_else(|| EXPECTED.to_owned())
+    try_parse(text).ok_or_else(|| SYNTAX_ERROR.to_owned())
 }
 
-fn read(text: &str) -> Option<PolicyRule> {
-    let (word, rest) = text.trim().split_once(' ')?;
-    let (_, kind, is_named) = PARTS.iter().find(|(part, ..)| part.eq_ignore_ascii_case(word))?;
-    let (key, rest) = if *is_named { rest.trim_start().split_once(' ')? } else { ("", rest) };
+fn try_parse(text: &str) -> Option<PolicyRule> {
+    let (keyword, rest) = text.trim().split_once(' ')?;
+    let (_, kind, has_key) = RULE_TYPES.iter().find(|(part, ..)| part.eq_ignore_ascii_case(keyword))?;
+    let (key, rest) = if *has_key { rest.trim_start().split_once(' ')? } else { ("", rest) };
     let rest = rest.trim_start();
-    let said = |words: &str| {
-        let behind = rest.get(words.len()..).filter(|_| rest[..words.len()].eq_ignore_ascii_case(words))?;
-        behind.strip_prefix(' ').map(str::trim)
+    let value_after = |operator: &str| {
+        let remainder =
+            rest.get(operator.len()..).filter(|_| rest[..operator.len()].eq_ignore_ascii_case(operator))?;
+        remainder.strip_prefix(' ').map(str::trim)
     };
-    let mut all = COMPARISONS.iter().flat_map(|(words, opposite, comparison)| {
-        [(*opposite, *comparison, true), (*words, *comparison, false)]
+    let mut operators = COMPARISONS.iter().flat_map(|(operator, negation, comparison)| {
+        [(*negation, *comparison, true), (*operator, *comparison, false)]
     });
-    let (value, comparison, invert) =
-        all.find_map(|(words, comparison, invert)| Some((said(words)?, comparison, invert)))?;
+    let (value, comparison, invert) = operators
+        .find_map(|(operator, comparison, invert)| Some((value_after(operator)?, comparison, invert)))?;
     (!value.is_empty()).then(|| PolicyRule {
         r#type: (*kind).into(),
         compare_type: comparison.into(),
@@ -65,16 +63,16 @@ fn read(text: &str) -> Option<PolicyRule> {
     })
 }
 
-/// A rule as it can be typed.
-pub(super) fn words(rule: &PolicyRule) -> String {
-    let part = PARTS.iter().find(|(_, kind, _)| *kind == rule.r#type()).map_or("?", |(part, ..)| *part);
-    let wanted = match rule.compare_type() {
+/// Formats a rule in the syntax that [`condition`] parses.
+pub(super) fn format_rule(rule: &PolicyRule) -> String {
+    let part = RULE_TYPES.iter().find(|(_, kind, _)| *kind == rule.r#type()).map_or("?", |(part, ..)| *part);
+    let compare_type = match rule.compare_type() {
         CompareType::Unspecified => CompareType::EqualTo,
         comparison => comparison,
     };
-    let comparison = COMPARISONS.iter().find(|(.., comparison)| *comparison == wanted);
+    let comparison = COMPARISONS.iter().find(|(.., comparison)| *comparison == compare_type);
     let comparison =
-        comparison.map_or("?", |(words, opposite, _)| if rule.invert { *opposite } else { *words });
+        comparison.map_or("?", |(operator, negation, _)| if rule.invert { *negation } else { *operator });
     let key = if rule.key.is_empty() { String::new() } else { format!(" {}", rule.key) };
     format!("{part}{key} {comparison} {}", rule.value)
 }
@@ -84,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_are_shown_as_they_are_typed() {
+    fn conditions_round_trip() {
         for text in [
             "host = shop.example.org",
             "host != shop.example.org",
@@ -99,16 +97,16 @@ mod tests {
             "certificate != true",
             "subject OU = sales",
         ] {
-            assert_eq!(words(&condition(text).unwrap()), text);
+            assert_eq!(format_rule(&condition(text).unwrap()), text);
         }
-        for (text, shown) in [
+        for (text, expected) in [
             (" HOST is not  a.example ", "host != a.example"),
             ("path ~ ^/a", "path matches ^/a"),
             ("cookie Theme == dark", "cookie Theme = dark"),
         ] {
-            assert_eq!(words(&condition(text).unwrap()), shown);
+            assert_eq!(format_rule(&condition(text).unwrap()), expected);
         }
-        for wrong in [
+        for invalid in [
             "",
             "host",
             "host a.example",
@@ -119,7 +117,7 @@ mod tests {
             "host =a",
             "ü ü = ü",
         ] {
-            assert!(condition(wrong).is_err(), "{wrong}");
+            assert!(condition(invalid).is_err(), "{invalid}");
         }
     }
 }

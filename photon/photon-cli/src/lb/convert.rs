@@ -1,22 +1,23 @@
-//! Converts arguments to FiberLB's API types.
+//! Translates FiberLB's error messages into the CLI's terms, and implements the shared service traits for its
+//! client.
 
 use fiberlb_proto::v1::AwaitVersionRequest;
 use tonic::{Request, Status};
 
 use crate::{
     connect::FiberLb,
-    service::{Follows, Service, Translation},
+    service::{Service, Translation, VersionedService},
 };
 
-pub(super) const WORDS: Translation = Translation {
-    verb: "lb",
+pub(super) const TRANSLATION: Translation = Translation {
+    subcommand: "lb",
     fields: &FIELDS,
-    // A check's time-out is at most its interval.
-    measures: &["delay_ms"],
-    lists: &LISTS,
+    // Errors cite this field as a limit: a check's timeout must not exceed its interval.
+    referenced_fields: &["delay_ms"],
+    list_hints: &LIST_HINTS,
 };
 
-/// The API's fields, and what is typed for them.
+/// Maps each API field to the corresponding CLI option or argument.
 const FIELDS: [(&str, &str); 67] = [
     ("host_names", "host name"),
     ("trusted_proxies", "--trusted-proxy"),
@@ -53,7 +54,7 @@ const FIELDS: [(&str, &str); 67] = [
     ("redirect_prefix", "--to-prefix"),
     ("redirect_http_code", "--code"),
     ("position", "--position"),
-    // Of a rule.
+    // The `value` of a policy rule.
     ("value", "--if"),
     ("default_certificate", "--certificate"),
     ("sni_certificates", "--sni-certificate"),
@@ -88,8 +89,8 @@ const FIELDS: [(&str, &str); 67] = [
     ("address", "member"),
 ];
 
-/// How FiberLB begins to say that something is not there, and the command that shows what is.
-const LISTS: [(&str, &str); 9] = [
+/// Maps the prefix of each not-found message to the command that lists that resource.
+const LIST_HINTS: [(&str, &str); 9] = [
     ("there is no project", "photon project list"),
     ("there is no load balancer", "photon lb list"),
     ("there is no listener", "photon lb listener list"),
@@ -102,18 +103,18 @@ const LISTS: [(&str, &str); 9] = [
 ];
 
 impl Service for FiberLb {
-    const WORDS: Translation = WORDS;
+    const TRANSLATION: Translation = TRANSLATION;
 
     fn request<T>(&self, message: T) -> Request<T> {
-        // That of the client itself.
+        // Calls the inherent method, so this does not recurse.
         Self::request(self, message)
     }
 }
 
-impl Follows for FiberLb {
-    async fn behind(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status> {
+impl VersionedService for FiberLb {
+    async fn lagging_nodes(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status> {
         let request = self.request(AwaitVersionRequest { version, wait_ms });
-        Ok(self.machines().await_version(request).await?.into_inner().waiting_for)
+        Ok(self.nodes().await_version(request).await?.into_inner().waiting_for)
     }
 }
 
@@ -122,12 +123,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_out_of_a_check_is_measured_by_its_interval() {
-        let refused = Status::invalid_argument(
+    fn check_timeout_error_names_both_options() {
+        let status = Status::invalid_argument(
             "pools[0].timeout_ms: 9 is not accepted; accepted: 1 to delay_ms, which is 5",
         );
         assert_eq!(
-            WORDS.explain(refused).message(),
+            TRANSLATION.explain(status).message(),
             "--check-timeout-ms: 9 is not accepted; accepted: 1 to --check-interval-ms, which is 5"
         );
     }

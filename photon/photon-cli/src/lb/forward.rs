@@ -1,4 +1,4 @@
-//! `photon vm forward`: a port of the nodes that leads to a guest, as a load balancer with one member.
+//! `photon vm forward`: forwards a node port to a guest, using a load balancer with one member.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ use super::{
     target::{self, Target},
 };
 
-/// A port that is forwarded.
+/// Arguments of `photon vm forward`.
 #[derive(Debug, Args)]
 pub(crate) struct Forward {
     /// Instance name or ID.
@@ -36,36 +36,34 @@ const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 fn mapping(text: &str) -> Result<(Port, u16), String> {
     let (numbers, transport) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (outer, inner) = numbers.split_once(':').unwrap_or((numbers, numbers));
-    match (parse::port(&format!("{outer}/{transport}")), parse::port(inner)) {
-        (Ok(outer @ Port { protocol: Some(Protocol::Tcp | Protocol::Udp), .. }), Ok(inner)) => {
-            Ok((outer, inner.number))
+    let (node_port, guest_port) = numbers.split_once(':').unwrap_or((numbers, numbers));
+    match (parse::port(&format!("{node_port}/{transport}")), parse::port(guest_port)) {
+        (Ok(node_port @ Port { protocol: Some(Protocol::Tcp | Protocol::Udp), .. }), Ok(guest_port)) => {
+            Ok((node_port, guest_port.number))
         }
         _ => Err("expected ports from 1 to 65535, such as 8080, 2222:22 or 5353:53/udp".to_owned()),
     }
 }
 
-/// Creates the load balancer.
-///
-/// # Errors
-/// As for `photon lb create`.
-pub(crate) async fn run(wanted: Forward, session: &Session) -> Result<()> {
-    let Forward { instance, ports: (outer, inner), address, wait } = wanted;
-    let name = outer.listener(&instance);
-    let idle_ms = (!outer.is_udp()).then_some(IDLE_TIMEOUT_MS);
+/// Creates the forwarding load balancer.
+pub(crate) async fn run(args: Forward, session: &Session) -> Result<()> {
+    let Forward { instance, ports: (node_port, guest_port), address, wait } = args;
+    let name = node_port.listener_name(&instance);
+    let idle_ms = (!node_port.is_udp()).then_some(IDLE_TIMEOUT_MS);
     let listener = ListenerSpec {
         name: Some(name.clone()),
-        protocol: Protocol::number(outer.protocol),
+        protocol: Protocol::to_proto(node_port.protocol),
         timeout_client_data_ms: idle_ms,
         timeout_member_data_ms: idle_ms,
-        ..streams::listener(outer, &name, &[outer])
+        ..streams::listener_spec(node_port, &name, &[node_port])
     };
-    let pool = PoolSpec { name: Some(name.clone()), ..target::pool(&[Target::Instance(instance, inner)]) };
+    let pool =
+        PoolSpec { name: Some(name.clone()), ..target::pool(&[Target::Instance(instance, guest_port)]) };
     let spec = LoadBalancerSpec {
         name: Some(name.clone()),
         vip_address: address.map(|address| address.to_string()),
         listeners: vec![listener],
-        pools: streams::pools(pool, None, &[outer]),
+        pools: streams::pool_specs(pool, None, &[node_port]),
         ..LoadBalancerSpec::default()
     };
     balancer::submit(spec, false, wait, session).await?;
@@ -78,8 +76,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_mapped_as_in_docker() {
-        let read = |text| mapping(text).ok().map(|(outer, inner)| format!("{outer} {inner}"));
+    fn parses_docker_style_port_mappings() {
+        let read =
+            |text| mapping(text).ok().map(|(node_port, guest_port)| format!("{node_port} {guest_port}"));
         assert_eq!(read("8080").unwrap(), "8080 8080");
         assert_eq!(read("2222:22/tcp").unwrap(), "2222 22");
         assert_eq!(read("5353:53/UDP").unwrap(), "5353/udp 53");

@@ -12,9 +12,9 @@ use fiberlb_proto::v1::{CertificateNames, CertificateSpec, ListenerProtocol, Lis
 use super::{issue, parse::Port};
 use crate::failure::Misuse;
 
-/// Here nobody expects HTTPS, whatever else a load balancer does.
+/// This port defaults to plain HTTP even if the load balancer has a certificate.
 const HTTP_PORT: u16 = 80;
-/// What files with certificates are called.
+/// Extensions that mark an argument as a certificate file.
 const EXTENSIONS: [&str; 7] = ["pem", "crt", "cer", "der", "p12", "pfx", "key"];
 
 /// Listener protocol.
@@ -33,9 +33,9 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    /// What the API has for it; without one, it stays as it is.
-    pub(super) fn number(wanted: Option<Self>) -> i32 {
-        let protocol = match wanted {
+    /// Returns the protobuf value. `None` maps to `Unspecified`, which leaves the setting unchanged.
+    pub(super) fn to_proto(choice: Option<Self>) -> i32 {
+        let protocol = match choice {
             None => ListenerProtocol::Unspecified,
             Some(Self::Http) => ListenerProtocol::Http,
             Some(Self::Https) => ListenerProtocol::TerminatedHttps,
@@ -50,80 +50,83 @@ impl Protocol {
 /// The certificate of a new load balancer.
 #[derive(Debug, Args)]
 pub(super) struct Identity {
-    /// Serve HTTPS on all ports except 80 with this certificate: an existing certificate's name, or a PEM file.
+    /// Serve HTTPS on all ports except 80 with this certificate: an existing certificate's name, or a PEM
+    /// file.
     #[arg(long, value_name = "NAME|FILE")]
     certificate: Option<String>,
     /// Private key file. Default: the key in the certificate file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
-    /// Like --certificate, with an automatically renewed ACME certificate for these host names. Repeatable or comma-separated.
-    /// Wildcards such as '*.example.org' need their zone in `photon dns`.
+    /// Like --certificate, with an automatically renewed ACME certificate for these host names. Repeatable or
+    /// comma-separated. Wildcards such as '*.example.org' need their zone in `photon dns`.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with = "certificate")]
     acme: Vec<String>,
 }
 
 impl Identity {
-    /// The given certificate, or else one from the CA for `hosts`.
+    /// Uses the given certificate, or else requests an ACME certificate for `hosts`.
     pub(super) fn for_hosts(certificate: Option<String>, key: Option<PathBuf>, hosts: &[String]) -> Self {
         let acme = if certificate.is_none() { hosts.to_vec() } else { Vec::new() };
         Self { certificate, key, acme }
     }
 
-    /// Whether a CA has to sign it.
-    pub(super) fn is_ordered(&self) -> bool {
+    pub(super) fn uses_acme(&self) -> bool {
         !self.acme.is_empty()
     }
 
-    /// Has listeners speak HTTPS where that is meant; returns the certificate that is to be created for that, and called `name`.
+    /// Sets each listener's protocol and certificate. Returns the certificate to create under `name`, if a
+    /// new one is needed.
     pub(super) fn apply(
         self,
         name: &str,
         ports: &[Port],
         listeners: &mut [ListenerSpec],
     ) -> Result<Option<CertificateSpec>> {
-        let is_given = self.certificate.is_some() || self.is_ordered();
-        let mut are_any = false;
-        let created = match &self.certificate {
-            Some(file) if self.key.is_some() || is_file(file) => Some(CertificateSpec {
+        let has_certificate = self.certificate.is_some() || self.uses_acme();
+        let mut has_https_listener = false;
+        let new_certificate = match &self.certificate {
+            Some(file) if self.key.is_some() || looks_like_path(file) => Some(CertificateSpec {
                 name: Some(name.to_owned()),
-                ..read(Path::new(file), self.key.as_deref())?
+                ..read_certificate(Path::new(file), self.key.as_deref())?
             }),
-            None if is_given => Some(CertificateSpec {
+            None if has_certificate => Some(CertificateSpec {
                 name: Some(name.to_owned()),
                 acme: issue::spec(self.acme),
                 ..CertificateSpec::default()
             }),
             _ => None,
         };
-        let shown = if created.is_some() { Some(name.to_owned()) } else { self.certificate };
+        let certificate_name =
+            if new_certificate.is_some() { Some(name.to_owned()) } else { self.certificate };
         for (port, listener) in ports.iter().zip(listeners) {
-            let usual = if is_given && port.number != HTTP_PORT { Protocol::Https } else { Protocol::Http };
-            let protocol = port.protocol.unwrap_or(usual);
+            let default_protocol =
+                if has_certificate && port.number != HTTP_PORT { Protocol::Https } else { Protocol::Http };
+            let protocol = port.protocol.unwrap_or(default_protocol);
             if protocol == Protocol::Https {
-                if !is_given {
+                if !has_certificate {
                     return Err(Misuse(format!(
                         "HTTPS on port {} requires a certificate: --certificate NAME|FILE, or --acme HOST",
                         port.number
                     ))
                     .into());
                 }
-                listener.default_certificate.clone_from(&shown);
-                are_any = true;
+                listener.default_certificate.clone_from(&certificate_name);
+                has_https_listener = true;
             }
-            listener.protocol = Protocol::number(Some(protocol));
+            listener.protocol = Protocol::to_proto(Some(protocol));
         }
-        if is_given && !are_any {
+        if has_certificate && !has_https_listener {
             return Err(
                 Misuse("a certificate requires an HTTPS port; add one: --listen 443".to_owned()).into()
             );
         }
-        Ok(created)
+        Ok(new_certificate)
     }
 }
 
 /// The certificates of a listener.
 #[derive(Debug, Args)]
-pub(super) struct Shown {
+pub(super) struct ListenerCertificates {
     /// Server certificate name or ID; see `photon lb certificate create`.
     #[arg(long, value_name = "NAME")]
     certificate: Option<String>,
@@ -132,15 +135,17 @@ pub(super) struct Shown {
     sni_certificates: Vec<String>,
 }
 
-impl Shown {
-    /// Whether a certificate is named.
-    pub(super) fn is_any(&self) -> bool {
+impl ListenerCertificates {
+    /// Whether `--certificate` was given.
+    pub(super) fn has_default(&self) -> bool {
         self.certificate.is_some()
     }
 
-    /// Adds to the specification what was given.
+    /// Copies the given options into `spec`.
     pub(super) fn apply(self, spec: &mut ListenerSpec) -> Result<()> {
-        if let Some(file) = self.certificate.iter().chain(&self.sni_certificates).find(|name| is_file(name)) {
+        if let Some(file) =
+            self.certificate.iter().chain(&self.sni_certificates).find(|name| looks_like_path(name))
+        {
             return Err(Misuse(format!(
                 "expected the name of a certificate; to make one of the file: \
                  photon lb certificate create NAME --certificate {file}"
@@ -156,28 +161,24 @@ impl Shown {
     }
 }
 
-/// A certificate from its file, with the private key from another one or the same.
-///
-/// # Errors
-/// When a file cannot be read.
-pub(super) fn read(certificate: &Path, key: Option<&Path>) -> Result<CertificateSpec> {
-    let (certificate, private_key) = (Some(file(certificate)?), key.map(file).transpose()?);
+/// Reads a certificate file and, if the private key is separate, the key file.
+pub(super) fn read_certificate(certificate: &Path, key: Option<&Path>) -> Result<CertificateSpec> {
+    let certificate = Some(read_file(certificate)?);
+    let private_key = key.map(read_file).transpose()?;
     Ok(CertificateSpec { certificate, private_key, ..CertificateSpec::default() })
 }
 
-/// What is in a file.
-///
-/// # Errors
-/// When it cannot be read.
-pub(super) fn file(path: &Path) -> Result<Vec<u8>> {
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
-/// Whether a text means a file, and no certificate of that name. What is in the folder makes no difference.
-fn is_file(text: &str) -> bool {
+/// Whether an argument is a file path rather than a certificate name. Only its spelling counts, not whether
+/// the file exists.
+fn looks_like_path(text: &str) -> bool {
     let extension = Path::new(text).extension().and_then(|extension| extension.to_str());
     text.contains('/')
-        || extension.is_some_and(|found| EXTENSIONS.iter().any(|known| known.eq_ignore_ascii_case(found)))
+        || extension
+            .is_some_and(|extension| EXTENSIONS.iter().any(|known| known.eq_ignore_ascii_case(extension)))
 }
 
 #[cfg(test)]
@@ -185,7 +186,7 @@ mod tests {
     use super::*;
     use crate::lb::parse::port;
 
-    fn applied(ports: &[&str], certificate: Option<&str>) -> Result<Vec<Option<String>>> {
+    fn listener_certificates(ports: &[&str], certificate: Option<&str>) -> Result<Vec<Option<String>>> {
         let ports: Vec<Port> = ports.iter().map(|text| port(text).unwrap()).collect();
         let mut listeners = vec![ListenerSpec::default(); ports.len()];
         let identity = Identity { certificate: certificate.map(str::to_owned), key: None, acme: Vec::new() };
@@ -198,32 +199,39 @@ mod tests {
     }
 
     #[test]
-    fn certificate_is_for_all_ports_but_those_of_http() {
-        let shown = Some("example.org".to_owned());
+    fn certificate_applies_to_all_but_http_ports() {
+        let certificate_name = Some("example.org".to_owned());
         let ports = ["80", "443", "8443/https", "8080/http"];
-        let all = applied(&ports, Some("example.org")).unwrap();
-        assert_eq!(all, [None, shown.clone(), shown, None]);
-        assert_eq!(applied(&["443"], None).unwrap(), [None]);
-        assert!(applied(&["443/https"], None).unwrap_err().to_string().contains("--certificate"));
-        assert!(applied(&["80"], Some("web")).unwrap_err().to_string().contains("--listen 443"));
+        let certificates = listener_certificates(&ports, Some("example.org")).unwrap();
+        assert_eq!(certificates, [None, certificate_name.clone(), certificate_name, None]);
+        assert_eq!(listener_certificates(&["443"], None).unwrap(), [None]);
+        assert!(
+            listener_certificates(&["443/https"], None).unwrap_err().to_string().contains("--certificate")
+        );
+        assert!(
+            listener_certificates(&["80"], Some("web")).unwrap_err().to_string().contains("--listen 443")
+        );
     }
 
     #[test]
-    fn certificate_of_a_ca_is_created_with_the_load_balancer() {
+    fn acme_certificate_is_created_with_load_balancer() {
         let acme = vec!["shop.example".to_owned()];
         let mut listeners = [ListenerSpec::default()];
         let identity = Identity { certificate: None, key: None, acme };
-        let made = identity.apply("shop", &[port("443").unwrap()], &mut listeners).unwrap().unwrap();
-        assert_eq!((made.name.as_deref(), made.acme.unwrap().dns_names.len()), (Some("shop"), 1));
+        let certificate = identity.apply("shop", &[port("443").unwrap()], &mut listeners).unwrap().unwrap();
+        assert_eq!(
+            (certificate.name.as_deref(), certificate.acme.unwrap().dns_names.len()),
+            (Some("shop"), 1)
+        );
         assert_eq!(listeners[0].default_certificate.as_deref(), Some("shop"));
     }
 
     #[test]
-    fn files_are_known_by_how_they_are_written() {
-        for (text, is_one) in
+    fn paths_are_recognized_by_slash_or_extension() {
+        for (text, expected) in
             [("web", false), ("www.example.org", false), ("web.PEM", true), ("./web", true), ("", false)]
         {
-            assert_eq!(is_file(text), is_one, "{text}");
+            assert_eq!(looks_like_path(text), expected, "{text}");
         }
     }
 }

@@ -1,23 +1,22 @@
-//! Certificates that come from a CA: how far they are, and waiting for them.
+//! ACME certificates: order status, and waiting for issuance.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use fiberlb_proto::v1::{Acme, AcmeSpec, Certificate, GetCertificateRequest};
-use photon_runtime::operator::told;
+use photon_runtime::operator::with_progress;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::{sleep, timeout};
 
-use super::{Session, Unserved, answer, called, change::Wait};
+use super::{NotApplied, Session, change::Wait, check_response, name_or_id};
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A CA takes some seconds. What takes longer comes without anybody who waits.
-const AT_MOST: Duration = Duration::from_secs(120);
-/// While an order is under way.
-const ASKED: &str = "order in progress";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Issuance normally takes seconds. A slower order continues in the background.
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(120);
+const ORDER_IN_PROGRESS: &str = "order in progress";
 
-/// How a certificate comes from a CA, as the API has it.
+/// The ACME state of a certificate, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct AcmeRow {
     dns_names: Vec<String>,
@@ -38,15 +37,17 @@ impl From<Acme> for AcmeRow {
 }
 
 impl AcmeRow {
-    /// When there will be a new certificate, or why there is none.
+    /// Formats the next renewal date, or the reason why the last order failed.
     pub(super) fn renewal(&self, now: OffsetDateTime) -> String {
         let next = OffsetDateTime::from_unix_timestamp(self.next_order_unix_ms / 1_000).ok();
         let next = next.filter(|next| *next > now);
         match (self.failure.as_str(), next) {
             ("", Some(next)) => next.date().to_string(),
-            ("", None) => ASKED.to_owned(),
+            ("", None) => ORDER_IN_PROGRESS.to_owned(),
             (failure, Some(next)) => {
-                let (date, hour, minute) = (next.date(), next.hour(), next.minute());
+                let date = next.date();
+                let hour = next.hour();
+                let minute = next.minute();
                 format!("{failure}; next attempt: {date} {hour:02}:{minute:02} UTC")
             }
             (failure, None) => failure.to_owned(),
@@ -54,72 +55,81 @@ impl AcmeRow {
     }
 }
 
-/// What the API has for hosts that were typed, if any were.
+/// Returns the ACME spec for these host names, or `None` if the list is empty.
 pub(super) fn spec(dns_names: Vec<String>) -> Option<AcmeSpec> {
     (!dns_names.is_empty()).then_some(AcmeSpec { dns_names })
 }
 
-/// What has come of an order, or why it fails; `None`: nothing yet. `before` is the fingerprint of the certificate that was there.
-fn outcome(certificate: &Certificate, before: &str) -> Option<Result<(), String>> {
-    // Somebody has brought one meanwhile.
+/// Returns the result of an order, or `None` while it is pending. `old_fingerprint` identifies the
+/// certificate being replaced.
+fn order_outcome(certificate: &Certificate, old_fingerprint: &str) -> Option<Result<(), String>> {
+    // A certificate was uploaded in the meantime, replacing the ACME one.
     let Some(acme) = &certificate.acme else { return Some(Ok(())) };
     if !acme.failure.is_empty() {
         return Some(Err(AcmeRow::from(acme.clone()).renewal(OffsetDateTime::now_utc())));
     }
-    (!acme.placeholder && certificate.fingerprint != before).then_some(Ok(()))
+    (!acme.placeholder && certificate.fingerprint != old_fingerprint).then_some(Ok(()))
 }
 
 impl Session {
-    /// A certificate.
-    ///
-    /// # Errors
-    /// The call's status.
-    pub(super) async fn certificate(&self, named: &str) -> Result<Certificate> {
-        let request = GetCertificateRequest { project: self.project(), certificate: named.to_owned() };
-        let found = self.client.certificates().get_certificate(self.request(request)).await;
-        answer(found, || format!("certificate {named} cannot be shown"))
+    /// Fetches a certificate by name or ID.
+    pub(super) async fn certificate(&self, name_or_id: &str) -> Result<Certificate> {
+        let request = GetCertificateRequest { project: self.project(), certificate: name_or_id.to_owned() };
+        let response = self.client.certificates().get_certificate(self.request(request)).await;
+        check_response(response, || format!("certificate {name_or_id} cannot be shown"))
     }
 
-    /// Waits until a CA has signed a certificate, in place of the one with the fingerprint `before`, and every machine shows it; returns what
-    /// there is then, and [`Unserved`] if that is not what was ordered.
-    ///
-    /// # Errors
-    /// The call's status.
-    pub(super) async fn until_issued(&self, named: &str, before: &str) -> Result<(Certificate, Result<()>)> {
-        let words = || "waiting for the CA to issue the certificate".to_owned();
-        let looked = timeout(AT_MOST, told(self.look_at_order(named, before), words));
-        let (found, outcome) = match looked.await {
-            Ok(looked) => looked?,
+    /// Waits until the CA has issued a certificate other than `old_fingerprint` and every node serves it.
+    /// Returns the current certificate and the order's result, which is [`NotApplied`] if it failed or timed
+    /// out.
+    pub(super) async fn wait_until_issued(
+        &self,
+        name_or_id: &str,
+        old_fingerprint: &str,
+    ) -> Result<(Certificate, Result<()>)> {
+        let progress_message = || "waiting for the CA to issue the certificate".to_owned();
+        let poll = timeout(
+            ISSUE_TIMEOUT,
+            with_progress(self.poll_order(name_or_id, old_fingerprint), progress_message),
+        );
+        let (certificate, outcome) = match poll.await {
+            Ok(result) => result?,
             Err(_elapsed) => {
-                let why = format!("the CA did not issue it within {} s", AT_MOST.as_secs());
-                (self.certificate(named).await?, Err(why))
+                let reason = format!("the CA did not issue it within {} s", ISSUE_TIMEOUT.as_secs());
+                (self.certificate(name_or_id).await?, Err(reason))
             }
         };
-        let Err(why) = outcome else {
-            self.until_served(found.version, &Wait { no_wait: false }).await?;
-            return Ok((found, Ok(())));
+        let Err(reason) = outcome else {
+            self.wait_until_applied(certificate.version, &Wait { no_wait: false }).await?;
+            return Ok((certificate, Ok(())));
         };
-        let (name, next) = (called(&found.name, &found.id), self.next_step(&found));
-        let unserved = Unserved(format!("certificate {name} was ordered, but {why}{next}"));
-        Ok((found, Err(unserved.into())))
+        let name = name_or_id(&certificate.name, &certificate.id);
+        let hint = self.retry_hint(&certificate);
+        let unserved = NotApplied(format!("certificate {name} was ordered, but {reason}{hint}"));
+        Ok((certificate, Err(unserved.into())))
     }
 
-    /// What to type if the next attempt is too late.
-    fn next_step(&self, certificate: &Certificate) -> String {
+    /// Returns a hint on how to retry immediately, if the next attempt is scheduled for later.
+    fn retry_hint(&self, certificate: &Certificate) -> String {
         let now_unix_ms = OffsetDateTime::now_utc().unix_timestamp().saturating_mul(1_000);
-        let later = certificate.acme.as_ref().filter(|acme| acme.next_order_unix_ms > now_unix_ms);
-        let Some(acme) = later else { return String::new() };
-        let (name, hosts) = (called(&certificate.name, &certificate.id), acme.dns_names.join(","));
+        let deferred_order = certificate.acme.as_ref().filter(|acme| acme.next_order_unix_ms > now_unix_ms);
+        let Some(acme) = deferred_order else { return String::new() };
+        let name = name_or_id(&certificate.name, &certificate.id);
+        let hosts = acme.dns_names.join(",");
         format!("; to retry now: {}", self.command(&["certificate", "update", &name, "--acme", &hosts]))
     }
 
-    async fn look_at_order(&self, named: &str, before: &str) -> Result<(Certificate, Result<(), String>)> {
+    async fn poll_order(
+        &self,
+        name_or_id: &str,
+        old_fingerprint: &str,
+    ) -> Result<(Certificate, Result<(), String>)> {
         loop {
-            let found = self.certificate(named).await?;
-            if let Some(outcome) = outcome(&found, before) {
-                return Ok((found, outcome));
+            let certificate = self.certificate(name_or_id).await?;
+            if let Some(outcome) = order_outcome(&certificate, old_fingerprint) {
+                return Ok((certificate, outcome));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -129,20 +139,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_ends_with_another_certificate_or_a_reason() {
+    fn order_completes_on_new_fingerprint_or_failure() {
         let certificate = |placeholder: bool, failure: &str| {
             let acme = Acme { placeholder, failure: failure.to_owned(), ..Acme::default() };
             Certificate { fingerprint: "new".to_owned(), acme: Some(acme), ..Certificate::default() }
         };
-        assert_eq!(outcome(&certificate(true, ""), ""), None);
-        assert_eq!(outcome(&certificate(false, ""), "new"), None);
-        assert_eq!(outcome(&certificate(false, ""), "old"), Some(Ok(())));
-        assert_eq!(outcome(&certificate(true, "no"), ""), Some(Err("no".to_owned())));
-        assert_eq!(outcome(&Certificate::default(), ""), Some(Ok(())));
+        assert_eq!(order_outcome(&certificate(true, ""), ""), None);
+        assert_eq!(order_outcome(&certificate(false, ""), "new"), None);
+        assert_eq!(order_outcome(&certificate(false, ""), "old"), Some(Ok(())));
+        assert_eq!(order_outcome(&certificate(true, "no"), ""), Some(Err("no".to_owned())));
+        assert_eq!(order_outcome(&Certificate::default(), ""), Some(Ok(())));
     }
 
     #[test]
-    fn renewal_is_a_day_or_a_reason() {
+    fn renewal_shows_date_or_failure() {
         let now = OffsetDateTime::from_unix_timestamp(1_800_000_000).unwrap();
         let renewal = |next_unix_s: i64, failure: &str| {
             let row = AcmeRow {
@@ -154,7 +164,7 @@ mod tests {
             row.renewal(now)
         };
         assert_eq!(renewal(1_800_086_400, ""), "2027-01-16");
-        assert_eq!(renewal(1_800_000_000, ""), ASKED);
+        assert_eq!(renewal(1_800_000_000, ""), ORDER_IN_PROGRESS);
         assert_eq!(renewal(1_800_000_600, "no"), "no; next attempt: 2027-01-15 08:10 UTC");
         assert_eq!(renewal(0, "no"), "no");
     }

@@ -8,25 +8,28 @@ use fiberlb_proto::v1::{
     CreateListenerRequest, DeleteListenerRequest, ListListenersRequest, Listener, ListenerSpec,
     UpdateListenerRequest,
 };
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 
 use super::{
-    Session, all, answer, called,
-    change::{Change, Naming, State, Terms, Wait},
-    clients::{Treatment, WebOptions},
-    https::{Protocol, Shown},
+    Session,
+    change::{Change, Naming, State, Wait, WriteOptions},
+    check_response,
+    clients::{ClientOptions, WebOptions},
+    collect_pages,
+    https::{ListenerCertificates, Protocol},
+    name_or_id,
     parse::{self, Port},
     pool,
     rewrite::RewriteArgs,
     rows::ListenerRow,
     streams::{KernelPath, Proxies},
-    tls::Clients,
+    tls::ListenerTlsArgs,
 };
 use crate::outcome::report;
 
 /// Subcommands for listeners.
 #[derive(Debug, Subcommand)]
-pub(super) enum ListenerVerb {
+pub(super) enum ListenerCommand {
     /// Add a listener to a load balancer.
     Create(Create),
     /// List listeners.
@@ -45,7 +48,7 @@ pub(super) enum ListenerVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -98,28 +101,29 @@ struct Settings {
     /// Member inactivity timeout in milliseconds. Default: 50000.
     #[arg(long, value_name = "MS")]
     timeout_member_data_ms: Option<u64>,
-    /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address and reply directly to clients
-    /// (direct). Operators only. Default: none.
+    /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address
+    /// and reply directly to clients (direct). Operators only. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     kernel_path: Option<KernelPath>,
     /// Log each HTTP request or TCP connection; see `photon lb logs`. Default: false.
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     access_log: Option<bool>,
-    /// Abort an HTTP/1 request when its client closes or half-closes the connection, e.g. for long polling. Default: false.
+    /// Abort an HTTP/1 request when its client closes or half-closes the connection, e.g. for long polling.
+    /// Default: false.
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     abort_on_close: Option<bool>,
     #[command(flatten, next_help_heading = "Rewrites")]
     rewrite: RewriteArgs,
     #[command(flatten, next_help_heading = "Clients")]
-    treatment: Treatment,
+    client_options: ClientOptions,
     #[command(flatten)]
     web: WebOptions,
     #[command(flatten)]
     proxies: Proxies,
     #[command(flatten, next_help_heading = "HTTPS")]
-    shown: Shown,
+    certificates: ListenerCertificates,
     #[command(flatten)]
-    clients: Clients,
+    client_tls: ListenerTlsArgs,
 }
 
 impl Settings {
@@ -135,64 +139,60 @@ impl Settings {
             timeout_member_connect_ms: self.timeout_member_connect_ms,
             timeout_member_data_ms: self.timeout_member_data_ms,
             proxy_protocol_from: self.proxies.cidrs(),
-            tls: self.clients.spec(),
-            kernel_path: KernelPath::number(self.kernel_path),
+            tls: self.client_tls.spec(),
+            kernel_path: KernelPath::to_proto(self.kernel_path),
             ..ListenerSpec::default()
         };
-        self.treatment.apply(&mut spec);
+        self.client_options.apply(&mut spec);
         self.web.apply(&mut spec);
-        self.shown.apply(&mut spec)?;
+        self.certificates.apply(&mut spec)?;
         Ok(spec)
     }
 }
 
-/// Carries out a verb on listeners.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: ListenerVerb, session: &Session) -> Result<()> {
-    match verb {
-        ListenerVerb::Create(wanted) => create(wanted, session).await,
-        ListenerVerb::List { balancer } => {
-            let listeners = all_of(session, &balancer).await?;
+/// Runs a `photon lb listener` subcommand.
+pub(super) async fn run(command: ListenerCommand, session: &Session) -> Result<()> {
+    match command {
+        ListenerCommand::Create(args) => create(args, session).await,
+        ListenerCommand::List { balancer } => {
+            let listeners = list_all(session, &balancer).await?;
             Ok(session.output.rows(&rows(listeners, &balancer, session).await?)?)
         }
-        ListenerVerb::Update(wanted) => update(wanted, session).await,
-        ListenerVerb::Delete { listener, yes, terms } => {
-            confirm(&format!("This deletes listener {listener}."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), terms.if_version);
+        ListenerCommand::Update(args) => update(args, session).await,
+        ListenerCommand::Delete { listener, yes, terms } => {
+            confirm(&format!("This deletes listener {listener}."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = terms.if_version;
             let request = DeleteListenerRequest { project, listener: listener.clone(), expected_version };
-            let deleted = session.client.listeners().delete_listener(session.request(request)).await;
-            let deleted = answer(deleted, || format!("listener {listener} was not deleted"))?;
-            session.until_served(deleted.version, &terms.wait).await?;
+            let response = session.client.listeners().delete_listener(session.request(request)).await;
+            let response = check_response(response, || format!("listener {listener} was not deleted"))?;
+            session.wait_until_applied(response.version, &terms.wait).await?;
             Ok(report(&format!("deleted {listener}"))?)
         }
     }
 }
 
-/// The listeners of a load balancer; of all, if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session, balancer: &str) -> Result<Vec<Listener>> {
-    all(async |page_token| {
-        let (project, load_balancer) = (session.project(), balancer.to_owned());
+/// Lists a load balancer's listeners, or all listeners if `balancer` is empty.
+pub(super) async fn list_all(session: &Session, balancer: &str) -> Result<Vec<Listener>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let load_balancer = balancer.to_owned();
         let request = ListListenersRequest { project, load_balancer, page_size: 0, page_token };
-        let listed = session.client.listeners().list_listeners(session.request(request)).await;
-        let page = answer(listed, || "the listeners cannot be listed".to_owned())?;
+        let response = session.client.listeners().list_listeners(session.request(request)).await;
+        let page = check_response(response, || "the listeners cannot be listed".to_owned())?;
         Ok((page.listeners, page.next_page_token))
     })
     .await
 }
 
-/// Rows with the names of the pools, which are those of this load balancer; of all, if none is named.
+/// Converts listeners to rows, resolving pool names within `balancer` (or all load balancers if it is empty).
 async fn rows(listeners: Vec<Listener>, balancer: &str, session: &Session) -> Result<Vec<ListenerRow>> {
-    let pools = pool::all_of(session, balancer).await?.into_iter();
+    let pools = pool::list_all(session, balancer).await?.into_iter();
     let names: BTreeMap<String, String> = pools.map(|pool| (pool.id, pool.name)).collect();
     let row = |listener: Listener| {
         let mut row = ListenerRow::from(listener);
         if let Some(name) = names.get(&row.default_pool_id) {
-            row.pool = called(name, &row.default_pool_id);
+            row.pool = name_or_id(name, &row.default_pool_id);
         }
         row
     };
@@ -206,25 +206,28 @@ async fn show(listener: Listener, session: &Session) -> Result<()> {
     rows.iter().try_for_each(|row| Ok(session.output.row(row)?))
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { balancer, port, protocol, name, settings, wait } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { balancer, port, protocol, name, settings, wait } = args;
     settings.web.ensure_supported(session).await?;
-    let usual = settings.shown.is_any().then_some(Protocol::Https);
-    let port = Port { protocol: protocol.or(port.protocol).or(usual), ..port };
+    let default_protocol = settings.certificates.has_default().then_some(Protocol::Https);
+    let port = Port { protocol: protocol.or(port.protocol).or(default_protocol), ..port };
     let spec = ListenerSpec {
-        name: Some(name.unwrap_or_else(|| port.listener(&balancer))),
-        protocol: Protocol::number(port.protocol),
+        name: Some(name.unwrap_or_else(|| port.listener_name(&balancer))),
+        protocol: Protocol::to_proto(port.protocol),
         protocol_port: Some(port.number.into()),
         ..settings.spec()?
     };
-    let (project, load_balancer) = (session.project(), balancer.clone());
+    let project = session.project();
+    let load_balancer = balancer.clone();
     let request = CreateListenerRequest { project, load_balancer, spec: Some(spec), no_wait: wait.no_wait };
-    let created = session.client.listeners().create_listener(session.request(request)).await;
-    let created = answer(created, || format!("could not add port {port} to load balancer {balancer}"))?;
-    session.until_served(created.version, &wait).await?;
-    let (balancer, id) = (created.load_balancer_id.clone(), created.id.clone());
-    show(created, session).await?;
-    if wait.no_wait { Ok(()) } else { session.ensure_reached(&balancer, &id).await }
+    let response = session.client.listeners().create_listener(session.request(request)).await;
+    let listener =
+        check_response(response, || format!("could not add port {port} to load balancer {balancer}"))?;
+    session.wait_until_applied(listener.version, &wait).await?;
+    let balancer = listener.load_balancer_id.clone();
+    let id = listener.id.clone();
+    show(listener, session).await?;
+    if wait.no_wait { Ok(()) } else { session.ensure_listener_served(&balancer, &id).await }
 }
 
 async fn update(Update { listener, settings, change }: Update, session: &Session) -> Result<()> {
@@ -238,13 +241,14 @@ async fn update(Update { listener, settings, change }: Update, session: &Session
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.listeners().update_listener(session.request(request)).await;
-    let updated = answer(updated, || format!("listener {listener} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    let (balancer, id) = (updated.load_balancer_id.clone(), updated.id.clone());
-    show(updated, session).await?;
+    let response = session.client.listeners().update_listener(session.request(request)).await;
+    let listener = check_response(response, || format!("listener {listener} was not changed"))?;
+    session.wait_until_applied(listener.version, &terms.wait).await?;
+    let balancer = listener.load_balancer_id.clone();
+    let id = listener.id.clone();
+    show(listener, session).await?;
     if state == Some(State::On) && !terms.wait.no_wait {
-        session.ensure_reached(&balancer, &id).await?;
+        session.ensure_listener_served(&balancer, &id).await?;
     }
-    session.ensure_read(&balancer, &terms.wait).await
+    session.ensure_nodes_support(&balancer, &terms.wait).await
 }

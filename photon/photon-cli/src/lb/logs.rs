@@ -13,7 +13,7 @@ use photon_runtime::output::{Output, Row, remark};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{Session, answer, member_stats::milliseconds};
+use super::{Session, check_response, member_stats::format_as_ms};
 
 const ENTRIES_MAX: u16 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ impl Row for EntryRow {
             &self.time,
             &self.client,
             &status,
-            &milliseconds(self.duration_us),
+            &format_as_ms(self.duration_us),
             &self.bytes_out.to_string(),
             &self.member,
             &self.error,
@@ -94,7 +94,7 @@ impl Row for EntryRow {
 }
 
 pub(super) async fn run(Logs { balancer, lines, follow }: Logs, session: &Session) -> Result<()> {
-    let mut warned = HashSet::new();
+    let mut printed_warnings = HashSet::new();
     let mut fetch = async |limit: u16| -> Result<Vec<EntryRow>> {
         let request = GetAccessLogRequest {
             project: session.project(),
@@ -102,11 +102,11 @@ pub(super) async fn run(Logs { balancer, lines, follow }: Logs, session: &Sessio
             limit: limit.into(),
         };
         let log =
-            TrafficClient::new(session.client.caller.clone()).get_access_log(session.request(request)).await;
-        let log = answer(log, || format!("could not read the access log of {balancer}"))?;
+            TrafficClient::new(session.client.channel.clone()).get_access_log(session.request(request)).await;
+        let log = check_response(log, || format!("could not read the access log of {balancer}"))?;
         log.warnings
             .into_iter()
-            .filter(|warning| warned.insert(warning.clone()))
+            .filter(|warning| printed_warnings.insert(warning.clone()))
             .for_each(|warning| remark(&warning));
         Ok(log.entries.into_iter().map(EntryRow::from).collect())
     };
@@ -114,7 +114,8 @@ pub(super) async fn run(Logs { balancer, lines, follow }: Logs, session: &Sessio
         return Ok(session.output.rows(&fetch(lines).await?)?);
     }
     // Nodes flush at different times, so new entries are not always the newest.
-    let (mut seen, mut count) = (HashSet::new(), lines);
+    let mut seen = HashSet::new();
+    let mut count = lines;
     loop {
         let rows = fetch(ENTRIES_MAX).await?;
         let new: Vec<_> = rows.iter().filter(|row| !seen.contains(*row)).collect();
@@ -129,10 +130,11 @@ pub(super) async fn run(Logs { balancer, lines, follow }: Logs, session: &Sessio
             };
             match writeln!(io::stdout(), "{line}") {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-                written => written?,
+                result => result?,
             }
         }
-        (seen, count) = (rows.into_iter().collect(), ENTRIES_MAX);
+        seen = rows.into_iter().collect();
+        count = ENTRIES_MAX;
         sleep(POLL_INTERVAL).await;
     }
 }

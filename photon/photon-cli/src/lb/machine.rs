@@ -1,4 +1,4 @@
-//! `photon lb machine`: the machines that serve load balancers, for operators.
+//! `photon lb machine`: operator commands for the nodes that serve load balancers.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -6,12 +6,12 @@ use fiberlb_proto::v1::{ListMachinesRequest, Machine, RemoveMachineRequest, Rout
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use super::{Session, answer};
+use super::{Session, check_response};
 use crate::outcome::report;
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(super) enum MachineVerb {
+pub(super) enum NodeCommand {
     /// List nodes with their applied version, failed listeners and members, and BGP router status.
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
@@ -35,7 +35,7 @@ impl From<Router> for RouterRow {
 }
 
 #[derive(Debug, Serialize)]
-struct MachineRow {
+struct NodeRow {
     name: String,
     version: u64,
     reported_unix_ms: i64,
@@ -45,21 +45,21 @@ struct MachineRow {
     routers: Vec<RouterRow>,
 }
 
-impl From<Machine> for MachineRow {
-    fn from(machine: Machine) -> Self {
+impl From<Machine> for NodeRow {
+    fn from(node: Machine) -> Self {
         Self {
-            name: machine.name,
-            version: machine.version,
-            reported_unix_ms: machine.reported_unix_ms,
-            failed_listeners: machine.failed_listeners,
-            failed_members: machine.failed_members,
-            addresses: machine.addresses,
-            routers: machine.routers.into_iter().map(RouterRow::from).collect(),
+            name: node.name,
+            version: node.version,
+            reported_unix_ms: node.reported_unix_ms,
+            failed_listeners: node.failed_listeners,
+            failed_members: node.failed_members,
+            addresses: node.addresses,
+            routers: node.routers.into_iter().map(RouterRow::from).collect(),
         }
     }
 }
 
-impl Row for MachineRow {
+impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
         &["MACHINE", "VERSION", "FAILED LISTENERS", "FAILED MEMBERS", "ADDRESSES", "ROUTERS"];
 
@@ -76,23 +76,20 @@ impl Row for MachineRow {
     }
 }
 
-/// Carries out a verb on machines.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
-    let mut machines = session.client.machines();
-    match verb {
-        MachineVerb::List => {
-            let listed = machines.list_machines(session.request(ListMachinesRequest {})).await;
-            let listed = answer(listed, || "could not list the nodes".to_owned())?.machines;
-            Ok(session.output.rows(&listed.into_iter().map(MachineRow::from).collect::<Vec<_>>())?)
+/// Runs a `photon lb machine` subcommand.
+pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
+    let mut client = session.client.nodes();
+    match command {
+        NodeCommand::List => {
+            let response = client.list_machines(session.request(ListMachinesRequest {})).await;
+            let nodes = check_response(response, || "could not list the nodes".to_owned())?.machines;
+            Ok(session.output.rows(&nodes.into_iter().map(NodeRow::from).collect::<Vec<_>>())?)
         }
-        MachineVerb::Remove { machine } => {
-            let request = session.request(RemoveMachineRequest { name: machine.clone() });
-            let removed = machines.remove_machine(request).await;
-            answer(removed, || format!("node {machine} was not removed"))?;
-            Ok(report(&format!("removed {machine}"))?)
+        NodeCommand::Remove { machine: node } => {
+            let request = session.request(RemoveMachineRequest { name: node.clone() });
+            let response = client.remove_machine(request).await;
+            check_response(response, || format!("node {node} was not removed"))?;
+            Ok(report(&format!("removed {node}"))?)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `photon lb member`: the servers that answer.
+//! `photon lb member`: the backend servers of a pool.
 
 use std::net::SocketAddr;
 
@@ -12,9 +12,9 @@ use photon_runtime::output::remark;
 use tonic::Status;
 
 use super::{
-    Session, after, all, answer,
-    change::{State, Terms, Wait},
-    member_stats, parse,
+    Session,
+    change::{State, Wait, WriteOptions},
+    check_response, collect_pages, member_stats, parse, partial_success_note,
     rows::MemberRow,
     target::Target,
 };
@@ -22,8 +22,9 @@ use crate::{failure::Misuse, outcome::report};
 
 /// Subcommands for members.
 #[derive(Debug, Subcommand)]
-pub(super) enum MemberVerb {
-    /// Add members to a pool, wait until all nodes apply the change, and report members that receive no traffic.
+pub(super) enum MemberCommand {
+    /// Add members to a pool, wait until all nodes apply the change, and report members that receive no
+    /// traffic.
     Add(Add),
     /// List the members of a pool.
     List {
@@ -35,7 +36,7 @@ pub(super) enum MemberVerb {
     /// Stop sending new requests to members. In-flight requests complete.
     Drain {
         #[command(flatten)]
-        which: Which,
+        selection: MemberSelection,
         /// Wait until no node has a request or connection in progress to these members.
         #[arg(long, conflicts_with = "no_wait")]
         until_idle: bool,
@@ -49,15 +50,16 @@ pub(super) enum MemberVerb {
         pool: String,
     },
     /// Remove members from a pool. In-flight requests complete.
-    Remove(Which),
+    Remove(MemberSelection),
 }
 
-/// New members.
+/// Arguments of `photon lb member add`.
 #[derive(Debug, Args)]
 pub(super) struct Add {
     /// Pool name or ID. A load balancer's first pool has the load balancer's name.
     pool: String,
-    /// Backend servers, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
+    /// Backend servers, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT,
+    /// group:NAME:PORT, ADDRESS:PORT@SUBNET.
     #[arg(value_name = "ADDRESS:PORT", value_parser = Target::parse, required = true)]
     members: Vec<Target>,
     /// Relative weight, 0 to 256. Default: 1.
@@ -99,12 +101,12 @@ pub(super) struct Update {
     #[arg(long, value_enum)]
     state: Option<State>,
     #[command(flatten)]
-    terms: Terms,
+    terms: WriteOptions,
 }
 
-/// Some members of a pool.
+/// Selects members of a pool.
 #[derive(Debug, Args)]
-pub(super) struct Which {
+pub(super) struct MemberSelection {
     /// Pool name or ID.
     pool: String,
     /// Members, by address and port, ID, or the form used to add them.
@@ -114,45 +116,46 @@ pub(super) struct Which {
     wait: Wait,
 }
 
-/// With where it is checked, if that is somewhere else.
-fn checked(spec: MemberSpec, at: Option<SocketAddr>) -> MemberSpec {
-    let (address, port) = (at.map(|at| at.ip().to_string()), at.map(|at| at.port().into()));
+/// Sets the alternate health check target, if any.
+fn with_monitor_address(spec: MemberSpec, target: Option<SocketAddr>) -> MemberSpec {
+    let address = target.map(|target| target.ip().to_string());
+    let port = target.map(|target| target.port().into());
     MemberSpec { monitor_address: address, monitor_port: port, ..spec }
 }
 
-/// Carries out a verb on members.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: MemberVerb, session: &Session) -> Result<()> {
-    match verb {
-        MemberVerb::Add(wanted) => add(wanted, session).await,
-        MemberVerb::List { pool } => {
-            let rows: Vec<_> = all_of(&pool, session).await?.into_iter().map(MemberRow::from).collect();
+/// Runs a `photon lb member` subcommand.
+pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()> {
+    match command {
+        MemberCommand::Add(args) => add(args, session).await,
+        MemberCommand::List { pool } => {
+            let rows: Vec<_> = list_all(&pool, session).await?.into_iter().map(MemberRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        MemberVerb::Update(wanted) => {
-            let Update { pool, member, weight, backup, check_at, tls_server_name, state, terms } = wanted;
+        MemberCommand::Update(args) => {
+            let Update { pool, member, weight, backup, check_at, tls_server_name, state, terms } = args;
             let admin_state_up = state.map(State::admin_state_up);
             let spec =
                 MemberSpec { weight, backup, admin_state_up, tls_server_name, ..MemberSpec::default() };
-            let updated = update(&pool, &member, checked(spec, check_at), terms.if_version, session).await?;
-            session.until_served(updated.version, &terms.wait).await?;
-            session.output.row(&MemberRow::from(updated))?;
-            ensure_read(&pool, &terms.wait, session).await
+            let member =
+                update(&pool, &member, with_monitor_address(spec, check_at), terms.if_version, session)
+                    .await?;
+            session.wait_until_applied(member.version, &terms.wait).await?;
+            session.output.row(&MemberRow::from(member))?;
+            ensure_nodes_support(&pool, &terms.wait, session).await
         }
-        MemberVerb::Stats { pool } => member_stats::run(&pool, session).await,
-        MemberVerb::Drain { which, until_idle, idle_timeout_s } => {
-            drain(which, until_idle.then_some(idle_timeout_s), session).await
+        MemberCommand::Stats { pool } => member_stats::run(&pool, session).await,
+        MemberCommand::Drain { selection, until_idle, idle_timeout_s } => {
+            drain(selection, until_idle.then_some(idle_timeout_s), session).await
         }
-        MemberVerb::Remove(which) => remove(which, session).await,
+        MemberCommand::Remove(selection) => remove(selection, session).await,
     }
 }
 
-async fn add(wanted: Add, session: &Session) -> Result<()> {
-    let Add { pool, members, weight, backup, check_at, tls_server_name, wait } = wanted;
-    parse::once(&members)?;
-    let (mut rows, mut version) = (Vec::new(), 0);
+async fn add(args: Add, session: &Session) -> Result<()> {
+    let Add { pool, members, weight, backup, check_at, tls_server_name, wait } = args;
+    parse::ensure_unique(&members)?;
+    let mut rows = Vec::new();
+    let mut version = 0;
     let add_groups: Vec<_> = members.iter().filter_map(Target::group).collect();
     let add_hosts: Vec<_> = members.iter().filter_map(Target::host).collect();
     let has_groups = !add_groups.is_empty();
@@ -165,101 +168,105 @@ async fn add(wanted: Add, session: &Session) -> Result<()> {
         }
         version =
             change_groups(&pool, PoolSpec { add_groups, add_hosts, ..PoolSpec::default() }, session).await?;
-        let of_groups = all_of(&pool, session).await?.into_iter().filter(|member| {
+        let expanded_members = list_all(&pool, session).await?.into_iter().filter(|member| {
             (has_groups && !member.group_id.is_empty())
                 || members.iter().any(|target| target.host().is_some() && target.matches(member))
         });
-        rows.extend(of_groups.map(MemberRow::from));
+        rows.extend(expanded_members.map(MemberRow::from));
     }
     for (address, spec) in members.iter().filter_map(|target| Some((target, target.member()?))) {
-        let (backup, tls_server_name) = (Some(backup), tls_server_name.clone());
-        let spec = MemberSpec { weight, backup, tls_server_name, ..checked(spec, check_at) };
-        let (project, pool) = (session.project(), pool.clone());
+        let backup = Some(backup);
+        let tls_server_name = tls_server_name.clone();
+        let spec = MemberSpec { weight, backup, tls_server_name, ..with_monitor_address(spec, check_at) };
+        let project = session.project();
+        let pool = pool.clone();
         let request = CreateMemberRequest { project, pool: pool.clone(), spec: Some(spec) };
-        let created = session.client.members().create_member(session.request(request)).await;
-        let created =
-            answer(created, || format!("{address} was not added to pool {pool}{}", after(rows.len())))?;
-        version = created.version;
-        rows.push(MemberRow::from(created));
+        let response = session.client.members().create_member(session.request(request)).await;
+        let member = check_response(response, || {
+            format!("{address} was not added to pool {pool}{}", partial_success_note(rows.len()))
+        })?;
+        version = member.version;
+        rows.push(MemberRow::from(member));
     }
-    session.until_served(version, &wait).await?;
+    session.wait_until_applied(version, &wait).await?;
     session.output.rows(&rows)?;
-    if wait.no_wait { Ok(()) } else { tell_of(&rows, &pool, session).await }
+    if wait.no_wait { Ok(()) } else { report_member_problems(&rows, &pool, session).await }
 }
 
-/// The id of a pool's load balancer, without which `what` is not known.
-async fn balancer(pool: &str, what: &str, session: &Session) -> Result<String> {
+/// Returns the ID of a pool's load balancer. `purpose` completes the error message.
+async fn balancer_id(pool: &str, purpose: &str, session: &Session) -> Result<String> {
     let request = GetPoolRequest { project: session.project(), pool: pool.to_owned() };
-    let found = session.client.pools().get_pool(session.request(request)).await;
-    Ok(answer(found, || format!("could not check {what}"))?.load_balancer_id)
+    let response = session.client.pools().get_pool(session.request(request)).await;
+    Ok(check_response(response, || format!("could not check {purpose}"))?.load_balancer_id)
 }
 
-/// Makes sure that no machine is too old for what was changed of members, if that is waited for.
-async fn ensure_read(pool: &str, wait: &Wait, session: &Session) -> Result<()> {
+/// Fails if a node is too old to support the change. Skipped with `--no-wait`.
+async fn ensure_nodes_support(pool: &str, wait: &Wait, session: &Session) -> Result<()> {
     if wait.no_wait {
         return Ok(());
     }
-    let what = "whether all nodes support the saved change";
-    session.ensure_read(&balancer(pool, what, session).await?, wait).await
+    let purpose = "whether all nodes support the saved change";
+    session.ensure_nodes_support(&balancer_id(pool, purpose, session).await?, wait).await
 }
 
-/// Says which of the new members get no requests, and why.
-async fn tell_of(new: &[MemberRow], pool: &str, session: &Session) -> Result<()> {
-    let balancer = balancer(pool, "whether the new members get requests", session).await?;
-    let shown = session.first_status(&balancer).await?;
-    let ids: Vec<&str> = new.iter().map(|row| row.id.as_str()).collect();
-    shown.complaints(&ids).iter().for_each(|complaint| remark(complaint));
+/// Prints which of the new members receive no traffic, and why.
+async fn report_member_problems(new_members: &[MemberRow], pool: &str, session: &Session) -> Result<()> {
+    let balancer = balancer_id(pool, "whether the new members get requests", session).await?;
+    let overview = session.status_after_first_checks(&balancer).await?;
+    let ids: Vec<&str> = new_members.iter().map(|row| row.id.as_str()).collect();
+    overview.member_problems(&ids).iter().for_each(|problem| remark(problem));
     Ok(())
 }
 
-async fn all_of(pool: &str, session: &Session) -> Result<Vec<Member>> {
-    all(async |page_token| {
-        let (project, pool) = (session.project(), pool.to_owned());
+async fn list_all(pool: &str, session: &Session) -> Result<Vec<Member>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let pool = pool.to_owned();
         let request = ListMembersRequest { project, pool: pool.clone(), page_size: 0, page_token };
-        let listed = session.client.members().list_members(session.request(request)).await;
-        let page = answer(listed, || format!("the members of pool {pool} cannot be listed"))?;
+        let response = session.client.members().list_members(session.request(request)).await;
+        let page = check_response(response, || format!("the members of pool {pool} cannot be listed"))?;
         Ok((page.members, page.next_page_token))
     })
     .await
 }
 
-async fn matching(pool: &str, target: &Target, session: &Session) -> Result<Vec<Member>> {
-    Ok(all_of(pool, session).await?.into_iter().filter(|member| target.matches(member)).collect())
+async fn list_matching(pool: &str, target: &Target, session: &Session) -> Result<Vec<Member>> {
+    Ok(list_all(pool, session).await?.into_iter().filter(|member| target.matches(member)).collect())
 }
 
 /// Replaces each host name by all of its addresses.
 async fn expand_hosts(pool: &str, members: Vec<String>, session: &Session) -> Result<Vec<String>> {
     let mut expanded = Vec::new();
     for member in members {
-        let found = match Target::parse(&member) {
-            Ok(host @ Target::Host(..)) => matching(pool, &host, session).await?,
+        let host_members = match Target::parse(&member) {
+            Ok(host @ Target::Host(..)) => list_matching(pool, &host, session).await?,
             _ => Vec::new(),
         };
-        expanded.extend(found.is_empty().then_some(member));
-        expanded.extend(found.into_iter().map(|found| MemberRow::from(found).seat()));
+        expanded.extend(host_members.is_empty().then_some(member));
+        expanded.extend(host_members.into_iter().map(|host_member| MemberRow::from(host_member).endpoint()));
     }
     Ok(expanded)
 }
 
-/// What the API calls a member that was named as it was added.
+/// Resolves a member, given in any form that `member add` accepts, to the address or ID that the API expects.
 async fn resolve(pool: &str, member: &str, session: &Session) -> Result<String> {
     Ok(match Target::parse(member) {
         Ok(Target::InSubnet(address, _)) => address.to_string(),
         Ok(target @ (Target::Instance(..) | Target::Port(..) | Target::Host(..))) => {
-            let next = session.command(&["member", "list", pool]);
-            match &matching(pool, &target, session).await?[..] {
+            let hint = session.command(&["member", "list", pool]);
+            match &list_matching(pool, &target, session).await?[..] {
                 [] => {
                     return Err(Status::not_found(format!(
-                        "pool {pool} has no member {member}; see: {next}"
+                        "pool {pool} has no member {member}; see: {hint}"
                     ))
                     .into());
                 }
                 [_, _, ..] if target.host().is_some() => {
                     return Err(
-                        Misuse(format!("{member} has several addresses; name one from: {next}")).into()
+                        Misuse(format!("{member} has several addresses; name one from: {hint}")).into()
                     );
                 }
-                [found, ..] => found.id.clone(),
+                [first, ..] => first.id.clone(),
             }
         }
         _ => member.to_owned(),
@@ -274,8 +281,8 @@ async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<
         spec: Some(spec),
         expected_version: 0,
     };
-    let updated = session.client.pools().update_pool(session.request(request)).await;
-    Ok(answer(updated, || format!("the members of pool {pool} were not changed"))?.version)
+    let response = session.client.pools().update_pool(session.request(request)).await;
+    Ok(check_response(response, || format!("the members of pool {pool} were not changed"))?.version)
 }
 
 async fn update(
@@ -292,54 +299,52 @@ async fn update(
         spec: Some(spec),
         expected_version,
     };
-    let updated = session.client.members().update_member(session.request(request)).await;
-    answer(updated, || format!("{member} in pool {pool} was not changed"))
+    let response = session.client.members().update_member(session.request(request)).await;
+    check_response(response, || format!("{member} in pool {pool} was not changed"))
 }
 
 async fn drain(
-    Which { pool, members, wait }: Which,
+    MemberSelection { pool, members, wait }: MemberSelection,
     idle_timeout_s: Option<u64>,
     session: &Session,
 ) -> Result<()> {
-    let (members, mut ids) = (expand_hosts(&pool, members, session).await?, Vec::new());
-    let (mut weights, mut version) = (Vec::new(), 0);
+    let members = expand_hosts(&pool, members, session).await?;
+    let mut ids = Vec::new();
+    let mut weights = Vec::new();
+    let mut version = 0;
     for member in &members {
         let request = GetMemberRequest {
             project: session.project(),
             pool: pool.clone(),
             member: resolve(&pool, member, session).await?,
         };
-        let before = session.client.members().get_member(session.request(request)).await;
-        let before = answer(before, || format!("{member} in pool {pool} was not drained"))?;
-        ids.push(before.id);
-        weights.push(before.weight.max(1).to_string());
+        let response = session.client.members().get_member(session.request(request)).await;
+        let current = check_response(response, || format!("{member} in pool {pool} was not drained"))?;
+        ids.push(current.id);
+        weights.push(current.weight.max(1).to_string());
         let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
         version = update(&pool, member, spec, 0, session).await?.version;
     }
-    session.until_served(version, &wait).await?;
+    session.wait_until_applied(version, &wait).await?;
     for (member, weight) in members.iter().zip(&weights) {
-        let next = session.command(&["member", "update", &pool, member, "--weight", weight]);
-        report(&format!("{member} gets no new requests; to use it again: {next}"))?;
+        let hint = session.command(&["member", "update", &pool, member, "--weight", weight]);
+        report(&format!("{member} gets no new requests; to use it again: {hint}"))?;
     }
-    ensure_read(&pool, &wait, session).await?;
+    ensure_nodes_support(&pool, &wait, session).await?;
     let Some(timeout_s) = idle_timeout_s else { return Ok(()) };
-    member_stats::until_idle(&pool, &ids, timeout_s, session).await?;
+    member_stats::wait_until_idle(&pool, &ids, timeout_s, session).await?;
     members.iter().try_for_each(|member| Ok(report(&format!("{member} is idle"))?))
 }
 
-async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Result<()> {
-    parse::once(&members)?;
+async fn remove(MemberSelection { pool, members, wait }: MemberSelection, session: &Session) -> Result<()> {
+    parse::ensure_unique(&members)?;
     let mut version = 0;
-    for (removed, member) in members.iter().enumerate() {
+    for (removed_count, member) in members.iter().enumerate() {
         if let Ok(target @ (Target::Group(..) | Target::Host(..))) = Target::parse(member) {
-            let (remove_groups, remove_hosts) =
-                (Vec::from_iter(target.group()), Vec::from_iter(target.host()));
-            version = change_groups(
-                &pool,
-                PoolSpec { remove_groups, remove_hosts, ..PoolSpec::default() },
-                session,
-            )
-            .await?;
+            let remove_groups = Vec::from_iter(target.group());
+            let remove_hosts = Vec::from_iter(target.host());
+            let spec = PoolSpec { remove_groups, remove_hosts, ..PoolSpec::default() };
+            version = change_groups(&pool, spec, session).await?;
             continue;
         }
         let request = DeleteMemberRequest {
@@ -348,10 +353,11 @@ async fn remove(Which { pool, members, wait }: Which, session: &Session) -> Resu
             member: resolve(&pool, member, session).await?,
             expected_version: 0,
         };
-        let deleted = session.client.members().delete_member(session.request(request)).await;
-        let what = || format!("{member} was not removed from pool {pool}{}", after(removed));
-        version = answer(deleted, what)?.version;
+        let response = session.client.members().delete_member(session.request(request)).await;
+        let error_context =
+            || format!("{member} was not removed from pool {pool}{}", partial_success_note(removed_count));
+        version = check_response(response, error_context)?.version;
     }
-    session.until_served(version, &wait).await?;
+    session.wait_until_applied(version, &wait).await?;
     members.iter().try_for_each(|member| Ok(report(&format!("removed {member}"))?))
 }

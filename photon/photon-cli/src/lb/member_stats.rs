@@ -10,7 +10,7 @@ use photon_runtime::output::{Row, remark};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::{Session, Unserved, answer};
+use super::{NotApplied, Session, check_response};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -47,20 +47,20 @@ impl Row for StatsRow {
 
     fn cells(&self) -> Vec<String> {
         let counts = [self.active, self.requests, self.errors].map(|count| count.to_string());
-        let latencies = [self.latency_mean_us, self.latency_p50_us, self.latency_p99_us].map(milliseconds);
+        let latencies = [self.latency_mean_us, self.latency_p50_us, self.latency_p99_us].map(format_as_ms);
         [self.address.clone()].into_iter().chain(counts).chain(latencies).collect()
     }
 }
 
-pub(super) fn milliseconds(us: u64) -> String {
+pub(super) fn format_as_ms(us: u64) -> String {
     format!("{}.{} ms", us / 1_000, us % 1_000 / 100)
 }
 
 async fn fetch(pool: &str, session: &Session) -> Result<GetMemberStatsResponse> {
     let request = GetMemberStatsRequest { project: session.project(), pool: pool.to_owned() };
     let stats =
-        TrafficClient::new(session.client.caller.clone()).get_member_stats(session.request(request)).await;
-    answer(stats, || format!("could not get the statistics of pool {pool}"))
+        TrafficClient::new(session.client.channel.clone()).get_member_stats(session.request(request)).await;
+    check_response(stats, || format!("could not get the statistics of pool {pool}"))
 }
 
 pub(super) async fn run(pool: &str, session: &Session) -> Result<()> {
@@ -70,8 +70,14 @@ pub(super) async fn run(pool: &str, session: &Session) -> Result<()> {
 }
 
 /// Waits until every node reports that these members have nothing in progress.
-pub(super) async fn until_idle(pool: &str, ids: &[String], timeout_s: u64, session: &Session) -> Result<()> {
-    let (began, mut shown) = (Instant::now(), String::new());
+pub(super) async fn wait_until_idle(
+    pool: &str,
+    ids: &[String],
+    timeout_s: u64,
+    session: &Session,
+) -> Result<()> {
+    let start = Instant::now();
+    let mut last_reasons = String::new();
     loop {
         let GetMemberStatsResponse { members, warnings } = fetch(pool, session).await?;
         let busy = members.iter().filter(|member| member.active > 0 && ids.contains(&member.member_id));
@@ -80,12 +86,12 @@ pub(super) async fn until_idle(pool: &str, ids: &[String], timeout_s: u64, sessi
         if reasons.is_empty() {
             return Ok(());
         }
-        if began.elapsed().as_secs() >= timeout_s {
-            return Err(Unserved(format!("drained, but not idle after {timeout_s} s: {reasons}")).into());
+        if start.elapsed().as_secs() >= timeout_s {
+            return Err(NotApplied(format!("drained, but not idle after {timeout_s} s: {reasons}")).into());
         }
-        if reasons != shown {
+        if reasons != last_reasons {
             remark(&format!("waiting: {reasons}"));
-            shown = reasons;
+            last_reasons = reasons;
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -5,7 +5,7 @@ use fiberlb_proto::v1::{HostNameUse, ListHostNamesRequest};
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use super::{Session, all, answer, called};
+use super::{Session, check_response, collect_pages, name_or_id};
 
 #[derive(Debug, Serialize)]
 struct NameRow {
@@ -23,7 +23,7 @@ impl Row for NameRow {
     fn cells(&self) -> Vec<String> {
         vec![
             self.name.clone(),
-            called(&self.project_name, &self.project_id),
+            name_or_id(&self.project_name, &self.project_id),
             format!("{} {}", self.resource_kind, self.resource_id),
             self.conflict.clone(),
         ]
@@ -31,10 +31,10 @@ impl Row for NameRow {
 }
 
 pub(super) async fn list(only_conflicts: bool, session: &Session) -> Result<()> {
-    let uses = all(async |page_token| {
+    let uses = collect_pages(async |page_token| {
         let request = ListHostNamesRequest { project: session.project(), page_token };
         let response = session.client.sharing().list_host_names(session.request(request)).await;
-        let page = answer(response, || "could not list the host names".to_owned())?;
+        let page = check_response(response, || "could not list the host names".to_owned())?;
         Ok((page.uses, page.next_page_token))
     });
     let mut rows = Vec::new();

@@ -10,45 +10,41 @@ use clap::ValueEnum as _;
 use super::https::Protocol;
 use crate::failure::Misuse;
 
-/// Where clients connect.
+/// A listener port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Port {
     pub(super) number: u16,
-    /// What is spoken there, if that is told.
+    /// The protocol, if one was specified.
     pub(super) protocol: Option<Protocol>,
 }
 
 impl Port {
-    /// Whether clients send datagrams there.
     pub(super) fn is_udp(self) -> bool {
         self.protocol == Some(Protocol::Udp)
     }
 
-    /// What a listener is called there, so that commands can name it.
-    pub(super) fn listener(self, balancer: &str) -> String {
+    /// Returns the default name of a listener on this port, e.g. `web-80` or `dns-53-udp`.
+    pub(super) fn listener_name(self, balancer: &str) -> String {
         format!("{balancer}-{}{}", self.number, if self.is_udp() { "-udp" } else { "" })
     }
 }
 
-/// TCP and UDP have ports of their own, which is told apart where a port is given twice.
+/// Only UDP gets a suffix, so that the duplicate check distinguishes TCP and UDP ports with the same number.
 impl Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.number, if self.is_udp() { "/udp" } else { "" })
     }
 }
 
-/// A port, with what is spoken there if it is told: `80`, `80/http`, `443/https`, `5432/tcp` or `53/udp`.
-///
-/// # Errors
-/// When it is none, or something else is to be spoken.
+/// Parses a port with an optional protocol: `80`, `80/http`, `443/https`, `5432/tcp` or `53/udp`.
 pub(super) fn port(text: &str) -> Result<Port, String> {
     let (number, protocol) = match text.split_once('/') {
         None => (text, None),
-        Some((number, word)) => match Protocol::from_str(word, true) {
+        Some((number, suffix)) => match Protocol::from_str(suffix, true) {
             Ok(protocol) => (number, Some(protocol)),
             Err(_) => {
                 let accepted = "expected PORT/http, PORT/https, PORT/tcp or PORT/udp";
-                return Err(format!("{accepted}; {word:?} is not supported"));
+                return Err(format!("{accepted}; {suffix:?} is not supported"));
             }
         },
     };
@@ -62,12 +58,9 @@ pub(super) fn port(text: &str) -> Result<Port, String> {
     Ok(Port { number, protocol })
 }
 
-/// Where a member is.
-///
-/// # Errors
-/// When it is no IP address with a port.
+/// Parses a member's `IP:PORT`.
 pub(super) fn member(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse().ok().filter(|address: &SocketAddr| address.port() > 0).ok_or_else(|| mistake(text))
+    text.parse().ok().filter(|address: &SocketAddr| address.port() > 0).ok_or_else(|| address_error(text))
 }
 
 pub(super) fn is_host_name(text: &str) -> bool {
@@ -75,8 +68,8 @@ pub(super) fn is_host_name(text: &str) -> bool {
         && text.chars().all(|character| character.is_alphanumeric() || "-_.".contains(character))
 }
 
-/// What is wrong with the address of a member.
-fn mistake(text: &str) -> &'static str {
+/// Returns the most specific error message for an invalid member address.
+fn address_error(text: &str) -> &'static str {
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
 
     if text.parse::<Ipv4Addr>().is_ok() {
@@ -90,13 +83,10 @@ fn mistake(text: &str) -> &'static str {
     }
 }
 
-/// Refuses what is given twice.
-///
-/// # Errors
-/// [`Misuse`], with the first one.
-pub(super) fn once<T: PartialEq + Display>(given: &[T]) -> Result<(), Misuse> {
-    let twice = given.iter().enumerate().find(|(index, one)| given[..*index].contains(one));
-    twice.map_or(Ok(()), |(_, one)| Err(Misuse(format!("{one} is given twice; nothing was changed"))))
+/// Fails with a usage error that names the first duplicate value.
+pub(super) fn ensure_unique<T: PartialEq + Display>(values: &[T]) -> Result<(), Misuse> {
+    let duplicate = values.iter().enumerate().find(|(index, value)| values[..*index].contains(value));
+    duplicate.map_or(Ok(()), |(_, value)| Err(Misuse(format!("{value} is given twice; nothing was changed"))))
 }
 
 #[cfg(test)]
@@ -104,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn port_may_say_what_is_spoken_there() {
+    fn port_accepts_optional_protocol() {
         for (text, number, protocol) in [
             ("80", 80, None),
             ("8080/http", 8080, Some(Protocol::Http)),
@@ -114,15 +104,15 @@ mod tests {
         ] {
             assert_eq!(port(text), Ok(Port { number, protocol }));
         }
-        for wrong in ["", "0", "70000", "80/", "80/sctp", "http", "/http", "*:80", "10.0.0.5:80"] {
-            assert!(port(wrong).is_err(), "{wrong}");
+        for invalid in ["", "0", "70000", "80/", "80/sctp", "http", "/http", "*:80", "10.0.0.5:80"] {
+            assert!(port(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn member_is_an_address_with_a_port() {
+    fn member_requires_ip_and_port() {
         assert!(member("10.0.0.5:8080").is_ok() && member("[FD00::5]:8080").is_ok());
-        for (wrong, why) in [
+        for (invalid, expected) in [
             ("10.0.0.5", "the port is missing"),
             ("fd00::5", "brackets"),
             ("fd00::5:8080", "brackets"),
@@ -133,15 +123,21 @@ mod tests {
             ("http://10.0.0.5:8080", "expected an IP address"),
             ("", "expected an IP address"),
         ] {
-            assert!(member(wrong).unwrap_err().contains(why), "{wrong}");
+            assert!(member(invalid).unwrap_err().contains(expected), "{invalid}");
         }
     }
 
     #[test]
-    fn nothing_is_given_twice() {
-        assert!(once(&[80, 8080]).is_ok());
-        let shown = |texts: [&str; 2]| texts.map(|text| port(text).unwrap().to_string());
-        assert!(once(&shown(["53/udp", "53/tcp"])).is_ok() && once(&shown(["80", "80/http"])).is_err());
-        assert_eq!(once(&[80, 8080, 80]).unwrap_err().to_string(), "80 is given twice; nothing was changed");
+    fn duplicates_are_rejected() {
+        assert!(ensure_unique(&[80, 8080]).is_ok());
+        let render = |texts: [&str; 2]| texts.map(|text| port(text).unwrap().to_string());
+        assert!(
+            ensure_unique(&render(["53/udp", "53/tcp"])).is_ok()
+                && ensure_unique(&render(["80", "80/http"])).is_err()
+        );
+        assert_eq!(
+            ensure_unique(&[80, 8080, 80]).unwrap_err().to_string(),
+            "80 is given twice; nothing was changed"
+        );
     }
 }

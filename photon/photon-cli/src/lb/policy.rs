@@ -1,4 +1,4 @@
-//! `photon lb policy`: requests that go another way than the others.
+//! `photon lb policy`: L7 policies that route, redirect or reject matching requests.
 
 mod row;
 
@@ -9,26 +9,26 @@ use fiberlb_proto::v1::{
     Listener, ListenerProtocol, Policy, PolicyAction, PolicyRule, PolicyRules, PolicySpec,
     UpdatePolicyRequest, WeightedPool,
 };
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use tonic::Code;
 
 use self::row::PolicyRow;
 use super::{
-    Session, answer, called,
-    change::{Change, Naming, State, Terms, Wait},
+    Session,
+    change::{Change, Naming, State, Wait, WriteOptions},
+    check_response,
     condition::condition,
-    listener,
+    listener, name_or_id,
     rewrite::RewriteArgs,
 };
 use crate::{failure::Misuse, outcome::report};
 
-/// What every request matches.
-const EVERYTHING: &str = "path starts with /";
+const MATCH_ALL_CONDITION: &str = "path starts with /";
 const HTTPS_PORT: u32 = 443;
 
 /// Subcommands for policies.
 #[derive(Debug, Subcommand)]
-pub(super) enum PolicyVerb {
+pub(super) enum PolicyCommand {
     /// Send requests that match all conditions to another pool, redirect them, or reject them.
     Create(Create),
     /// List a listener's policies by position.
@@ -55,7 +55,7 @@ pub(super) enum PolicyVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -93,8 +93,8 @@ pub(super) struct Update {
 /// Match conditions and action.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Match condition, e.g. 'host = shop.example.org' or 'path starts with /api'. Repeatable; all must match. A new policy without
-    /// conditions matches all requests.
+    /// Match condition, e.g. 'host = shop.example.org' or 'path starts with /api'. Repeatable; all must
+    /// match. A new policy without conditions matches all requests.
     #[arg(long = "if", value_name = "CONDITION", value_parser = condition)]
     conditions: Vec<PolicyRule>,
     /// Route to this pool (name or ID).
@@ -149,111 +149,122 @@ impl Settings {
     }
 }
 
-/// Carries out a verb on policies.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: PolicyVerb, session: &Session) -> Result<()> {
-    match verb {
-        PolicyVerb::Create(wanted) => create(wanted, session).await,
-        PolicyVerb::List { listener } => list(&listener, session).await,
-        PolicyVerb::Show { listener, policy } => {
-            let (project, listener) = (session.project(), meant(&listener, false, session).await?.id);
+/// Runs a `photon lb policy` subcommand.
+pub(super) async fn run(command: PolicyCommand, session: &Session) -> Result<()> {
+    match command {
+        PolicyCommand::Create(args) => create(args, session).await,
+        PolicyCommand::List { listener } => list(&listener, session).await,
+        PolicyCommand::Show { listener, policy } => {
+            let project = session.project();
+            let listener = resolve_listener(&listener, false, session).await?.id;
             let request = GetPolicyRequest { project, listener, policy: policy.clone() };
-            let found = session.client.policies().get_policy(session.request(request)).await;
-            show(answer(found, || format!("policy {policy} cannot be shown"))?, session).await
+            let response = session.client.policies().get_policy(session.request(request)).await;
+            show(check_response(response, || format!("policy {policy} cannot be shown"))?, session).await
         }
-        PolicyVerb::Update(wanted) => update(wanted, session).await,
-        PolicyVerb::Delete { listener, policy, yes, terms } => {
-            confirm(&format!("This deletes policy {policy} of listener {listener}."), yes, Alone::Done)?;
-            let (project, listener) = (session.project(), meant(&listener, false, session).await?.id);
+        PolicyCommand::Update(args) => update(args, session).await,
+        PolicyCommand::Delete { listener, policy, yes, terms } => {
+            confirm(
+                &format!("This deletes policy {policy} of listener {listener}."),
+                yes,
+                NonInteractive::Done,
+            )?;
+            let project = session.project();
+            let listener = resolve_listener(&listener, false, session).await?.id;
             let expected_version = terms.if_version;
             let request = DeletePolicyRequest { project, listener, policy: policy.clone(), expected_version };
-            let deleted = session.client.policies().delete_policy(session.request(request)).await;
-            let deleted = answer(deleted, || format!("policy {policy} was not deleted"))?;
-            session.until_served(deleted.version, &terms.wait).await?;
+            let response = session.client.policies().delete_policy(session.request(request)).await;
+            let response = check_response(response, || format!("policy {policy} was not deleted"))?;
+            session.wait_until_applied(response.version, &terms.wait).await?;
             Ok(report(&format!("deleted {policy}"))?)
         }
     }
 }
 
-/// The listener of this name or id. A load balancer will do, if it has one listener, or one that speaks HTTP in the clear where only that
-/// is meant.
-async fn meant(named: &str, is_plain: bool, session: &Session) -> Result<Listener> {
-    let request = GetListenerRequest { project: session.project(), listener: named.to_owned() };
-    let found = session.client.listeners().get_listener(session.request(request)).await;
-    let missing = match found {
+/// Finds a listener by name or ID. A load balancer is accepted instead if it has exactly one listener or,
+/// with `http_only`, exactly one plain HTTP listener.
+async fn resolve_listener(name_or_id: &str, http_only: bool, session: &Session) -> Result<Listener> {
+    let request = GetListenerRequest { project: session.project(), listener: name_or_id.to_owned() };
+    let response = session.client.listeners().get_listener(session.request(request)).await;
+    let not_found = match response {
         Err(status) if status.code() == Code::NotFound => status,
-        found => return answer(found, || format!("could not find listener {named}")),
+        response => return check_response(response, || format!("could not find listener {name_or_id}")),
     };
-    let listeners = listener::all_of(session, named).await.unwrap_or_default().into_iter();
-    let mut meant: Vec<Listener> =
-        listeners.filter(|listener| !is_plain || listener.protocol() == ListenerProtocol::Http).collect();
-    match (meant.pop(), meant.is_empty()) {
+    let listeners = listener::list_all(session, name_or_id).await.unwrap_or_default().into_iter();
+    let mut candidates: Vec<Listener> =
+        listeners.filter(|listener| !http_only || listener.protocol() == ListenerProtocol::Http).collect();
+    match (candidates.pop(), candidates.is_empty()) {
         (Some(listener), true) => Ok(listener),
         (Some(last), false) => {
-            let names: Vec<String> =
-                meant.iter().chain([&last]).map(|listener| called(&listener.name, &listener.id)).collect();
-            Err(Misuse(format!("{named} has several listeners; name one of: {}", names.join(", "))).into())
+            let names: Vec<String> = candidates
+                .iter()
+                .chain([&last])
+                .map(|listener| name_or_id(&listener.name, &listener.id))
+                .collect();
+            Err(Misuse(format!("{name_or_id} has several listeners; name one of: {}", names.join(", ")))
+                .into())
         }
-        (None, _) => answer(Err(missing), || format!("could not find listener {named}")),
+        (None, _) => check_response(Err(not_found), || format!("could not find listener {name_or_id}")),
     }
 }
 
-/// Where the load balancer of a listener speaks HTTPS, for the hosts that clients ask for.
-async fn https(listener: &Listener, session: &Session) -> Result<String> {
-    let all = listener::all_of(session, &listener.load_balancer_id).await?;
+/// Returns the redirect prefix that points to an HTTPS listener of the same load balancer, keeping the
+/// requested host.
+async fn https_redirect_prefix(listener: &Listener, session: &Session) -> Result<String> {
+    let listeners = listener::list_all(session, &listener.load_balancer_id).await?;
     let is_https = |listener: &&Listener| listener.protocol() == ListenerProtocol::TerminatedHttps;
-    let ports: Vec<u32> = all.iter().filter(is_https).map(|listener| listener.protocol_port).collect();
+    let ports: Vec<u32> = listeners.iter().filter(is_https).map(|listener| listener.protocol_port).collect();
     match ports.first() {
         None => {
-            let next =
+            let hint =
                 session.command(&["listener", "create", "NAME", "443", "--certificate", "CERTIFICATE"]);
-            Err(Misuse(format!("the load balancer has no HTTPS listener; add one: {next}")).into())
+            Err(Misuse(format!("the load balancer has no HTTPS listener; add one: {hint}")).into())
         }
         Some(port) if !ports.contains(&HTTPS_PORT) => Ok(format!("https://{{host}}:{port}")),
         Some(_) => Ok("https://{host}".to_owned()),
     }
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { listener: named, to_https, name, settings, wait } = wanted;
-    let listener = meant(&named, to_https, session).await?;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { listener: name_or_id, to_https, name, settings, wait } = args;
+    let listener = resolve_listener(&name_or_id, to_https, session).await?;
     let mut spec = PolicySpec { name, ..settings.spec() };
     if to_https {
         if listener.protocol() == ListenerProtocol::TerminatedHttps {
-            return Err(Misuse(format!("{named} is already HTTPS; name the HTTP listener")).into());
+            return Err(Misuse(format!("{name_or_id} is already HTTPS; name the HTTP listener")).into());
         }
-        spec.redirect_prefix = Some(https(&listener, session).await?);
+        spec.redirect_prefix = Some(https_redirect_prefix(&listener, session).await?);
         spec.redirect_http_code = spec.redirect_http_code.or(Some(301));
     }
     if spec.rules.is_none() {
-        let rules = condition(EVERYTHING).into_iter().collect();
+        let rules = condition(MATCH_ALL_CONDITION).into_iter().collect();
         spec.rules = Some(PolicyRules { rules });
     }
-    let (project, id) = (session.project(), listener.id);
+    let project = session.project();
+    let id = listener.id;
     let request = CreatePolicyRequest { project, listener: id, spec: Some(spec) };
-    let created = session.client.policies().create_policy(session.request(request)).await;
-    let created = answer(created, || format!("could not create a policy on {named}"))?;
-    session.until_served(created.version, &wait).await?;
-    show(created, session).await?;
-    session.ensure_read(&listener.load_balancer_id, &wait).await
+    let response = session.client.policies().create_policy(session.request(request)).await;
+    let policy = check_response(response, || format!("could not create a policy on {name_or_id}"))?;
+    session.wait_until_applied(policy.version, &wait).await?;
+    show(policy, session).await?;
+    session.ensure_nodes_support(&listener.load_balancer_id, &wait).await
 }
 
-async fn list(named: &str, session: &Session) -> Result<()> {
-    let (project, listener) = (session.project(), meant(named, false, session).await?.id);
+async fn list(name_or_id: &str, session: &Session) -> Result<()> {
+    let project = session.project();
+    let listener = resolve_listener(name_or_id, false, session).await?.id;
     let request = session.request(ListPoliciesRequest { project, listener });
-    let listed = session.client.policies().list_policies(request).await;
-    let listed = answer(listed, || format!("the policies of {named} cannot be listed"))?.policies;
-    Ok(session.output.rows(&rows(listed, session).await?)?)
+    let response = session.client.policies().list_policies(request).await;
+    let policies =
+        check_response(response, || format!("the policies of {name_or_id} cannot be listed"))?.policies;
+    Ok(session.output.rows(&rows(policies, session).await?)?)
 }
 
-async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { listener, policy, settings, change } = wanted;
+async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { listener, policy, settings, change } = args;
     let Change { naming: Naming { name, description }, state, terms } = change;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = PolicySpec { name, description, admin_state_up, ..settings.spec() };
-    let listener = meant(&listener, false, session).await?;
+    let listener = resolve_listener(&listener, false, session).await?;
     let request = UpdatePolicyRequest {
         project: session.project(),
         listener: listener.id,
@@ -261,21 +272,21 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.policies().update_policy(session.request(request)).await;
-    let updated = answer(updated, || format!("policy {policy} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    show(updated, session).await?;
-    session.ensure_read(&listener.load_balancer_id, &terms.wait).await
+    let response = session.client.policies().update_policy(session.request(request)).await;
+    let policy = check_response(response, || format!("policy {policy} was not changed"))?;
+    session.wait_until_applied(policy.version, &terms.wait).await?;
+    show(policy, session).await?;
+    session.ensure_nodes_support(&listener.load_balancer_id, &terms.wait).await
 }
 
 async fn show(policy: Policy, session: &Session) -> Result<()> {
     rows(vec![policy], session).await?.iter().try_for_each(|row| Ok(session.output.row(row)?))
 }
 
-/// Rows with the names of the pools.
+/// Converts policies to rows, resolving pool names.
 async fn rows(policies: Vec<Policy>, session: &Session) -> Result<Vec<PolicyRow>> {
     let has_pools = policies.iter().any(|policy| !policy.redirect_pool_id.is_empty());
-    let pools = if has_pools { super::pool::all_of(session, "").await? } else { Vec::new() };
+    let pools = if has_pools { super::pool::list_all(session, "").await? } else { Vec::new() };
     let row = |policy: Policy| {
         let mut row = PolicyRow::from(policy);
         row.name_pools(&pools);
@@ -292,17 +303,17 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         create: Create,
     }
 
     #[test]
-    fn policy_says_what_matches_and_what_becomes_of_it() {
-        let parse = |words: &[&str]| Typed::try_parse_from([&["create", "web"][..], words].concat());
-        let typed = parse(&["--if", "host = a.example", "--if", "path starts with /api", "--to-pool", "api"])
+    fn policy_row_shows_conditions_and_action() {
+        let parse = |args: &[&str]| TestCli::try_parse_from([&["create", "web"][..], args].concat());
+        let cli = parse(&["--if", "host = a.example", "--if", "path starts with /api", "--to-pool", "api"])
             .unwrap();
-        let spec = typed.create.settings.spec();
+        let spec = cli.create.settings.spec();
         let policy = Policy {
             name: "api".to_owned(),
             position: 1,
@@ -315,10 +326,10 @@ mod tests {
         assert_eq!(cells, ["1", "api", "host = a.example and path starts with /api", "pool p", "off"]);
         assert_eq!(spec.redirect_pool.as_deref(), Some("api"));
         assert!(parse(&["--to-https"]).unwrap().create.to_https);
-        for wrong in
+        for invalid in
             [&["--if", "path = /"][..], &["--reject", "--to-pool", "api"], &["--if", "path", "--reject"]]
         {
-            assert!(parse(wrong).is_err(), "{wrong:?}");
+            assert!(parse(invalid).is_err(), "{invalid:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `photon lb pool`: members that share requests, and how they are checked.
+//! `photon lb pool`: pools of members, and their health checks.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -6,25 +6,26 @@ use fiberlb_proto::v1::{
     CreatePoolRequest, DeletePoolRequest, HealthMonitorSpec, LbAlgorithm, ListPoolsRequest, Pool, PoolSpec,
     SessionPersistence, UpdatePoolRequest,
 };
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use tonic::Code;
 
 use super::{
-    Session, all, answer,
-    change::{Change, Naming, State, Terms, Wait},
+    Session,
+    change::{Change, Naming, State, Wait, WriteOptions},
     check::CheckArgs,
+    check_response,
     clients::persistence,
-    parse,
+    collect_pages, parse,
     rows::PoolRow,
-    streams::{Introduction, Speech},
+    streams::{BackendProtocol, ProxyProtocolArgs},
     target::{self, Target},
-    tls::Members,
+    tls::PoolTlsArgs,
 };
 use crate::outcome::report;
 
 /// Subcommands for pools.
 #[derive(Debug, Subcommand)]
-pub(super) enum PoolVerb {
+pub(super) enum PoolCommand {
     /// Create a pool with its members. Attach it with `photon lb listener update`.
     Create(Create),
     /// List pools.
@@ -43,7 +44,7 @@ pub(super) enum PoolVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -56,26 +57,26 @@ pub(super) struct Create {
     name: String,
     /// Backend protocol. HTTP listeners need http or h2; UDP listeners need udp. Default: http.
     #[arg(long, value_enum, ignore_case = true)]
-    protocol: Option<Speech>,
-    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT, group:NAME:PORT, ADDRESS:PORT@SUBNET.
-    /// Repeatable or comma-separated.
+    protocol: Option<BackendProtocol>,
+    /// Backend server, as IP:PORT or HOST:PORT, or guests: instance:NAME:PORT, port:NAME:PORT,
+    /// group:NAME:PORT, ADDRESS:PORT@SUBNET. Repeatable or comma-separated.
     #[arg(long = "member", value_name = "ADDRESS:PORT", value_parser = Target::parse, value_delimiter = ',')]
     members: Vec<Target>,
     /// Balancing algorithm. Default: round-robin; source-ip-port for UDP.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), or by client address
-    /// (source-ip). Default: none.
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
+    /// (app-cookie:JSESSIONID), or by client address (source-ip). Default: none.
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
-    introduction: Introduction,
+    proxy_protocol: ProxyProtocolArgs,
     #[command(flatten)]
     wait: Wait,
     #[command(flatten, next_help_heading = "Health checks")]
     check: CheckArgs,
     #[command(flatten, next_help_heading = "TLS with members")]
-    tls: Members,
+    tls: PoolTlsArgs,
 }
 
 /// Changes to a pool.
@@ -86,18 +87,18 @@ pub(super) struct Update {
     /// Balancing algorithm.
     #[arg(long, value_enum, ignore_case = true)]
     algorithm: Option<Algorithm>,
-    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie (app-cookie:JSESSIONID), by client address
-    /// (source-ip), or disabled (none).
+    /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
+    /// (app-cookie:JSESSIONID), by client address (source-ip), or disabled (none).
     #[arg(long, value_name = "HOW", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
-    introduction: Introduction,
+    proxy_protocol: ProxyProtocolArgs,
     #[command(flatten)]
     change: Change,
     #[command(flatten, next_help_heading = "Health checks")]
     check: CheckArgs,
     #[command(flatten, next_help_heading = "TLS with members")]
-    tls: Members,
+    tls: PoolTlsArgs,
 }
 
 /// Balancing algorithm. All are weighted. The API's spelling is also accepted.
@@ -121,9 +122,9 @@ pub(super) enum Algorithm {
 }
 
 impl Algorithm {
-    /// What the API has for it; without one, it stays as it is.
-    pub(super) fn number(wanted: Option<Self>) -> i32 {
-        let algorithm = match wanted {
+    /// Returns the protobuf value. `None` maps to `Unspecified`, which leaves the setting unchanged.
+    pub(super) fn to_proto(choice: Option<Self>) -> i32 {
+        let algorithm = match choice {
             None => LbAlgorithm::Unspecified,
             Some(Self::RoundRobin) => LbAlgorithm::RoundRobin,
             Some(Self::LeastConnections) => LbAlgorithm::LeastConnections,
@@ -135,74 +136,79 @@ impl Algorithm {
     }
 }
 
-/// Carries out a verb on pools.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: PoolVerb, session: &Session) -> Result<()> {
-    match verb {
-        PoolVerb::Create(wanted) => create(wanted, session).await,
-        PoolVerb::List { balancer } => {
-            let pools = all_of(session, &balancer).await?.into_iter();
+/// Runs a `photon lb pool` subcommand.
+pub(super) async fn run(command: PoolCommand, session: &Session) -> Result<()> {
+    match command {
+        PoolCommand::Create(args) => create(args, session).await,
+        PoolCommand::List { balancer } => {
+            let pools = list_all(session, &balancer).await?.into_iter();
             Ok(session.output.rows(&pools.map(PoolRow::from).collect::<Vec<_>>())?)
         }
-        PoolVerb::Update(wanted) => update(wanted, session).await,
-        PoolVerb::Delete { pool, yes, terms } => delete(&pool, yes, &terms, session).await,
+        PoolCommand::Update(args) => update(args, session).await,
+        PoolCommand::Delete { pool, yes, terms } => delete(&pool, yes, &terms, session).await,
     }
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { balancer, name, protocol, members, algorithm, persistence, check, introduction, tls, wait } =
-        wanted;
-    parse::once(&members)?;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create {
+        balancer,
+        name,
+        protocol,
+        members,
+        algorithm,
+        persistence,
+        check,
+        proxy_protocol,
+        tls,
+        wait,
+    } = args;
+    parse::ensure_unique(&members)?;
     let spec = PoolSpec {
         name: Some(name.clone()),
-        protocol: Speech::number(protocol),
-        lb_algorithm: Algorithm::number(algorithm),
+        protocol: BackendProtocol::to_proto(protocol),
+        lb_algorithm: Algorithm::to_proto(algorithm),
         fail_open: check.fail_open,
         close_on_down: check.close_on_down,
         health_monitor: Some(check.spec()),
         session_persistence: persistence,
-        proxy_protocol: introduction.number(),
+        proxy_protocol: proxy_protocol.to_proto(),
         tls: tls.spec(),
         ..target::pool(&members)
     };
     let request = CreatePoolRequest { project: session.project(), load_balancer: balancer, spec: Some(spec) };
-    let created = session.client.pools().create_pool(session.request(request)).await;
-    let created = answer(created, || format!("pool {name} was not created"))?;
-    session.until_served(created.version, &wait).await?;
-    Ok(session.output.row(&PoolRow::from(created))?)
+    let response = session.client.pools().create_pool(session.request(request)).await;
+    let pool = check_response(response, || format!("pool {name} was not created"))?;
+    session.wait_until_applied(pool.version, &wait).await?;
+    Ok(session.output.row(&PoolRow::from(pool))?)
 }
 
-/// The pools of a load balancer; all, if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session, balancer: &str) -> Result<Vec<Pool>> {
-    all(async |page_token| {
-        let (project, load_balancer) = (session.project(), balancer.to_owned());
+/// Lists a load balancer's pools, or all pools if `balancer` is empty.
+pub(super) async fn list_all(session: &Session, balancer: &str) -> Result<Vec<Pool>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let load_balancer = balancer.to_owned();
         let request = ListPoolsRequest { project, load_balancer, page_size: 0, page_token };
-        let listed = session.client.pools().list_pools(session.request(request)).await;
-        let page = answer(listed, || "the pools cannot be listed".to_owned())?;
+        let response = session.client.pools().list_pools(session.request(request)).await;
+        let page = check_response(response, || "the pools cannot be listed".to_owned())?;
         Ok((page.pools, page.next_page_token))
     })
     .await
 }
 
-async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { pool, algorithm, persistence, check, introduction, tls, change } = wanted;
+async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { pool, algorithm, persistence, check, proxy_protocol, tls, change } = args;
     let Change { naming: Naming { name, description }, state, terms } = change;
     let spec = PoolSpec {
         name,
         description,
         admin_state_up: state.map(State::admin_state_up),
-        lb_algorithm: Algorithm::number(algorithm),
+        lb_algorithm: Algorithm::to_proto(algorithm),
         fail_open: check.fail_open,
         close_on_down: check.close_on_down,
-        // One that says nothing would begin to check members that nobody wants to be checked.
+        // Omit an empty spec: it would enable health checks on a pool that has none.
         health_monitor: Some(check.spec()).filter(|check| *check != HealthMonitorSpec::default()),
         session_persistence: persistence,
-        proxy_protocol: introduction.number(),
+        proxy_protocol: proxy_protocol.to_proto(),
         tls: tls.spec(),
         ..PoolSpec::default()
     };
@@ -212,29 +218,30 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.pools().update_pool(session.request(request)).await;
-    let updated = answer(updated, || format!("pool {pool} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    let balancer = updated.load_balancer_id.clone();
-    session.output.row(&PoolRow::from(updated))?;
-    session.ensure_read(&balancer, &terms.wait).await
+    let response = session.client.pools().update_pool(session.request(request)).await;
+    let pool = check_response(response, || format!("pool {pool} was not changed"))?;
+    session.wait_until_applied(pool.version, &terms.wait).await?;
+    let balancer = pool.load_balancer_id.clone();
+    session.output.row(&PoolRow::from(pool))?;
+    session.ensure_nodes_support(&balancer, &terms.wait).await
 }
 
-async fn delete(pool: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes pool {pool} with its members."), yes, Alone::Done)?;
-    let (project, expected_version) = (session.project(), terms.if_version);
+async fn delete(pool: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+    confirm(&format!("This deletes pool {pool} with its members."), yes, NonInteractive::Done)?;
+    let project = session.project();
+    let expected_version = terms.if_version;
     let request = DeletePoolRequest { project, pool: pool.to_owned(), expected_version };
-    let deleted = session.client.pools().delete_pool(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| {
+    let response = session.client.pools().delete_pool(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
     });
-    let deleted = answer(deleted, || match is_used {
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["listener", "update", "LISTENER", "--pool", "POOL"]);
-            format!("pool {pool} was not deleted; give the listener another one: {next}")
+            let hint = session.command(&["listener", "update", "LISTENER", "--pool", "POOL"]);
+            format!("pool {pool} was not deleted; give the listener another one: {hint}")
         }
         false => format!("pool {pool} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {pool}"))?)
 }

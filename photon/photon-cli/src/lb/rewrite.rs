@@ -78,9 +78,10 @@ impl RewriteRow {
     pub(super) fn summary(&self) -> impl Iterator<Item = String> {
         let strip = (!self.strip_path_prefix.is_empty()).then(|| format!("strip {}", self.strip_path_prefix));
         let rules = self.request_headers.iter().chain(&self.response_headers);
-        strip.into_iter().chain(
-            rules
-                .map(|rule| format!("{} {}", if rule.value.is_some() { "set" } else { "remove" }, rule.name)),
-        )
+        let header_changes = rules.map(|rule| {
+            let action = if rule.value.is_some() { "set" } else { "remove" };
+            format!("{action} {}", rule.name)
+        });
+        strip.into_iter().chain(header_changes)
     }
 }

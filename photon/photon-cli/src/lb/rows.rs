@@ -8,16 +8,15 @@ use photon_runtime::output::Row;
 use serde::Serialize;
 
 use super::{
-    called,
     change::state,
-    clients,
+    clients, name_or_id,
     rewrite::RewriteRow,
-    tls::{ClientsRow, MembersRow},
+    tls::{ListenerTlsRow, PoolTlsRow},
 };
 
-/// The number in a cell, where 0 stands for something else.
-fn or(number: u32, zero: &str) -> String {
-    if number == 0 { zero.to_owned() } else { number.to_string() }
+/// Formats a number, or returns `zero_label` if it is 0.
+fn number_or(number: u32, zero_label: &str) -> String {
+    if number == 0 { zero_label.to_owned() } else { number.to_string() }
 }
 
 #[derive(Debug, Serialize)]
@@ -63,8 +62,8 @@ impl Row for BalancerRow {
     fn cells(&self) -> Vec<String> {
         let address = if self.vip_address.is_empty() { "all" } else { &self.vip_address };
         vec![
-            called(&self.name, &self.id),
-            called(&self.project_name, &self.project_id),
+            name_or_id(&self.name, &self.id),
+            name_or_id(&self.project_name, &self.project_id),
             if self.dns_name.is_empty() {
                 address.to_owned()
             } else {
@@ -87,13 +86,13 @@ pub(super) struct ListenerRow {
     protocol: &'static str,
     pub(super) protocol_port: u32,
     pub(super) default_pool_id: String,
-    /// What the pool is called, for people.
+    /// The pool's display name, for the table only.
     #[serde(skip)]
     pub(super) pool: String,
     default_certificate_id: String,
     sni_certificate_ids: Vec<String>,
     proxy_protocol_from: Vec<String>,
-    tls: Option<ClientsRow>,
+    tls: Option<ListenerTlsRow>,
     kernel_path: &'static str,
     connection_limit: u32,
     timeout_client_data_ms: u64,
@@ -132,7 +131,7 @@ impl From<Listener> for ListenerRow {
             default_certificate_id: listener.default_certificate_id,
             sni_certificate_ids: listener.sni_certificate_ids,
             proxy_protocol_from: listener.proxy_protocol_from,
-            tls: listener.tls.map(ClientsRow::from),
+            tls: listener.tls.map(ListenerTlsRow::from),
             connection_limit: listener.connection_limit,
             timeout_client_data_ms: listener.timeout_client_data_ms,
             timeout_member_connect_ms: listener.timeout_member_connect_ms,
@@ -156,7 +155,7 @@ impl From<Listener> for ListenerRow {
 }
 
 impl ListenerRow {
-    /// As commands take it.
+    /// Formats the port in command-line syntax, e.g. `53/udp`.
     pub(super) fn port(&self) -> String {
         let transport = if self.protocol == "UDP" { "/udp" } else { "" };
         format!("{}{transport}", self.protocol_port)
@@ -169,7 +168,7 @@ impl Row for ListenerRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             match self.host_names.is_empty() {
                 true => self.protocol_port.to_string(),
                 false => format!("{} ({})", self.protocol_port, self.host_names.join(", ")),
@@ -177,7 +176,7 @@ impl Row for ListenerRow {
             self.protocol.to_owned(),
             if self.pool.is_empty() { "none" } else { &self.pool }.to_owned(),
             state(self.admin_state_up),
-            or(self.connection_limit, "none"),
+            number_or(self.connection_limit, "none"),
             self.description.clone(),
         ]
     }
@@ -204,16 +203,16 @@ impl From<InsertHeaders> for HeadersRow {
 struct PersistenceRow {
     r#type: &'static str,
     cookie_name: String,
-    /// For people.
+    /// The setting in `--persistence` syntax, for the table only.
     #[serde(skip)]
-    words: String,
+    summary: String,
 }
 
 impl From<SessionPersistence> for PersistenceRow {
     fn from(persistence: SessionPersistence) -> Self {
         Self {
             r#type: persistence.r#type().as_str_name().trim_start_matches("SESSION_PERSISTENCE_TYPE_"),
-            words: clients::words(&persistence),
+            summary: clients::format_persistence(&persistence),
             cookie_name: persistence.cookie_name,
         }
     }
@@ -249,8 +248,8 @@ impl From<HealthMonitor> for MonitorRow {
 }
 
 impl MonitorRow {
-    /// As `--check` takes it, with how often.
-    fn words(&self) -> String {
+    /// Formats the monitor in `--check` syntax, followed by its interval.
+    fn summary(&self) -> String {
         let kind = match self.r#type {
             "TLS_HELLO" => "tls".to_owned(),
             "UDP_CONNECT" => "udp".to_owned(),
@@ -274,7 +273,7 @@ pub(super) struct PoolRow {
     health_monitor: Option<MonitorRow>,
     session_persistence: Option<PersistenceRow>,
     proxy_protocol: &'static str,
-    tls: Option<MembersRow>,
+    tls: Option<PoolTlsRow>,
     groups: Vec<GroupRow>,
     hosts: Vec<HostRow>,
     fail_open: bool,
@@ -311,7 +310,7 @@ impl From<Pool> for PoolRow {
             admin_state_up: pool.admin_state_up,
             health_monitor: pool.health_monitor.map(MonitorRow::from),
             session_persistence: pool.session_persistence.map(PersistenceRow::from),
-            tls: pool.tls.map(MembersRow::from),
+            tls: pool.tls.map(PoolTlsRow::from),
             groups: pool
                 .groups
                 .into_iter()
@@ -333,8 +332,8 @@ impl From<Pool> for PoolRow {
 }
 
 impl PoolRow {
-    pub(super) fn called(&self) -> String {
-        called(&self.name, &self.id)
+    pub(super) fn display_name(&self) -> String {
+        name_or_id(&self.name, &self.id)
     }
 }
 
@@ -344,10 +343,10 @@ impl Row for PoolRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            self.called(),
+            self.display_name(),
             self.lb_algorithm.to_ascii_lowercase().replace('_', "-"),
-            self.health_monitor.as_ref().map_or_else(|| "none".to_owned(), MonitorRow::words),
-            self.session_persistence.as_ref().map_or_else(|| "none".to_owned(), |row| row.words.clone()),
+            self.health_monitor.as_ref().map_or_else(|| "none".to_owned(), MonitorRow::summary),
+            self.session_persistence.as_ref().map_or_else(|| "none".to_owned(), |row| row.summary.clone()),
             state(self.admin_state_up),
             self.description.clone(),
         ]
@@ -406,8 +405,8 @@ impl From<Member> for MemberRow {
 }
 
 impl MemberRow {
-    /// As commands take it.
-    pub(super) fn seat(&self) -> String {
+    /// Formats the member as `ADDRESS:PORT`, the form that commands accept.
+    pub(super) fn endpoint(&self) -> String {
         let Self { address, protocol_port, .. } = self;
         if address.contains(':') {
             format!("[{address}]:{protocol_port}")
@@ -422,8 +421,8 @@ impl Row for MemberRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            self.seat(),
-            or(self.weight, "0 (drained)"),
+            self.endpoint(),
+            number_or(self.weight, "0 (drained)"),
             if self.backup { "yes" } else { "" }.to_owned(),
             state(self.admin_state_up),
             self.name.clone(),
@@ -451,7 +450,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn enums_are_shown_without_their_own_names() {
+    fn enum_values_omit_type_prefix() {
         let monitor = HealthMonitor {
             r#type: HealthMonitorType::Http.into(),
             delay_ms: 5_000,
@@ -469,10 +468,10 @@ mod tests {
     }
 
     #[test]
-    fn member_is_shown_as_commands_take_it() {
+    fn member_endpoint_brackets_ipv6() {
         let member =
             |address: &str| Member { address: address.to_owned(), protocol_port: 80, ..Member::default() };
-        assert_eq!(MemberRow::from(member("10.0.0.5")).seat(), "10.0.0.5:80");
-        assert_eq!(MemberRow::from(member("fd00::5")).seat(), "[fd00::5]:80");
+        assert_eq!(MemberRow::from(member("10.0.0.5")).endpoint(), "10.0.0.5:80");
+        assert_eq!(MemberRow::from(member("fd00::5")).endpoint(), "[fd00::5]:80");
     }
 }

@@ -1,4 +1,4 @@
-//! `photon lb show`: which members get requests, machine by machine, and why others get none.
+//! `photon lb show`: which members receive traffic on each node, and why others do not.
 
 use std::time::Duration;
 
@@ -8,67 +8,68 @@ use fiberlb_proto::v1::{
     MemberStatus, PoolStatus,
 };
 use photon_runtime::{
-    operator::told,
+    operator::with_progress,
     output::{Output, Row, line},
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Session, Unserved, answer,
+    NotApplied, Session,
     change::Wait,
-    convert,
+    check_response, convert,
     rows::{BalancerRow, FindingRow, ListenerRow, MemberRow, PoolRow},
 };
 
-/// What is said of a member whose first check has not ended.
+/// The status message of a member whose first health check has not finished.
 const BEFORE_FIRST_CHECK: &str = "not checked";
-/// How long first checks are waited for, with the time until machines tell of them.
-const CHECKED_WITHIN: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-const NO_MACHINE: &str = "no load balancer node is running";
-/// What a machine says that cannot read what a newer program has written.
+/// How long to wait for the first health checks, including the time that nodes need to report them.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const NO_NODE: &str = "no load balancer node is running";
+/// Part of the status message of a node that cannot read a record written by a newer version.
 const TOO_OLD: &str = "runs an older version";
 
-/// A load balancer with all that it has and what the machines say of it, as the API has it.
+/// A load balancer, its listeners, pools and members, and their status on each node, with the API's field
+/// names.
 #[derive(Debug, Serialize)]
-pub(super) struct Shown {
+pub(super) struct BalancerView {
     load_balancer: BalancerRow,
-    listeners: Vec<ListenerShown>,
-    pools: Vec<PoolShown>,
-    machines: Vec<MachineShown>,
-    /// As it was given.
+    listeners: Vec<ListenerView>,
+    pools: Vec<PoolView>,
+    machines: Vec<NodeView>,
+    /// The value of `--project`, for suggested commands.
     #[serde(skip)]
     project: String,
 }
 
 #[derive(Debug, Serialize)]
-struct ListenerShown {
+struct ListenerView {
     listener: ListenerRow,
     findings: Vec<FindingRow>,
 }
 
 #[derive(Debug, Serialize)]
-struct PoolShown {
+struct PoolView {
     pool: PoolRow,
-    members: Vec<MemberShown>,
+    members: Vec<MemberView>,
 }
 
 #[derive(Debug, Serialize)]
-struct MemberShown {
+struct MemberView {
     member: MemberRow,
     findings: Vec<FindingRow>,
 }
 
 #[derive(Debug, Serialize)]
-struct MachineShown {
+struct NodeView {
     name: String,
     version: u64,
 }
 
-/// What some machines say of a port or a member.
+/// One status of a listener or member, and the nodes that report it.
 #[derive(Debug, Serialize)]
-struct Said {
+struct StatusRow {
     what: String,
     pool: String,
     traffic: bool,
@@ -76,7 +77,7 @@ struct Said {
     machines: String,
 }
 
-impl Row for Said {
+impl Row for StatusRow {
     const COLUMNS: &'static [&'static str] = &["PORT OR MEMBER", "POOL", "TRAFFIC", "WHY", "MACHINES"];
 
     fn cells(&self) -> Vec<String> {
@@ -90,37 +91,36 @@ impl Row for Said {
     }
 }
 
-impl From<GetLoadBalancerStatusResponse> for Shown {
+impl From<GetLoadBalancerStatusResponse> for BalancerView {
     fn from(status: GetLoadBalancerStatusResponse) -> Self {
-        let findings = |found: Vec<Finding>| found.into_iter().map(FindingRow::from).collect();
-        let listener = |ListenerStatus { listener, findings: found }: ListenerStatus| ListenerShown {
-            listener: listener.unwrap_or_default().into(),
-            findings: findings(found),
-        };
-        let member = |MemberStatus { member, findings: found }: MemberStatus| MemberShown {
+        let findings =
+            |reported_findings: Vec<Finding>| reported_findings.into_iter().map(FindingRow::from).collect();
+        let listener =
+            |ListenerStatus { listener, findings: reported_findings }: ListenerStatus| ListenerView {
+                listener: listener.unwrap_or_default().into(),
+                findings: findings(reported_findings),
+            };
+        let member = |MemberStatus { member, findings: reported_findings }: MemberStatus| MemberView {
             member: member.unwrap_or_default().into(),
-            findings: findings(found),
+            findings: findings(reported_findings),
         };
-        let pool = |PoolStatus { pool, members }: PoolStatus| PoolShown {
+        let pool = |PoolStatus { pool, members }: PoolStatus| PoolView {
             pool: pool.unwrap_or_default().into(),
             members: members.into_iter().map(member).collect(),
         };
-        let machine = |MachineProgress { name, version }: MachineProgress| MachineShown { name, version };
+        let node = |MachineProgress { name, version }: MachineProgress| NodeView { name, version };
         Self {
             load_balancer: status.load_balancer.unwrap_or_default().into(),
             listeners: status.listeners.into_iter().map(listener).collect(),
             pools: status.pools.into_iter().map(pool).collect(),
-            machines: status.machines.into_iter().map(machine).collect(),
+            machines: status.machines.into_iter().map(node).collect(),
             project: String::new(),
         }
     }
 }
 
-impl Shown {
-    /// Prints a row for each port and member, and for each thing that is said of it.
-    ///
-    /// # Errors
-    /// When stdout cannot be written.
+impl BalancerView {
+    /// Prints one table row per distinct status of each listener and member, or the whole view as JSON.
     pub(super) fn print(&self, output: Output) -> Result<()> {
         match output {
             Output::Json => Ok(line(&serde_json::to_string_pretty(self)?)?),
@@ -128,169 +128,170 @@ impl Shown {
         }
     }
 
-    fn table(&self) -> Vec<Said> {
+    fn table(&self) -> Vec<StatusRow> {
         let mut table = Vec::new();
-        for ListenerShown { listener, findings } in &self.listeners {
-            let pool = self.pools.iter().find(|shown| shown.pool.id == listener.default_pool_id);
-            let pool = pool.map(|shown| shown.pool.called()).unwrap_or_default();
-            table.extend(self.said(&self.place(listener), &pool, findings));
+        for ListenerView { listener, findings } in &self.listeners {
+            let pool = self.pools.iter().find(|view| view.pool.id == listener.default_pool_id);
+            let pool = pool.map(|view| view.pool.display_name()).unwrap_or_default();
+            table.extend(self.status_rows(&self.listener_label(listener), &pool, findings));
         }
-        for PoolShown { pool, members } in &self.pools {
+        for PoolView { pool, members } in &self.pools {
             if members.is_empty() {
-                table.push(self.without_members(pool));
+                table.push(self.empty_pool_row(pool));
             }
-            for MemberShown { member, findings } in members {
-                table.extend(self.said(&member.seat(), &pool.called(), findings));
+            for MemberView { member, findings } in members {
+                table.extend(self.status_rows(&member.endpoint(), &pool.display_name(), findings));
             }
         }
         table
     }
 
-    fn without_members(&self, pool: &PoolRow) -> Said {
-        let next = convert::WORDS.command(&self.project, &["member", "add", &pool.called(), "ADDRESS:PORT"]);
-        Said {
+    fn empty_pool_row(&self, pool: &PoolRow) -> StatusRow {
+        let hint = convert::TRANSLATION
+            .command(&self.project, &["member", "add", &pool.display_name(), "ADDRESS:PORT"]);
+        StatusRow {
             what: "no member".to_owned(),
-            pool: pool.called(),
+            pool: pool.display_name(),
             traffic: false,
-            why: format!("the pool is empty; add a member: {next}"),
+            why: format!("the pool is empty; add a member: {hint}"),
             machines: String::new(),
         }
     }
 
-    /// Where a listener listens.
-    fn place(&self, listener: &ListenerRow) -> String {
+    /// Formats a listener's port and, if set, its address.
+    fn listener_label(&self, listener: &ListenerRow) -> String {
         match self.load_balancer.vip_address.as_str() {
             "" => format!("port {}", listener.port()),
             address => format!("port {} at {address}", listener.port()),
         }
     }
 
-    fn said(&self, what: &str, pool: &str, findings: &[FindingRow]) -> Vec<Said> {
-        let row = |traffic, why: &str, machines| Said {
-            what: what.to_owned(),
+    fn status_rows(&self, subject: &str, pool: &str, findings: &[FindingRow]) -> Vec<StatusRow> {
+        let row = |traffic, reason: &str, nodes| StatusRow {
+            what: subject.to_owned(),
             pool: pool.to_owned(),
             traffic,
-            why: why.to_owned(),
-            machines,
+            why: reason.to_owned(),
+            machines: nodes,
         };
         if findings.is_empty() {
-            return vec![row(false, NO_MACHINE, String::new())];
+            return vec![row(false, NO_NODE, String::new())];
         }
-        let by = |finding: &FindingRow| match finding.machines.len() {
+        let node_list = |finding: &FindingRow| match finding.machines.len() {
             count if count > 1 && count == self.machines.len() => "all".to_owned(),
             _ => finding.machines.join(", "),
         };
-        findings.iter().map(|finding| row(finding.gets_traffic, &finding.message, by(finding))).collect()
+        findings
+            .iter()
+            .map(|finding| row(finding.gets_traffic, &finding.message, node_list(finding)))
+            .collect()
     }
 
-    /// Why clients do not reach it everywhere.
-    pub(super) fn refusal(&self) -> Option<String> {
-        self.refusal_of(|_| true)
+    /// Returns the reason if some node does not serve one of the listeners.
+    pub(super) fn unserved_reason(&self) -> Option<String> {
+        self.unserved_reason_for(|_| true)
     }
 
-    /// Why clients do not reach one of these listeners everywhere. Where it is turned off, nobody expects them to.
-    fn refusal_of(&self, is_meant: impl Fn(&ListenerRow) -> bool) -> Option<String> {
+    /// Like [`Self::unserved_reason`], for the selected listeners. Disabled listeners are ignored.
+    fn unserved_reason_for(&self, is_selected: impl Fn(&ListenerRow) -> bool) -> Option<String> {
         if self.machines.is_empty() {
-            return Some(format!("{NO_MACHINE}; start fiberlb with a [node] section in its configuration"));
+            return Some(format!("{NO_NODE}; start fiberlb with a [node] section in its configuration"));
         }
         let is_on = |row: &ListenerRow| self.load_balancer.admin_state_up && row.admin_state_up;
-        // An address of its own is on one machine.
+        // A specific address may exist on only one node.
         let is_one_enough = !self.load_balancer.vip_address.is_empty();
-        let refusal = |shown: &ListenerShown| {
-            let refused = shown.findings.iter().find(|finding| !finding.gets_traffic)?;
-            if is_one_enough && shown.findings.iter().any(|finding| finding.gets_traffic) {
+        let unserved_reason = |view: &ListenerView| {
+            let failure = view.findings.iter().find(|finding| !finding.gets_traffic)?;
+            if is_one_enough && view.findings.iter().any(|finding| finding.gets_traffic) {
                 return None;
             }
-            let (place, machines) = (self.place(&shown.listener), refused.machines.join(", "));
-            Some(format!("{place} is not served on {machines}: {}", refused.message))
+            let label = self.listener_label(&view.listener);
+            let nodes = failure.machines.join(", ");
+            Some(format!("{label} is not served on {nodes}: {}", failure.message))
         };
-        let mut meant =
-            self.listeners.iter().filter(|shown| is_meant(&shown.listener) && is_on(&shown.listener));
-        meant.find_map(refusal)
+        let mut selected =
+            self.listeners.iter().filter(|view| is_selected(&view.listener) && is_on(&view.listener));
+        selected.find_map(unserved_reason)
     }
 
-    /// What a machine serves as it was before, or not at all, because it cannot read what is wanted.
-    fn misread(&self) -> Option<String> {
-        let said = self.table().into_iter().find(|said| said.why.contains(TOO_OLD))?;
-        let machines = if said.machines == "all" { "any machine" } else { said.machines.as_str() };
-        Some(format!("{} is out of date on {machines}: {}", said.what, said.why))
+    /// Describes the first listener or member that is stale or unserved because a node is too old to read its
+    /// configuration.
+    fn outdated_reason(&self) -> Option<String> {
+        let row = self.table().into_iter().find(|row| row.why.contains(TOO_OLD))?;
+        let nodes = if row.machines == "all" { "any machine" } else { row.machines.as_str() };
+        Some(format!("{} is out of date on {nodes}: {}", row.what, row.why))
     }
 
-    /// Which of these members get no requests somewhere, and why. `members` are ids.
-    pub(super) fn complaints(&self, members: &[&str]) -> Vec<String> {
-        let shown = self.pools.iter().flat_map(|shown| &shown.members);
-        let meant = shown.filter(|shown| members.contains(&shown.member.id.as_str()));
-        let said = meant.flat_map(|shown| self.said(&shown.member.seat(), "", &shown.findings));
-        said.filter(|said| !said.traffic)
-            .map(|Said { what, why, machines, .. }| match machines.as_str() {
-                "" | "all" => format!("{what} gets no requests: {why}"),
-                _ => format!("{what} gets no requests on {machines}: {why}"),
+    /// Returns a message for each reason why a member with one of these IDs receives no traffic on some node.
+    pub(super) fn member_problems(&self, members: &[&str]) -> Vec<String> {
+        let all_members = self.pools.iter().flat_map(|pool| &pool.members);
+        let selected = all_members.filter(|view| members.contains(&view.member.id.as_str()));
+        let rows = selected.flat_map(|view| self.status_rows(&view.member.endpoint(), "", &view.findings));
+        rows.filter(|row| !row.traffic)
+            .map(|StatusRow { what: subject, why: reason, machines: nodes, .. }| match nodes.as_str() {
+                "" | "all" => format!("{subject} gets no requests: {reason}"),
+                _ => format!("{subject} gets no requests on {nodes}: {reason}"),
             })
             .collect()
     }
 
     fn awaits_first_checks(&self) -> bool {
-        let members = self.pools.iter().flat_map(|shown| &shown.members);
-        members.flat_map(|shown| &shown.findings).any(|finding| {
+        let members = self.pools.iter().flat_map(|view| &view.members);
+        members.flat_map(|view| &view.findings).any(|finding| {
             let rest = finding.message.strip_prefix(BEFORE_FIRST_CHECK);
-            // Behind it may be who gets the requests meanwhile, or that nobody checks.
+            // A suffix in parentheses describes the interim state. Any other suffix means that the pool has
+            // no health monitor.
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
         })
     }
 }
 
 impl Session {
-    /// A load balancer with all that it has.
-    async fn status(&self, balancer: &str) -> Result<Shown> {
+    /// Fetches a load balancer's status.
+    async fn status(&self, balancer: &str) -> Result<BalancerView> {
         let request =
             GetLoadBalancerStatusRequest { project: self.project(), load_balancer: balancer.to_owned() };
         let status = self.client.load_balancers().get_load_balancer_status(self.request(request)).await;
-        let status = answer(status, || format!("load balancer {balancer} cannot be shown"))?;
-        Ok(Shown { project: self.project(), ..status.into() })
+        let status = check_response(status, || format!("load balancer {balancer} cannot be shown"))?;
+        Ok(BalancerView { project: self.project(), ..status.into() })
     }
 
-    /// Makes sure that clients reach a listener. Both are ids.
-    ///
-    /// # Errors
-    /// [`Unserved`] when they do not reach it everywhere.
-    pub(super) async fn ensure_reached(&self, balancer: &str, listener: &str) -> Result<()> {
-        let refusal = self.status(balancer).await?.refusal_of(|row| row.id == listener);
-        refusal.map_or(Ok(()), |why| Err(Unserved(format!("the change was saved, but {why}")).into()))
+    /// Fails with [`NotApplied`] if some node does not serve the listener. Both arguments are IDs.
+    pub(super) async fn ensure_listener_served(&self, balancer: &str, listener: &str) -> Result<()> {
+        let unserved_reason = self.status(balancer).await?.unserved_reason_for(|row| row.id == listener);
+        unserved_reason
+            .map_or(Ok(()), |reason| Err(NotApplied(format!("the change was saved, but {reason}")).into()))
     }
 
-    /// Makes sure that no machine is too old for what was changed of a load balancer, if that is waited for.
-    ///
-    /// # Errors
-    /// [`Unserved`] when one is.
-    pub(super) async fn ensure_read(&self, balancer: &str, wait: &Wait) -> Result<()> {
+    /// Fails with [`NotApplied`] if a node is too old to support a change to the load balancer. Skipped with
+    /// `--no-wait`.
+    pub(super) async fn ensure_nodes_support(&self, balancer: &str, wait: &Wait) -> Result<()> {
         if wait.no_wait {
             return Ok(());
         }
-        let why = self.status(balancer).await?.misread();
-        why.map_or(Ok(()), |why| Err(Unserved(format!("the change was saved, but {why}")).into()))
+        let reason = self.status(balancer).await?.outdated_reason();
+        reason.map_or(Ok(()), |reason| Err(NotApplied(format!("the change was saved, but {reason}")).into()))
     }
 
-    /// What machines say once the first check of each member has ended, or has taken too long.
-    pub(super) async fn first_status(&self, balancer: &str) -> Result<Shown> {
-        told(self.look_at_checks(balancer), || "waiting for the first health checks".to_owned()).await
+    /// Returns the status once every member's first health check has finished, or after a timeout.
+    pub(super) async fn status_after_first_checks(&self, balancer: &str) -> Result<BalancerView> {
+        with_progress(self.poll_first_checks(balancer), || "waiting for the first health checks".to_owned())
+            .await
     }
 
-    async fn look_at_checks(&self, balancer: &str) -> Result<Shown> {
-        let until = Instant::now() + CHECKED_WITHIN;
+    async fn poll_first_checks(&self, balancer: &str) -> Result<BalancerView> {
+        let deadline = Instant::now() + FIRST_CHECK_TIMEOUT;
         loop {
-            let shown = self.status(balancer).await?;
-            if !shown.awaits_first_checks() || Instant::now() >= until {
-                return Ok(shown);
+            let view = self.status(balancer).await?;
+            if !view.awaits_first_checks() || Instant::now() >= deadline {
+                return Ok(view);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Shows a load balancer.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Prints a load balancer's status.
 pub(super) async fn run(balancer: &str, session: &Session) -> Result<()> {
     session.status(balancer).await?.print(session.output)
 }
@@ -301,13 +302,17 @@ mod tests {
 
     use super::*;
 
-    fn finding(gets_traffic: bool, message: &str, machines: &[&str]) -> Finding {
-        let machines = machines.iter().map(|&name| name.to_owned()).collect();
-        Finding { gets_traffic, message: message.to_owned(), machines }
+    fn finding(gets_traffic: bool, message: &str, nodes: &[&str]) -> Finding {
+        let nodes = nodes.iter().map(|&name| name.to_owned()).collect();
+        Finding { gets_traffic, message: message.to_owned(), machines: nodes }
     }
 
-    /// A load balancer with a member, on these machines.
-    fn shown(of_listener: Vec<Finding>, of_member: Vec<Finding>, machines: &[&str]) -> Shown {
+    /// Builds a load balancer with one listener and one member on these nodes.
+    fn sample_view(
+        listener_findings: Vec<Finding>,
+        member_findings: Vec<Finding>,
+        nodes: &[&str],
+    ) -> BalancerView {
         let pool = Pool { id: "p".to_owned(), name: "web".to_owned(), ..Pool::default() };
         let listener = Listener {
             protocol_port: 80,
@@ -321,83 +326,93 @@ mod tests {
             protocol_port: 8080,
             ..Member::default()
         };
-        let machine = |name: &&str| MachineProgress { name: (*name).to_owned(), version: 7 };
-        let member = MemberStatus { member: Some(member), findings: of_member };
-        Shown::from(GetLoadBalancerStatusResponse {
+        let node = |name: &&str| MachineProgress { name: (*name).to_owned(), version: 7 };
+        let member = MemberStatus { member: Some(member), findings: member_findings };
+        BalancerView::from(GetLoadBalancerStatusResponse {
             load_balancer: Some(LoadBalancer { admin_state_up: true, ..LoadBalancer::default() }),
-            listeners: vec![ListenerStatus { listener: Some(listener), findings: of_listener }],
+            listeners: vec![ListenerStatus { listener: Some(listener), findings: listener_findings }],
             pools: vec![PoolStatus { pool: Some(pool), members: vec![member] }],
-            machines: machines.iter().map(machine).collect(),
+            machines: nodes.iter().map(node).collect(),
         })
     }
 
-    fn lines(shown: &Shown) -> String {
-        shown.table().iter().map(|said| said.cells().join(" | ")).collect::<Vec<_>>().join("\n")
+    fn lines(view: &BalancerView) -> String {
+        view.table().iter().map(|row| row.cells().join(" | ")).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn each_thing_that_machines_say_is_a_row() {
+    fn each_finding_gets_a_row() {
         let down = finding(false, "down: connection refused", &["b"]);
-        let of_listener = vec![finding(true, "listening", &["a", "b"])];
-        let shown = shown(of_listener, vec![down, finding(true, "up", &["a"])], &["a", "b"]);
+        let listener_findings = vec![finding(true, "listening", &["a", "b"])];
+        let view = sample_view(listener_findings, vec![down, finding(true, "up", &["a"])], &["a", "b"]);
         expect_test::expect![[r#"
             port 80 | web | yes | listening | all
             10.0.0.5:8080 | web | no | down: connection refused | b
             10.0.0.5:8080 | web | yes | up | a"#]]
-        .assert_eq(&lines(&shown));
-        assert_eq!(shown.refusal(), None);
-        let complaint = "10.0.0.5:8080 gets no requests on b: down: connection refused";
+        .assert_eq(&lines(&view));
+        assert_eq!(view.unserved_reason(), None);
+        let problem = "10.0.0.5:8080 gets no requests on b: down: connection refused";
         assert_eq!(
-            (shown.complaints(&["m"]), shown.complaints(&["other"])),
-            (vec![complaint.to_owned()], vec![])
+            (view.member_problems(&["m"]), view.member_problems(&["other"])),
+            (vec![problem.to_owned()], vec![])
         );
     }
 
     #[test]
-    fn pool_without_members_says_what_to_type() {
-        let mut empty = shown(vec![finding(true, "listening", &["a"])], Vec::new(), &["a"]);
+    fn empty_pool_suggests_member_add() {
+        let mut empty = sample_view(vec![finding(true, "listening", &["a"])], Vec::new(), &["a"]);
         empty.pools[0].members.clear();
-        let next = "photon lb member add web ADDRESS:PORT";
-        assert!(lines(&empty).ends_with(&format!("| web | no | the pool is empty; add a member: {next} | ")));
+        let hint = "photon lb member add web ADDRESS:PORT";
+        assert!(lines(&empty).ends_with(&format!("| web | no | the pool is empty; add a member: {hint} | ")));
     }
 
     #[test]
-    fn what_is_not_served_is_told() {
-        let taken = finding(false, "the port is taken", &["b"]);
-        let deaf = shown(vec![taken], Vec::new(), &["a", "b"]);
-        assert_eq!(deaf.refusal().unwrap(), "port 80 is not served on b: the port is taken");
-        assert_eq!(deaf.refusal_of(|row| row.id == "other"), None);
-        let taken = || vec![finding(false, "not here", &["b"]), finding(true, "listening", &["a"])];
-        assert!(shown(taken(), Vec::new(), &["a", "b"]).refusal().is_some());
-        let mut at_one = shown(taken(), Vec::new(), &["a", "b"]);
-        at_one.load_balancer.vip_address = "10.0.0.100".to_owned();
-        assert_eq!(at_one.refusal(), None);
-        let nowhere = shown(Vec::new(), Vec::new(), &[]);
-        assert!(lines(&nowhere).contains("no | no load balancer node is running"), "{}", lines(&nowhere));
-        assert!(nowhere.refusal().unwrap().contains("[node]"));
+    fn unserved_listener_is_reported() {
+        let port_in_use = finding(false, "the port is taken", &["b"]);
+        let unserved = sample_view(vec![port_in_use], Vec::new(), &["a", "b"]);
+        assert_eq!(unserved.unserved_reason().unwrap(), "port 80 is not served on b: the port is taken");
+        assert_eq!(unserved.unserved_reason_for(|row| row.id == "other"), None);
+        let mixed_findings = || vec![finding(false, "not here", &["b"]), finding(true, "listening", &["a"])];
+        assert!(sample_view(mixed_findings(), Vec::new(), &["a", "b"]).unserved_reason().is_some());
+        let mut with_vip = sample_view(mixed_findings(), Vec::new(), &["a", "b"]);
+        with_vip.load_balancer.vip_address = "10.0.0.100".to_owned();
+        assert_eq!(with_vip.unserved_reason(), None);
+        let without_nodes = sample_view(Vec::new(), Vec::new(), &[]);
+        assert!(
+            lines(&without_nodes).contains("no | no load balancer node is running"),
+            "{}",
+            lines(&without_nodes)
+        );
+        assert!(without_nodes.unserved_reason().unwrap().contains("[node]"));
     }
 
     #[test]
-    fn machine_that_is_too_old_for_a_change_is_told_of() {
-        let why = "runs an older version and cannot read a pool";
-        let of_listener = || vec![finding(true, "listening", &["a"]), finding(true, why, &["b"])];
-        let found = shown(of_listener(), Vec::new(), &["a", "b"]);
-        assert_eq!(found.refusal(), None, "clients reach it");
-        assert_eq!(found.misread().unwrap(), format!("port 80 is out of date on b: {why}"));
-        assert_eq!(shown(of_listener()[..1].to_vec(), Vec::new(), &["a"]).misread(), None);
-        let why = "down: runs an older version and cannot read the updated member";
-        let found =
-            shown(Vec::new(), vec![finding(true, "up", &["a"]), finding(false, why, &["b"])], &["a", "b"]);
-        assert!(found.misread().unwrap().starts_with("10.0.0.5:8080 is out of date on b: "));
+    fn outdated_node_is_reported() {
+        let reason = "runs an older version and cannot read a pool";
+        let listener_findings = || vec![finding(true, "listening", &["a"]), finding(true, reason, &["b"])];
+        let view = sample_view(listener_findings(), Vec::new(), &["a", "b"]);
+        assert_eq!(view.unserved_reason(), None, "the listener is still served");
+        assert_eq!(view.outdated_reason().unwrap(), format!("port 80 is out of date on b: {reason}"));
+        assert_eq!(
+            sample_view(listener_findings()[..1].to_vec(), Vec::new(), &["a"]).outdated_reason(),
+            None
+        );
+        let reason = "down: runs an older version and cannot read the updated member";
+        let view = sample_view(
+            Vec::new(),
+            vec![finding(true, "up", &["a"]), finding(false, reason, &["b"])],
+            &["a", "b"],
+        );
+        assert!(view.outdated_reason().unwrap().starts_with("10.0.0.5:8080 is out of date on b: "));
     }
 
     #[test]
-    fn first_checks_are_waited_for() {
-        let checked = |message| {
-            let said = vec![finding(true, message, &["a"])];
-            !shown(Vec::new(), said, &["a"]).awaits_first_checks()
+    fn detects_pending_first_checks() {
+        let is_checked = |message| {
+            let findings = vec![finding(true, message, &["a"])];
+            !sample_view(Vec::new(), findings, &["a"]).awaits_first_checks()
         };
-        assert!(checked("up") && checked("not checked, as the pool has no health monitor"));
-        assert!(!checked("not checked") && !checked("not checked (on standby)"));
+        assert!(is_checked("up") && is_checked("not checked, as the pool has no health monitor"));
+        assert!(!is_checked("not checked") && !is_checked("not checked (on standby)"));
     }
 }

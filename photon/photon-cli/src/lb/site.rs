@@ -1,6 +1,7 @@
 //! `photon lb site`: HTTPS sites on shared ports.
 //!
-//! A site is an ordinary load balancer whose listeners have host names, so all other `photon lb` commands work on it.
+//! A site is an ordinary load balancer whose listeners have host names, so all other `photon lb` commands
+//! work on it.
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 
@@ -11,23 +12,24 @@ use fiberlb_proto::v1::{
     PolicyRules, PolicySpec, PoolSpec, RuleType,
 };
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, answer, balancer, called,
+    Session, balancer,
     change::Wait,
     check::CheckArgs,
+    check_response,
     clients::WebOptions,
     https::Identity,
-    listener,
+    listener, name_or_id,
     parse::{self, Port},
     streams,
     target::{self, Target},
-    tls::Members,
+    tls::PoolTlsArgs,
 };
 use crate::outcome::report;
 
@@ -90,7 +92,7 @@ pub(super) struct Add {
     #[command(flatten, next_help_heading = "Health checks")]
     check: CheckArgs,
     #[command(flatten, next_help_heading = "TLS with members")]
-    tls: Members,
+    tls: PoolTlsArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -109,8 +111,8 @@ impl Row for SiteRow {
     fn cells(&self) -> Vec<String> {
         let ports: Vec<String> = self.protocol_ports.iter().map(ToString::to_string).collect();
         vec![
-            called(&self.name, &self.id),
-            called(&self.project_name, &self.project_id),
+            name_or_id(&self.name, &self.id),
+            name_or_id(&self.project_name, &self.project_id),
             self.host_names.join(", "),
             ports.join(", "),
         ]
@@ -126,13 +128,14 @@ pub(super) async fn run(command: SiteCommand, session: &Session) -> Result<()> {
 }
 
 async fn add(options: Add, session: &Session) -> Result<()> {
-    parse::once(&options.members)?;
+    parse::ensure_unique(&options.members)?;
     let name = options.name.unwrap_or_else(|| options.hosts[0].trim_end_matches('.').to_ascii_lowercase());
     let numbers: &[u16] = if options.https_only { &[443] } else { &[443, 80] };
     let ports: Vec<Port> = numbers.iter().map(|&number| Port { number, protocol: None }).collect();
-    let mut listeners: Vec<_> = ports.iter().map(|port| streams::listener(*port, &name, &ports)).collect();
+    let mut listeners: Vec<_> =
+        ports.iter().map(|port| streams::listener_spec(*port, &name, &ports)).collect();
     let identity = Identity::for_hosts(options.certificate, options.key, &options.hosts);
-    let is_ordered = identity.is_ordered();
+    let uses_acme = identity.uses_acme();
     let mut certificate = identity.apply(&name, &ports, &mut listeners)?;
     if let Some(certificate) = &mut certificate {
         certificate.description = Some(SITE_CERTIFICATE.to_owned());
@@ -166,7 +169,7 @@ async fn add(options: Add, session: &Session) -> Result<()> {
         certificates: certificate.into_iter().collect(),
         ..LoadBalancerSpec::default()
     };
-    balancer::submit(spec, is_ordered, options.wait, session).await
+    balancer::submit(spec, uses_acme, options.wait, session).await
 }
 
 fn https_redirect() -> PolicySpec {
@@ -186,16 +189,16 @@ fn https_redirect() -> PolicySpec {
 }
 
 async fn list(session: &Session) -> Result<()> {
-    let mut listeners = listener::all_of(session, "").await?;
+    let mut listeners = listener::list_all(session, "").await?;
     listeners.retain(|listener| !listener.host_names.is_empty());
     let mut rows = Vec::new();
-    for balancer in balancer::all_of(session).await? {
-        let own = || listeners.iter().filter(|listener| listener.load_balancer_id == balancer.id);
-        let names: BTreeSet<&String> = own().flat_map(|listener| &listener.host_names).collect();
+    for balancer in balancer::list_all(session).await? {
+        let own_listeners = || listeners.iter().filter(|listener| listener.load_balancer_id == balancer.id);
+        let names: BTreeSet<&String> = own_listeners().flat_map(|listener| &listener.host_names).collect();
         if !names.is_empty() {
             rows.push(SiteRow {
                 host_names: names.into_iter().cloned().collect(),
-                protocol_ports: own().map(|listener| listener.protocol_port).collect(),
+                protocol_ports: own_listeners().map(|listener| listener.protocol_port).collect(),
                 id: balancer.id,
                 name: balancer.name,
                 project_id: balancer.project_id,
@@ -207,13 +210,13 @@ async fn list(session: &Session) -> Result<()> {
 }
 
 async fn remove(site: &str, yes: bool, wait: &Wait, session: &Session) -> Result<()> {
-    let listeners = listener::all_of(session, site).await?;
+    let listeners = listener::list_all(session, site).await?;
     let is_site = listeners.iter().any(|listener| !listener.host_names.is_empty());
     ensure!(is_site, "{site} is not a site; to delete a load balancer, use `photon lb delete`");
     confirm(
         &format!("This deletes site {site} with its listeners, pools and certificate."),
         yes,
-        Alone::Done,
+        NonInteractive::Done,
     )?;
     let request = DeleteLoadBalancerRequest {
         project: session.project(),
@@ -222,7 +225,7 @@ async fn remove(site: &str, yes: bool, wait: &Wait, session: &Session) -> Result
         cascade: true,
     };
     let response = session.client.load_balancers().delete_load_balancer(session.request(request)).await;
-    let mut version = answer(response, || format!("site {site} was not deleted"))?.version;
+    let mut version = check_response(response, || format!("site {site} was not deleted"))?.version;
     let certificates: BTreeSet<String> =
         listeners.into_iter().map(|listener| listener.default_certificate_id).collect();
     for id in certificates.into_iter().filter(|id| !id.is_empty()) {
@@ -235,12 +238,11 @@ async fn remove(site: &str, yes: bool, wait: &Wait, session: &Session) -> Result
         let response = session.client.certificates().delete_certificate(session.request(request)).await;
         let is_in_use = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
         if !is_in_use {
-            version = answer(response, || {
-                format!("site {site} was deleted, but not its certificate {}", certificate.name)
-            })?
-            .version;
+            let error_context =
+                || format!("site {site} was deleted, but not its certificate {}", certificate.name);
+            version = check_response(response, error_context)?.version;
         }
     }
-    session.until_served(version, wait).await?;
+    session.wait_until_applied(version, wait).await?;
     Ok(report(&format!("deleted {site}"))?)
 }

@@ -1,19 +1,19 @@
-//! `photon lb stats`: what has passed at the listeners of a load balancer, on all machines together.
+//! `photon lb stats`: traffic counters for each listener of a load balancer, summed over all nodes.
 
 use anyhow::Result;
 use fiberlb_proto::v1::{GetLoadBalancerStatsRequest, ListenerStats};
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use super::{Session, answer, called, rows::ListenerRow};
+use super::{Session, check_response, name_or_id, rows::ListenerRow};
 
-/// What has passed at a listener, as the API has it.
+/// A listener's traffic counters, with the API's field names.
 #[derive(Debug, Serialize)]
 struct StatsRow {
     listener: ListenerRow,
-    /// What the listener is called, for people.
+    /// The listener's display name, for the table only.
     #[serde(skip)]
-    called: String,
+    display_name: String,
     active_connections: u64,
     total_connections: u64,
     total_requests: u64,
@@ -26,7 +26,7 @@ impl From<ListenerStats> for StatsRow {
     fn from(stats: ListenerStats) -> Self {
         let listener = stats.listener.unwrap_or_default();
         Self {
-            called: called(&listener.name, &listener.id),
+            display_name: name_or_id(&listener.name, &listener.id),
             listener: listener.into(),
             active_connections: stats.active_connections,
             total_connections: stats.total_connections,
@@ -59,22 +59,20 @@ impl Row for StatsRow {
             self.bytes_in,
             self.bytes_out,
         ];
-        [self.called.clone(), self.listener.port()]
+        [self.display_name.clone(), self.listener.port()]
             .into_iter()
             .chain(numbers.map(|number| number.to_string()))
             .collect()
     }
 }
 
-/// Shows what has passed at a load balancer.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Prints a load balancer's traffic counters.
 pub(super) async fn run(balancer: &str, session: &Session) -> Result<()> {
     let request =
         GetLoadBalancerStatsRequest { project: session.project(), load_balancer: balancer.to_owned() };
     let stats = session.client.load_balancers().get_load_balancer_stats(session.request(request)).await;
-    let stats = answer(stats, || format!("could not get the statistics of load balancer {balancer}"))?;
+    let stats =
+        check_response(stats, || format!("could not get the statistics of load balancer {balancer}"))?;
     Ok(session.output.rows(&stats.listeners.into_iter().map(StatsRow::from).collect::<Vec<_>>())?)
 }
 
@@ -85,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listener_is_told_by_its_name_and_port() {
+    fn row_shows_listener_name_and_port() {
         let listener = Listener {
             name: "dns-53-udp".to_owned(),
             protocol: ListenerProtocol::Udp.into(),

@@ -7,7 +7,7 @@ use super::{https::Protocol, parse::Port};
 
 /// Backend protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Speech {
+pub(super) enum BackendProtocol {
     /// HTTP/1.1.
     Http,
     /// HTTP/2, as used by gRPC servers.
@@ -18,10 +18,10 @@ pub(super) enum Speech {
     Udp,
 }
 
-impl Speech {
-    /// What the API has for it; without one, it is HTTP.
-    pub(super) fn number(wanted: Option<Self>) -> i32 {
-        let protocol = match wanted {
+impl BackendProtocol {
+    /// Returns the protobuf value. `None` maps to `Unspecified`, which means HTTP.
+    pub(super) fn to_proto(choice: Option<Self>) -> i32 {
+        let protocol = match choice {
             None => v1::PoolProtocol::Unspecified,
             Some(Self::Http) => v1::PoolProtocol::Http,
             Some(Self::H2) => v1::PoolProtocol::H2,
@@ -43,17 +43,18 @@ enum Version {
     V2,
 }
 
-/// How members are told who the client is.
+/// The PROXY protocol option, which passes the client's address to members.
 #[derive(Debug, Args)]
-pub(super) struct Introduction {
+pub(super) struct ProxyProtocolArgs {
     /// Send a PROXY protocol header on each member connection. Members must expect it. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "VERSION")]
     proxy_protocol: Option<Version>,
 }
 
-impl Introduction {
-    /// What the API has for it; without one, it stays as it is.
-    pub(super) fn number(&self) -> i32 {
+impl ProxyProtocolArgs {
+    /// Returns the protobuf value. An omitted option maps to `Unspecified`, which leaves the setting
+    /// unchanged.
+    pub(super) fn to_proto(&self) -> i32 {
         let version = match self.proxy_protocol {
             None => v1::ProxyProtocol::Unspecified,
             Some(Version::None) => v1::ProxyProtocol::None,
@@ -76,9 +77,9 @@ pub(super) enum KernelPath {
 }
 
 impl KernelPath {
-    /// What the API has for it; without one, it stays as it is.
-    pub(super) fn number(wanted: Option<Self>) -> i32 {
-        let path = match wanted {
+    /// Returns the protobuf value. `None` maps to `Unspecified`, which leaves the setting unchanged.
+    pub(super) fn to_proto(choice: Option<Self>) -> i32 {
+        let path = match choice {
             None => v1::KernelPath::Unspecified,
             Some(Self::None) => v1::KernelPath::None,
             Some(Self::Nat) => v1::KernelPath::Nat,
@@ -91,13 +92,14 @@ impl KernelPath {
 /// A listener's trusted proxies.
 #[derive(Debug, Args)]
 pub(super) struct Proxies {
-    /// Expect a PROXY protocol header on connections from this CIDR, e.g. 10.0.0.0/8. Repeatable; an empty string clears the list.
+    /// Expect a PROXY protocol header on connections from this CIDR, e.g. 10.0.0.0/8. Repeatable; an empty
+    /// string clears the list.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     proxy_protocol_from: Vec<String>,
 }
 
 impl Proxies {
-    /// What was given, if anything was.
+    /// Returns the CIDRs, or `None` if the option was omitted.
     pub(super) fn cidrs(self) -> Option<Cidrs> {
         let is_given = !self.proxy_protocol_from.is_empty();
         let cidrs = self.proxy_protocol_from.into_iter().filter(|cidr| !cidr.is_empty());
@@ -105,39 +107,41 @@ impl Proxies {
     }
 }
 
-/// What the members for datagrams are called where there are others as well.
-fn beside(name: &str) -> String {
+/// Returns the name of the UDP pool of a load balancer that also has non-UDP ports.
+fn udp_pool_name(name: &str) -> String {
     format!("{name}-udp")
 }
 
-/// The listener at one of the ports of a new load balancer.
-pub(super) fn listener(port: Port, name: &str, ports: &[Port]) -> ListenerSpec {
-    let is_beside = port.is_udp() && ports.iter().any(|port| !port.is_udp());
+/// Builds the listener for one of a new load balancer's ports.
+pub(super) fn listener_spec(port: Port, name: &str, ports: &[Port]) -> ListenerSpec {
+    let needs_udp_pool = port.is_udp() && ports.iter().any(|port| !port.is_udp());
     ListenerSpec {
-        name: Some(port.listener(name)),
+        name: Some(port.listener_name(name)),
         protocol_port: Some(port.number.into()),
-        default_pool: Some(if is_beside { beside(name) } else { name.to_owned() }),
+        default_pool: Some(if needs_udp_pool { udp_pool_name(name) } else { name.to_owned() }),
         ..ListenerSpec::default()
     }
 }
 
-/// The pools of a new load balancer: the same members are in one for connections, and in one for datagrams, as far as the ports need both.
-/// `wanted` is what members speak that do not get datagrams alone; without it, that follows from the ports.
-pub(super) fn pools(pool: PoolSpec, wanted: Option<Speech>, ports: &[Port]) -> Vec<PoolSpec> {
-    let (datagrams, streams): (Vec<Port>, Vec<Port>) = ports.iter().copied().partition(|port| port.is_udp());
-    let is_tcp = streams.iter().all(|port| port.protocol == Some(Protocol::Tcp));
-    let speech = wanted.unwrap_or(if is_tcp { Speech::Tcp } else { Speech::Http });
-    let of = |speech, pool| PoolSpec { protocol: Speech::number(Some(speech)), ..pool };
-    if streams.is_empty() {
-        return vec![of(wanted.unwrap_or(Speech::Udp), pool)];
+/// Builds a new load balancer's pools. A mix of UDP and other ports needs two pools with the same members.
+/// `choice` sets the protocol of the first pool, and defaults to one that suits the ports.
+pub(super) fn pool_specs(pool: PoolSpec, choice: Option<BackendProtocol>, ports: &[Port]) -> Vec<PoolSpec> {
+    let (udp_ports, stream_ports): (Vec<Port>, Vec<Port>) =
+        ports.iter().copied().partition(|port| port.is_udp());
+    let is_tcp = stream_ports.iter().all(|port| port.protocol == Some(Protocol::Tcp));
+    let protocol = choice.unwrap_or(if is_tcp { BackendProtocol::Tcp } else { BackendProtocol::Http });
+    let with_protocol =
+        |protocol, pool| PoolSpec { protocol: BackendProtocol::to_proto(Some(protocol)), ..pool };
+    if stream_ports.is_empty() {
+        return vec![with_protocol(choice.unwrap_or(BackendProtocol::Udp), pool)];
     }
-    if datagrams.is_empty() {
-        return vec![of(speech, pool)];
+    if udp_ports.is_empty() {
+        return vec![with_protocol(protocol, pool)];
     }
-    let name = pool.name.as_deref().map(beside);
+    let name = pool.name.as_deref().map(udp_pool_name);
     let proxy_protocol = v1::ProxyProtocol::Unspecified.into();
-    let other = PoolSpec { name, proxy_protocol, tls: None, ..pool.clone() };
-    vec![of(speech, pool), of(Speech::Udp, other)]
+    let udp_pool = PoolSpec { name, proxy_protocol, tls: None, ..pool.clone() };
+    vec![with_protocol(protocol, pool), with_protocol(BackendProtocol::Udp, udp_pool)]
 }
 
 #[cfg(test)]
@@ -145,7 +149,7 @@ mod tests {
     use super::{super::parse::port, *};
 
     #[test]
-    fn each_port_has_a_pool_that_speaks_as_its_clients_do() {
+    fn pool_protocols_follow_listener_ports() {
         for (ports, expected) in [
             (&["80", "8080/http"][..], &[("web", v1::PoolProtocol::Http, "web-80 web-8080")][..]),
             (&["5432/tcp"], &[("web", v1::PoolProtocol::Tcp, "web-5432")]),
@@ -157,16 +161,18 @@ mod tests {
             ),
         ] {
             let ports: Vec<Port> = ports.iter().map(|text| port(text).unwrap()).collect();
-            let listeners: Vec<_> = ports.iter().map(|port| listener(*port, "web", &ports)).collect();
+            let listeners: Vec<_> = ports.iter().map(|port| listener_spec(*port, "web", &ports)).collect();
             let pool = PoolSpec { name: Some("web".to_owned()), ..PoolSpec::default() };
-            let made = pools(pool, None, &ports).into_iter().map(|pool| {
-                let own = listeners.iter().filter(|listener| listener.default_pool == pool.name);
-                let own: Vec<&str> = own.filter_map(|listener| listener.name.as_deref()).collect();
-                (pool.name.clone().unwrap(), pool.protocol(), own.join(" "))
+            let actual = pool_specs(pool, None, &ports).into_iter().map(|pool| {
+                let pool_listeners = listeners.iter().filter(|listener| listener.default_pool == pool.name);
+                let pool_listeners: Vec<&str> =
+                    pool_listeners.filter_map(|listener| listener.name.as_deref()).collect();
+                (pool.name.clone().unwrap(), pool.protocol(), pool_listeners.join(" "))
             });
-            let expected =
-                expected.iter().map(|(name, speaks, own)| ((*name).to_owned(), *speaks, (*own).to_owned()));
-            assert_eq!(made.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+            let expected = expected.iter().map(|(name, protocol, pool_listeners)| {
+                ((*name).to_owned(), *protocol, (*pool_listeners).to_owned())
+            });
+            assert_eq!(actual.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
         }
     }
 }

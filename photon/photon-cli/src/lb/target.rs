@@ -1,4 +1,4 @@
-//! Members as people name them: by address, by host name, or as guests.
+//! The command-line syntax for members: an address, a host name or a guest.
 
 use std::{fmt, net::SocketAddr};
 
@@ -18,10 +18,11 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or `group:NAME:PORT`.
+    /// Reads `ADDRESS:PORT`, `HOST:PORT`, `ADDRESS:PORT@SUBNET`, `instance:NAME:PORT`, `port:NAME:PORT` or
+    /// `group:NAME:PORT`.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let (kind, rest) = text.split_once(':').unwrap_or_default();
-        let named = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
+        let variant = match (kind.to_ascii_lowercase().as_str(), text.split_once('@')) {
             ("instance", _) => Self::Instance,
             ("port", _) => Self::Port,
             ("group", _) => Self::Group,
@@ -39,34 +40,34 @@ impl Target {
             (_, None) => return parse::member(text).map(Self::Address),
         };
         match rest.rsplit_once(':').map(|(name, port)| (name, port.parse())) {
-            Some((name, Ok(port @ 1..))) if !name.is_empty() => Ok(named(name.to_owned(), port)),
+            Some((name, Ok(port @ 1..))) if !name.is_empty() => Ok(variant(name.to_owned(), port)),
             _ => Err("expected a name and a port from 1 to 65535, such as instance:web-1:80 or group:web:80"),
         }
     }
 
-    /// What the API has for it, unless it is a group or a host name.
+    /// Returns the member spec, or `None` for a group or host name.
     pub(super) fn member(&self) -> Option<MemberSpec> {
-        let on = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
-        let at = |address: SocketAddr| MemberSpec {
+        let with_port = |port: u16| MemberSpec { protocol_port: Some(port.into()), ..MemberSpec::default() };
+        let with_address = |address: SocketAddr| MemberSpec {
             address: Some(address.ip().to_string()),
-            ..on(address.port())
+            ..with_port(address.port())
         };
         Some(match self.clone() {
-            Self::Address(address) => at(address),
-            Self::InSubnet(address, subnet) => MemberSpec { subnet, ..at(address) },
-            Self::Instance(instance, number) => MemberSpec { instance, ..on(number) },
-            Self::Port(port, number) => MemberSpec { port, ..on(number) },
+            Self::Address(address) => with_address(address),
+            Self::InSubnet(address, subnet) => MemberSpec { subnet, ..with_address(address) },
+            Self::Instance(instance, number) => MemberSpec { instance, ..with_port(number) },
+            Self::Port(port, number) => MemberSpec { port, ..with_port(number) },
             Self::Group(..) | Self::Host(..) => return None,
         })
     }
 
-    /// What the API has for it, if it is a group.
+    /// Returns the API message if this is a group.
     pub(super) fn group(&self) -> Option<MemberGroup> {
         let Self::Group(group, port) = self.clone() else { return None };
         Some(MemberGroup { group, protocol_port: port.into() })
     }
 
-    /// What the API has for it, if it is a host name.
+    /// Returns the API message if this is a host name.
     pub(super) fn host(&self) -> Option<MemberHost> {
         let Self::Host(host, port) = self.clone() else { return None };
         Some(MemberHost { host, protocol_port: port.into() })
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_is_shown_as_it_was_typed() {
+    fn all_forms_round_trip() {
         for text in [
             "10.0.0.5:80",
             "[fd00::5]:80",
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_parts_are_refused() {
+    fn incomplete_targets_are_rejected() {
         for text in [
             "",
             "web",

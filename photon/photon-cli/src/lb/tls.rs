@@ -1,4 +1,5 @@
-//! TLS beyond certificates that clients see: what clients prove, how members are spoken to, and what is spoken.
+//! TLS options other than server certificates: client authentication, TLS to members, versions, ciphers and
+//! ALPN.
 
 use clap::{Args, ValueEnum};
 use fiberlb_proto::v1::{
@@ -7,10 +8,10 @@ use fiberlb_proto::v1::{
 };
 use serde::Serialize;
 
-/// What the names of headers about certificates begin with, which need not be typed.
-const HEADERS: &str = "X-SSL-";
+/// The prefix of client certificate headers. It is optional on the command line.
+const HEADER_PREFIX: &str = "X-SSL-";
 
-/// Whether clients have to show certificates.
+/// Whether clients must present a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Authentication {
     /// Do not request a client certificate.
@@ -23,21 +24,23 @@ enum Authentication {
 
 /// Listener TLS and client authentication settings, named as in Octavia.
 #[derive(Debug, Args)]
-pub(super) struct Clients {
+pub(super) struct ListenerTlsArgs {
     /// Request a client certificate signed by the client CA: none, optional or mandatory. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "WHETHER")]
     client_authentication: Option<Authentication>,
     /// Name of the client CA, from `photon lb certificate create NAME --ca FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]
     client_ca: Option<String>,
-    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string clears it.
+    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string
+    /// clears it.
     #[arg(long, value_name = "NAME")]
     client_crl: Option<String>,
-    /// Client certificate header to send to members, e.g. X-SSL-Client-CN. Repeatable; an empty string clears the list.
+    /// Client certificate header to send to members, e.g. X-SSL-Client-CN. Repeatable; an empty string clears
+    /// the list.
     #[arg(long = "client-certificate-header", value_name = "HEADER", value_delimiter = ',')]
     client_certificate_headers: Vec<String>,
     #[command(flatten)]
-    spoken: Spoken,
+    handshake: HandshakeArgs,
     /// HSTS max-age in seconds; -1 omits the header. Default: -1.
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
     hsts_max_age_s: Option<i64>,
@@ -51,7 +54,7 @@ pub(super) struct Clients {
 
 /// TLS versions, ciphers and ALPN protocols.
 #[derive(Debug, Args)]
-struct Spoken {
+struct HandshakeArgs {
     /// Allowed TLS version: TLSv1.2 or TLSv1.3. An empty string allows both.
     #[arg(long = "tls-version", value_name = "VERSION", value_delimiter = ',')]
     tls_versions: Vec<String>,
@@ -63,25 +66,25 @@ struct Spoken {
     alpn_protocols: Vec<String>,
 }
 
-impl Spoken {
+impl HandshakeArgs {
     fn versions(&mut self) -> Option<TlsVersions> {
-        list(&mut self.tls_versions).map(|versions| TlsVersions { versions })
+        take_list(&mut self.tls_versions).map(|versions| TlsVersions { versions })
     }
 
     fn alpn(&mut self) -> Option<AlpnProtocols> {
-        list(&mut self.alpn_protocols).map(|protocols| AlpnProtocols { protocols })
+        take_list(&mut self.alpn_protocols).map(|protocols| AlpnProtocols { protocols })
     }
 }
 
-/// What was given of a list. An empty text stands for an empty one.
-fn list(given: &mut Vec<String>) -> Option<Vec<String>> {
-    let is_given = !given.is_empty();
-    given.retain(|text| !text.is_empty());
-    is_given.then(|| std::mem::take(given))
+/// Takes the values of a repeatable option: `None` if it was omitted, and an empty list for an empty string.
+fn take_list(values: &mut Vec<String>) -> Option<Vec<String>> {
+    let is_given = !values.is_empty();
+    values.retain(|text| !text.is_empty());
+    is_given.then(|| std::mem::take(values))
 }
 
-impl Clients {
-    /// What was given, if anything was.
+impl ListenerTlsArgs {
+    /// Builds the spec, or returns `None` if no option was given.
     pub(super) fn spec(mut self) -> Option<ListenerTlsSpec> {
         let authentication = match self.client_authentication {
             None => ClientAuthentication::Unspecified,
@@ -89,20 +92,20 @@ impl Clients {
             Some(Authentication::Optional) => ClientAuthentication::Optional,
             Some(Authentication::Mandatory) => ClientAuthentication::Mandatory,
         };
-        let whole = |name: String| match name.get(..HEADERS.len()) {
-            Some(start) if start.eq_ignore_ascii_case(HEADERS) => name,
-            _ => format!("{HEADERS}{name}"),
+        let with_prefix = |name: String| match name.get(..HEADER_PREFIX.len()) {
+            Some(start) if start.eq_ignore_ascii_case(HEADER_PREFIX) => name,
+            _ => format!("{HEADER_PREFIX}{name}"),
         };
-        let headers = list(&mut self.client_certificate_headers);
+        let headers = take_list(&mut self.client_certificate_headers);
         let spec = ListenerTlsSpec {
             client_authentication: authentication.into(),
             client_ca: self.client_ca,
             client_crl: self.client_crl,
             client_certificate_headers: headers
-                .map(|names| HeaderNames { names: names.into_iter().map(whole).collect() }),
-            tls_versions: self.spoken.versions(),
-            alpn_protocols: self.spoken.alpn(),
-            tls_ciphers: self.spoken.tls_ciphers,
+                .map(|names| HeaderNames { names: names.into_iter().map(with_prefix).collect() }),
+            tls_versions: self.handshake.versions(),
+            alpn_protocols: self.handshake.alpn(),
+            tls_ciphers: self.handshake.tls_ciphers,
             hsts_max_age_s: self.hsts_max_age_s,
             hsts_include_subdomains: self.hsts_include_subdomains,
             hsts_preload: self.hsts_preload,
@@ -113,8 +116,9 @@ impl Clients {
 
 /// Backend TLS settings.
 #[derive(Debug, Args)]
-pub(super) struct Members {
-    /// Connect to members over TLS, verified against the nodes' trust stores. Implied by each of the following options.
+pub(super) struct PoolTlsArgs {
+    /// Connect to members over TLS, verified against the nodes' trust stores. Implied by each of the
+    /// following options.
     #[arg(
         long,
         value_name = "true|false",
@@ -123,10 +127,12 @@ pub(super) struct Members {
         default_missing_value = "true"
     )]
     tls: Option<bool>,
-    /// Name of the CA for verifying members, from `photon lb certificate create NAME --ca FILE`. An empty string clears it.
+    /// Name of the CA for verifying members, from `photon lb certificate create NAME --ca FILE`. An empty
+    /// string clears it.
     #[arg(long, value_name = "NAME")]
     tls_ca: Option<String>,
-    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string clears it.
+    /// Name of the CA's revocation list, from `photon lb certificate create NAME --crl FILE`. An empty string
+    /// clears it.
     #[arg(long, value_name = "NAME")]
     tls_crl: Option<String>,
     /// Name of the client certificate to present to members that request one. An empty string clears it.
@@ -145,11 +151,11 @@ pub(super) struct Members {
     )]
     tls_no_verify: Option<bool>,
     #[command(flatten)]
-    spoken: Spoken,
+    handshake: HandshakeArgs,
 }
 
-impl Members {
-    /// What was given, if anything was.
+impl PoolTlsArgs {
+    /// Builds the spec, or returns `None` if no option was given.
     pub(super) fn spec(mut self) -> Option<PoolTlsSpec> {
         let verification = match self.tls_no_verify {
             None => TlsVerification::Unspecified,
@@ -163,9 +169,9 @@ impl Members {
             tls_crl: self.tls_crl,
             tls_certificate: self.tls_certificate,
             tls_server_name: self.tls_server_name,
-            tls_versions: self.spoken.versions(),
-            alpn_protocols: self.spoken.alpn(),
-            tls_ciphers: self.spoken.tls_ciphers,
+            tls_versions: self.handshake.versions(),
+            alpn_protocols: self.handshake.alpn(),
+            tls_ciphers: self.handshake.tls_ciphers,
         };
         let is_implied = spec != PoolTlsSpec::default();
         let tls_enabled = self.tls.or_else(|| is_implied.then_some(true))?;
@@ -173,9 +179,9 @@ impl Members {
     }
 }
 
-/// How a listener speaks TLS, as the API has it.
+/// A listener's TLS settings, with the API's field names.
 #[derive(Debug, Serialize)]
-pub(super) struct ClientsRow {
+pub(super) struct ListenerTlsRow {
     client_authentication: &'static str,
     client_ca_id: String,
     client_crl_id: String,
@@ -188,7 +194,7 @@ pub(super) struct ClientsRow {
     alpn_protocols: Vec<String>,
 }
 
-impl From<ListenerTls> for ClientsRow {
+impl From<ListenerTls> for ListenerTlsRow {
     fn from(tls: ListenerTls) -> Self {
         let authentication = tls.client_authentication().as_str_name();
         Self {
@@ -206,9 +212,9 @@ impl From<ListenerTls> for ClientsRow {
     }
 }
 
-/// How members of a pool are spoken to, as the API has it.
+/// A pool's backend TLS settings, with the API's field names.
 #[derive(Debug, Serialize)]
-pub(super) struct MembersRow {
+pub(super) struct PoolTlsRow {
     tls_enabled: bool,
     tls_verification: &'static str,
     tls_ca_id: String,
@@ -220,7 +226,7 @@ pub(super) struct MembersRow {
     alpn_protocols: Vec<String>,
 }
 
-impl From<PoolTls> for MembersRow {
+impl From<PoolTls> for PoolTlsRow {
     fn from(tls: PoolTls) -> Self {
         Self {
             tls_enabled: tls.tls_enabled,
@@ -243,45 +249,44 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct OfClients {
+    struct ListenerTlsCli {
         #[command(flatten)]
-        clients: Clients,
+        clients: ListenerTlsArgs,
     }
 
     #[derive(Debug, Parser)]
-    struct OfMembers {
+    struct PoolTlsCli {
         #[command(flatten)]
-        members: Members,
+        members: PoolTlsArgs,
     }
 
     #[test]
-    fn what_is_not_typed_is_not_asked_for() {
-        let spec = |words: &[&str]| OfClients::parse_from([&["x"], words].concat()).clients.spec();
+    fn spec_contains_only_given_options() {
+        let spec = |args: &[&str]| ListenerTlsCli::parse_from([&["x"], args].concat()).clients.spec();
         assert_eq!(spec(&[]), None);
-        let typed =
-            spec(&["--client-certificate-header", "Client-CN,x-ssl-issuer", "--hsts-max-age-s", "-1"]);
-        let typed = typed.unwrap();
-        let headers = typed.client_certificate_headers.unwrap().names;
+        let tls = spec(&["--client-certificate-header", "Client-CN,x-ssl-issuer", "--hsts-max-age-s", "-1"]);
+        let tls = tls.unwrap();
+        let headers = tls.client_certificate_headers.unwrap().names;
         assert_eq!(
-            (headers.join(" ").as_str(), typed.hsts_max_age_s),
+            (headers.join(" ").as_str(), tls.hsts_max_age_s),
             ("X-SSL-Client-CN x-ssl-issuer", Some(-1))
         );
         assert!(spec(&["--tls-version", ""]).unwrap().tls_versions.unwrap().versions.is_empty());
     }
 
     #[test]
-    fn tls_with_members_is_implied() {
-        let spec = |words: &[&str]| OfMembers::parse_from([&["x"], words].concat()).members.spec();
+    fn backend_tls_options_imply_tls() {
+        let spec = |args: &[&str]| PoolTlsCli::parse_from([&["x"], args].concat()).members.spec();
         assert_eq!(spec(&[]), None);
-        for (words, is_on, verification) in [
+        for (args, is_on, verification) in [
             (&["--tls"][..], true, TlsVerification::Unspecified),
             (&["--tls-ca", "root"], true, TlsVerification::Unspecified),
             (&["--tls-no-verify"], true, TlsVerification::None),
             (&["--tls-no-verify=false"], true, TlsVerification::Full),
             (&["--tls=false"], false, TlsVerification::Unspecified),
         ] {
-            let spec = spec(words).unwrap();
-            assert_eq!((spec.tls_enabled, spec.tls_verification()), (Some(is_on), verification), "{words:?}");
+            let spec = spec(args).unwrap();
+            assert_eq!((spec.tls_enabled, spec.tls_verification()), (Some(is_on), verification), "{args:?}");
         }
     }
 }

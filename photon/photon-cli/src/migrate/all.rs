@@ -10,7 +10,7 @@ use metadata_store::{
     Backend, Namespace, SERVICES,
     migrate::{MigrateError, Migration, Phase},
 };
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use photon_up::backends::{Backends, Cluster};
 use tokio::time::sleep;
 
@@ -35,8 +35,10 @@ pub(super) async fn run(clusters: &Clusters, yes: bool) -> Result<()> {
             report(&format!("{}: skipped, because it does not use this context's ChainFire", service.name))?;
             continue;
         }
-        let checked = Box::pin(needs_migration(clusters, service, backend)).await;
-        if checked.with_context(|| format!("{} cannot be migrated, and nothing was changed", service.name))? {
+        let is_needed = Box::pin(needs_migration(clusters, service, backend)).await;
+        if is_needed
+            .with_context(|| format!("{} cannot be migrated, and nothing was changed", service.name))?
+        {
             services.push((service, backend));
         } else {
             report(&format!("{}: already in FlareDB", service.name))?;
@@ -45,7 +47,11 @@ pub(super) async fn run(clusters: &Clusters, yes: bool) -> Result<()> {
     if services.is_empty() {
         return Ok(());
     }
-    confirm("This moves the services' records to FlareDB, and deletes them in ChainFire.", yes, Alone::Done)?;
+    confirm(
+        "This moves the services' records to FlareDB, and deletes them in ChainFire.",
+        yes,
+        NonInteractive::Done,
+    )?;
     for (service, backend) in services {
         let name = service.name;
         remark(&format!("migrating {name}"));
@@ -70,7 +76,9 @@ pub(super) async fn run(clusters: &Clusters, yes: bool) -> Result<()> {
 async fn needs_migration(clusters: &Clusters, service: Namespace, backend: Option<Backend>) -> Result<bool> {
     let namespace = describe(&clusters.flaredb()?, service).await?;
     let began_in_flaredb = namespace.is_some_and(|namespace| namespace.r#move.is_none());
-    if began_in_flaredb && backend != Some(Backend::Chainfire) && clusters.chainfire_keys(service).await? == 0
+    if began_in_flaredb
+        && backend != Some(Backend::Chainfire)
+        && clusters.count_chainfire_keys(service).await? == 0
     {
         return Ok(false);
     }
@@ -85,9 +93,9 @@ async fn migrate(migration: &Migration) -> Result<Phase, MigrateError> {
     }
     migration.resume().await?;
     let complete = async {
-        progress::shown(migration, None, wait_for_cutover(migration)).await?;
+        progress::with_progress(migration, None, wait_for_cutover(migration)).await?;
         migration.complete().await?;
-        // The migrator ends by itself, and releases its lock.
+        // The migrator then exits by itself and releases its lock.
         pending().await
     };
     tokio::select! {
@@ -97,7 +105,7 @@ async fn migrate(migration: &Migration) -> Result<Phase, MigrateError> {
 }
 
 async fn wait_for_cutover(migration: &Migration) -> Result<(), MigrateError> {
-    // The migrator meets the same errors, and either waits or reports them.
+    // Errors are ignored here: the migrator sees the same ones, and either retries or reports them.
     while !matches!(migration.phase().await, Ok(Phase::Moved | Phase::Completed)) {
         sleep(POLL_INTERVAL).await;
     }

@@ -36,7 +36,7 @@ pub(crate) struct Options {
     to: StoreArgument,
 }
 
-/// A cluster without endpoints is the context's.
+/// The value of `--from` or `--to`. Without endpoints, the context's cluster is used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum StoreArgument {
     Embedded(PathBuf),
@@ -61,14 +61,17 @@ impl StoreArgument {
             Self::Embedded(dir) => Ok(Store::embedded(dir)),
             Self::FlareDb(endpoints) => {
                 let context = context::load(context_name)?;
-                let endpoints = require(endpoints.as_ref().unwrap_or(&context.flaredb_endpoints), "flaredb")?;
+                let endpoints =
+                    require_endpoints(endpoints.as_ref().unwrap_or(&context.flaredb_endpoints), "flaredb")?;
                 let client = Credentials::read(&context)?.flaredb(endpoints.clone(), timeout)?;
                 Ok(Store::flaredb(client, endpoints))
             }
             Self::ChainFire(endpoints) => {
                 let context = context::load(context_name)?;
-                let endpoints =
-                    require(endpoints.as_ref().unwrap_or(&context.chainfire_endpoints), "chainfire")?;
+                let endpoints = require_endpoints(
+                    endpoints.as_ref().unwrap_or(&context.chainfire_endpoints),
+                    "chainfire",
+                )?;
                 let client = Credentials::read(&context)?.chainfire(endpoints.clone(), timeout)?;
                 Ok(Store::chainfire(client, endpoints))
             }
@@ -76,7 +79,7 @@ impl StoreArgument {
     }
 }
 
-fn require(endpoints: &[String], backend: &str) -> Result<Vec<String>, Misuse> {
+fn require_endpoints(endpoints: &[String], backend: &str) -> Result<Vec<String>, Misuse> {
     if endpoints.is_empty() {
         return Err(Misuse(format!("the context has no {backend}; name its nodes as {backend}:URL,URL")));
     }
@@ -117,7 +120,7 @@ pub(crate) async fn run(
         let context = context::load(context_name)?;
         Box::pin(ensure_idle(&context, namespace, timeout)).await?;
     }
-    let settings = settings(target.location());
+    let settings = metadata_section(target.location());
     let copy = OfflineCopy::new(namespace, source, target).observed(show_progress);
     let digest = Box::pin(copy.run()).await?;
     output.row(&CopyRow {
@@ -156,7 +159,7 @@ async fn ensure_idle(context: &Context, namespace: Namespace, timeout: Duration)
     let target = (credentials.flaredb(flaredb.clone(), timeout)?, flaredb.clone());
     match Migration::new(namespace, source, target).phase().await {
         Ok(Phase::Moved) => Err(CopyError::Migrating.into()),
-        // The copy itself judges every other state.
+        // `OfflineCopy` checks all other states.
         _ => Ok(()),
     }
 }
@@ -170,7 +173,7 @@ fn show_progress(step: Step, moment: Moment) {
     }
 }
 
-fn settings(target: &Location) -> String {
+fn metadata_section(target: &Location) -> String {
     let address = match target.backend {
         Backend::Embedded => format!("data_dir = {}", json!(target.endpoints.concat())),
         Backend::Flaredb | Backend::Chainfire => format!("endpoints = {}", json!(target.endpoints)),

@@ -1,4 +1,5 @@
-//! Migration progress for the terminal, status queries and Prometheus. All derive from [`Status`], which any process can read.
+//! Migration progress for the terminal, status queries and Prometheus. All derive from [`Status`], which any
+//! process can read.
 
 use std::{fs, io::IsTerminal as _, path::Path, time::Duration};
 
@@ -11,10 +12,9 @@ use tokio::time::sleep;
 
 use crate::output::{Row, remark};
 
-/// How often a move under way is looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Marks of a bar in a table.
-const MARKS: u64 = 10;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The width of the progress bar in a table cell, in characters.
+const BAR_WIDTH: u64 = 10;
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
@@ -26,31 +26,31 @@ impl Row for StatusRow {
 
     fn cells(&self) -> Vec<String> {
         let Status { service, phase, paused, source_records, target_records, report, left_ms, .. } = &self.0;
-        let of_report = |cell: fn(&Report) -> String| report.as_ref().map_or_else(|| "-".to_owned(), cell);
+        let report_cell = |cell: fn(&Report) -> String| report.as_ref().map_or_else(|| "-".to_owned(), cell);
         vec![
             service.clone(),
             if *paused { format!("{phase}, paused") } else { phase.to_string() },
             percent(&self.0).map_or_else(|| "-".to_owned(), bar),
             source_records.to_string(),
             target_records.to_string(),
-            of_report(|report| report.records_per_s.to_string()),
-            of_report(lag),
+            report_cell(|report| report.records_per_s.to_string()),
+            report_cell(lag),
             left_ms.map_or_else(|| "-".to_owned(), seconds),
-            of_report(|report| report.by.clone()),
+            report_cell(|report| report.by.clone()),
         ]
     }
 }
 
-/// How much is copied, while records are.
+/// Returns the percentage of records copied, or `None` outside the copy phase.
 fn percent(status: &Status) -> Option<u64> {
     let Status { phase, source_records, target_records, .. } = status;
-    let all = (*source_records).max(1);
-    (*phase == Phase::Copying).then(|| 100 * target_records.min(&all) / all)
+    let total = (*source_records).max(1);
+    (*phase == Phase::Copying).then(|| 100 * target_records.min(&total) / total)
 }
 
 fn bar(percent: u64) -> String {
-    let mark = |at: u64| if at * 100 < percent * MARKS { '#' } else { '.' };
-    format!("{} {percent} %", (0..MARKS).map(mark).collect::<String>())
+    let mark = |position: u64| if position * 100 < percent * BAR_WIDTH { '#' } else { '.' };
+    format!("{} {percent} %", (0..BAR_WIDTH).map(mark).collect::<String>())
 }
 
 fn lag(report: &Report) -> String {
@@ -61,87 +61,87 @@ fn seconds(ms: u64) -> String {
     format!("{:.1} s", Duration::from_millis(ms).as_secs_f64())
 }
 
-/// Shows how far a move is until some work on it has ended.
-pub(super) async fn shown<T>(
+/// Runs `work` while showing the migration's progress and updating the metrics file, if any.
+pub(super) async fn with_progress<T>(
     migration: &Migration,
     metrics: Option<&Path>,
     work: impl Future<Output = Result<T, MigrateError>>,
 ) -> Result<T, MigrateError> {
-    let mut screen = Screen::new();
+    let mut display = ProgressDisplay::new();
     let show = async {
         loop {
             match migration.status().await {
                 Ok(status) => {
-                    screen.show(&status);
-                    if let Some(Err(error)) = metrics.map(|file| write(file, &status)) {
+                    display.show(&status);
+                    if let Some(Err(error)) = metrics.map(|file| write_metrics(file, &status)) {
                         remark(&format!("the metrics cannot be written: {error}"));
                     }
                 }
-                Err(error) if error.is_passing() => {
-                    screen.wait(format!("waiting: {}; see photon status", chain(&error)));
+                Err(error) if error.is_transient() => {
+                    display.show_waiting(format!("waiting: {}; see photon status", chain(&error)));
                 }
-                // It ends the work as well, which says so.
+                // A permanent error also fails `work`, which reports it.
                 Err(_) => {}
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
-        done = Box::pin(work) => done,
+        result = Box::pin(work) => result,
         never = show => never,
     }
 }
 
-/// A bar on a terminal, and lines elsewhere.
-struct Screen {
+/// Shows a progress bar on a terminal, and progress lines otherwise.
+struct ProgressDisplay {
     bar: Option<ProgressBar>,
-    /// What the last line was about.
-    told: Option<(Phase, bool, Option<u64>)>,
-    /// What was waited for last.
-    waits: String,
+    /// The phase, paused flag and tenths copied when the last line was printed.
+    last_state: Option<(Phase, bool, Option<u64>)>,
+    /// The last waiting message, so that it is not repeated.
+    last_wait_message: String,
 }
 
-impl Screen {
-    fn new() -> Screen {
+impl ProgressDisplay {
+    fn new() -> ProgressDisplay {
         let bar = std::io::stderr().is_terminal().then(|| ProgressBar::new(0));
         let style = ProgressStyle::with_template("{spinner} {wide_bar} {pos}/{len}\n{msg}");
         if let (Some(bar), Ok(style)) = (&bar, style) {
             bar.set_style(style);
             bar.enable_steady_tick(Duration::from_millis(120));
         }
-        Screen { bar, told: None, waits: String::new() }
+        ProgressDisplay { bar, last_state: None, last_wait_message: String::new() }
     }
 
-    fn wait(&mut self, words: String) {
-        self.told = None;
+    fn show_waiting(&mut self, message: String) {
+        self.last_state = None;
         match &self.bar {
-            Some(bar) => bar.set_message(words),
-            None if self.waits == words => {}
+            Some(bar) => bar.set_message(message),
+            None if self.last_wait_message == message => {}
             None => {
-                remark(&words);
-                self.waits = words;
+                remark(&message);
+                self.last_wait_message = message;
             }
         }
     }
 
     fn show(&mut self, status: &Status) {
-        self.waits.clear();
+        self.last_wait_message.clear();
         if let Some(bar) = &self.bar {
             bar.set_length(status.source_records);
             bar.set_position(status.target_records.min(status.source_records));
-            bar.set_message(words(status));
+            bar.set_message(status_message(status));
             return;
         }
-        // One line for each tenth that is copied.
-        let now = Some((status.phase, status.paused, percent(status).map(|percent| percent / 10)));
-        if self.told != now {
-            remark(&words(status));
-            self.told = now;
+        // Print one line per 10 % copied.
+        let state = Some((status.phase, status.paused, percent(status).map(|percent| percent / 10)));
+        if self.last_state != state {
+            remark(&status_message(status));
+            self.last_state = state;
         }
     }
 }
 
-fn words(status: &Status) -> String {
+fn status_message(status: &Status) -> String {
     let Status { service, phase, paused, source_records, target_records, report, left_ms, .. } = status;
     match phase {
         Phase::Untouched => format!("{source_records} records to copy"),
@@ -163,27 +163,27 @@ fn words(status: &Status) -> String {
     }
 }
 
-/// Replaces a file of metrics, so that nobody reads half of one.
-fn write(file: &Path, status: &Status) -> std::io::Result<()> {
-    let new = file.with_extension("new");
-    fs::write(&new, metrics(status).map_err(std::io::Error::other)?)?;
-    fs::rename(new, file)
+/// Replaces the metrics file atomically, so that a collector never reads a partial one.
+fn write_metrics(file: &Path, status: &Status) -> std::io::Result<()> {
+    let temp_file = file.with_extension("new");
+    fs::write(&temp_file, encode_metrics(status).map_err(std::io::Error::other)?)?;
+    fs::rename(temp_file, file)
 }
 
-fn metrics(status: &Status) -> Result<String, std::fmt::Error> {
+fn encode_metrics(status: &Status) -> Result<String, std::fmt::Error> {
     let labels = [("service", status.service.clone()), ("phase", status.phase.to_string())];
     let labels = labels.map(|(name, value)| (name.into(), value.into()));
     let mut registry = Registry::with_prefix_and_labels("photon_migrate", labels.into_iter());
     let mut gauge =
-        |name: &str, help: &str, figure: u64| registry.register(name, help, ConstGauge::new(figure));
+        |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(value));
     gauge("source_records", "Records in ChainFire", status.source_records);
     gauge("target_records", "Records in FlareDB", status.target_records);
-    gauge("paused", "1 while the move is paused", status.paused.into());
+    gauge("paused", "1 while the migration is paused", status.paused.into());
     gauge("left_ms", "Estimated remaining copy time", status.left_ms.unwrap_or(0));
     if let Some(report) = &status.report {
         gauge("records_per_second", "Records copied per second", report.records_per_s);
-        gauge("lag_revisions", "Revisions by which the following cluster lags", report.lag_revisions);
-        gauge("lag_ms", "Time for which the following cluster has lagged", report.lag_ms);
+        gauge("lag_revisions", "Replication lag between the clusters, in revisions", report.lag_revisions);
+        gauge("lag_ms", "Replication lag between the clusters, in milliseconds", report.lag_ms);
         gauge(
             "pace_percent",
             "The share of time that the migration spends copying",
@@ -220,13 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn people_and_prometheus_are_told_the_same() {
+    fn status_renders_as_line_row_and_metrics() {
         let line = "copied 25 of 100; 50 a second, 1.5 s left; behind: 3 revisions, 40 ms";
-        assert_eq!(words(&status()), line);
+        assert_eq!(status_message(&status()), line);
         let row =
             "flashdns  copying  ###....... 25 %  100  25  50  3 revisions, 40 ms  1.5 s  process 7 on db1";
         assert_eq!(StatusRow(status()).cells().join("  "), row);
-        let metrics = metrics(&status()).unwrap();
+        let metrics = encode_metrics(&status()).unwrap();
         let lag = r#"photon_migrate_lag_revisions{service="flashdns",phase="copying"} 3"#;
         assert!(metrics.lines().any(|line| line == lag), "{metrics}");
     }

@@ -7,8 +7,9 @@ use prismnet_proto::v1::{AccessException, AccessPolicy, GetAccessPolicyRequest, 
 use serde::Serialize;
 
 use super::{
-    Session, answer,
+    Session,
     change::Wait,
+    check_response,
     rule::{self, Traffic},
 };
 
@@ -23,7 +24,8 @@ pub(super) const EXAMPLES: &str = "Examples:
 pub(super) enum Command {
     /// Show the closed destinations and the exceptions.
     Show,
-    /// Close the nodes and their other networks, except for load balancers, DNS and S3. Cuts off existing connections.
+    /// Close the nodes and their other networks, except for load balancers, DNS and S3. Cuts off existing
+    /// connections.
     Close(Wait),
     /// Let guests reach the nodes and their other networks.
     Open(Wait),
@@ -60,7 +62,7 @@ pub(super) struct Prefix {
 }
 
 impl Exception {
-    fn message(&self, session: &Session) -> AccessException {
+    fn to_proto(&self, session: &Session) -> AccessException {
         AccessException {
             destination: self.destination.clone(),
             protocol: self.traffic.protocol,
@@ -114,7 +116,7 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
     let wait = match &command {
         Command::Show => {
             let response = client.get_access_policy(session.request(GetAccessPolicyRequest {})).await;
-            let policy = answer(response, || "the access policy cannot be shown".to_owned())?;
+            let policy = check_response(response, || "the access policy cannot be shown".to_owned())?;
             return Ok(session.output.rows(&rows(policy))?);
         }
         Command::Close(wait) | Command::Open(wait) => {
@@ -122,11 +124,11 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
             wait
         }
         Command::Allow(exception) => {
-            request.add_exceptions.push(exception.message(session));
+            request.add_exceptions.push(exception.to_proto(session));
             &exception.wait
         }
         Command::Disallow(exception) => {
-            request.remove_exceptions.push(exception.message(session));
+            request.remove_exceptions.push(exception.to_proto(session));
             &exception.wait
         }
         Command::Block(Prefix { prefix, wait }) => {
@@ -139,7 +141,7 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
         }
     };
     let response = client.update_access_policy(session.request(request)).await;
-    let policy = answer(response, || "the access policy was not changed".to_owned())?;
-    session.until_served(policy.version, wait).await?;
+    let policy = check_response(response, || "the access policy was not changed".to_owned())?;
+    session.wait_until_applied(policy.version, wait).await?;
     Ok(session.output.rows(&rows(policy))?)
 }

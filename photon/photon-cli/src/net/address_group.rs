@@ -1,9 +1,9 @@
-//! `photon net address-group`: addresses that rules name together, so that all of them change at once.
+//! `photon net address-group`: named address sets that security group rules can reference.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, Row},
 };
 use prismnet_proto::v1::{
@@ -13,21 +13,22 @@ use prismnet_proto::v1::{
 use serde::Serialize;
 
 use super::{
-    Session, all, answer, called,
-    change::{Terms, Wait},
+    Session,
+    change::{Wait, WriteOptions},
+    check_response, collect_pages, name_or_id,
     names::Names,
     parse,
 };
 use crate::outcome::report;
 
-/// So many addresses are shown in a list.
+/// The maximum number of addresses in a table cell.
 const LISTED_MAX: usize = 4;
 
 /// Subcommands for address groups.
 #[derive(Debug, Subcommand)]
-pub(super) enum AddressGroupVerb {
+pub(super) enum AddressGroupCommand {
     /// Create an address group.
-    Create(Addressed),
+    Create(GroupAddresses),
     /// List address groups.
     List,
     /// Show all addresses of a group.
@@ -36,9 +37,9 @@ pub(super) enum AddressGroupVerb {
         group: String,
     },
     /// Add addresses to a group. Rules that reference the group apply to them too.
-    Add(Addressed),
+    Add(GroupAddresses),
     /// Remove addresses from a group.
-    Remove(Addressed),
+    Remove(GroupAddresses),
     /// Delete an address group that no rule references. Asks for confirmation on a terminal.
     Delete {
         /// Address group name or ID.
@@ -47,13 +48,13 @@ pub(super) enum AddressGroupVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
-/// A group, and some addresses.
+/// Arguments of `create`, `add` and `remove`.
 #[derive(Debug, Args)]
-pub(super) struct Addressed {
+pub(super) struct GroupAddresses {
     /// Group name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     group: String,
@@ -64,7 +65,7 @@ pub(super) struct Addressed {
     wait: Wait,
 }
 
-/// An address group, as the API has it.
+/// An address group, with the API's field names.
 #[derive(Debug, Serialize)]
 struct AddressGroupRow {
     id: String,
@@ -78,7 +79,7 @@ struct AddressGroupRow {
     updated_by: String,
 }
 
-/// One of its addresses.
+/// A table row of `photon net address-group show`.
 #[derive(Debug, Serialize)]
 struct AddressRow {
     address: String,
@@ -104,12 +105,13 @@ impl Row for AddressGroupRow {
     const COLUMNS: &'static [&'static str] = &["ADDRESS GROUP", "ADDRESSES", "DESCRIPTION"];
 
     fn cells(&self) -> Vec<String> {
-        let shown = self.addresses.iter().take(LISTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+        let preview =
+            self.addresses.iter().take(LISTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
         let addresses = match self.addresses.len().saturating_sub(LISTED_MAX) {
-            0 => shown,
-            others => format!("{shown} and {others} more"),
+            0 => preview,
+            omitted => format!("{preview} and {omitted} more"),
         };
-        vec![called(&self.name, &self.id), addresses, self.description.clone()]
+        vec![name_or_id(&self.name, &self.id), addresses, self.description.clone()]
     }
 }
 
@@ -121,76 +123,74 @@ impl Row for AddressRow {
     }
 }
 
-/// Carries out a verb on address groups.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: AddressGroupVerb, session: &Session) -> Result<()> {
-    match verb {
-        AddressGroupVerb::Create(Addressed { group, addresses, wait }) => {
-            let (name, addresses) = (Some(group.clone()), Some(Addresses { addresses }));
+/// Runs a `photon net address-group` subcommand.
+pub(super) async fn run(command: AddressGroupCommand, session: &Session) -> Result<()> {
+    match command {
+        AddressGroupCommand::Create(GroupAddresses { group, addresses, wait }) => {
+            let name = Some(group.clone());
+            let addresses = Some(Addresses { addresses });
             let spec = Some(AddressGroupSpec { name, addresses, ..AddressGroupSpec::default() });
             let request = CreateAddressGroupRequest { project: session.project(), spec };
-            let created =
+            let response =
                 session.client.address_groups().create_address_group(session.request(request)).await;
-            let created = answer(created, || format!("address group {group} was not created"))?;
-            session.until_served(created.version, &wait).await?;
-            Ok(session.output.row(&AddressGroupRow::from(created))?)
+            let address_group =
+                check_response(response, || format!("address group {group} was not created"))?;
+            session.wait_until_applied(address_group.version, &wait).await?;
+            Ok(session.output.row(&AddressGroupRow::from(address_group))?)
         }
-        AddressGroupVerb::List => {
-            let rows: Vec<_> = all_of(session).await?.into_iter().map(AddressGroupRow::from).collect();
+        AddressGroupCommand::List => {
+            let rows: Vec<_> = list_all(session).await?.into_iter().map(AddressGroupRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        AddressGroupVerb::Show { group } => show(&group, session).await,
-        AddressGroupVerb::Add(Addressed { group, addresses, wait }) => {
+        AddressGroupCommand::Show { group } => show(&group, session).await,
+        AddressGroupCommand::Add(GroupAddresses { group, addresses, wait }) => {
             let spec = AddressGroupSpec { added_addresses: addresses, ..AddressGroupSpec::default() };
             update(&group, spec, &wait, session).await
         }
-        AddressGroupVerb::Remove(Addressed { group, addresses, wait }) => {
+        AddressGroupCommand::Remove(GroupAddresses { group, addresses, wait }) => {
             let spec = AddressGroupSpec { removed_addresses: addresses, ..AddressGroupSpec::default() };
             update(&group, spec, &wait, session).await
         }
-        AddressGroupVerb::Delete { group, yes, terms } => {
-            confirm(&format!("This deletes address group {group}."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), terms.if_version);
+        AddressGroupCommand::Delete { group, yes, terms } => {
+            confirm(&format!("This deletes address group {group}."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = terms.if_version;
             let request =
                 DeleteAddressGroupRequest { project, address_group: group.clone(), expected_version };
-            let deleted =
+            let response =
                 session.client.address_groups().delete_address_group(session.request(request)).await;
-            let deleted = answer(deleted, || format!("address group {group} was not deleted"))?;
-            session.until_served(deleted.version, &terms.wait).await?;
+            let response = check_response(response, || format!("address group {group} was not deleted"))?;
+            session.wait_until_applied(response.version, &terms.wait).await?;
             Ok(report(&format!("deleted {group}"))?)
         }
     }
 }
 
-/// The address groups of the project.
-async fn all_of(session: &Session) -> Result<Vec<AddressGroup>> {
-    all(async |page_token| {
+/// Lists the project's address groups.
+async fn list_all(session: &Session) -> Result<Vec<AddressGroup>> {
+    collect_pages(async |page_token| {
         let request = ListAddressGroupsRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.address_groups().list_address_groups(session.request(request)).await;
-        let page = answer(listed, || "the address groups cannot be listed".to_owned())?;
+        let response = session.client.address_groups().list_address_groups(session.request(request)).await;
+        let page = check_response(response, || "the address groups cannot be listed".to_owned())?;
         Ok((page.address_groups, page.next_page_token))
     })
     .await
 }
 
-/// What the address groups are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns address group names by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
+    Ok(list_all(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
 }
 
 async fn show(group: &str, session: &Session) -> Result<()> {
     let request = GetAddressGroupRequest { project: session.project(), address_group: group.to_owned() };
-    let found = session.client.address_groups().get_address_group(session.request(request)).await;
-    let found = answer(found, || format!("address group {group} cannot be shown"))?;
+    let response = session.client.address_groups().get_address_group(session.request(request)).await;
+    let address_group = check_response(response, || format!("address group {group} cannot be shown"))?;
     match session.output {
-        Output::Json => Ok(session.output.row(&AddressGroupRow::from(found))?),
+        Output::Json => Ok(session.output.row(&AddressGroupRow::from(address_group))?),
         Output::Table => {
-            let rows: Vec<_> = found.addresses.into_iter().map(|address| AddressRow { address }).collect();
+            let rows: Vec<_> =
+                address_group.addresses.into_iter().map(|address| AddressRow { address }).collect();
             Ok(session.output.rows(&rows)?)
         }
     }
@@ -203,10 +203,10 @@ async fn update(group: &str, spec: AddressGroupSpec, wait: &Wait, session: &Sess
         spec: Some(spec),
         expected_version: 0,
     };
-    let updated = session.client.address_groups().update_address_group(session.request(request)).await;
-    let updated = answer(updated, || format!("address group {group} was not changed"))?;
-    session.until_served(updated.version, wait).await?;
-    Ok(session.output.row(&AddressGroupRow::from(updated))?)
+    let response = session.client.address_groups().update_address_group(session.request(request)).await;
+    let address_group = check_response(response, || format!("address group {group} was not changed"))?;
+    session.wait_until_applied(address_group.version, wait).await?;
+    Ok(session.output.row(&AddressGroupRow::from(address_group))?)
 }
 
 #[cfg(test)]
@@ -214,12 +214,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_list_is_cut_in_tables() {
-        let shown = |count: u8| {
+    fn long_address_list_is_truncated() {
+        let address_cell = |count: u8| {
             let addresses = (1..=count).map(|last| format!("192.0.2.{last}")).collect();
             AddressGroupRow::from(AddressGroup { addresses, ..AddressGroup::default() }).cells()[1].clone()
         };
-        assert_eq!(shown(2), "192.0.2.1, 192.0.2.2");
-        assert!(shown(9).ends_with("192.0.2.4 and 5 more"));
+        assert_eq!(address_cell(2), "192.0.2.1, 192.0.2.2");
+        assert!(address_cell(9).ends_with("192.0.2.4 and 5 more"));
     }
 }

@@ -1,21 +1,22 @@
-//! Converts arguments to PrismNET's API types.
+//! Translates PrismNET's error messages into the CLI's terms, and implements the shared service traits for
+//! its client.
 
 use prismnet_proto::v1::AwaitVersionRequest;
 use tonic::{Request, Status};
 
 use crate::{
     connect::PrismNet,
-    service::{Follows, Service, Translation},
+    service::{Service, Translation, VersionedService},
 };
 
-pub(super) const WORDS: Translation = Translation {
-    verb: "net",
+pub(super) const TRANSLATION: Translation = Translation {
+    subcommand: "net",
     fields: &FIELDS,
-    measures: &["physical_network", "port_security_enabled"],
-    lists: &LISTS,
+    referenced_fields: &["physical_network", "port_security_enabled"],
+    list_hints: &LIST_HINTS,
 };
 
-/// The API's fields, and what is typed for them.
+/// Maps each API field to the corresponding CLI option or argument.
 const FIELDS: [(&str, &str); 40] = [
     ("nat", "--nat"),
     ("expected_version", "--if-version"),
@@ -39,7 +40,7 @@ const FIELDS: [(&str, &str); 40] = [
     ("next_hop", "--route"),
     ("ipv6_mode", "--ipv6-mode"),
     ("fixed_ips", "--address"),
-    // Of a port, or one that it may send from; or of an address group.
+    // A port's fixed or allowed address, or the addresses of an address group.
     ("address", "address"),
     ("addresses", "addresses"),
     ("removed_addresses", "addresses"),
@@ -48,13 +49,13 @@ const FIELDS: [(&str, &str); 40] = [
     ("allowed_addresses", "--allow-address"),
     ("port_security_enabled", "--port-security"),
     ("dns_name", "--dns-name"),
-    // Of a binding.
+    // Fields of a port binding.
     ("machine", "--machine"),
     ("path", "--namespace"),
     ("interface", "--interface"),
     ("device", "--tap"),
     ("user", "--user"),
-    // Of a rule.
+    // Fields of a security group rule.
     ("port_range_min", "ports"),
     ("port_range_max", "ports"),
     ("external_network", "--external"),
@@ -62,8 +63,8 @@ const FIELDS: [(&str, &str); 40] = [
     ("snat", "--snat"),
 ];
 
-/// How PrismNET begins to say that something is not there, and the command that shows what is.
-const LISTS: [(&str, &str); 10] = [
+/// Maps the prefix of each not-found message to the command that lists that resource.
+const LIST_HINTS: [(&str, &str); 10] = [
     ("there is no project", "photon project list"),
     ("there is no subnet", "photon net subnet list"),
     ("there is no port", "photon net port list"),
@@ -73,23 +74,23 @@ const LISTS: [(&str, &str); 10] = [
     ("there is no router", "photon net router list"),
     ("there is no floating IP", "photon net floating-ip list"),
     ("there is no node", "photon net machine list"),
-    // A network, or something that only newer versions have.
+    // Fallback for networks, and for resource kinds added by newer servers.
     ("", "photon net list"),
 ];
 
 impl Service for PrismNet {
-    const WORDS: Translation = WORDS;
+    const TRANSLATION: Translation = TRANSLATION;
 
     fn request<T>(&self, message: T) -> Request<T> {
-        // That of the client itself.
+        // Calls the inherent method, so this does not recurse.
         Self::request(self, message)
     }
 }
 
-impl Follows for PrismNet {
-    async fn behind(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status> {
+impl VersionedService for PrismNet {
+    async fn lagging_nodes(&self, version: u64, wait_ms: u32) -> Result<Vec<String>, Status> {
         let request = self.request(AwaitVersionRequest { version, wait_ms });
-        Ok(self.machines().await_version(request).await?.into_inner().waiting_for)
+        Ok(self.nodes().await_version(request).await?.into_inner().waiting_for)
     }
 }
 
@@ -98,18 +99,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_is_not_there_nobody_looks_for_it_in_dns() {
-        let told = |message: &str| WORDS.explain(Status::not_found(message)).message().to_owned();
-        assert_eq!(told("there is no port \"wbe\""), "there is no port \"wbe\"; see photon net port list");
-        assert_eq!(told("there is no external network"), "there is no external network; see photon net list");
+    fn not_found_always_suggests_a_net_command() {
+        let translate = |message: &str| TRANSLATION.explain(Status::not_found(message)).message().to_owned();
+        assert_eq!(
+            translate("there is no port \"wbe\""),
+            "there is no port \"wbe\"; see photon net port list"
+        );
+        assert_eq!(
+            translate("there is no external network"),
+            "there is no external network; see photon net list"
+        );
     }
 
     #[test]
-    fn refusals_name_what_was_typed() {
-        let refused = Status::invalid_argument(
+    fn errors_name_cli_options() {
+        let status = Status::invalid_argument(
             "vlan_id: 7 is not accepted; accepted: nothing without physical_network",
         );
-        let told = WORDS.explain(refused);
-        assert_eq!(told.message(), "--vlan: 7 is not accepted; accepted: nothing without --physical");
+        let translated = TRANSLATION.explain(status);
+        assert_eq!(translated.message(), "--vlan: 7 is not accepted; accepted: nothing without --physical");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use photon_runtime::{
-    operator::told,
+    operator::with_progress,
     output::{Output, Row, line},
 };
 use prismnet_proto::v1::{
@@ -14,7 +14,7 @@ use prismnet_proto::v1::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::{Session, Unserved, answer};
+use super::{NotApplied, Session, check_response};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon net encryption on
@@ -73,14 +73,14 @@ pub(super) async fn run(command: Command, session: &Session) -> Result<()> {
 
 async fn get(session: &Session) -> Result<EncryptionStatus> {
     let response = session.client.encryption().get_encryption(session.request(GetEncryptionRequest {})).await;
-    answer(response, || "the state of encryption is unknown".to_owned())
+    check_response(response, || "the state of encryption is unknown".to_owned())
 }
 
 async fn set(enabled: bool, port: Option<u16>, session: &Session) -> Result<EncryptionStatus> {
     let request = SetEncryptionRequest { enabled: Some(enabled), port: port.map_or(0, u32::from) };
     let response = session.client.encryption().set_encryption(session.request(request)).await;
-    answer(response, || "could not change encryption".to_owned())?;
-    told(wait_until_applied(enabled, session), || "waiting for the nodes".to_owned()).await
+    check_response(response, || "could not change encryption".to_owned())?;
+    with_progress(wait_until_applied(enabled, session), || "waiting for the nodes".to_owned()).await
 }
 
 async fn wait_until_applied(enabled: bool, session: &Session) -> Result<EncryptionStatus> {
@@ -101,7 +101,7 @@ async fn wait_until_applied(enabled: bool, session: &Session) -> Result<Encrypti
         if Instant::now() >= deadline {
             let message =
                 format!("the setting is stored, but not in effect everywhere: {}", problems.join("; "));
-            return Err(Unserved(message).into());
+            return Err(NotApplied(message).into());
         }
         sleep(POLL_INTERVAL).await;
     }

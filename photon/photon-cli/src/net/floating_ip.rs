@@ -1,9 +1,9 @@
-//! `photon net floating-ip`: outside addresses that move between ports.
+//! `photon net floating-ip`: external addresses that can move between ports.
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use prismnet_proto::v1::{
@@ -14,15 +14,15 @@ use serde::Serialize;
 use tonic::{Response, Status};
 
 use super::{
-    Session, all, answer,
-    change::{Terms, Wait},
-    network, parse, port,
+    Session,
+    change::{Wait, WriteOptions},
+    check_response, collect_pages, network, parse, port,
 };
 use crate::outcome::report;
 
 /// Subcommands for floating IPs.
 #[derive(Debug, Subcommand)]
-pub(super) enum FloatingIpVerb {
+pub(super) enum FloatingIpCommand {
     /// Allocate a floating IP from an external network.
     Create(Create),
     /// List floating IPs.
@@ -53,7 +53,7 @@ pub(super) enum FloatingIpVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -85,18 +85,18 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// A floating IP, as the API has it.
+/// A floating IP, with the API's field names.
 #[derive(Debug, Serialize)]
 struct FloatingIpRow {
     id: String,
     project_id: String,
     address: String,
     external_network_id: String,
-    /// What that is called, for people.
+    /// The external network's display name, for the table only.
     #[serde(skip)]
     network: String,
     port_id: String,
-    /// What the port is called, for people.
+    /// The port's display name, for the table only.
     #[serde(skip)]
     port: String,
     fixed_address: String,
@@ -123,14 +123,11 @@ impl Row for FloatingIpRow {
     }
 }
 
-/// Carries out a verb on floating IPs.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
+/// Runs a `photon net floating-ip` subcommand.
+pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result<()> {
     let mut floating_ips = session.client.floating_ips();
-    match verb {
-        FloatingIpVerb::Create(Create { external, port, address, dns_name, description, wait }) => {
+    match command {
+        FloatingIpCommand::Create(Create { external, port, address, dns_name, description, wait }) => {
             let spec = FloatingIpSpec {
                 external_network: external,
                 address,
@@ -140,41 +137,40 @@ pub(super) async fn run(verb: FloatingIpVerb, session: &Session) -> Result<()> {
                 ..FloatingIpSpec::default()
             };
             let request = CreateFloatingIpRequest { project: session.project(), spec: Some(spec) };
-            let created = floating_ips.create_floating_ip(session.request(request)).await;
-            let is_apart =
-                created.as_ref().is_err_and(|status| status.message().contains("connect it first"));
-            let created = answer(created, || match is_apart {
+            let response = floating_ips.create_floating_ip(session.request(request)).await;
+            let needs_router =
+                response.as_ref().is_err_and(|status| status.message().contains("connect it first"));
+            let floating_ip = check_response(response, || match needs_router {
                 true => {
-                    let words = ["router", "create", "NAME", "--subnet", "SUBNET", "--external", "NETWORK"];
-                    format!("no floating IP can be created without a router: {}", session.command(&words))
+                    let args = ["router", "create", "NAME", "--subnet", "SUBNET", "--external", "NETWORK"];
+                    format!("no floating IP can be created without a router: {}", session.command(&args))
                 }
                 false => "the floating IP was not created".to_owned(),
             })?;
-            show(created, &wait, session).await
+            show(floating_ip, &wait, session).await
         }
-        FloatingIpVerb::List => Ok(session.output.rows(&rows(all_of(session).await?, session).await?)?),
-        FloatingIpVerb::Move { address, port, wait } => {
-            let moved =
-                update(&address, FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() }, session)
-                    .await;
-            show(answer(moved, || format!("{address} was not changed"))?, &wait, session).await
+        FloatingIpCommand::List => {
+            let rows = rows(list_all(session).await?, session).await?;
+            Ok(session.output.rows(&rows)?)
         }
-        FloatingIpVerb::Name { address, dns_name, wait } => {
-            let named = update(
-                &address,
-                FloatingIpSpec { dns_name: Some(dns_name), ..FloatingIpSpec::default() },
-                session,
-            )
-            .await;
-            show(answer(named, || format!("{address} was not changed"))?, &wait, session).await
+        FloatingIpCommand::Move { address, port, wait } => {
+            let spec = FloatingIpSpec { port: Some(port), ..FloatingIpSpec::default() };
+            let response = update(&address, spec, session).await;
+            show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
         }
-        FloatingIpVerb::Release { address, yes, terms } => {
-            confirm(&format!("This releases {address}, and others may get it."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), terms.if_version);
+        FloatingIpCommand::Name { address, dns_name, wait } => {
+            let spec = FloatingIpSpec { dns_name: Some(dns_name), ..FloatingIpSpec::default() };
+            let response = update(&address, spec, session).await;
+            show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
+        }
+        FloatingIpCommand::Release { address, yes, terms } => {
+            confirm(&format!("This releases {address}, and others may get it."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = terms.if_version;
             let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };
-            let released = floating_ips.delete_floating_ip(session.request(request)).await;
-            let released = answer(released, || format!("{address} was not released"))?;
-            session.until_served(released.version, &terms.wait).await?;
+            let response = floating_ips.delete_floating_ip(session.request(request)).await;
+            let response = check_response(response, || format!("{address} was not released"))?;
+            session.wait_until_applied(response.version, &terms.wait).await?;
             Ok(report(&format!("released {address}"))?)
         }
     }
@@ -194,26 +190,24 @@ async fn update(
     session.client.floating_ips().update_floating_ip(session.request(request)).await
 }
 
-/// The floating IPs of the project.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session) -> Result<Vec<FloatingIp>> {
-    all(async |page_token| {
+/// Lists the project's floating IPs.
+pub(super) async fn list_all(session: &Session) -> Result<Vec<FloatingIp>> {
+    collect_pages(async |page_token| {
         let request = ListFloatingIpsRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.floating_ips().list_floating_ips(session.request(request)).await;
-        let page = answer(listed, || "the floating IPs cannot be listed".to_owned())?;
+        let response = session.client.floating_ips().list_floating_ips(session.request(request)).await;
+        let page = check_response(response, || "the floating IPs cannot be listed".to_owned())?;
         Ok((page.floating_ips, page.next_page_token))
     })
     .await
 }
 
-/// Rows with the names of networks and ports.
+/// Converts floating IPs to rows, resolving network and port names.
 async fn rows(floating_ips: Vec<FloatingIp>, session: &Session) -> Result<Vec<FloatingIpRow>> {
-    let (networks, ports) = (network::names(session).await?, port::names(session).await?);
+    let networks = network::names(session).await?;
+    let ports = port::names(session).await?;
     let row = |floating_ip: FloatingIp| FloatingIpRow {
-        network: networks.of(&floating_ip.external_network_id),
-        port: ports.of(&floating_ip.port_id),
+        network: networks.name_or_id(&floating_ip.external_network_id),
+        port: ports.name_or_id(&floating_ip.port_id),
         id: floating_ip.id,
         project_id: floating_ip.project_id,
         address: floating_ip.address,
@@ -231,9 +225,9 @@ async fn rows(floating_ips: Vec<FloatingIp>, session: &Session) -> Result<Vec<Fl
     Ok(floating_ips.into_iter().map(row).collect())
 }
 
-/// Shows a floating IP once all machines work by a change.
+/// Waits until all nodes have applied a change to a floating IP, then prints it.
 async fn show(floating_ip: FloatingIp, wait: &Wait, session: &Session) -> Result<()> {
-    session.until_served(floating_ip.version, wait).await?;
+    session.wait_until_applied(floating_ip.version, wait).await?;
     let rows = rows(vec![floating_ip], session).await?;
     rows.iter().try_for_each(|row| Ok(session.output.row(row)?))
 }

@@ -1,4 +1,4 @@
-//! `photon net flows`: which flows ports have had, and what was refused.
+//! `photon net flows`: flow logs of allowed and denied traffic.
 
 use std::{
     collections::BTreeMap,
@@ -12,19 +12,19 @@ use prismnet_proto::v1::{FlowRecord, ListFlowsRequest, ListFlowsResponse};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{Session, answer, names::Names, port, span};
-use crate::dns::display::utc;
+use super::{Session, check_response, names::Names, parse_duration, port};
+use crate::dns::display::format_utc;
 
-/// Between two looks at what is new.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The polling interval of `--follow`.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Which flows are shown.
+/// Arguments of `photon net flows`.
 #[derive(Debug, Args)]
 pub(super) struct Flows {
     /// Filter by port name or ID.
     port: Option<String>,
     /// How far back to look, e.g. 30s, 10m, 2h or 7d.
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
     since: Duration,
     /// Show only denied traffic.
     #[arg(long)]
@@ -34,7 +34,7 @@ pub(super) struct Flows {
     follow: bool,
 }
 
-/// A flow, as the API has it.
+/// A flow record, with the API's field names.
 #[derive(Debug, Serialize)]
 struct FlowRow {
     machine: String,
@@ -45,7 +45,7 @@ struct FlowRow {
     project_id: String,
     network_id: String,
     port_id: String,
-    /// For people.
+    /// The port's display name, for the table only.
     #[serde(skip)]
     port: String,
     is_sent: bool,
@@ -66,7 +66,7 @@ impl FlowRow {
     fn new(record: FlowRecord, ports: &Names) -> Self {
         Self {
             event: record.event().as_str_name().trim_start_matches("FLOW_EVENT_"),
-            port: ports.of(&record.port_id),
+            port: ports.name_or_id(&record.port_id),
             machine: record.machine,
             unix_ms: record.unix_ms,
             flow_id: record.flow_id,
@@ -89,8 +89,8 @@ impl FlowRow {
         }
     }
 
-    /// The other end, and what is sent.
-    fn other(&self) -> String {
+    /// Formats the protocol, direction and remote address, e.g. `tcp:443 from 10.0.0.6`.
+    fn summary(&self) -> String {
         let Some(protocol) = self.protocol else { return "several".to_owned() };
         let service = if self.is_sent { self.remote_port } else { self.local_port };
         let traffic = match protocol {
@@ -100,8 +100,8 @@ impl FlowRow {
             58 => "icmpv6".to_owned(),
             other => other.to_string(),
         };
-        let way = if self.is_sent { "to" } else { "from" };
-        format!("{traffic} {way} {}", self.remote_address)
+        let direction = if self.is_sent { "to" } else { "from" };
+        format!("{traffic} {direction} {}", self.remote_address)
     }
 
     fn state(&self) -> String {
@@ -115,10 +115,10 @@ impl Row for FlowRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            utc(self.began_unix_ms),
+            format_utc(self.began_unix_ms),
             self.port.clone(),
             self.local_address.clone(),
-            self.other(),
+            self.summary(),
             self.state(),
             (self.sent_packets + self.received_packets).to_string(),
             (self.sent_bytes + self.received_bytes).to_string(),
@@ -127,71 +127,70 @@ impl Row for FlowRow {
     }
 }
 
-/// Each flow once, as it was at last, in the order in which they began.
-fn merged(records: Vec<FlowRecord>) -> Vec<FlowRecord> {
+/// Keeps the latest record of each flow, sorted by start time.
+fn latest_per_flow(records: Vec<FlowRecord>) -> Vec<FlowRecord> {
     let mut flows = BTreeMap::new();
     for record in records {
-        let ends = (record.local_port, record.remote_address.clone(), record.remote_port, record.protocol);
+        let endpoints =
+            (record.local_port, record.remote_address.clone(), record.remote_port, record.protocol);
         let flow = (record.port_id.clone(), record.flow_id.clone(), record.reason.clone());
-        flows.insert((record.machine.clone(), flow, ends), record);
+        flows.insert((record.machine.clone(), flow, endpoints), record);
     }
     let mut flows: Vec<FlowRecord> = flows.into_values().collect();
     flows.sort_by_key(|record| record.began_unix_ms);
     flows
 }
 
-/// Shows flows, and goes on with what is new if that is wanted.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(wanted: Flows, session: &Session) -> Result<()> {
-    let Flows { port, since, refused, follow } = wanted;
+/// Prints flows and, with `--follow`, keeps polling for new ones.
+pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
+    let Flows { port, since, refused, follow } = args;
     let ports = port::names(session).await?;
     let mut request = ListFlowsRequest {
         project: session.project(),
         port: port.unwrap_or_default(),
-        since_unix_ms: ago(since),
+        since_unix_ms: unix_ms_ago(since),
         refused,
         ..ListFlowsRequest::default()
     };
     let mut records = Vec::new();
     loop {
-        let ListFlowsResponse { records: more, positions, has_more, lost_records, unanswered } =
-            ask(&request, session).await?;
+        let ListFlowsResponse { records: page, positions, has_more, lost_records, unanswered } =
+            fetch_flows(&request, session).await?;
         request.positions = positions;
         if follow {
-            for record in more {
+            for record in page {
                 session.output.item(&FlowRow::new(record, &ports))?;
             }
         } else {
-            records.extend(more);
+            records.extend(page);
         }
         if has_more {
             continue;
         }
         if follow {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             continue;
         }
-        let rows: Vec<_> = merged(records).into_iter().map(|record| FlowRow::new(record, &ports)).collect();
+        let rows: Vec<_> =
+            latest_per_flow(records).into_iter().map(|record| FlowRow::new(record, &ports)).collect();
         session.output.rows(&rows)?;
         if lost_records > 0 {
             remark(&format!("{lost_records} records of flows are missing, as there were too many at a time"));
         }
-        for machine in unanswered {
-            remark(&format!("node {machine} did not return its flows"));
+        for node in unanswered {
+            remark(&format!("node {node} did not return its flows"));
         }
         return Ok(());
     }
 }
 
-async fn ask(request: &ListFlowsRequest, session: &Session) -> Result<ListFlowsResponse> {
-    let listed = session.client.explanations().list_flows(session.request(request.clone())).await;
-    answer(listed, || "the flows cannot be listed".to_owned())
+async fn fetch_flows(request: &ListFlowsRequest, session: &Session) -> Result<ListFlowsResponse> {
+    let response = session.client.explanations().list_flows(session.request(request.clone())).await;
+    check_response(response, || "the flows cannot be listed".to_owned())
 }
 
-/// So long ago, since 1970.
-fn ago(since: Duration) -> i64 {
+/// Returns the Unix time in milliseconds that lies `since` before now.
+fn unix_ms_ago(since: Duration) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.saturating_sub(since).as_millis()).unwrap_or(i64::MAX)
 }
@@ -217,16 +216,18 @@ mod tests {
     }
 
     #[test]
-    fn flow_is_shown_once_as_it_was_at_last() {
+    fn only_latest_record_of_each_flow_is_shown() {
         let records = vec![
             record(FlowEvent::Began, "b", 7),
             record(FlowEvent::Began, "a", 5),
             record(FlowEvent::Ended, "b", 8),
         ];
-        let rows: Vec<_> =
-            merged(records).into_iter().map(|record| FlowRow::new(record, &Names::default())).collect();
-        let told: Vec<_> = rows.iter().map(|row| (row.flow_id.as_str(), row.state())).collect();
-        assert_eq!(told, [("a", "began".to_owned()), ("b", "ended".to_owned())]);
-        assert_eq!(rows[0].other(), "tcp:443 from 10.0.0.6");
+        let rows: Vec<_> = latest_per_flow(records)
+            .into_iter()
+            .map(|record| FlowRow::new(record, &Names::default()))
+            .collect();
+        let states: Vec<_> = rows.iter().map(|row| (row.flow_id.as_str(), row.state())).collect();
+        assert_eq!(states, [("a", "began".to_owned()), ("b", "ended".to_owned())]);
+        assert_eq!(rows[0].summary(), "tcp:443 from 10.0.0.6");
     }
 }

@@ -1,4 +1,4 @@
-//! `photon net graph`: the project's networks as a picture.
+//! `photon net graph`: draws a project's network topology.
 
 mod cards;
 #[cfg(test)]
@@ -18,12 +18,12 @@ use tonic::Code;
 
 use self::{
     cards::Cards,
-    picture::{Lists, Picture},
+    picture::{ResourceLists, Topology},
 };
-use super::{Session, answer, floating_ip, network, port, router, subnet};
+use super::{Session, check_response, floating_ip, network, port, router, subnet};
 use crate::outcome::report;
 
-/// Where the picture goes.
+/// Arguments of `photon net graph`.
 #[derive(Debug, Args)]
 pub(super) struct Graph {
     /// Write an SVG to this file instead of printing a tree.
@@ -31,12 +31,9 @@ pub(super) struct Graph {
     svg: Option<PathBuf>,
 }
 
-/// Draws the networks of a project; for operators who name none, those of all.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen, and when the file cannot be written.
+/// Draws a project's networks, or those of all projects for an operator who omits `--project`.
 pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
-    let picture = Picture::from(lists(session).await?);
+    let picture = Topology::from(fetch_resources(session).await?);
     let cards = Cards::from(&picture);
     match (svg, session.output) {
         (Some(file), _) => {
@@ -46,35 +43,36 @@ pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
         }
         (None, Output::Json) => Ok(line(&serde_json::to_string_pretty(&picture)?)?),
         (None, Output::Table) if cards.cards.is_empty() => {
-            let next = session.command(&["create", "NAME", "--subnet", "CIDR"]);
-            Ok(line(&format!("there are no networks; create one: {next}"))?)
+            let hint = session.command(&["create", "NAME", "--subnet", "CIDR"]);
+            Ok(line(&format!("there are no networks; create one: {hint}"))?)
         }
         (None, Output::Table) => Ok(line(&tree::draw(&cards.cards))?),
     }
 }
 
-async fn lists(session: &Session) -> Result<Lists> {
-    // Networks of others may lead outside.
-    let everywhere =
+async fn fetch_resources(session: &Session) -> Result<ResourceLists> {
+    // External networks may belong to other projects.
+    let unscoped_session =
         Session { client: session.client.clone(), project: String::new(), output: session.output };
-    let wanted = network::all_of(session, &session.project).await?;
-    let own = wanted.into_iter().filter(|network| !network.shared && !network.external);
-    Ok(Lists {
-        networks: network::all_of(&everywhere, "").await?,
-        subnets: subnet::all_of(&everywhere, "").await?,
-        wanted: own.map(|network| network.id).collect(),
-        ports: port::all_of(session, "").await?,
-        routers: router::all_of(session).await?,
-        floating_ips: floating_ip::all_of(session).await?,
-        machines: machines(session).await?,
+    let project_networks = network::list_all(session, &session.project).await?;
+    let private_networks =
+        project_networks.into_iter().filter(|network| !network.shared && !network.external);
+    Ok(ResourceLists {
+        networks: network::list_all(&unscoped_session, "").await?,
+        subnets: subnet::list_all(&unscoped_session, "").await?,
+        requested_network_ids: private_networks.map(|network| network.id).collect(),
+        ports: port::list_all(session, "").await?,
+        routers: router::list_all(session).await?,
+        floating_ips: floating_ip::list_all(session).await?,
+        nodes: list_nodes(session).await?,
     })
 }
 
-/// The machines; none, if they are not for the caller to know.
-async fn machines(session: &Session) -> Result<Vec<Machine>> {
-    let listed = session.client.machines().list_machines(session.request(ListMachinesRequest {})).await;
-    if listed.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied) {
+/// Lists the nodes. The list is empty if the caller lacks permission.
+async fn list_nodes(session: &Session) -> Result<Vec<Machine>> {
+    let response = session.client.nodes().list_machines(session.request(ListMachinesRequest {})).await;
+    if response.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied) {
         return Ok(Vec::new());
     }
-    Ok(answer(listed, || "the nodes cannot be listed".to_owned())?.machines)
+    Ok(check_response(response, || "the nodes cannot be listed".to_owned())?.machines)
 }

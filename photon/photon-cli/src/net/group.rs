@@ -1,9 +1,9 @@
-//! `photon net group`: who may send what to the ports of a security group, and what they may send.
+//! `photon net group`: manages security groups and their ingress and egress rules.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, Row, line, remark},
 };
 use prismnet_proto::v1::{
@@ -15,16 +15,18 @@ use serde::Serialize;
 use tonic::{Code, Response, Status};
 
 use super::{
-    Session, address_group, after, all, answer, called,
-    change::{Naming, Terms, Wait},
+    Session, address_group,
+    change::{Naming, Wait, WriteOptions},
+    check_response, collect_pages, name_or_id,
     names::Names,
+    partial_success_note,
     rule::{self, Remote, RuleRow, Traffic},
 };
 use crate::outcome::report;
 
 /// Subcommands for security groups.
 #[derive(Debug, Subcommand)]
-pub(super) enum GroupVerb {
+pub(super) enum GroupCommand {
     /// Create a security group. It allows all egress; ingress is limited to replies and what you allow.
     Create(Create),
     /// List security groups.
@@ -41,9 +43,10 @@ pub(super) enum GroupVerb {
         #[command(flatten)]
         naming: Naming,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
-    /// Delete a security group and its rules. It must not be used by a port or referenced by a rule. Asks for confirmation on a terminal.
+    /// Delete a security group and its rules. It must not be used by a port or referenced by a rule. Asks for
+    /// confirmation on a terminal.
     Delete {
         /// Group name or ID.
         group: String,
@@ -51,7 +54,7 @@ pub(super) enum GroupVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
     /// Add ingress or egress rules to a security group.
     Allow(Allow),
@@ -89,11 +92,12 @@ pub(super) struct Create {
 pub(super) struct Allow {
     /// Security group name or ID.
     group: String,
-    /// Traffic to allow: tcp or udp with optional ports (tcp:80, tcp:8000-8100); icmp or icmpv6 with an optional type (icmp:8); all; or a
-    /// protocol number.
+    /// Traffic to allow: tcp or udp with optional ports (tcp:80, tcp:8000-8100); icmp or icmpv6 with an
+    /// optional type (icmp:8); all; or a protocol number.
     #[arg(value_parser = rule::traffic, required = true)]
     traffic: Vec<Traffic>,
-    /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeatable. Default: all.
+    /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeatable. Default:
+    /// all.
     #[arg(long, value_name = "WHOM", value_parser = rule::remote, value_delimiter = ',')]
     from: Vec<Remote>,
     /// Egress destination.
@@ -106,7 +110,7 @@ pub(super) struct Allow {
     wait: Wait,
 }
 
-/// A security group, as the API has it.
+/// Output row for a security group, with the API's field names.
 #[derive(Debug, Serialize)]
 struct GroupRow {
     id: String,
@@ -119,9 +123,9 @@ struct GroupRow {
     updated_by: String,
 }
 
-/// The same with its rules.
+/// JSON output for a security group with its rules.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct GroupDetails {
     security_group: GroupRow,
     rules: Vec<RuleRow>,
 }
@@ -145,55 +149,51 @@ impl Row for GroupRow {
     const COLUMNS: &'static [&'static str] = &["SECURITY GROUP", "PROJECT", "DESCRIPTION"];
 
     fn cells(&self) -> Vec<String> {
-        vec![called(&self.name, &self.id), self.project_id.clone(), self.description.clone()]
+        vec![name_or_id(&self.name, &self.id), self.project_id.clone(), self.description.clone()]
     }
 }
 
-/// Carries out a verb on security groups.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: GroupVerb, session: &Session) -> Result<()> {
-    match verb {
-        GroupVerb::Create(wanted) => create(wanted, session).await,
-        GroupVerb::List => {
-            let rows: Vec<_> = all_of(session).await?.into_iter().map(GroupRow::from).collect();
+/// Runs a `photon net group` subcommand.
+pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> {
+    match command {
+        GroupCommand::Create(args) => create(args, session).await,
+        GroupCommand::List => {
+            let rows: Vec<_> = list_all(session).await?.into_iter().map(GroupRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        GroupVerb::Show { group } => {
+        GroupCommand::Show { group } => {
             let request =
                 GetSecurityGroupRequest { project: session.project(), security_group: group.clone() };
-            let found = session.client.security_groups().get_security_group(session.request(request)).await;
-            show(answer(found, || format!("security group {group} cannot be shown"))?, session).await
+            let response =
+                session.client.security_groups().get_security_group(session.request(request)).await;
+            show(check_response(response, || format!("security group {group} cannot be shown"))?, session)
+                .await
         }
-        GroupVerb::Update { group, naming, terms } => update(&group, naming, &terms, session).await,
-        GroupVerb::Delete { group, yes, terms } => delete(&group, yes, &terms, session).await,
-        GroupVerb::Allow(wanted) => allow(wanted, session).await,
-        GroupVerb::Disallow { rules, wait } => disallow(&rules, &wait, session).await,
+        GroupCommand::Update { group, naming, terms } => update(&group, naming, &terms, session).await,
+        GroupCommand::Delete { group, yes, terms } => delete(&group, yes, &terms, session).await,
+        GroupCommand::Allow(args) => allow(args, session).await,
+        GroupCommand::Disallow { rules, wait } => disallow(&rules, &wait, session).await,
     }
 }
 
-/// The security groups of the project.
-async fn all_of(session: &Session) -> Result<Vec<SecurityGroup>> {
-    all(async |page_token| {
+/// Lists the project's security groups.
+async fn list_all(session: &Session) -> Result<Vec<SecurityGroup>> {
+    collect_pages(async |page_token| {
         let request = ListSecurityGroupsRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.security_groups().list_security_groups(session.request(request)).await;
-        let page = answer(listed, || "the security groups cannot be listed".to_owned())?;
+        let response = session.client.security_groups().list_security_groups(session.request(request)).await;
+        let page = check_response(response, || "the security groups cannot be listed".to_owned())?;
         Ok((page.security_groups, page.next_page_token))
     })
     .await
 }
 
-/// What the security groups are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the names of the project's security groups by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
+    Ok(list_all(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { name, allowed, no_egress, description, wait } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { name, allowed, no_egress, description, wait } = args;
     let request = CreateSecurityGroupRequest {
         project: session.project(),
         spec: Some(SecurityGroupSpec {
@@ -201,44 +201,46 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
             description,
             ..SecurityGroupSpec::default()
         }),
-        rules: rule::specs(Direction::Ingress, &allowed, &[Remote::Everybody]),
+        rules: rule::specs(Direction::Ingress, &allowed, &[Remote::Any]),
         without_egress: no_egress,
     };
-    let created = session.client.security_groups().create_security_group(session.request(request)).await;
-    let created = answer(created, || format!("security group {name} was not created"))?;
-    session.until_served(created.version, &wait).await?;
-    show(created, session).await
+    let response = session.client.security_groups().create_security_group(session.request(request)).await;
+    let group = check_response(response, || format!("security group {name} was not created"))?;
+    session.wait_until_applied(group.version, &wait).await?;
+    show(group, session).await
 }
 
 /// Shows a security group with its rules.
 async fn show(group: SecurityGroup, session: &Session) -> Result<()> {
-    let rules = all(async |page_token| {
-        let (project, security_group) = (session.project(), group.id.clone());
+    let rules = collect_pages(async |page_token| {
+        let project = session.project();
+        let security_group = group.id.clone();
         let request = ListRulesRequest { project, security_group, page_size: 0, page_token };
-        let listed = session.client.security_groups().list_rules(session.request(request)).await;
-        let page = answer(listed, || "the rules cannot be listed".to_owned())?;
+        let response = session.client.security_groups().list_rules(session.request(request)).await;
+        let page = check_response(response, || "the rules cannot be listed".to_owned())?;
         Ok((page.rules, page.next_page_token))
     });
     let mut rules = rules.await?;
-    // In the order in which they were made.
-    rules.sort_by(|one, other| one.id.cmp(&other.id));
+    // IDs sort in creation order.
+    rules.sort_by(|a, b| a.id.cmp(&b.id));
     let rules = rows(rules, session).await?;
     match session.output {
         Output::Json => {
-            let shown = Shown { security_group: group.into(), rules };
-            Ok(line(&serde_json::to_string_pretty(&shown)?)?)
+            let details = GroupDetails { security_group: group.into(), rules };
+            Ok(line(&serde_json::to_string_pretty(&details)?)?)
         }
         Output::Table => Ok(session.output.rows(&rules)?),
     }
 }
 
-/// Rows with the names of those whom rules name.
+/// Builds rule rows, resolving the names of remote security groups and address groups.
 async fn rows(rules: Vec<Rule>, session: &Session) -> Result<Vec<RuleRow>> {
-    let (groups, addresses) = (names(session).await?, address_group::names(session).await?);
+    let groups = names(session).await?;
+    let addresses = address_group::names(session).await?;
     Ok(rules.into_iter().map(|rule| RuleRow::new(rule, &groups, &addresses)).collect())
 }
 
-async fn update(group: &str, naming: Naming, terms: &Terms, session: &Session) -> Result<()> {
+async fn update(group: &str, naming: Naming, terms: &WriteOptions, session: &Session) -> Result<()> {
     let Naming { name, description } = naming;
     let request = UpdateSecurityGroupRequest {
         project: session.project(),
@@ -246,56 +248,58 @@ async fn update(group: &str, naming: Naming, terms: &Terms, session: &Session) -
         spec: Some(SecurityGroupSpec { name, description, ..SecurityGroupSpec::default() }),
         expected_version: terms.if_version,
     };
-    let updated = session.client.security_groups().update_security_group(session.request(request)).await;
-    let updated = answer(updated, || format!("security group {group} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    Ok(session.output.row(&GroupRow::from(updated))?)
+    let response = session.client.security_groups().update_security_group(session.request(request)).await;
+    let updated_group = check_response(response, || format!("security group {group} was not changed"))?;
+    session.wait_until_applied(updated_group.version, &terms.wait).await?;
+    Ok(session.output.row(&GroupRow::from(updated_group))?)
 }
 
-async fn delete(group: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes security group {group} with its rules."), yes, Alone::Done)?;
+async fn delete(group: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+    confirm(&format!("This deletes security group {group} with its rules."), yes, NonInteractive::Done)?;
     let request = DeleteSecurityGroupRequest {
         project: session.project(),
         security_group: group.to_owned(),
         expected_version: terms.if_version,
     };
-    let deleted = session.client.security_groups().delete_security_group(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| {
+    let response = session.client.security_groups().delete_security_group(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by port ")
     });
-    let deleted = answer(deleted, || match is_used {
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["port", "update", "PORT", "--group", "GROUP"]);
-            format!("security group {group} was not deleted; give the port another one: {next}")
+            let hint = session.command(&["port", "update", "PORT", "--group", "GROUP"]);
+            format!("security group {group} was not deleted; give the port another one: {hint}")
         }
         false => format!("security group {group} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {group}"))?)
 }
 
-async fn allow(wanted: Allow, session: &Session) -> Result<()> {
-    let Allow { group, traffic, from, to, description, wait } = wanted;
+async fn allow(args: Allow, session: &Session) -> Result<()> {
+    let Allow { group, traffic, from, to, description, wait } = args;
     let (direction, remotes) = match (from.is_empty(), to.is_empty()) {
-        (true, true) => (Direction::Ingress, vec![Remote::Everybody]),
+        (true, true) => (Direction::Ingress, vec![Remote::Any]),
         (false, _) => (Direction::Ingress, from),
         (true, false) => (Direction::Egress, to),
     };
     let mut rules = rule::specs(direction, &traffic, &remotes);
     rules.iter_mut().for_each(|rule| rule.description.clone_from(&description));
-    let added = match add(&group, rules.clone(), session).await {
-        Err(status) if status.code() == Code::AlreadyExists => add_new(&group, rules, session).await?,
-        added => answer(added, || format!("no rule was added to security group {group}"))?.rules,
+    let added_rules = match add(&group, rules.clone(), session).await {
+        Err(status) if status.code() == Code::AlreadyExists => add_missing(&group, rules, session).await?,
+        response => {
+            check_response(response, || format!("no rule was added to security group {group}"))?.rules
+        }
     };
-    if let Some(version) = added.iter().map(|rule| rule.version).max() {
-        session.until_served(version, &wait).await?;
+    if let Some(version) = added_rules.iter().map(|rule| rule.version).max() {
+        session.wait_until_applied(version, &wait).await?;
     } else if matches!(session.output, Output::Table) {
         return Ok(());
     }
-    Ok(session.output.rows(&rows(added, session).await?)?)
+    Ok(session.output.rows(&rows(added_rules, session).await?)?)
 }
 
-/// Adds rules, all or none.
+/// Adds rules atomically.
 async fn add(
     group: &str,
     rules: Vec<RuleSpec>,
@@ -305,32 +309,41 @@ async fn add(
     session.client.security_groups().add_rules(session.request(request)).await
 }
 
-/// Adds the rules that are not there yet, and says which ones are. They go one by one, since one that is there has the others refused as well.
-async fn add_new(group: &str, rules: Vec<RuleSpec>, session: &Session) -> Result<Vec<Rule>> {
-    let mut added = Vec::new();
+/// Adds the rules that do not exist yet and prints a notice for each duplicate. Rules are sent individually
+/// because one duplicate fails a whole batch.
+async fn add_missing(group: &str, rules: Vec<RuleSpec>, session: &Session) -> Result<Vec<Rule>> {
+    let mut added_rules = Vec::new();
     for rule in rules {
         match add(group, vec![rule], session).await {
             Err(status) if status.code() == Code::AlreadyExists => {
                 remark(status.message());
             }
-            answered => {
-                let what = || format!("security group {group} did not get all rules{}", after(added.len()));
-                let answered = answer(answered, what)?;
-                added.extend(answered.rules);
+            response => {
+                let error_context = || {
+                    format!(
+                        "security group {group} did not get all rules{}",
+                        partial_success_note(added_rules.len())
+                    )
+                };
+                let response = check_response(response, error_context)?;
+                added_rules.extend(response.rules);
             }
         }
     }
-    Ok(added)
+    Ok(added_rules)
 }
 
 async fn disallow(rules: &[String], wait: &Wait, session: &Session) -> Result<()> {
     let mut version = 0;
-    for (deleted, rule) in rules.iter().enumerate() {
+    for (deleted_count, rule) in rules.iter().enumerate() {
         let request = DeleteRuleRequest { project: session.project(), rule: rule.clone() };
-        let answered = session.client.security_groups().delete_rule(session.request(request)).await;
-        version = answer(answered, || format!("rule {rule} was not deleted{}", after(deleted)))?.version;
+        let response = session.client.security_groups().delete_rule(session.request(request)).await;
+        version = check_response(response, || {
+            format!("rule {rule} was not deleted{}", partial_success_note(deleted_count))
+        })?
+        .version;
     }
-    session.until_served(version, wait).await?;
+    session.wait_until_applied(version, wait).await?;
     rules.iter().try_for_each(|rule| Ok(report(&format!("deleted rule {rule}"))?))
 }
 
@@ -341,19 +354,20 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         allow: Allow,
     }
 
     #[test]
-    fn traffic_comes_from_somebody_or_goes_to_somebody() {
-        let parse = |words: &str| Typed::try_parse_from(words.split(' ')).map(|typed| typed.allow);
-        let typed = parse("allow web tcp:80 tcp:443 --from 10.0.0.0/8,group:db").unwrap();
-        assert_eq!((typed.traffic.len(), typed.from.len(), typed.to.len()), (2, 2, 0));
+    fn allow_accepts_either_source_or_destination() {
+        let parse = |line: &str| TestCli::try_parse_from(line.split(' ')).map(|cli| cli.allow);
+        let args = parse("allow web tcp:80 tcp:443 --from 10.0.0.0/8,group:db").unwrap();
+        assert_eq!((args.traffic.len(), args.from.len(), args.to.len()), (2, 2, 0));
         assert!(parse("allow web udp:53 --to addresses:office").is_ok());
-        for wrong in ["allow web", "allow web tcp:80 --from all --to all", "allow web tcp:80 --from office"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+        for invalid in ["allow web", "allow web tcp:80 --from all --to all", "allow web tcp:80 --from office"]
+        {
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 }

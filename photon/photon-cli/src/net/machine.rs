@@ -1,4 +1,4 @@
-//! `photon net machine`: the machines that are in the networks, for operators.
+//! `photon net machine`: operator commands for the nodes that run PrismNET.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -6,12 +6,12 @@ use photon_runtime::output::Row;
 use prismnet_proto::v1::{DroppedPackets, ListMachinesRequest, Machine, RemoveMachineRequest};
 use serde::Serialize;
 
-use super::{Session, answer};
+use super::{Session, check_response};
 use crate::outcome::report;
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(super) enum MachineVerb {
+pub(super) enum NodeCommand {
     /// List nodes with their applied version and counts of failed ports and dropped packets.
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
@@ -22,7 +22,7 @@ pub(super) enum MachineVerb {
 }
 
 #[derive(Debug, Serialize)]
-struct MachineRow {
+struct NodeRow {
     name: String,
     address: String,
     version: u64,
@@ -39,17 +39,16 @@ struct DroppedRow {
     count: u64,
 }
 
-impl From<Machine> for MachineRow {
-    fn from(machine: Machine) -> Self {
-        let Machine { name, address, version, reported_unix_ms, ports, failed_ports, dropped_packets } =
-            machine;
-        let dropped = |DroppedPackets { reason, count }| DroppedRow { reason, count };
-        let dropped_packets = dropped_packets.into_iter().map(dropped).collect();
+impl From<Machine> for NodeRow {
+    fn from(node: Machine) -> Self {
+        let Machine { name, address, version, reported_unix_ms, ports, failed_ports, dropped_packets } = node;
+        let to_row = |DroppedPackets { reason, count }| DroppedRow { reason, count };
+        let dropped_packets = dropped_packets.into_iter().map(to_row).collect();
         Self { name, address, version, reported_unix_ms, ports, failed_ports, dropped_packets }
     }
 }
 
-impl Row for MachineRow {
+impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
         &["MACHINE", "ADDRESS", "VERSION", "PORTS", "FAILED PORTS", "DROPPED PACKETS"];
 
@@ -60,28 +59,26 @@ impl Row for MachineRow {
             self.version.to_string(),
             self.ports.to_string(),
             self.failed_ports.to_string(),
-            self.dropped_packets.iter().map(|dropped| dropped.count).sum::<u64>().to_string(),
+            self.dropped_packets.iter().map(|drops| drops.count).sum::<u64>().to_string(),
         ]
     }
 }
 
-/// Carries out a verb on machines.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
-    let mut machines = session.client.machines();
-    match verb {
-        MachineVerb::List => {
-            let listed = machines.list_machines(session.request(ListMachinesRequest {})).await;
-            let listed = answer(listed, || "the nodes cannot be listed".to_owned())?.machines;
-            Ok(session.output.rows(&listed.into_iter().map(MachineRow::from).collect::<Vec<_>>())?)
+/// Runs a `photon net machine` subcommand.
+pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
+    let mut client = session.client.nodes();
+    match command {
+        NodeCommand::List => {
+            let response = client.list_machines(session.request(ListMachinesRequest {})).await;
+            let nodes = check_response(response, || "the nodes cannot be listed".to_owned())?.machines;
+            let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
+            Ok(session.output.rows(&rows)?)
         }
-        MachineVerb::Remove { machine } => {
-            let request = session.request(RemoveMachineRequest { name: machine.clone() });
-            let removed = machines.remove_machine(request).await;
-            answer(removed, || format!("node {machine} was not removed"))?;
-            Ok(report(&format!("removed {machine}"))?)
+        NodeCommand::Remove { machine: node } => {
+            let request = session.request(RemoveMachineRequest { name: node.clone() });
+            let response = client.remove_machine(request).await;
+            check_response(response, || format!("node {node} was not removed"))?;
+            Ok(report(&format!("removed {node}"))?)
         }
     }
 }

@@ -1,11 +1,11 @@
-//! `photon net create`, `list`, `update` and `delete`: networks as wholes.
+//! `photon net create`, `list`, `update` and `delete`: manages networks.
 
 use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Row, remark},
 };
 use prismnet_proto::v1::{
@@ -16,8 +16,9 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, addresses, all, answer, called,
-    change::{Change, Naming, State, Terms, Wait, state},
+    Session, addresses,
+    change::{Change, Naming, State, Wait, WriteOptions, state},
+    check_response, collect_pages, name_or_id,
     names::Names,
     parse, subnet,
 };
@@ -41,7 +42,8 @@ pub(super) struct Create {
     /// Allow all projects to create ports in the network. Operators only.
     #[arg(long)]
     shared: bool,
-    /// Physical network to attach to, as named in the nodes' configuration, e.g. an office LAN. Operators only.
+    /// Physical network to attach to, as named in the nodes' configuration, e.g. an office LAN. Operators
+    /// only.
     #[arg(long, value_name = "NAME")]
     physical: Option<String>,
     /// VLAN ID on the physical network, 1 to 4094. Operators only. Default: untagged.
@@ -82,7 +84,8 @@ pub(super) struct Update {
 /// Settings of a network.
 #[derive(Debug, Args)]
 struct Settings {
-    /// MTU advertised to guests, from 68 (1280 with IPv6) to 9000. Default: the largest that fits between nodes.
+    /// MTU advertised to guests, from 68 (1280 with IPv6) to 9000. Default: the largest that fits between
+    /// nodes.
     #[arg(long, value_name = "BYTES")]
     mtu: Option<u32>,
     /// DNS zone for port names. Default: the cloud's zone.
@@ -94,12 +97,13 @@ struct Settings {
     /// Whether guests get outbound access by NAT to their node's address, without a router. Default: false.
     #[arg(long, value_name = "true|false")]
     nat: Option<bool>,
-    /// The other projects that may use an external or shared network: names, `*` for all, or an empty string for none. Operators only. Default: all.
+    /// The other projects that may use an external or shared network: names, `*` for all, or an empty string
+    /// for none. Operators only. Default: all.
     #[arg(long, value_name = "PROJECTS", value_delimiter = ',')]
     projects: Vec<String>,
 }
 
-/// Which network goes.
+/// Arguments of `photon net delete`.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
     /// Network name or ID.
@@ -108,10 +112,10 @@ pub(super) struct Delete {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    terms: Terms,
+    terms: WriteOptions,
 }
 
-/// A network, as the API has it.
+/// Output row for a network, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct NetworkRow {
     id: String,
@@ -132,7 +136,7 @@ pub(super) struct NetworkRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_projects: Option<Vec<String>>,
     subnet_ids: Vec<String>,
-    /// Their addresses, for people.
+    /// The subnets' CIDRs, for table output.
     #[serde(skip)]
     subnets: String,
     version: u64,
@@ -142,10 +146,10 @@ pub(super) struct NetworkRow {
 }
 
 impl NetworkRow {
-    /// `subnets` says which addresses each of them has.
+    /// `subnets` maps subnet IDs to CIDRs.
     pub(super) fn new(network: Network, subnets: &Names) -> Self {
         Self {
-            subnets: subnets.all(&network.subnet_ids),
+            subnets: subnets.join_names(&network.subnet_ids),
             id: network.id,
             project_id: network.project_id,
             name: network.name,
@@ -170,11 +174,11 @@ impl NetworkRow {
         }
     }
 
-    pub(super) fn called(&self) -> String {
-        called(&self.name, &self.id)
+    pub(super) fn display_name(&self) -> String {
+        name_or_id(&self.name, &self.id)
     }
 
-    /// What it is beside the cloud's own networks of one project.
+    /// Lists the network's special properties. Empty for an ordinary project network.
     fn kind(&self) -> String {
         let physical = match (self.physical_network.as_str(), self.vlan_id) {
             ("", _) => None,
@@ -184,11 +188,9 @@ impl NetworkRow {
         let external = self.external.then(|| "external".to_owned());
         let shared = self.shared.then(|| "shared".to_owned());
         let restricted = self.allowed_projects.as_ref().map(|_| "restricted".to_owned());
-        [external, shared, restricted, self.nat.then(|| "NAT".to_owned()), physical]
-            .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join(", ")
+        let nat = self.nat.then(|| "NAT".to_owned());
+        let labels: Vec<_> = [external, shared, restricted, nat, physical].into_iter().flatten().collect();
+        labels.join(", ")
     }
 }
 
@@ -198,7 +200,7 @@ impl Row for NetworkRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            self.called(),
+            self.display_name(),
             self.project_id.clone(),
             self.subnets.clone(),
             self.mtu.to_string(),
@@ -210,21 +212,24 @@ impl Row for NetworkRow {
 }
 
 impl Create {
-    /// All in one request. Subnets have names, so that commands can name them.
-    fn request(self, project: String) -> CreateNetworkRequest {
-        let named = |(index, cidr): (usize, String)| SubnetSpec {
-            name: Some(if index == 0 { self.name.clone() } else { subnet::name(&self.name, &cidr) }),
+    /// Builds one request for the network and its subnets. Each subnet gets a name so that later commands can
+    /// refer to it.
+    fn into_request(self, project: String) -> CreateNetworkRequest {
+        let subnet_spec = |(index, cidr): (usize, String)| SubnetSpec {
+            name: Some(if index == 0 { self.name.clone() } else { subnet::default_name(&self.name, &cidr) }),
             cidr,
             ..SubnetSpec::default()
         };
-        let mut subnets: Vec<_> = self.subnets.into_iter().enumerate().map(named).collect();
+        let mut subnets: Vec<_> = self.subnets.into_iter().enumerate().map(subnet_spec).collect();
         for range in self.ranges {
-            let holds = |subnet: &SubnetSpec| {
-                let both = addresses::network(&subnet.cidr).zip(range.first.parse::<IpAddr>().ok());
-                both.is_some_and(|(addresses::Range(first, last), start)| (first..=last).contains(&start))
+            let contains_range = |subnet: &SubnetSpec| {
+                let bounds_and_start =
+                    addresses::network(&subnet.cidr).zip(range.first.parse::<IpAddr>().ok());
+                bounds_and_start
+                    .is_some_and(|(addresses::Range(first, last), start)| (first..=last).contains(&start))
             };
-            // PrismNET refuses a range that fits nowhere.
-            let index = subnets.iter().position(holds).unwrap_or_default();
+            // A range outside every subnet goes to the first subnet, and PrismNET rejects it.
+            let index = subnets.iter().position(contains_range).unwrap_or_default();
             if let Some(subnet) = subnets.get_mut(index) {
                 subnet.allocation_ranges.get_or_insert_with(AddressRanges::default).ranges.push(range);
             }
@@ -249,42 +254,34 @@ impl Create {
 }
 
 /// Creates a network with its subnets.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let (name, wait) = (wanted.name.clone(), Wait { no_wait: wanted.wait.no_wait });
-    let takes_whole_lan = wanted.physical.is_some() && !wanted.subnets.is_empty() && wanted.ranges.is_empty();
-    let request = session.request(wanted.request(session.project()));
-    let created = session.client.networks().create_network(request).await;
-    let created = answer(created, || format!("network {name} was not created"))?;
-    session.until_served(created.version, &wait).await?;
+pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
+    let name = args.name.clone();
+    let wait = Wait { no_wait: args.wait.no_wait };
+    let takes_whole_lan = args.physical.is_some() && !args.subnets.is_empty() && args.ranges.is_empty();
+    let request = session.request(args.into_request(session.project()));
+    let response = session.client.networks().create_network(request).await;
+    let network = check_response(response, || format!("network {name} was not created"))?;
+    session.wait_until_applied(network.version, &wait).await?;
     if takes_whole_lan {
         let next = session.command(&["subnet", "update", &name, "--range", "FIRST-LAST"]);
         remark(&format!(
             "any address but the nodes' may be handed out; if other devices are in this network: {next}"
         ));
     }
-    show(created, session).await
+    show(network, session).await
 }
 
-/// Lists networks with their addresses.
-///
-/// # Errors
-/// As above.
+/// Lists networks with their subnet CIDRs.
 pub(super) async fn list(session: &Session) -> Result<()> {
-    let networks = all_of(session, &session.project).await?;
+    let networks = list_all(session, &session.project).await?;
     let subnets = subnet::cidrs(session, "").await?;
     let rows: Vec<_> = networks.into_iter().map(|network| NetworkRow::new(network, &subnets)).collect();
     Ok(session.output.rows(&rows)?)
 }
 
-/// Changes a network.
-///
-/// # Errors
-/// As above.
-pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { network, external, shared, port_security, settings, change } = wanted;
+/// Updates a network.
+pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { network, external, shared, port_security, settings, change } = args;
     let Change { naming: Naming { name, description }, state, terms } = change;
     let spec = NetworkSpec {
         name,
@@ -306,56 +303,47 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.networks().update_network(session.request(request)).await;
-    let updated = answer(updated, || format!("network {network} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    show(updated, session).await
+    let response = session.client.networks().update_network(session.request(request)).await;
+    let updated_network = check_response(response, || format!("network {network} was not changed"))?;
+    session.wait_until_applied(updated_network.version, &terms.wait).await?;
+    show(updated_network, session).await
 }
 
-/// Deletes a network, and waits until no machine has it.
-///
-/// # Errors
-/// As above, and when the person has thought better of it.
+/// Deletes a network after confirmation, and waits until all nodes have removed it.
 pub(super) async fn delete(Delete { network, yes, terms }: Delete, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes network {network} with its subnets."), yes, Alone::Done)?;
+    confirm(&format!("This deletes network {network} with its subnets."), yes, NonInteractive::Done)?;
     let request = DeleteNetworkRequest {
         project: session.project(),
         network: network.clone(),
         expected_version: terms.if_version,
     };
-    let deleted = session.client.networks().delete_network(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
-    let deleted = answer(deleted, || match is_used {
+    let response = session.client.networks().delete_network(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["port", "list", &network]);
-            format!("network {network} was not deleted; list its ports: {next}")
+            let hint = session.command(&["port", "list", &network]);
+            format!("network {network} was not deleted; list its ports: {hint}")
         }
         false => format!("network {network} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {network}"))?)
 }
 
-/// The networks of a project; all that the caller may know of, if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session, project: &str) -> Result<Vec<Network>> {
-    all(async |page_token| {
+/// Lists the networks of `project`, or all networks visible to the caller if it is empty.
+pub(super) async fn list_all(session: &Session, project: &str) -> Result<Vec<Network>> {
+    collect_pages(async |page_token| {
         let request = ListNetworksRequest { project: project.to_owned(), page_size: 0, page_token };
-        let listed = session.client.networks().list_networks(session.request(request)).await;
-        let page = answer(listed, || "the networks cannot be listed".to_owned())?;
+        let response = session.client.networks().list_networks(session.request(request)).await;
+        let page = check_response(response, || "the networks cannot be listed".to_owned())?;
         Ok((page.networks, page.next_page_token))
     })
     .await
 }
 
-/// What the networks are called, those of other projects too.
-///
-/// # Errors
-/// The call's status.
+/// Returns the names of all visible networks by ID, including those of other projects.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session, "").await?.into_iter().map(|network| (network.id, network.name)).collect())
+    Ok(list_all(session, "").await?.into_iter().map(|network| (network.id, network.name)).collect())
 }
 
 /// Shows a network after a change.
@@ -371,27 +359,27 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         create: Create,
     }
 
     #[test]
-    fn network_is_one_request_whose_subnets_have_names() {
-        let words = "create shop --subnet 10.0.0.0/24,10.0.1.0/24 --subnet fd00:1::/64 --mtu 1450";
-        let request = Typed::parse_from(words.split(' ')).create.request(String::new());
+    fn create_request_includes_named_subnets() {
+        let line = "create shop --subnet 10.0.0.0/24,10.0.1.0/24 --subnet fd00:1::/64 --mtu 1450";
+        let request = TestCli::parse_from(line.split(' ')).create.into_request(String::new());
         let names: Vec<_> = request.subnets.iter().filter_map(|subnet| subnet.name.as_deref()).collect();
         assert_eq!(names, ["shop", "shop-10.0.1.0", "shop-fd00:1::"]);
         let spec = request.spec.unwrap();
         assert_eq!((spec.mtu, spec.shared, spec.port_security_enabled), (Some(1_450), None, None));
         assert!(
-            Typed::try_parse_from(["create", "shop", "--vlan", "7"]).is_err(),
-            "a VLAN of which network?"
+            TestCli::try_parse_from(["create", "shop", "--vlan", "7"]).is_err(),
+            "--vlan requires --physical"
         );
     }
 
     #[test]
-    fn network_that_is_no_ordinary_one_says_so() {
+    fn row_shows_external_and_physical_network() {
         let network = Network {
             name: "office".to_owned(),
             external: true,

@@ -1,6 +1,7 @@
 //! Parses and displays addresses, networks and routes.
 //!
-//! In an update, a list replaces the one that there is. An empty text stands for nothing, so that alone it takes all away ([`list`]).
+//! In an update, a list replaces the existing one. An empty string parses to a default value that [`list`]
+//! drops, so passing only an empty string clears the list.
 
 use std::net::IpAddr;
 
@@ -9,34 +10,25 @@ use serde::Serialize;
 
 use super::addresses::{self, Range};
 
-/// A network, such as 10.0.0.0/24.
-///
-/// # Errors
-/// When it is none.
+/// Validates a CIDR, such as 10.0.0.0/24.
 pub(super) fn cidr(text: &str) -> Result<String, String> {
     if addresses::network(text).is_some() {
         return Ok(text.to_owned());
     }
-    Err(match addresses::network_around(text) {
+    Err(match addresses::containing_network(text) {
         Some(network) => format!("expected a network by its first address, which is {network}"),
         None => "expected a network, such as 10.0.0.0/24 or fd00:1::/64".to_owned(),
     })
 }
 
-/// A network, or a single address.
-///
-/// # Errors
-/// When it is neither.
+/// Validates a CIDR or a single IP address.
 pub(super) fn prefix(text: &str) -> Result<String, &'static str> {
     let is_prefix = text.parse::<IpAddr>().is_ok() || addresses::network(text).is_some();
     let expected = "expected an address or a network, such as 192.0.2.7 or 192.0.2.0/24";
     is_prefix.then(|| text.to_owned()).ok_or(expected)
 }
 
-/// A gateway's address. It is empty for `none`.
-///
-/// # Errors
-/// When it is no address.
+/// Parses a gateway address. `none` yields an empty string.
 pub(super) fn gateway(text: &str) -> Result<String, &'static str> {
     match text {
         "none" | "" => Ok(String::new()),
@@ -44,19 +36,13 @@ pub(super) fn gateway(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// An address, or nothing.
-///
-/// # Errors
-/// When it is something else.
+/// Validates an IP address. An empty string is accepted too.
 pub(super) fn address(text: &str) -> Result<String, &'static str> {
     let is_address = text.is_empty() || text.parse::<IpAddr>().is_ok();
     is_address.then(|| text.to_owned()).ok_or("expected an address, such as 10.0.0.5 or fd00:1::5")
 }
 
-/// Addresses that ports may get, or nothing.
-///
-/// # Errors
-/// When they are none.
+/// Parses an allocation range. An empty string yields the default value.
 pub(super) fn range(text: &str) -> Result<AddressRange, &'static str> {
     if text.is_empty() {
         return Ok(AddressRange::default());
@@ -65,10 +51,7 @@ pub(super) fn range(text: &str) -> Result<AddressRange, &'static str> {
     Ok(AddressRange { first: first.to_string(), last: last.to_string() })
 }
 
-/// Where packets to a network go, or nothing.
-///
-/// # Errors
-/// When it is no route.
+/// Parses a route written as `CIDR=NEXT_HOP`. An empty string yields the default value.
 pub(super) fn route(text: &str) -> Result<Route, &'static str> {
     if text.is_empty() {
         return Ok(Route::default());
@@ -83,11 +66,8 @@ pub(super) fn route(text: &str) -> Result<Route, &'static str> {
     route.ok_or("expected a network and the address that forwards to it, such as 10.9.0.0/16=10.0.0.9")
 }
 
-/// What a port may send from besides, or nothing.
-///
-/// # Errors
-/// When it is no address.
-pub(super) fn allowed(text: &str) -> Result<AllowedAddress, &'static str> {
+/// Parses an allowed address pair written as `ADDRESS[=MAC]`. An empty string yields the default value.
+pub(super) fn allowed_address(text: &str) -> Result<AllowedAddress, &'static str> {
     if text.is_empty() {
         return Ok(AllowedAddress::default());
     }
@@ -95,23 +75,24 @@ pub(super) fn allowed(text: &str) -> Result<AllowedAddress, &'static str> {
     Ok(AllowedAddress { address: prefix(address)?, mac_address: mac_address.to_owned() })
 }
 
-/// What the API has for a list that was typed; `None`: it stays as it is.
-pub(super) fn list<T: Default + PartialEq>(given: Vec<T>) -> Option<Vec<T>> {
-    let is_something = |one: &T| *one != T::default();
-    (!given.is_empty()).then(|| given.into_iter().filter(is_something).collect())
+/// Converts the values of a repeatable flag to an API list, dropping default values. Returns `None`, which
+/// leaves the list unchanged, if the flag was not given.
+pub(super) fn list<T: Default + PartialEq>(values: Vec<T>) -> Option<Vec<T>> {
+    let is_set = |value: &T| *value != T::default();
+    (!values.is_empty()).then(|| values.into_iter().filter(is_set).collect())
 }
 
-/// The same for texts.
-pub(super) fn texts(given: Vec<String>) -> Option<Texts> {
-    list(given).map(|texts| Texts { texts })
+/// Like [`list`], wrapped in a `Texts` message.
+pub(super) fn texts(values: Vec<String>) -> Option<Texts> {
+    list(values).map(|texts| Texts { texts })
 }
 
-/// The same for routes.
-pub(super) fn routes(given: Vec<Route>) -> Option<Routes> {
-    list(given).map(|routes| Routes { routes })
+/// Like [`list`], wrapped in a `Routes` message.
+pub(super) fn routes(values: Vec<Route>) -> Option<Routes> {
+    list(values).map(|routes| Routes { routes })
 }
 
-/// A route, as the API has it.
+/// Output row for a route, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct RouteRow {
     destination: String,
@@ -124,10 +105,10 @@ impl From<Route> for RouteRow {
     }
 }
 
-/// Routes as they can be typed.
-pub(super) fn shown(routes: &[RouteRow]) -> String {
-    let shown = routes.iter().map(|RouteRow { destination, next_hop }| format!("{destination}={next_hop}"));
-    shown.collect::<Vec<_>>().join(", ")
+/// Formats routes in command-line syntax.
+pub(super) fn format_routes(routes: &[RouteRow]) -> String {
+    let entries = routes.iter().map(|RouteRow { destination, next_hop }| format!("{destination}={next_hop}"));
+    entries.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -135,22 +116,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn route_is_a_network_and_an_address() {
-        let typed = route("10.9.0.0/16=10.0.0.9").unwrap();
-        assert_eq!(shown(&[typed.into()]), "10.9.0.0/16=10.0.0.9");
+    fn route_requires_cidr_and_next_hop() {
+        let parsed_route = route("10.9.0.0/16=10.0.0.9").unwrap();
+        assert_eq!(format_routes(&[parsed_route.into()]), "10.9.0.0/16=10.0.0.9");
         assert!(route("fd00:9::/64=fd00:1::9").is_ok());
-        for wrong in
+        for invalid in
             ["10.9.0.0/16", "10.9.0.1/16=10.0.0.9", "10.9.0.0/16=web", "=10.0.0.9", "10.0.0.9=10.9.0.0/16"]
         {
-            assert!(route(wrong).is_err(), "{wrong}");
+            assert!(route(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn networks_begin_with_their_first_address() {
+    fn cidr_prefix_and_gateway_are_validated() {
         assert!(cidr("10.0.0.0/24").is_ok() && cidr("fd00:1::/64").is_ok());
-        for wrong in ["", "10.0.0.0", "10.0.0.1/24", "10.0.0.0/33", "shop"] {
-            assert!(cidr(wrong).is_err(), "{wrong}");
+        for invalid in ["", "10.0.0.0", "10.0.0.1/24", "10.0.0.0/33", "shop"] {
+            assert!(cidr(invalid).is_err(), "{invalid}");
         }
         assert!(prefix("192.0.2.7").is_ok() && prefix("192.0.2.0/24").is_ok() && prefix("office").is_err());
         assert_eq!((gateway("none"), gateway("10.0.0.1")), (Ok(String::new()), Ok("10.0.0.1".to_owned())));
@@ -158,15 +139,15 @@ mod tests {
     }
 
     #[test]
-    fn port_may_share_an_address_under_another_mac_address() {
-        let typed = allowed("10.0.0.100=00:00:5e:00:01:07").unwrap();
-        assert_eq!((typed.address.as_str(), typed.mac_address.as_str()), ("10.0.0.100", "00:00:5e:00:01:07"));
-        assert_eq!(allowed("10.0.0.96/28").unwrap().mac_address, "");
-        assert!(allowed("web").is_err());
+    fn allowed_address_takes_optional_mac() {
+        let pair = allowed_address("10.0.0.100=00:00:5e:00:01:07").unwrap();
+        assert_eq!((pair.address.as_str(), pair.mac_address.as_str()), ("10.0.0.100", "00:00:5e:00:01:07"));
+        assert_eq!(allowed_address("10.0.0.96/28").unwrap().mac_address, "");
+        assert!(allowed_address("web").is_err());
     }
 
     #[test]
-    fn empty_text_takes_a_list_away() {
+    fn empty_string_clears_list() {
         assert_eq!(list(Vec::<String>::new()), None);
         assert_eq!(list(vec![route("").unwrap()]), Some(Vec::new()));
         let ranges = list(vec![range("10.0.0.10-10.0.0.20").unwrap()]).unwrap();

@@ -1,4 +1,5 @@
-//! `photon net plug` and `photon net unplug`: who a port is given to.
+//! `photon net plug` and `photon net unplug`: attaches a port to a network namespace or TAP device, and
+//! detaches it.
 
 use anyhow::Result;
 use clap::{ArgGroup, Args};
@@ -6,10 +7,10 @@ use prismnet_proto::v1::{
     Binding, NamespacePlace, PlugPortRequest, PortSpec, TapPlace, UnplugPortRequest, binding::Place,
 };
 
-use super::{Session, Unserved, answer, change::Wait, parse, port, show};
+use super::{NotApplied, Session, change::Wait, check_response, parse, port, show};
 use crate::outcome::report;
 
-/// Who gets a port.
+/// Arguments of `photon net plug`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("place").required(true))]
 pub(super) struct Plug {
@@ -28,7 +29,8 @@ pub(super) struct Plug {
     /// Network namespace to attach to: its `ip netns` name or its path.
     #[arg(long, value_name = "NAME", group = "place")]
     namespace: Option<String>,
-    /// TAP device to attach to, for a virtual machine to open. With an empty string, PrismNET chooses the name.
+    /// TAP device to attach to, for a virtual machine to open. With an empty string, PrismNET chooses the
+    /// name.
     #[arg(long, value_name = "DEVICE", group = "place")]
     tap: Option<String>,
     /// Interface name inside the namespace. Default: eth0.
@@ -44,7 +46,7 @@ pub(super) struct Plug {
     wait: Wait,
 }
 
-/// Which port is taken back.
+/// Arguments of `photon net unplug`.
 #[derive(Debug, Args)]
 pub(super) struct Unplug {
     /// Port name or ID.
@@ -53,8 +55,8 @@ pub(super) struct Unplug {
     wait: Wait,
 }
 
-/// What a port is called that is created for a namespace or a device; nothing, if that has no name itself.
-fn name(place: &Place) -> Option<String> {
+/// Derives a new port's name from its namespace or device. Returns `None` if that has no name.
+fn default_port_name(place: &Place) -> Option<String> {
     let path = match place {
         Place::Namespace(NamespacePlace { path, .. }) => path,
         Place::Tap(TapPlace { device, .. }) => device,
@@ -62,50 +64,54 @@ fn name(place: &Place) -> Option<String> {
     path.rsplit('/').next().filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
-/// Gives a port to somebody, and makes sure that it works.
-///
-/// # Errors
-/// The call's status, or [`Unserved`] when it does not work everywhere.
-pub(super) async fn plug(wanted: Plug, session: &Session) -> Result<()> {
-    let Plug { port: named, new, name: typed, groups, namespace, tap, interface, user, machine, wait } =
-        wanted;
+/// Attaches a port and checks its status. Fails with [`NotApplied`] if the port does not work on every node.
+pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
+    let Plug {
+        port: existing_port,
+        new,
+        name: explicit_name,
+        groups,
+        namespace,
+        tap,
+        interface,
+        user,
+        machine: node,
+        wait,
+    } = args;
     let place = match namespace {
         Some(path) => Place::Namespace(NamespacePlace { path, interface: interface.unwrap_or_default() }),
         None => Place::Tap(TapPlace { device: tap.unwrap_or_default(), user: user.unwrap_or_default() }),
     };
-    let name = typed.or_else(|| name(&place));
-    let binding = Some(Binding { machine: machine.unwrap_or_default(), place: Some(place) });
-    let plugged = match new {
+    let name = explicit_name.or_else(|| default_port_name(&place));
+    let binding = Some(Binding { machine: node.unwrap_or_default(), place: Some(place) });
+    let attached_port = match new {
         Some(network) => {
             let spec = PortSpec { name, security_groups: parse::texts(groups), ..PortSpec::default() };
             port::create(&network, spec, binding, session).await?
         }
         None => {
-            let port = named.unwrap_or_default();
+            let port = existing_port.unwrap_or_default();
             let request = PlugPortRequest { project: session.project(), port: port.clone(), binding };
-            let plugged = session.client.ports().plug_port(session.request(request)).await;
-            answer(plugged, || format!("port {port} was not plugged in"))?
+            let response = session.client.ports().plug_port(session.request(request)).await;
+            check_response(response, || format!("port {port} was not plugged in"))?
         }
     };
-    session.until_served(plugged.version, &wait).await?;
+    session.wait_until_applied(attached_port.version, &wait).await?;
     if wait.no_wait {
-        return port::print(plugged, session).await;
+        return port::print(attached_port, session).await;
     }
-    let shown = show::status_of(&plugged.id, session).await?;
-    session.output.row(&shown.port)?;
-    let complaint = shown.complaint();
-    complaint.map_or(Ok(()), |why| Err(Unserved(format!("the port is plugged in, but {why}")).into()))
+    let status = show::fetch_port_details(&attached_port.id, session).await?;
+    session.output.row(&status.port)?;
+    let problem = status.failure_message();
+    problem.map_or(Ok(()), |reason| Err(NotApplied(format!("the port is plugged in, but {reason}")).into()))
 }
 
-/// Takes a port from whoever has it.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Detaches a port.
 pub(super) async fn unplug(Unplug { port, wait }: Unplug, session: &Session) -> Result<()> {
     let request = UnplugPortRequest { project: session.project(), port: port.clone() };
-    let unplugged = session.client.ports().unplug_port(session.request(request)).await;
-    let unplugged = answer(unplugged, || format!("port {port} was not unplugged"))?;
-    session.until_served(unplugged.version, &wait).await?;
+    let response = session.client.ports().unplug_port(session.request(request)).await;
+    let response = check_response(response, || format!("port {port} was not unplugged"))?;
+    session.wait_until_applied(response.version, &wait).await?;
     Ok(report(&format!("unplugged {port}"))?)
 }
 
@@ -116,22 +122,22 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         plug: Plug,
     }
 
     #[test]
-    fn port_is_given_to_one_place() {
-        let parse = |words: &str| Typed::try_parse_from(["plug"].into_iter().chain(words.split(' ')));
-        for words in [
+    fn plug_requires_one_port_and_one_target() {
+        let parse = |line: &str| TestCli::try_parse_from(["plug"].into_iter().chain(line.split(' ')));
+        for line in [
             "web-1 --namespace web --interface eth1 --machine host-1",
             "web-1 --tap tap0 --user 1000",
             "--new shop --namespace web --group web",
         ] {
-            assert!(parse(words).is_ok(), "{words}");
+            assert!(parse(line).is_ok(), "{line}");
         }
-        for wrong in [
+        for invalid in [
             "web-1",
             "--namespace web",
             "web-1 --new shop --namespace web",
@@ -140,14 +146,14 @@ mod tests {
             "web-1 --tap tap0 --interface eth1",
             "web-1 --namespace web --group web",
         ] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn new_port_is_called_like_who_gets_it() {
+    fn new_port_is_named_after_target() {
         let namespace = |path: &str| NamespacePlace { path: path.to_owned(), interface: String::new() };
-        assert_eq!(name(&Place::Namespace(namespace("/run/netns/web"))).as_deref(), Some("web"));
-        assert_eq!(name(&Place::Tap(TapPlace::default())), None);
+        assert_eq!(default_port_name(&Place::Namespace(namespace("/run/netns/web"))).as_deref(), Some("web"));
+        assert_eq!(default_port_name(&Place::Tap(TapPlace::default())), None);
     }
 }

@@ -1,10 +1,10 @@
-//! `photon net port`: who is in a network, and under which addresses.
+//! `photon net port`: manages ports and their addresses.
 
 pub(super) mod row;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use prismnet_proto::v1::{
     AllowedAddress, AllowedAddresses, Binding, CreatePortRequest, DeletePortRequest, FixedIpSpec,
     FixedIpSpecs, ListPortsRequest, Port, PortSpec, UpdatePortRequest,
@@ -13,9 +13,9 @@ use tonic::Code;
 
 use self::row::PortRow;
 use super::{
-    Session, all, answer,
-    change::{Change, Naming, State, Terms, Wait},
-    group,
+    Session,
+    change::{Change, Naming, State, Wait, WriteOptions},
+    check_response, collect_pages, group,
     names::Names,
     network, parse, show,
 };
@@ -23,7 +23,7 @@ use crate::outcome::report;
 
 /// Subcommands for ports.
 #[derive(Debug, Subcommand)]
-pub(super) enum PortVerb {
+pub(super) enum PortCommand {
     /// Create a port. Attach it with `photon net plug`.
     Create(Create),
     /// List ports.
@@ -47,7 +47,7 @@ pub(super) enum PortVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -88,10 +88,12 @@ pub(super) struct Update {
 /// Port settings. Lists replace the existing ones.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Fixed IP address. Repeatable. Default: one IPv4 and one IPv6 address if the network has both, plus all SLAAC addresses.
+    /// Fixed IP address. Repeatable. Default: one IPv4 and one IPv6 address if the network has both, plus all
+    /// SLAAC addresses.
     #[arg(long = "address", value_name = "ADDRESS", value_parser = parse::address, value_delimiter = ',')]
     addresses: Vec<String>,
-    /// Subnet to allocate an address from (name or ID). Repeatable. A single subnet and a single --address form a pair.
+    /// Subnet to allocate an address from (name or ID). Repeatable. A single subnet and a single --address
+    /// form a pair.
     #[arg(long = "subnet", value_name = "SUBNET", value_delimiter = ',')]
     subnets: Vec<String>,
     /// MAC address. Default: an unused one.
@@ -100,12 +102,12 @@ struct Settings {
     /// Security group name or ID. Repeatable; an empty string means none. Default: the group named `default`.
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
     groups: Vec<String>,
-    /// Additional allowed source address or CIDR, which other ports may share. Repeatable; an empty string means none. With another MAC
-    /// address: 10.0.0.100=00:00:5e:00:01:07.
+    /// Additional allowed source address or CIDR, which other ports may share. Repeatable; an empty string
+    /// means none. With another MAC address: 10.0.0.100=00:00:5e:00:01:07.
     #[arg(
         long = "allow-address",
         value_name = "ADDRESS[=MAC]",
-        value_parser = parse::allowed,
+        value_parser = parse::allowed_address,
         value_delimiter = ','
     )]
     allowed: Vec<AllowedAddress>,
@@ -119,11 +121,16 @@ struct Settings {
 
 impl Settings {
     fn spec(self) -> PortSpec {
-        let of_subnet = |subnet| FixedIpSpec { subnet, ..FixedIpSpec::default() };
-        let at = |address| FixedIpSpec { address, ..FixedIpSpec::default() };
+        let from_subnet = |subnet| FixedIpSpec { subnet, ..FixedIpSpec::default() };
+        let from_address = |address| FixedIpSpec { address, ..FixedIpSpec::default() };
         let fixed_ips: Vec<FixedIpSpec> = match (&self.subnets[..], &self.addresses[..]) {
             ([subnet], [address]) => vec![FixedIpSpec { subnet: subnet.clone(), address: address.clone() }],
-            _ => self.subnets.into_iter().map(of_subnet).chain(self.addresses.into_iter().map(at)).collect(),
+            _ => self
+                .subnets
+                .into_iter()
+                .map(from_subnet)
+                .chain(self.addresses.into_iter().map(from_address))
+                .collect(),
         };
         PortSpec {
             mac_address: self.mac,
@@ -137,41 +144,43 @@ impl Settings {
     }
 }
 
-/// Carries out a verb on ports.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: PortVerb, session: &Session) -> Result<()> {
-    match verb {
-        PortVerb::Create(Create { network, called, name, no_port_security, settings, wait }) => {
+/// Runs a `photon net port` subcommand.
+pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
+    match command {
+        PortCommand::Create(Create {
+            network,
+            called: positional_name,
+            name,
+            no_port_security,
+            settings,
+            wait,
+        }) => {
             let port_security_enabled = no_port_security.then_some(false);
-            let spec = PortSpec { name: name.or(called), port_security_enabled, ..settings.spec() };
-            let created = create(&network, spec, None, session).await?;
-            session.until_served(created.version, &wait).await?;
-            print(created, session).await
+            let spec = PortSpec { name: name.or(positional_name), port_security_enabled, ..settings.spec() };
+            let port = create(&network, spec, None, session).await?;
+            session.wait_until_applied(port.version, &wait).await?;
+            print(port, session).await
         }
-        PortVerb::List { network } => {
-            let ports = all_of(session, &network).await?;
+        PortCommand::List { network } => {
+            let ports = list_all(session, &network).await?;
             Ok(session.output.rows(&rows(ports, session).await?)?)
         }
-        PortVerb::Show { port } => show::port(&port, session).await,
-        PortVerb::Update(wanted) => update(wanted, session).await,
-        PortVerb::Delete { port, yes, terms } => {
-            confirm(&format!("This deletes port {port}."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), terms.if_version);
+        PortCommand::Show { port } => show::port(&port, session).await,
+        PortCommand::Update(args) => update(args, session).await,
+        PortCommand::Delete { port, yes, terms } => {
+            confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = terms.if_version;
             let request = DeletePortRequest { project, port: port.clone(), expected_version };
-            let deleted = session.client.ports().delete_port(session.request(request)).await;
-            let deleted = answer(deleted, || format!("port {port} was not deleted"))?;
-            session.until_served(deleted.version, &terms.wait).await?;
+            let response = session.client.ports().delete_port(session.request(request)).await;
+            let response = check_response(response, || format!("port {port} was not deleted"))?;
+            session.wait_until_applied(response.version, &terms.wait).await?;
             Ok(report(&format!("deleted {port}"))?)
         }
     }
 }
 
-/// Creates a port, which is plugged in at once if `binding` says where.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Creates a port, and attaches it in the same request if `binding` is set.
 pub(super) async fn create(
     network: &str,
     spec: PortSpec,
@@ -184,22 +193,22 @@ pub(super) async fn create(
         spec: Some(spec),
         binding,
     };
-    let created = session.client.ports().create_port(session.request(request)).await;
-    // Also a project may have too much.
-    let is_full = created.as_ref().is_err_and(|status| {
+    let response = session.client.ports().create_port(session.request(request)).await;
+    // An exceeded project quota has the same code, so check the message too.
+    let is_full = response.as_ref().is_err_and(|status| {
         status.code() == Code::ResourceExhausted && status.message().contains("no address left")
     });
-    answer(created, || match is_full {
+    check_response(response, || match is_full {
         true => {
-            let next = session.command(&["subnet", "create", network, "CIDR"]);
-            format!("no port was created in network {network}; for more addresses: {next}")
+            let hint = session.command(&["subnet", "create", network, "CIDR"]);
+            format!("no port was created in network {network}; for more addresses: {hint}")
         }
         false => format!("no port was created in network {network}"),
     })
 }
 
-async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { port, port_security, settings, change } = wanted;
+async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { port, port_security, settings, change } = args;
     let Change { naming: Naming { name, description }, state, terms } = change;
     let spec = PortSpec {
         name,
@@ -214,47 +223,41 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
         spec: Some(spec),
         expected_version: terms.if_version,
     };
-    let updated = session.client.ports().update_port(session.request(request)).await;
-    let updated = answer(updated, || format!("port {port} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    print(updated, session).await
+    let response = session.client.ports().update_port(session.request(request)).await;
+    let updated_port = check_response(response, || format!("port {port} was not changed"))?;
+    session.wait_until_applied(updated_port.version, &terms.wait).await?;
+    print(updated_port, session).await
 }
 
-/// The ports of a network; all, if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session, network: &str) -> Result<Vec<Port>> {
-    all(async |page_token| {
-        let (project, network) = (session.project(), network.to_owned());
+/// Lists the ports of `network`, or of all networks if it is empty.
+pub(super) async fn list_all(session: &Session, network: &str) -> Result<Vec<Port>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let network = network.to_owned();
         let request = ListPortsRequest { project, network, page_size: 0, page_token };
-        let listed = session.client.ports().list_ports(session.request(request)).await;
-        let page = answer(listed, || "the ports cannot be listed".to_owned())?;
+        let response = session.client.ports().list_ports(session.request(request)).await;
+        let page = check_response(response, || "the ports cannot be listed".to_owned())?;
         Ok((page.ports, page.next_page_token))
     })
     .await
 }
 
-/// What the ports are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the names of the project's ports by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session, "").await?.into_iter().map(|port| (port.id, port.name)).collect())
+    Ok(list_all(session, "").await?.into_iter().map(|port| (port.id, port.name)).collect())
 }
 
-/// Rows with the names of networks and groups.
+/// Builds port rows, resolving network and security group names.
 async fn rows(ports: Vec<Port>, session: &Session) -> Result<Vec<PortRow>> {
-    let (networks, groups) = (network::names(session).await?, group::names(session).await?);
+    let networks = network::names(session).await?;
+    let groups = group::names(session).await?;
     Ok(ports.into_iter().map(|port| PortRow::new(port, &networks, &groups)).collect())
 }
 
 /// Shows a port after a change.
-///
-/// # Errors
-/// The call's status.
 pub(super) async fn print(port: Port, session: &Session) -> Result<()> {
-    rows(vec![port], session).await?.iter().try_for_each(|row| Ok(session.output.row(row)?))
+    let port_rows = rows(vec![port], session).await?;
+    port_rows.iter().try_for_each(|row| Ok(session.output.row(row)?))
 }
 
 #[cfg(test)]
@@ -264,16 +267,16 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         settings: Settings,
     }
 
     #[test]
-    fn port_gets_what_was_typed_and_the_rest_stays() {
-        let spec = |words: &[&str]| Typed::parse_from([&["port"][..], words].concat()).settings.spec();
+    fn spec_contains_only_given_settings() {
+        let spec = |args: &[&str]| TestCli::parse_from([&["port"][..], args].concat()).settings.spec();
         assert_eq!(spec(&[]), PortSpec::default());
-        let typed = spec(&[
+        let single = spec(&[
             "--address",
             "10.0.0.5",
             "--subnet",
@@ -283,15 +286,15 @@ mod tests {
             "--mac",
             "52:54:00:00:00:05",
         ]);
-        let of = |spec: PortSpec| {
+        let fixed_ip_pairs = |spec: PortSpec| {
             let fixed_ips = spec.fixed_ips.unwrap().fixed_ips.into_iter();
-            fixed_ips.map(|wanted| (wanted.subnet, wanted.address)).collect::<Vec<_>>()
+            fixed_ips.map(|fixed_ip| (fixed_ip.subnet, fixed_ip.address)).collect::<Vec<_>>()
         };
         let pair = |subnet: &str, address: &str| (subnet.to_owned(), address.to_owned());
-        assert_eq!(of(typed.clone()), [pair("shop-2", "10.0.0.5")]);
+        assert_eq!(fixed_ip_pairs(single.clone()), [pair("shop-2", "10.0.0.5")]);
         let several = spec(&["--address", "10.0.0.5,10.0.0.6", "--subnet", "shop-2"]);
-        assert_eq!(of(several), [pair("shop-2", ""), pair("", "10.0.0.5"), pair("", "10.0.0.6")]);
-        assert!(typed.security_groups.unwrap().texts.is_empty());
-        assert_eq!((typed.allowed_addresses, typed.mac_address.unwrap().len()), (None, 17));
+        assert_eq!(fixed_ip_pairs(several), [pair("shop-2", ""), pair("", "10.0.0.5"), pair("", "10.0.0.6")]);
+        assert!(single.security_groups.unwrap().texts.is_empty());
+        assert_eq!((single.allowed_addresses, single.mac_address.unwrap().len()), (None, 17));
     }
 }

@@ -1,9 +1,9 @@
-//! `photon net router`: what connects subnets with each other and with the outside.
+//! `photon net router`: manages routers, which connect subnets to each other and to external networks.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use prismnet_proto::v1::{
@@ -14,8 +14,9 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, all, answer, called,
-    change::{Change, Naming, State, Terms, Wait, state},
+    Session,
+    change::{Change, Naming, State, Wait, WriteOptions, state},
+    check_response, collect_pages, name_or_id,
     names::Names,
     network,
     parse::{self, RouteRow},
@@ -25,7 +26,7 @@ use crate::outcome::report;
 
 /// Subcommands for routers.
 #[derive(Debug, Subcommand)]
-pub(super) enum RouterVerb {
+pub(super) enum RouterCommand {
     /// Create a router with its connections.
     Create(Create),
     /// List routers.
@@ -41,7 +42,8 @@ pub(super) enum RouterVerb {
         router: String,
         /// Subnet name or ID. A network's first subnet has the network's name.
         subnet: String,
-        /// Existing port to use as the router interface, with its address. Default: a new port with the subnet's gateway address.
+        /// Existing port to use as the router interface, with its address. Default: a new port with the
+        /// subnet's gateway address.
         #[arg(long, value_name = "PORT", default_value = "", hide_default_value = true)]
         port: String,
         #[command(flatten)]
@@ -66,7 +68,7 @@ pub(super) enum RouterVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -114,7 +116,8 @@ struct Settings {
     /// The router's external IP. Default: any free address.
     #[arg(long, value_name = "ADDRESS", value_parser = parse::address)]
     external_address: Option<String>,
-    /// Static route, e.g. 10.9.0.0/16=10.0.0.9. Replaces the existing routes. Repeatable; an empty string clears the list.
+    /// Static route, e.g. 10.9.0.0/16=10.0.0.9. Replaces the existing routes. Repeatable; an empty string
+    /// clears the list.
     #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = parse::route, value_delimiter = ',')]
     routes: Vec<Route>,
 }
@@ -137,7 +140,7 @@ struct InterfaceRow {
     address: String,
 }
 
-/// A router, as the API has it.
+/// Output row for a router, with the API's field names.
 #[derive(Debug, Serialize)]
 struct RouterRow {
     id: String,
@@ -146,14 +149,14 @@ struct RouterRow {
     description: String,
     admin_state_up: bool,
     external_network_id: String,
-    /// What that is called, for people.
+    /// The external network's name, for table output.
     #[serde(skip)]
-    outside: String,
+    external_network: String,
     external_address: String,
     snat: bool,
     routes: Vec<RouteRow>,
     interfaces: Vec<InterfaceRow>,
-    /// What the subnets are called, for people.
+    /// The connected subnets' names, for table output.
     #[serde(skip)]
     subnets: String,
     version: u64,
@@ -169,13 +172,13 @@ impl RouterRow {
             port_id,
             address,
         };
-        let outside = match router.external_network_id.as_str() {
+        let external_network = match router.external_network_id.as_str() {
             "" => "none".to_owned(),
-            id => networks.of(id),
+            id => networks.name_or_id(id),
         };
         Self {
-            outside,
-            subnets: subnets.all(router.interfaces.iter().map(|interface| &interface.subnet_id)),
+            external_network,
+            subnets: subnets.join_names(router.interfaces.iter().map(|interface| &interface.subnet_id)),
             id: router.id,
             project_id: router.project_id,
             name: router.name,
@@ -200,99 +203,101 @@ impl Row for RouterRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             self.subnets.clone(),
-            self.outside.clone(),
+            self.external_network.clone(),
             self.external_address.clone(),
-            parse::shown(&self.routes),
+            parse::format_routes(&self.routes),
             state(self.admin_state_up),
             self.description.clone(),
         ]
     }
 }
 
-/// Carries out a verb on routers.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: RouterVerb, session: &Session) -> Result<()> {
+/// Runs a `photon net router` subcommand.
+pub(super) async fn run(command: RouterCommand, session: &Session) -> Result<()> {
     let mut routers = session.client.routers();
-    match verb {
-        RouterVerb::Create(wanted) => create(wanted, session).await,
-        RouterVerb::List => {
-            let rows = rows(all_of(session).await?, session).await?;
+    match command {
+        RouterCommand::Create(args) => create(args, session).await,
+        RouterCommand::List => {
+            let rows = rows(list_all(session).await?, session).await?;
             Ok(session.output.rows(&rows)?)
         }
-        RouterVerb::Show { router } => {
+        RouterCommand::Show { router } => {
             let request = GetRouterRequest { project: session.project(), router: router.clone() };
-            let found = routers.get_router(session.request(request)).await;
-            print(answer(found, || format!("router {router} cannot be shown"))?, session).await
+            let response = routers.get_router(session.request(request)).await;
+            print(check_response(response, || format!("router {router} cannot be shown"))?, session).await
         }
-        RouterVerb::Connect { router, subnet, port, wait } => {
-            let (project, router_id, subnet_id) = (session.project(), router.clone(), subnet.clone());
+        RouterCommand::Connect { router, subnet, port, wait } => {
+            let project = session.project();
+            let router_id = router.clone();
+            let subnet_id = subnet.clone();
             let request = ConnectSubnetRequest { project, router: router_id, subnet: subnet_id, port };
-            let connected = routers.connect_subnet(session.request(request)).await;
-            let is_taken = connected.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists);
-            let what = || match is_taken {
+            let response = routers.connect_subnet(session.request(request)).await;
+            let is_gateway_in_use =
+                response.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists);
+            let error_context = || match is_gateway_in_use {
                 true => {
-                    let next = session.command(&["router", "connect", &router, &subnet, "--port", "PORT"]);
+                    let hint = session.command(&["router", "connect", &router, &subnet, "--port", "PORT"]);
                     format!(
-                        "subnet {subnet} was not connected; let the router take over the gateway's port: {next}"
+                        "subnet {subnet} was not connected; let the router take over the gateway's port: {hint}"
                     )
                 }
                 false => format!("subnet {subnet} was not connected to router {router}"),
             };
-            show(answer(connected, what)?, &wait, session).await
+            wait_and_print(check_response(response, error_context)?, &wait, session).await
         }
-        RouterVerb::Disconnect { router, subnet, wait } => {
-            let (project, router_id, subnet_id) = (session.project(), router.clone(), subnet.clone());
+        RouterCommand::Disconnect { router, subnet, wait } => {
+            let project = session.project();
+            let router_id = router.clone();
+            let subnet_id = subnet.clone();
             let request = DisconnectSubnetRequest { project, router: router_id, subnet: subnet_id };
-            let disconnected = routers.disconnect_subnet(session.request(request)).await;
-            let what = || format!("subnet {subnet} was not disconnected from router {router}");
-            show(answer(disconnected, what)?, &wait, session).await
+            let response = routers.disconnect_subnet(session.request(request)).await;
+            let error_context = || format!("subnet {subnet} was not disconnected from router {router}");
+            wait_and_print(check_response(response, error_context)?, &wait, session).await
         }
-        RouterVerb::Update(wanted) => update(wanted, session).await,
-        RouterVerb::Delete { router, yes, terms } => delete(&router, yes, &terms, session).await,
+        RouterCommand::Update(args) => update(args, session).await,
+        RouterCommand::Delete { router, yes, terms } => delete(&router, yes, &terms, session).await,
     }
 }
 
-/// The routers of the project.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session) -> Result<Vec<Router>> {
-    all(async |page_token| {
+/// Lists the project's routers.
+pub(super) async fn list_all(session: &Session) -> Result<Vec<Router>> {
+    collect_pages(async |page_token| {
         let request = ListRoutersRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.routers().list_routers(session.request(request)).await;
-        let page = answer(listed, || "the routers cannot be listed".to_owned())?;
+        let response = session.client.routers().list_routers(session.request(request)).await;
+        let page = check_response(response, || "the routers cannot be listed".to_owned())?;
         Ok((page.routers, page.next_page_token))
     })
     .await
 }
 
-/// Rows with the names of networks and subnets.
+/// Builds router rows, resolving network and subnet names.
 async fn rows(routers: Vec<Router>, session: &Session) -> Result<Vec<RouterRow>> {
-    let (networks, subnets) = (network::names(session).await?, subnet::names(session).await?);
+    let networks = network::names(session).await?;
+    let subnets = subnet::names(session).await?;
     Ok(routers.into_iter().map(|router| RouterRow::new(router, &networks, &subnets)).collect())
 }
 
 async fn print(router: Router, session: &Session) -> Result<()> {
-    rows(vec![router], session).await?.iter().try_for_each(|row| Ok(session.output.row(row)?))
+    let router_rows = rows(vec![router], session).await?;
+    router_rows.iter().try_for_each(|row| Ok(session.output.row(row)?))
 }
 
-/// Shows a router once all machines work by a change.
-async fn show(router: Router, wait: &Wait, session: &Session) -> Result<()> {
-    session.until_served(router.version, wait).await?;
+/// Waits until all nodes have applied a change, then prints the router.
+async fn wait_and_print(router: Router, wait: &Wait, session: &Session) -> Result<()> {
+    session.wait_until_applied(router.version, wait).await?;
     print(router, session).await
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { name, subnets, no_snat, description, settings, wait } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { name, subnets, no_snat, description, settings, wait } = args;
     let snat = no_snat.then_some(false);
     let spec = RouterSpec { name: Some(name.clone()), description, snat, ..settings.spec() };
     let request = CreateRouterRequest { project: session.project(), spec: Some(spec), subnets };
-    let created = session.client.routers().create_router(session.request(request)).await;
-    show(answer(created, || format!("router {name} was not created"))?, &wait, session).await
+    let response = session.client.routers().create_router(session.request(request)).await;
+    let router = check_response(response, || format!("router {name} was not created"))?;
+    wait_and_print(router, &wait, session).await
 }
 
 async fn update(Update { router, snat, settings, change }: Update, session: &Session) -> Result<()> {
@@ -304,24 +309,26 @@ async fn update(Update { router, snat, settings, change }: Update, session: &Ses
         spec: Some(RouterSpec { name, description, admin_state_up, snat, ..settings.spec() }),
         expected_version: terms.if_version,
     };
-    let updated = session.client.routers().update_router(session.request(request)).await;
-    show(answer(updated, || format!("router {router} was not changed"))?, &terms.wait, session).await
+    let response = session.client.routers().update_router(session.request(request)).await;
+    let updated_router = check_response(response, || format!("router {router} was not changed"))?;
+    wait_and_print(updated_router, &terms.wait, session).await
 }
 
-async fn delete(router: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes router {router}."), yes, Alone::Done)?;
-    let (project, expected_version) = (session.project(), terms.if_version);
+async fn delete(router: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+    confirm(&format!("This deletes router {router}."), yes, NonInteractive::Done)?;
+    let project = session.project();
+    let expected_version = terms.if_version;
     let request = DeleteRouterRequest { project, router: router.to_owned(), expected_version };
-    let deleted = session.client.routers().delete_router(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
-    let deleted = answer(deleted, || match is_used {
+    let response = session.client.routers().delete_router(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["router", "disconnect", router, "SUBNET"]);
-            format!("router {router} was not deleted; disconnect its subnets first: {next}")
+            let hint = session.command(&["router", "disconnect", router, "SUBNET"]);
+            format!("router {router} was not deleted; disconnect its subnets first: {hint}")
         }
         false => format!("router {router} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {router}"))?)
 }
 
@@ -330,12 +337,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn router_says_what_it_connects() {
-        let at =
+    fn row_shows_subnets_and_routes() {
+        let interface =
             |subnet: &str| RouterInterface { subnet_id: subnet.to_owned(), ..RouterInterface::default() };
         let router = Router {
             name: "r1".to_owned(),
-            interfaces: vec![at("a"), at("b")],
+            interfaces: vec![interface("a"), interface("b")],
             routes: vec![parse::route("10.9.0.0/16=10.0.0.9").unwrap()],
             admin_state_up: true,
             ..Router::default()

@@ -1,6 +1,7 @@
-//! Rules of security groups as people type them, such as `tcp:443` from `group:db`, and as they are shown again.
+//! Parses and displays security group rules in command-line syntax, such as `tcp:443` from `group:db`.
 //!
-//! A rule is of IPv4 or of IPv6. People mean both, unless they name addresses of one of them: so most of what is typed becomes two rules.
+//! An API rule applies to either IPv4 or IPv6. Users mean both unless they give addresses of one family, so
+//! most arguments expand to two rules.
 
 use std::net::IpAddr;
 
@@ -15,53 +16,51 @@ use super::{addresses, names::Names};
 
 const ICMP: u32 = 1;
 const ICMPV6: u32 = 58;
-/// Protocols with names. Others have numbers.
+/// Protocols that can be given by name. Others must be given by number.
 const PROTOCOLS: [(&str, u32); 4] = [("tcp", 6), ("udp", 17), ("icmp", ICMP), ("icmpv6", ICMPV6)];
-const EXPECTED: &str = "expected tcp or udp, with ports if you like, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with a type if you \
+const TRAFFIC_SYNTAX_ERROR: &str = "expected tcp or udp, with ports if you like, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with a type if you \
                         like, such as icmp:8; all; or the number of a protocol";
 const ALL: &str = "all";
 
-/// What may pass.
+/// The protocol and ports that a rule matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Traffic {
-    /// `None`: all.
+    /// The IP protocol number, or `None` for all protocols.
     pub(super) protocol: Option<u32>,
-    /// The first port and the last one; of ICMP, the type, and the code if there is one.
+    /// The first and last port. For ICMP, the type and the optional code.
     pub(super) ports: (Option<u32>, Option<u32>),
 }
 
-/// Who is at the other end.
+/// The source of an ingress rule or the destination of an egress rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Remote {
-    Everybody,
-    /// A network.
+    Any,
+    /// A CIDR.
     Prefix {
         cidr: String,
         is_ipv6: bool,
     },
-    /// A security group.
+    /// A security group, by name or ID.
     Group(String),
-    /// An address group.
-    Addresses(String),
+    /// An address group, by name or ID.
+    AddressGroup(String),
 }
 
-/// What may pass: `tcp:443`, `tcp:8000-8100`, `icmp:8`, `icmp:3/4`, `all`, or the number of a protocol.
-///
-/// # Errors
-/// What is expected instead.
+/// Parses a traffic argument: `tcp:443`, `tcp:8000-8100`, `icmp:8`, `icmp:3/4`, `all`, or a protocol number.
 pub(super) fn traffic(text: &str) -> Result<Traffic, &'static str> {
-    read(text).ok_or(EXPECTED)
+    try_parse_traffic(text).ok_or(TRAFFIC_SYNTAX_ERROR)
 }
 
-fn read(text: &str) -> Option<Traffic> {
-    let (word, ports) = text.split_once(':').map_or((text, None), |(word, ports)| (word, Some(ports)));
-    if word.eq_ignore_ascii_case(ALL) {
+fn try_parse_traffic(text: &str) -> Option<Traffic> {
+    let (protocol_text, ports) =
+        text.split_once(':').map_or((text, None), |(protocol_text, ports)| (protocol_text, Some(ports)));
+    if protocol_text.eq_ignore_ascii_case(ALL) {
         return ports.is_none().then_some(Traffic { protocol: None, ports: (None, None) });
     }
-    let named = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-    let protocol = match named {
+    let known_protocol = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(protocol_text));
+    let protocol = match known_protocol {
         Some((_, number)) => *number,
-        None => word.parse::<u8>().ok()?.into(),
+        None => protocol_text.parse::<u8>().ok()?.into(),
     };
     let ports = match ports {
         None => (None, None),
@@ -72,7 +71,8 @@ fn read(text: &str) -> Option<Traffic> {
         }
         Some(ports) => {
             let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-            let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+            let first: u16 = first.parse().ok()?;
+            let last: u16 = last.parse().ok()?;
             (first > 0 && first <= last).then_some((Some(first.into()), Some(last.into())))?
         }
     };
@@ -83,17 +83,14 @@ fn is_icmp(protocol: u32) -> bool {
     [ICMP, ICMPV6].contains(&protocol)
 }
 
-/// Who is at the other end: `10.0.0.0/8`, `group:db`, `addresses:office`, `hosts` or `all`.
-///
-/// # Errors
-/// What is expected instead.
+/// Parses a rule's remote end: `10.0.0.0/8`, `group:db`, `addresses:office`, `hosts` or `all`.
 pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
     let expected = "expected a network, such as 10.0.0.0/8, group:NAME, addresses:NAME, hosts or all";
     let remote = match text.split_once(':') {
-        _ if text == ALL => Remote::Everybody,
+        _ if text == ALL => Remote::Any,
         _ if text.eq_ignore_ascii_case("hosts") => Remote::Prefix { cidr: HOSTS.to_owned(), is_ipv6: false },
         Some(("group", name)) if !name.is_empty() => Remote::Group(name.to_owned()),
-        Some(("addresses", name)) if !name.is_empty() => Remote::Addresses(name.to_owned()),
+        Some(("addresses", name)) if !name.is_empty() => Remote::AddressGroup(name.to_owned()),
         _ => match text.parse::<IpAddr>() {
             Ok(address) => {
                 let bits = if address.is_ipv6() { 128 } else { 32 };
@@ -108,14 +105,15 @@ pub(super) fn remote(text: &str) -> Result<Remote, &'static str> {
     Ok(remote)
 }
 
-/// The rules that allow all this traffic with all of these, each once: `icmp` and `icmpv6` are the same in IPv6.
+/// Returns the rules for every combination of traffic and remote. Duplicates are removed: for example, `icmp`
+/// and `icmpv6` yield the same IPv6 rule.
 pub(super) fn specs(direction: Direction, traffic: &[Traffic], remotes: &[Remote]) -> Vec<RuleSpec> {
     let pairs = traffic.iter().flat_map(|traffic| remotes.iter().map(move |remote| (*traffic, remote)));
-    let all = pairs.flat_map(|(traffic, remote)| {
+    let candidates = pairs.flat_map(|(traffic, remote)| {
         ethertypes(traffic, remote).iter().map(move |ethertype| spec(direction, *ethertype, traffic, remote))
     });
     let mut specs = Vec::new();
-    for spec in all {
+    for spec in candidates {
         if !specs.contains(&spec) {
             specs.push(spec);
         }
@@ -123,13 +121,13 @@ pub(super) fn specs(direction: Direction, traffic: &[Traffic], remotes: &[Remote
     specs
 }
 
-/// Whether this traffic goes by IPv4, by IPv6, or by both.
+/// Returns the IP versions that need a rule for this traffic and remote.
 fn ethertypes(traffic: Traffic, remote: &Remote) -> &'static [EtherType] {
     match (remote, traffic) {
         (Remote::Prefix { is_ipv6: true, .. }, _) => &[EtherType::Ipv6],
         (Remote::Prefix { is_ipv6: false, .. }, _) => &[EtherType::Ipv4],
         (_, Traffic { protocol: Some(ICMPV6), .. }) => &[EtherType::Ipv6],
-        // Types have other numbers there.
+        // ICMPv6 numbers its types differently.
         (_, Traffic { protocol: Some(ICMP), ports: (Some(_), _) }) => &[EtherType::Ipv4],
         _ => &[EtherType::Ipv4, EtherType::Ipv6],
     }
@@ -149,15 +147,15 @@ fn spec(direction: Direction, ethertype: EtherType, traffic: Traffic, remote: &R
         ..RuleSpec::default()
     };
     match remote {
-        Remote::Everybody => {}
+        Remote::Any => {}
         Remote::Prefix { cidr, .. } => spec.remote_ip_prefix.clone_from(cidr),
         Remote::Group(name) => spec.remote_group.clone_from(name),
-        Remote::Addresses(name) => spec.remote_address_group.clone_from(name),
+        Remote::AddressGroup(name) => spec.remote_address_group.clone_from(name),
     }
     spec
 }
 
-/// A rule, as the API has it.
+/// Output row for a rule, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct RuleRow {
     id: String,
@@ -171,7 +169,7 @@ pub(super) struct RuleRow {
     remote_ip_prefix: String,
     remote_group_id: String,
     remote_address_group_id: String,
-    /// Who that is, as it is typed.
+    /// The remote end in command-line syntax, for table output.
     #[serde(skip)]
     remote: String,
     description: String,
@@ -182,14 +180,14 @@ pub(super) struct RuleRow {
 }
 
 impl RuleRow {
-    /// `groups` and `addresses` have the names of security groups and address groups.
+    /// `groups` and `addresses` map the IDs of security groups and address groups to names.
     pub(super) fn new(rule: Rule, groups: &Names, addresses: &Names) -> Self {
         let remote = match &rule {
             Rule { remote_ip_prefix, .. } if remote_ip_prefix == HOSTS => "hosts".to_owned(),
             Rule { remote_ip_prefix, .. } if !remote_ip_prefix.is_empty() => remote_ip_prefix.clone(),
-            Rule { remote_group_id: id, .. } if !id.is_empty() => format!("group:{}", groups.of(id)),
+            Rule { remote_group_id: id, .. } if !id.is_empty() => format!("group:{}", groups.name_or_id(id)),
             Rule { remote_address_group_id: id, .. } if !id.is_empty() => {
-                format!("addresses:{}", addresses.of(id))
+                format!("addresses:{}", addresses.name_or_id(id))
             }
             _ => ALL.to_owned(),
         };
@@ -214,13 +212,14 @@ impl RuleRow {
         }
     }
 
-    /// What may pass, as it is typed.
+    /// Formats the protocol and ports in command-line syntax.
     fn traffic(&self) -> String {
         Traffic { protocol: self.protocol, ports: (self.port_range_min, self.port_range_max) }.text()
     }
 }
 
 impl Traffic {
+    /// Formats the traffic in command-line syntax.
     pub(super) fn text(self) -> String {
         let Some(protocol) = self.protocol else { return ALL.to_owned() };
         let name = PROTOCOLS.iter().find(|(_, number)| *number == protocol);
@@ -228,7 +227,7 @@ impl Traffic {
         match self.ports {
             (Some(kind), Some(code)) if is_icmp(protocol) => format!("{name}:{kind}/{code}"),
             (Some(first), Some(last)) if first != last => format!("{name}:{first}-{last}"),
-            (Some(only), _) => format!("{name}:{only}"),
+            (Some(port), _) => format!("{name}:{port}"),
             (None, _) => name,
         }
     }
@@ -253,9 +252,10 @@ impl Row for RuleRow {
 mod tests {
     use super::*;
 
-    /// The rules for what was typed, as they are shown.
-    fn shown(allowed: &str, with: &str) -> Vec<String> {
-        let specs = specs(Direction::Ingress, &[traffic(allowed).unwrap()], &[remote(with).unwrap()]);
+    /// Parses the arguments and returns the table row of each resulting rule.
+    fn render_rules(traffic_arg: &str, remote_arg: &str) -> Vec<String> {
+        let specs =
+            specs(Direction::Ingress, &[traffic(traffic_arg).unwrap()], &[remote(remote_arg).unwrap()]);
         let row = |spec: RuleSpec| {
             let rule = Rule {
                 ethertype: spec.ethertype,
@@ -273,31 +273,31 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_twice_is_one_rule() {
-        let typed = ["icmp", "icmpv6", "tcp:80", "tcp:80-80"].map(|text| traffic(text).unwrap());
-        let specs = specs(Direction::Ingress, &typed, &[Remote::Everybody]);
+    fn duplicate_rules_are_removed() {
+        let inputs = ["icmp", "icmpv6", "tcp:80", "tcp:80-80"].map(|text| traffic(text).unwrap());
+        let specs = specs(Direction::Ingress, &inputs, &[Remote::Any]);
         let protocols: Vec<_> = specs.iter().filter_map(|spec| spec.protocol).collect();
         assert_eq!(protocols, [ICMP, ICMPV6, 6, 6]);
     }
 
     #[test]
-    fn rules_are_shown_as_they_are_typed() {
-        for allowed in ["tcp:443", "tcp:8000-8100", "udp:53", "tcp", "all", "132", "132:80"] {
-            for with in ["all", "group:db", "addresses:office"] {
-                let rule = |ip: &str| format!("{allowed} in {with} {ip}");
-                assert_eq!(shown(allowed, with), [rule("IPV4"), rule("IPV6")]);
+    fn rules_display_in_input_syntax() {
+        for traffic_arg in ["tcp:443", "tcp:8000-8100", "udp:53", "tcp", "all", "132", "132:80"] {
+            for remote_arg in ["all", "group:db", "addresses:office"] {
+                let rule = |ip: &str| format!("{traffic_arg} in {remote_arg} {ip}");
+                assert_eq!(render_rules(traffic_arg, remote_arg), [rule("IPV4"), rule("IPV6")]);
             }
         }
-        assert_eq!(shown("icmp", "all"), ["icmp in all IPV4", "icmpv6 in all IPV6"]);
-        assert_eq!(shown("icmp:8", "all"), ["icmp:8 in all IPV4"]);
-        assert_eq!(shown("icmp:3/4", "10.0.0.7"), ["icmp:3/4 in 10.0.0.7/32 IPV4"]);
-        assert_eq!(shown("icmpv6", "group:db"), ["icmpv6 in group:db IPV6"]);
-        assert_eq!(shown("6:22", "fd00::/8"), ["tcp:22 in fd00::/8 IPV6"]);
+        assert_eq!(render_rules("icmp", "all"), ["icmp in all IPV4", "icmpv6 in all IPV6"]);
+        assert_eq!(render_rules("icmp:8", "all"), ["icmp:8 in all IPV4"]);
+        assert_eq!(render_rules("icmp:3/4", "10.0.0.7"), ["icmp:3/4 in 10.0.0.7/32 IPV4"]);
+        assert_eq!(render_rules("icmpv6", "group:db"), ["icmpv6 in group:db IPV6"]);
+        assert_eq!(render_rules("6:22", "fd00::/8"), ["tcp:22 in fd00::/8 IPV6"]);
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
-        for wrong in [
+    fn invalid_traffic_and_remote_are_rejected() {
+        for invalid in [
             "",
             "http",
             "tcp:",
@@ -310,10 +310,10 @@ mod tests {
             "256",
             "tcp:1-2-3",
         ] {
-            assert!(traffic(wrong).is_err(), "{wrong}");
+            assert!(traffic(invalid).is_err(), "{invalid}");
         }
-        for wrong in ["", "db", "group:", "addresses:", "10.0.0.1/8", "10.0.0.0/8,10.1.0.0/16"] {
-            assert!(remote(wrong).is_err(), "{wrong}");
+        for invalid in ["", "db", "group:", "addresses:", "10.0.0.1/8", "10.0.0.0/8,10.1.0.0/16"] {
+            assert!(remote(invalid).is_err(), "{invalid}");
         }
     }
 }

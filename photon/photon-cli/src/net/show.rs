@@ -1,32 +1,32 @@
-//! `photon net show` and `photon net port show`: whether ports work, machine by machine, and why not.
+//! `photon net show` and `photon net port show`: the status of ports on each node, with failure reasons.
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use photon_runtime::{
-    operator::told,
+    operator::with_progress,
     output::{Output, Row, line},
 };
 use prismnet_proto::v1::{Finding, GetNetworkRequest, GetPortStatusRequest, GetPortStatusResponse, Network};
 use serde::Serialize;
 
 use super::{
-    Session, answer, convert, group,
+    Session, check_response, convert, group,
     names::Names,
     network::{self, NetworkRow},
     port::{self, row::PortRow},
     subnet::{self, SubnetRow},
 };
 
-/// So many ports are asked about at a time.
-const ASKED_AT_ONCE: usize = 16;
+/// Maximum number of concurrent port status requests.
+const STATUS_CONCURRENCY: usize = 16;
 
-/// A port with what the machines say of it.
+/// A port with the status that the nodes report for it.
 #[derive(Debug, Serialize)]
-pub(super) struct PortShown {
+pub(super) struct PortDetails {
     pub(super) port: PortRow,
     is_active: bool,
     findings: Vec<FindingRow>,
-    /// As it was given.
+    /// The project given on the command line, for use in suggested commands.
     #[serde(skip)]
     project: String,
 }
@@ -38,17 +38,17 @@ struct FindingRow {
     machines: Vec<String>,
 }
 
-/// A network with all that it has.
+/// A network with its subnets and ports.
 #[derive(Debug, Serialize)]
-struct NetworkShown {
+struct NetworkDetails {
     network: NetworkRow,
     subnets: Vec<SubnetRow>,
-    ports: Vec<PortShown>,
+    ports: Vec<PortDetails>,
 }
 
-/// What some machines say of a port.
+/// A table row: a port's status on one or more nodes.
 #[derive(Debug, Serialize)]
-struct Said {
+struct StatusRow {
     port: String,
     addresses: String,
     works: bool,
@@ -56,7 +56,7 @@ struct Said {
     machines: String,
 }
 
-impl Row for Said {
+impl Row for StatusRow {
     const COLUMNS: &'static [&'static str] = &["PORT", "ADDRESSES", "WORKS", "WHY", "MACHINES"];
 
     fn cells(&self) -> Vec<String> {
@@ -71,41 +71,43 @@ impl Row for Said {
 }
 
 impl From<Finding> for FindingRow {
-    fn from(Finding { is_well, message, machines }: Finding) -> Self {
-        Self { is_well, message, machines }
+    fn from(Finding { is_well, message, machines: nodes }: Finding) -> Self {
+        Self { is_well, message, machines: nodes }
     }
 }
 
-impl PortShown {
-    /// A row for each thing that is said.
-    fn said(&self) -> Vec<Said> {
-        let row = |works, why, machines| Said {
-            port: self.port.called(),
+impl PortDetails {
+    /// Returns one row per finding, or a single row if node reports do not apply.
+    fn status_rows(&self) -> Vec<StatusRow> {
+        let row = |works, why, nodes| StatusRow {
+            port: self.port.display_name(),
             addresses: self.port.addresses(),
             works,
             why,
-            machines,
+            machines: nodes,
         };
-        if let Some((works, why)) = self.standing() {
+        if let Some((works, why)) = self.status_without_findings() {
             return vec![row(works, why, String::new())];
         }
-        let by = |finding: &FindingRow| match self.findings.len() {
+        let node_names = |finding: &FindingRow| match self.findings.len() {
             1 if finding.machines.len() > 1 => "all".to_owned(),
             _ => finding.machines.join(", "),
         };
-        let said =
-            self.findings.iter().map(|finding| row(finding.is_well, finding.message.clone(), by(finding)));
-        said.collect()
+        let rows = self
+            .findings
+            .iter()
+            .map(|finding| row(finding.is_well, finding.message.clone(), node_names(finding)));
+        rows.collect()
     }
 
-    /// Whether it works, and why, if that is not for the machines to say.
-    fn standing(&self) -> Option<(bool, String)> {
-        if self.port.is_of_networks() {
+    /// Returns whether the port works, and why, in the cases that need no report from a node.
+    fn status_without_findings(&self) -> Option<(bool, String)> {
+        if self.port.is_network_owned() {
             Some((true, "it belongs to a router or a floating IP".to_owned()))
-        } else if self.port.is_idle() {
-            let next = convert::WORDS
-                .command(&self.project, &["plug", &self.port.called(), "--namespace", "NAMESPACE"]);
-            Some((false, format!("it is not plugged in; to plug it in: {next}")))
+        } else if self.port.is_detached() {
+            let hint = convert::TRANSLATION
+                .command(&self.project, &["plug", &self.port.display_name(), "--namespace", "NAMESPACE"]);
+            Some((false, format!("it is not plugged in; to plug it in: {hint}")))
         } else if self.findings.is_empty() {
             Some((false, "no node runs PrismNET".to_owned()))
         } else {
@@ -113,49 +115,52 @@ impl PortShown {
         }
     }
 
-    /// Why it does not work everywhere.
-    pub(super) fn complaint(&self) -> Option<String> {
-        let said = self.said().into_iter().find(|said| !said.works).filter(|_| !self.is_active)?;
-        Some(match said.machines.as_str() {
-            "" | "all" => format!("it does not work: {}", said.why),
-            machines => format!("it does not work on {machines}: {}", said.why),
+    /// Describes the first failure if the port is not active.
+    pub(super) fn failure_message(&self) -> Option<String> {
+        let row = self.status_rows().into_iter().find(|row| !row.works).filter(|_| !self.is_active)?;
+        Some(match row.machines.as_str() {
+            "" | "all" => format!("it does not work: {}", row.why),
+            nodes => format!("it does not work on {nodes}: {}", row.why),
         })
     }
 }
 
-impl NetworkShown {
-    fn table(&self, session: &Session) -> Vec<Said> {
+impl NetworkDetails {
+    fn table(&self, session: &Session) -> Vec<StatusRow> {
         if !self.ports.is_empty() {
-            return self.ports.iter().flat_map(PortShown::said).collect();
+            return self.ports.iter().flat_map(PortDetails::status_rows).collect();
         }
-        let network = self.network.called();
+        let network = self.network.display_name();
         let why = match self.subnets.is_empty() {
             true => {
-                let next = session.command(&["subnet", "create", &network, "CIDR"]);
-                format!("the network has no subnet; create one: {next}")
+                let hint = session.command(&["subnet", "create", &network, "CIDR"]);
+                format!("the network has no subnet; create one: {hint}")
             }
             false => {
-                let next = session.command(&["port", "create", &network, "--name", "NAME"]);
-                format!("the network has no ports; create a port: {next}")
+                let hint = session.command(&["port", "create", &network, "--name", "NAME"]);
+                format!("the network has no ports; create a port: {hint}")
             }
         };
-        let (addresses, machines) = (String::new(), String::new());
-        vec![Said { port: "no port".to_owned(), addresses, works: false, why, machines }]
+        let addresses = String::new();
+        let nodes = String::new();
+        vec![StatusRow { port: "no port".to_owned(), addresses, works: false, why, machines: nodes }]
     }
 }
 
-/// What machines make of a port.
-///
-/// # Errors
-/// The call's status.
-async fn status(port: &str, session: &Session) -> Result<GetPortStatusResponse> {
+/// Fetches a port's status on each node.
+async fn fetch_status(port: &str, session: &Session) -> Result<GetPortStatusResponse> {
     let request = GetPortStatusRequest { project: session.project(), port: port.to_owned() };
-    let status = session.client.ports().get_port_status(session.request(request)).await;
-    answer(status, || format!("port {port} cannot be shown"))
+    let response = session.client.ports().get_port_status(session.request(request)).await;
+    check_response(response, || format!("port {port} cannot be shown"))
 }
 
-fn shown(status: GetPortStatusResponse, project: String, networks: &Names, groups: &Names) -> PortShown {
-    PortShown {
+fn port_details(
+    status: GetPortStatusResponse,
+    project: String,
+    networks: &Names,
+    groups: &Names,
+) -> PortDetails {
+    PortDetails {
         port: PortRow::new(status.port.unwrap_or_default(), networks, groups),
         is_active: status.is_active,
         findings: status.findings.into_iter().map(FindingRow::from).collect(),
@@ -163,54 +168,49 @@ fn shown(status: GetPortStatusResponse, project: String, networks: &Names, group
     }
 }
 
-/// A port with what the machines say of it.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn status_of(port: &str, session: &Session) -> Result<PortShown> {
-    let status = status(port, session).await?;
-    let (networks, groups) = (network::names(session).await?, group::names(session).await?);
-    Ok(shown(status, session.project(), &networks, &groups))
+/// Fetches a port's status and resolves its network and security group names.
+pub(super) async fn fetch_port_details(port: &str, session: &Session) -> Result<PortDetails> {
+    let status = fetch_status(port, session).await?;
+    let networks = network::names(session).await?;
+    let groups = group::names(session).await?;
+    Ok(port_details(status, session.project(), &networks, &groups))
 }
 
 /// Shows a port.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
 pub(super) async fn port(port: &str, session: &Session) -> Result<()> {
-    let shown = status_of(port, session).await?;
+    let details = fetch_port_details(port, session).await?;
     match session.output {
-        Output::Json => Ok(line(&serde_json::to_string_pretty(&shown)?)?),
-        Output::Table => Ok(session.output.rows(&shown.said())?),
+        Output::Json => Ok(line(&serde_json::to_string_pretty(&details)?)?),
+        Output::Table => Ok(session.output.rows(&details.status_rows())?),
     }
 }
 
 /// Shows a network with its ports.
-///
-/// # Errors
-/// As above.
 pub(super) async fn network(network: &str, session: &Session) -> Result<()> {
     let request = GetNetworkRequest { project: session.project(), network: network.to_owned() };
-    let found = session.client.networks().get_network(session.request(request)).await;
-    let found = answer(found, || format!("network {network} cannot be shown"))?;
-    let shown = with_ports(found, session).await?;
+    let response = session.client.networks().get_network(session.request(request)).await;
+    let network = check_response(response, || format!("network {network} cannot be shown"))?;
+    let details = fetch_network_details(network, session).await?;
     match session.output {
-        Output::Json => Ok(line(&serde_json::to_string_pretty(&shown)?)?),
-        Output::Table => Ok(session.output.rows(&shown.table(session))?),
+        Output::Json => Ok(line(&serde_json::to_string_pretty(&details)?)?),
+        Output::Table => Ok(session.output.rows(&details.table(session))?),
     }
 }
 
-async fn with_ports(network: Network, session: &Session) -> Result<NetworkShown> {
-    let (ports, subnets) =
-        (port::all_of(session, &network.id).await?, subnet::all_of(session, &network.id).await?);
-    let asked = stream::iter(ports.iter().map(|port| status(&port.id, session)));
-    let asked = asked.buffered(ASKED_AT_ONCE).try_collect::<Vec<_>>();
-    let found = told(asked, || format!("asking about {} ports", ports.len())).await?;
+async fn fetch_network_details(network: Network, session: &Session) -> Result<NetworkDetails> {
+    let ports = port::list_all(session, &network.id).await?;
+    let subnets = subnet::list_all(session, &network.id).await?;
+    let requests = stream::iter(ports.iter().map(|port| fetch_status(&port.id, session)));
+    let requests = requests.buffered(STATUS_CONCURRENCY).try_collect::<Vec<_>>();
+    let statuses = with_progress(requests, || format!("asking about {} ports", ports.len())).await?;
     let networks: Names = [(network.id.clone(), network.name.clone())].into_iter().collect();
     let groups = group::names(session).await?;
     let cidrs: Names = subnets.iter().map(|subnet| (subnet.id.clone(), subnet.cidr.clone())).collect();
-    Ok(NetworkShown {
-        ports: found.into_iter().map(|status| shown(status, session.project(), &networks, &groups)).collect(),
+    Ok(NetworkDetails {
+        ports: statuses
+            .into_iter()
+            .map(|status| port_details(status, session.project(), &networks, &groups))
+            .collect(),
         subnets: subnets.into_iter().map(|subnet| SubnetRow::new(subnet, &networks)).collect(),
         network: NetworkRow::new(network, &cidrs),
     })
@@ -222,12 +222,12 @@ mod tests {
 
     use super::*;
 
-    fn finding(is_well: bool, message: &str, machines: &[&str]) -> Finding {
-        let machines = machines.iter().map(|&name| name.to_owned()).collect();
-        Finding { is_well, message: message.to_owned(), machines }
+    fn finding(is_well: bool, message: &str, nodes: &[&str]) -> Finding {
+        let nodes = nodes.iter().map(|&name| name.to_owned()).collect();
+        Finding { is_well, message: message.to_owned(), machines: nodes }
     }
 
-    fn port(is_active: bool, binding: Option<Binding>, findings: Vec<Finding>) -> PortShown {
+    fn port(is_active: bool, binding: Option<Binding>, findings: Vec<Finding>) -> PortDetails {
         let port = Port {
             name: "web-1".to_owned(),
             fixed_ips: vec![FixedIp { subnet_id: "s".to_owned(), address: "10.0.0.5".to_owned() }],
@@ -235,15 +235,15 @@ mod tests {
             ..Port::default()
         };
         let status = GetPortStatusResponse { port: Some(port), is_active, findings };
-        shown(status, String::new(), &Names::default(), &Names::default())
+        port_details(status, String::new(), &Names::default(), &Names::default())
     }
 
-    fn lines(shown: &PortShown) -> String {
-        shown.said().iter().map(|said| said.cells().join(" | ")).collect::<Vec<_>>().join("\n")
+    fn lines(details: &PortDetails) -> String {
+        details.status_rows().iter().map(|row| row.cells().join(" | ")).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn each_thing_that_machines_say_is_a_row() {
+    fn each_finding_is_a_row() {
         let findings = vec![
             finding(false, "there is not a network namespace web", &["host-1"]),
             finding(true, "it is known here", &["host-2", "host-3"]),
@@ -253,19 +253,19 @@ mod tests {
             web-1 | 10.0.0.5 | no | there is not a network namespace web | host-1
             web-1 | 10.0.0.5 | yes | it is known here | host-2, host-3"#]]
         .assert_eq(&lines(&broken));
-        let complaint = "it does not work on host-1: there is not a network namespace web";
-        assert_eq!(broken.complaint().as_deref(), Some(complaint));
-        let well =
+        let message = "it does not work on host-1: there is not a network namespace web";
+        assert_eq!(broken.failure_message().as_deref(), Some(message));
+        let healthy =
             port(true, Some(Binding::default()), vec![finding(true, "it works", &["host-1", "host-2"])]);
         assert_eq!(
-            (lines(&well).as_str(), well.complaint()),
+            (lines(&healthy).as_str(), healthy.failure_message()),
             ("web-1 | 10.0.0.5 | yes | it works | all", None)
         );
     }
 
     #[test]
-    fn port_that_nobody_has_says_what_to_type() {
-        let next = "photon net plug web-1 --namespace NAMESPACE";
-        assert!(lines(&port(false, None, Vec::new())).contains(&format!("to plug it in: {next} |")));
+    fn detached_port_suggests_plug_command() {
+        let hint = "photon net plug web-1 --namespace NAMESPACE";
+        assert!(lines(&port(false, None, Vec::new())).contains(&format!("to plug it in: {hint} |")));
     }
 }

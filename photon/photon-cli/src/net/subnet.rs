@@ -1,9 +1,10 @@
-//! `photon net subnet`: the addresses that ports of a network get, and what guests are told with them.
+//! `photon net subnet`: manages subnets, their allocation ranges and the network settings advertised to
+//! guests.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use prismnet_proto::v1::{
@@ -14,8 +15,9 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, all, answer, called,
-    change::{Naming, Terms, Wait},
+    Session,
+    change::{Naming, Wait, WriteOptions},
+    check_response, collect_pages, name_or_id,
     names::Names,
     network,
     parse::{self, RouteRow},
@@ -24,7 +26,7 @@ use crate::outcome::report;
 
 /// Subcommands for subnets.
 #[derive(Debug, Subcommand)]
-pub(super) enum SubnetVerb {
+pub(super) enum SubnetCommand {
     /// Add a subnet to a network.
     Create(Create),
     /// List subnets.
@@ -43,7 +45,7 @@ pub(super) enum SubnetVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: Terms,
+        terms: WriteOptions,
     },
 }
 
@@ -80,7 +82,7 @@ pub(super) struct Update {
     #[command(flatten)]
     naming: Naming,
     #[command(flatten)]
-    terms: Terms,
+    terms: WriteOptions,
 }
 
 /// Settings of a subnet.
@@ -89,7 +91,8 @@ struct Settings {
     /// Gateway address, or none. Default: the first address.
     #[arg(long, value_name = "ADDRESS", value_parser = parse::gateway)]
     gateway: Option<String>,
-    /// Range for automatic address allocation, e.g. 10.0.1.10-10.0.1.99. Repeatable. Default: the whole subnet.
+    /// Range for automatic address allocation, e.g. 10.0.1.10-10.0.1.99. Repeatable. Default: the whole
+    /// subnet.
     #[arg(long = "range", value_name = "FIRST-LAST", value_parser = parse::range, value_delimiter = ',')]
     ranges: Vec<AddressRange>,
     /// DNS server for guests. Repeatable. Default, or with an empty string: the cloud's DNS server.
@@ -115,9 +118,9 @@ enum Mode {
 }
 
 impl Mode {
-    /// What the API has for it; without one, it stays as it is.
-    fn number(wanted: Option<Self>) -> i32 {
-        let mode = match wanted {
+    /// Converts to the API's enum value. `None` maps to `Unspecified`, which leaves the mode unchanged.
+    fn proto_value(mode: Option<Self>) -> i32 {
+        let mode = match mode {
             None => Ipv6Mode::Unspecified,
             Some(Self::Stateful) => Ipv6Mode::Stateful,
             Some(Self::Stateless) => Ipv6Mode::Stateless,
@@ -134,7 +137,7 @@ impl Settings {
             allocation_ranges: parse::list(self.ranges).map(|ranges| AddressRanges { ranges }),
             dns_servers: parse::texts(self.dns),
             host_routes: parse::routes(self.routes),
-            ipv6_mode: Mode::number(self.ipv6_mode),
+            ipv6_mode: Mode::proto_value(self.ipv6_mode),
             ..SubnetSpec::default()
         }
     }
@@ -146,13 +149,13 @@ struct RangeRow {
     last: String,
 }
 
-/// A subnet, as the API has it.
+/// Output row for a subnet, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct SubnetRow {
     id: String,
     project_id: String,
     network_id: String,
-    /// What the network is called, for people.
+    /// The network's name, for table output.
     #[serde(skip)]
     network: String,
     name: String,
@@ -175,7 +178,7 @@ impl SubnetRow {
         let range = |AddressRange { first, last }: AddressRange| RangeRow { first, last };
         Self {
             ipv6_mode: subnet.ipv6_mode().as_str_name().trim_start_matches("IPV6_MODE_"),
-            network: networks.of(&subnet.network_id),
+            network: networks.name_or_id(&subnet.network_id),
             id: subnet.id,
             project_id: subnet.project_id,
             network_id: subnet.network_id,
@@ -207,91 +210,80 @@ impl Row for SubnetRow {
             (true, mode) => mode.to_ascii_lowercase(),
         };
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             self.network.clone(),
             self.cidr.clone(),
             if self.gateway.is_empty() { "none" } else { &self.gateway }.to_owned(),
             ranges.collect::<Vec<_>>().join(", "),
             dhcp,
             self.dns_servers.join(", "),
-            parse::shown(&self.host_routes),
+            parse::format_routes(&self.host_routes),
         ]
     }
 }
 
-/// What a subnet is called that nobody gives a name: `shop-10.0.1.0`.
-pub(super) fn name(network: &str, cidr: &str) -> String {
+/// Returns the default subnet name, e.g. `shop-10.0.1.0`.
+pub(super) fn default_name(network: &str, cidr: &str) -> String {
     let first = cidr.split_once('/').map_or(cidr, |(first, _)| first);
     format!("{network}-{first}")
 }
 
-/// Carries out a verb on subnets.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: SubnetVerb, session: &Session) -> Result<()> {
-    match verb {
-        SubnetVerb::Create(wanted) => create(wanted, session).await,
-        SubnetVerb::List { network } => {
-            let subnets = all_of(session, &network).await?;
+/// Runs a `photon net subnet` subcommand.
+pub(super) async fn run(command: SubnetCommand, session: &Session) -> Result<()> {
+    match command {
+        SubnetCommand::Create(args) => create(args, session).await,
+        SubnetCommand::List { network } => {
+            let subnets = list_all(session, &network).await?;
             let networks = network::names(session).await?;
             let rows: Vec<_> = subnets.into_iter().map(|subnet| SubnetRow::new(subnet, &networks)).collect();
             Ok(session.output.rows(&rows)?)
         }
-        SubnetVerb::Update(wanted) => update(wanted, session).await,
-        SubnetVerb::Delete { subnet, yes, terms } => delete(&subnet, yes, &terms, session).await,
+        SubnetCommand::Update(args) => update(args, session).await,
+        SubnetCommand::Delete { subnet, yes, terms } => delete(&subnet, yes, &terms, session).await,
     }
 }
 
-/// The subnets of a network; all, if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(session: &Session, network: &str) -> Result<Vec<Subnet>> {
-    all(async |page_token| {
-        let (project, network) = (session.project(), network.to_owned());
+/// Lists the subnets of `network`, or of all networks if it is empty.
+pub(super) async fn list_all(session: &Session, network: &str) -> Result<Vec<Subnet>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let network = network.to_owned();
         let request = ListSubnetsRequest { project, network, page_size: 0, page_token };
-        let listed = session.client.subnets().list_subnets(session.request(request)).await;
-        let page = answer(listed, || "the subnets cannot be listed".to_owned())?;
+        let response = session.client.subnets().list_subnets(session.request(request)).await;
+        let page = check_response(response, || "the subnets cannot be listed".to_owned())?;
         Ok((page.subnets, page.next_page_token))
     })
     .await
 }
 
-/// Which addresses the subnets have.
-///
-/// # Errors
-/// The call's status.
+/// Returns the subnets' CIDRs by ID.
 pub(super) async fn cidrs(session: &Session, network: &str) -> Result<Names> {
-    Ok(all_of(session, network).await?.into_iter().map(|subnet| (subnet.id, subnet.cidr)).collect())
+    Ok(list_all(session, network).await?.into_iter().map(|subnet| (subnet.id, subnet.cidr)).collect())
 }
 
-/// What the subnets are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the subnets' names by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session, "").await?.into_iter().map(|subnet| (subnet.id, subnet.name)).collect())
+    Ok(list_all(session, "").await?.into_iter().map(|subnet| (subnet.id, subnet.name)).collect())
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { network, cidr, name: typed, no_dhcp, settings, wait } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { network, cidr, name: explicit_name, no_dhcp, settings, wait } = args;
     let spec = SubnetSpec {
-        name: Some(typed.unwrap_or_else(|| name(&network, &cidr))),
+        name: Some(explicit_name.unwrap_or_else(|| default_name(&network, &cidr))),
         cidr: cidr.clone(),
         dhcp: no_dhcp.then_some(false),
         ..settings.spec()
     };
     let request =
         CreateSubnetRequest { project: session.project(), network: network.clone(), spec: Some(spec) };
-    let created = session.client.subnets().create_subnet(session.request(request)).await;
-    let created = answer(created, || format!("network {network} did not get the subnet {cidr}"))?;
-    session.until_served(created.version, &wait).await?;
-    show(created, session).await
+    let response = session.client.subnets().create_subnet(session.request(request)).await;
+    let subnet = check_response(response, || format!("network {network} did not get the subnet {cidr}"))?;
+    session.wait_until_applied(subnet.version, &wait).await?;
+    show(subnet, session).await
 }
 
-async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { subnet, dhcp, settings, naming, terms } = wanted;
+async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { subnet, dhcp, settings, naming, terms } = args;
     let Naming { name, description } = naming;
     let request = UpdateSubnetRequest {
         project: session.project(),
@@ -299,10 +291,10 @@ async fn update(wanted: Update, session: &Session) -> Result<()> {
         spec: Some(SubnetSpec { name, description, dhcp, ..settings.spec() }),
         expected_version: terms.if_version,
     };
-    let updated = session.client.subnets().update_subnet(session.request(request)).await;
-    let updated = answer(updated, || format!("subnet {subnet} was not changed"))?;
-    session.until_served(updated.version, &terms.wait).await?;
-    show(updated, session).await
+    let response = session.client.subnets().update_subnet(session.request(request)).await;
+    let updated_subnet = check_response(response, || format!("subnet {subnet} was not changed"))?;
+    session.wait_until_applied(updated_subnet.version, &terms.wait).await?;
+    show(updated_subnet, session).await
 }
 
 /// Shows a subnet after a change.
@@ -311,20 +303,21 @@ async fn show(subnet: Subnet, session: &Session) -> Result<()> {
     Ok(session.output.row(&SubnetRow::new(subnet, &networks))?)
 }
 
-async fn delete(subnet: &str, yes: bool, terms: &Terms, session: &Session) -> Result<()> {
-    confirm(&format!("This deletes subnet {subnet}."), yes, Alone::Done)?;
-    let (project, expected_version) = (session.project(), terms.if_version);
+async fn delete(subnet: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+    confirm(&format!("This deletes subnet {subnet}."), yes, NonInteractive::Done)?;
+    let project = session.project();
+    let expected_version = terms.if_version;
     let request = DeleteSubnetRequest { project, subnet: subnet.to_owned(), expected_version };
-    let deleted = session.client.subnets().delete_subnet(session.request(request)).await;
-    let is_used = deleted.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
-    let deleted = answer(deleted, || match is_used {
+    let response = session.client.subnets().delete_subnet(session.request(request)).await;
+    let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
+    let response = check_response(response, || match is_used {
         true => {
-            let next = session.command(&["port", "list"]);
-            format!("subnet {subnet} was not deleted; list the ports that use it: {next}")
+            let hint = session.command(&["port", "list"]);
+            format!("subnet {subnet} was not deleted; list the ports that use it: {hint}")
         }
         false => format!("subnet {subnet} was not deleted"),
     })?;
-    session.until_served(deleted.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &terms.wait).await?;
     Ok(report(&format!("deleted {subnet}"))?)
 }
 
@@ -335,17 +328,17 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         settings: Settings,
     }
 
-    fn spec(words: &[&str]) -> SubnetSpec {
-        Typed::parse_from([&["subnet"][..], words].concat()).settings.spec()
+    fn spec(args: &[&str]) -> SubnetSpec {
+        TestCli::parse_from([&["subnet"][..], args].concat()).settings.spec()
     }
 
     #[test]
-    fn what_is_not_typed_stays_as_it_is() {
+    fn omitted_settings_are_unchanged() {
         assert_eq!(spec(&[]), SubnetSpec::default());
         let cleared = spec(&["--gateway", "none", "--dns", "", "--route", ""]);
         assert_eq!(cleared.gateway.as_deref(), Some(""));
@@ -356,14 +349,14 @@ mod tests {
     }
 
     #[test]
-    fn subnet_is_shown_as_it_is_typed() {
-        let typed = spec(&["--range", "10.0.1.10-10.0.1.99", "--route", "10.9.0.0/16=10.0.1.9"]);
+    fn row_uses_input_syntax() {
+        let settings = spec(&["--range", "10.0.1.10-10.0.1.99", "--route", "10.9.0.0/16=10.0.1.9"]);
         let subnet = Subnet {
             name: "printers".to_owned(),
             network_id: "n".to_owned(),
             cidr: "10.0.1.0/24".to_owned(),
-            allocation_ranges: typed.allocation_ranges.unwrap().ranges,
-            host_routes: typed.host_routes.unwrap().routes,
+            allocation_ranges: settings.allocation_ranges.unwrap().ranges,
+            host_routes: settings.host_routes.unwrap().routes,
             dhcp: true,
             ..Subnet::default()
         };

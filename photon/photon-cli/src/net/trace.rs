@@ -1,4 +1,4 @@
-//! `photon net trace`: what the program that handles packets does with one, machine by machine.
+//! `photon net trace`: shows how the data plane on each node handles a test packet.
 
 use anyhow::Result;
 use clap::Args;
@@ -7,11 +7,11 @@ use prismnet_proto::v1::{Stage, TraceRequest, TraceResponse};
 use serde::Serialize;
 
 use super::{
-    Session, answer,
+    Session, check_response,
     why::{Traffic, traffic},
 };
 
-/// Which packet is tried.
+/// The packet to trace.
 #[derive(Debug, Args)]
 pub(super) struct Trace {
     /// Source: a port name, ID or address.
@@ -23,15 +23,15 @@ pub(super) struct Trace {
     traffic: Traffic,
 }
 
-/// What becomes of a packet, as the API has it.
+/// The result of a trace, with the API's field names.
 #[derive(Debug, Serialize)]
-struct Traced {
+struct TraceOutput {
     arrives: bool,
     reason: String,
     steps: Vec<StepRow>,
 }
 
-/// What a machine decides.
+/// One forwarding decision on a node.
 #[derive(Debug, Serialize)]
 struct StepRow {
     machine: String,
@@ -49,11 +49,11 @@ impl Row for StepRow {
     }
 }
 
-impl From<TraceResponse> for Traced {
+impl From<TraceResponse> for TraceOutput {
     fn from(TraceResponse { arrives, reason, stages }: TraceResponse) -> Self {
-        let rows = |Stage { machine, steps }: Stage| {
+        let rows = |Stage { machine: node, steps }: Stage| {
             steps.into_iter().map(move |step| StepRow {
-                machine: machine.clone(),
+                machine: node.clone(),
                 passes: step.passes,
                 message: step.message,
                 rule_id: step.rule_id,
@@ -63,20 +63,17 @@ impl From<TraceResponse> for Traced {
     }
 }
 
-/// Has a packet tried, and shows each decision.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Traces a packet and prints each decision.
 pub(super) async fn run(Trace { from, to, traffic }: Trace, session: &Session) -> Result<()> {
     let Traffic { protocol, port } = traffic;
-    let what = format!("could not trace a packet from {from} to {to}");
+    let error_context = format!("could not trace a packet from {from} to {to}");
     let request =
         TraceRequest { project: session.project(), from, to, protocol, port, ..TraceRequest::default() };
-    let traced = session.client.explanations().trace(session.request(request)).await;
-    let traced = Traced::from(answer(traced, || what)?);
+    let response = session.client.explanations().trace(session.request(request)).await;
+    let trace = TraceOutput::from(check_response(response, || error_context)?);
     match session.output {
-        Output::Json => Ok(line(&serde_json::to_string_pretty(&traced)?)?),
-        Output::Table => Ok(session.output.rows(&traced.steps)?),
+        Output::Json => Ok(line(&serde_json::to_string_pretty(&trace)?)?),
+        Output::Table => Ok(session.output.rows(&trace.steps)?),
     }
 }
 
@@ -87,14 +84,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_step_says_at_which_machine_it_is() {
-        let stage = |machine: &str, message: &str| Stage {
-            machine: machine.to_owned(),
+    fn each_step_names_its_node() {
+        let stage = |node: &str, message: &str| Stage {
+            machine: node.to_owned(),
             steps: vec![Step { passes: true, message: message.to_owned(), ..Step::default() }],
         };
         let stages = vec![stage("host-1", "it goes out"), stage("host-2", "it comes in")];
-        let traced = Traced::from(TraceResponse { arrives: true, stages, ..TraceResponse::default() });
-        let cells: Vec<_> = traced.steps.iter().map(|step| step.cells().join(" ")).collect();
+        let trace = TraceOutput::from(TraceResponse { arrives: true, stages, ..TraceResponse::default() });
+        let cells: Vec<_> = trace.steps.iter().map(|step| step.cells().join(" ")).collect();
         assert_eq!(cells, ["host-1 yes it goes out ", "host-2 yes it comes in "]);
     }
 }

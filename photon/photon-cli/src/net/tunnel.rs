@@ -13,13 +13,13 @@ use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse};
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
 
-use super::{Session, answer};
+use super::{Session, check_response};
 use crate::connect::PrismNet;
 
 const CHUNK_BYTES: usize = 32 << 10;
-const CHUNKS_AHEAD: usize = 16;
+const CHUNK_QUEUE_CAPACITY: usize = 16;
 
-/// Where a tunnel leads.
+/// The destination of a tunnel.
 #[derive(Debug, Args)]
 pub(crate) struct Connect {
     /// Name or ID of the guest's network port.
@@ -30,10 +30,10 @@ pub(crate) struct Connect {
 }
 
 impl Connect {
-    /// Sends `input` to the guest, and returns what it answers.
+    /// Opens the tunnel, streams `input` to the guest and returns the guest's output.
     ///
-    /// # Errors
-    /// `UNAVAILABLE` when nothing listens there, `FAILED_PRECONDITION` when the network blocks it.
+    /// Fails with `UNAVAILABLE` if nothing listens on the TCP port, and with `FAILED_PRECONDITION` if the
+    /// network blocks the connection.
     pub(crate) async fn open(
         &self,
         client: &PrismNet,
@@ -53,8 +53,8 @@ impl Connect {
 
 /// Copies between the standard streams and a guest until the guest closes the connection.
 pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
-    let (sender, mut receiver) = mpsc::channel(CHUNKS_AHEAD);
-    // Tokio's own stdin would keep the process alive in its last read.
+    let (sender, mut receiver) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
+    // Use a plain thread: a pending read on Tokio's stdin would keep the process from exiting.
     thread::spawn(move || {
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(count @ 1..) = io::stdin().read(&mut chunk)
@@ -62,10 +62,11 @@ pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
         {}
     });
     let input = stream::poll_fn(move |context| receiver.poll_recv(context));
-    let failed = || format!("there is no connection to {}:{}", target.port, target.number);
-    let mut output = answer(target.open(&session.client, &session.project, input).await, failed)?;
-    while let Some(more) = output.message().await.with_context(failed)? {
-        bytes(&more.data)?;
+    let error_context = || format!("there is no connection to {}:{}", target.port, target.number);
+    let response = target.open(&session.client, &session.project, input).await;
+    let mut output = check_response(response, error_context)?;
+    while let Some(message) = output.message().await.with_context(error_context)? {
+        bytes(&message.data)?;
     }
     Ok(())
 }

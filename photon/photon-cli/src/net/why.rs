@@ -1,4 +1,4 @@
-//! `photon net why`: whether one port reaches another one, and what stops it.
+//! `photon net why`: explains whether one port can reach another, and what blocks the traffic.
 
 use anyhow::Result;
 use clap::Args;
@@ -7,10 +7,10 @@ use photon_runtime::output::{Output, Row, line};
 use prismnet_proto::v1::{Step, WhyRequest, WhyResponse};
 use serde::Serialize;
 
-use super::{Session, answer};
+use super::{Session, check_response};
 use crate::connect::FiberLb;
 
-/// What PrismNET calls the nodes.
+/// The endpoint name that stands for the nodes in PrismNET's API.
 const HOST: &str = "host";
 const TCP: u32 = 6;
 const UDP: u32 = 17;
@@ -18,10 +18,11 @@ const SCTP: u32 = 132;
 const ICMP: u32 = 1;
 const ICMPV6: u32 = 58;
 
-/// Who sends what to whom.
+/// The source, destination and traffic to check.
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// Source: a port name, ID or address, an external address, `host` for the nodes, or lb:NAME for a load balancer.
+    /// Source: a port name, ID or address, an external address, `host` for the nodes, or lb:NAME for a load
+    /// balancer.
     from: String,
     /// Destination. May be any address if the source is a port.
     to: String,
@@ -30,39 +31,40 @@ pub(super) struct Why {
     traffic: Traffic,
 }
 
-/// What is sent.
+/// An IP protocol and a destination port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Traffic {
     pub(super) protocol: u32,
-    /// Of pings, 0.
+    /// Zero for ICMP.
     pub(super) port: u32,
 }
 
 pub(super) fn traffic(text: &str) -> Result<Traffic, &'static str> {
-    let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).map(u32::from);
-    let word = text.to_ascii_lowercase();
-    let read = match word.split_once(':') {
-        Some(("tcp", text)) => port(text).map(|port| Traffic { protocol: TCP, port }),
-        Some(("udp", text)) => port(text).map(|port| Traffic { protocol: UDP, port }),
-        Some(("sctp", text)) => port(text).map(|port| Traffic { protocol: SCTP, port }),
+    let parse_port =
+        |text: &str| text.parse::<u16>().ok().filter(|parse_port| *parse_port > 0).map(u32::from);
+    let lowercase = text.to_ascii_lowercase();
+    let result = match lowercase.split_once(':') {
+        Some(("tcp", text)) => parse_port(text).map(|port| Traffic { protocol: TCP, port }),
+        Some(("udp", text)) => parse_port(text).map(|port| Traffic { protocol: UDP, port }),
+        Some(("sctp", text)) => parse_port(text).map(|port| Traffic { protocol: SCTP, port }),
         Some((number, text)) => number
             .parse::<u8>()
             .ok()
-            .zip(port(text))
+            .zip(parse_port(text))
             .map(|(protocol, port)| Traffic { protocol: protocol.into(), port }),
-        None if word == "icmp" => Some(Traffic { protocol: ICMP, port: 0 }),
-        None if word == "icmpv6" => Some(Traffic { protocol: ICMPV6, port: 0 }),
-        None => port(&word).map(|port| Traffic { protocol: TCP, port }),
+        None if lowercase == "icmp" => Some(Traffic { protocol: ICMP, port: 0 }),
+        None if lowercase == "icmpv6" => Some(Traffic { protocol: ICMPV6, port: 0 }),
+        None => parse_port(&lowercase).map(|port| Traffic { protocol: TCP, port }),
     };
-    read.ok_or("expected a port, such as 443, tcp:443 or udp:53, or icmp")
+    result.ok_or("expected a port, such as 443, tcp:443 or udp:53, or icmp")
 }
 
-/// An answer, as the API has it.
+/// The reachability result, with the API's field names.
 #[derive(Debug, Serialize)]
 struct ExplanationRow {
     outcome: &'static str,
     message: String,
-    /// As it can be typed; empty: there is none.
+    /// A command that would change the outcome. Empty if no fix is known.
     remedy: String,
     from_address: String,
     to_address: String,
@@ -70,7 +72,7 @@ struct ExplanationRow {
     steps: Vec<StepRow>,
 }
 
-/// What decides it.
+/// One check along the packet's path.
 #[derive(Debug, Serialize)]
 struct StepRow {
     passes: bool,
@@ -94,23 +96,23 @@ impl Row for StepRow {
 }
 
 impl ExplanationRow {
-    /// `command` makes a command of the words behind `photon net`.
-    fn new(told: WhyResponse, command: impl Fn(&[&str]) -> String) -> Self {
-        let outcome = told.outcome().as_str_name().trim_start_matches("OUTCOME_");
-        let words: Vec<&str> = told.remedy.iter().map(String::as_str).collect();
-        let remedy = if words.is_empty() { String::new() } else { command(&words) };
+    /// `command` builds a full command line from the arguments that follow `photon net`.
+    fn new(response: WhyResponse, command: impl Fn(&[&str]) -> String) -> Self {
+        let outcome = response.outcome().as_str_name().trim_start_matches("OUTCOME_");
+        let args: Vec<&str> = response.remedy.iter().map(String::as_str).collect();
+        let remedy = if args.is_empty() { String::new() } else { command(&args) };
         Self {
             outcome,
             remedy,
-            message: told.message,
-            from_address: told.from_address,
-            to_address: told.to_address,
-            reason: told.reason,
-            steps: told.steps.into_iter().map(StepRow::from).collect(),
+            message: response.message,
+            from_address: response.from_address,
+            to_address: response.to_address,
+            reason: response.reason,
+            steps: response.steps.into_iter().map(StepRow::from).collect(),
         }
     }
 
-    fn sentence(&self) -> String {
+    fn summary(&self) -> String {
         match self.remedy.as_str() {
             "" => self.message.clone(),
             remedy => format!("{}; to change that: {remedy}", self.message),
@@ -118,39 +120,38 @@ impl ExplanationRow {
     }
 }
 
-/// Asks, and shows the answer with the way that packets take.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Checks reachability and prints the result with each step of the packet's path.
 pub(super) async fn run(
     Why { from, to, traffic }: Why,
     session: &Session,
     fiberlb: impl Fn() -> Result<FiberLb>,
 ) -> Result<()> {
     let Traffic { protocol, port } = traffic;
-    let what = format!("it is not known whether {from} reaches {to}");
-    let balancer = async |end: &str| {
-        let Some(name) = end.strip_prefix("lb:") else { return anyhow::Ok(None) };
+    let error_context = format!("it is not known whether {from} reaches {to}");
+    let find_balancer = async |endpoint: &str| {
+        let Some(name) = endpoint.strip_prefix("lb:") else { return anyhow::Ok(None) };
         let request = GetLoadBalancerRequest { project: session.project(), load_balancer: name.to_owned() };
-        let found = fiberlb()?.load_balancers().get_load_balancer(session.request(request)).await;
-        crate::lb::answer(found, || what.clone()).map(Some)
+        let response = fiberlb()?.load_balancers().get_load_balancer(session.request(request)).await;
+        crate::lb::check_response(response, || error_context.clone()).map(Some)
     };
-    // A load balancer connects from its node, and listens at its port, its address or all addresses of the nodes.
-    let from = balancer(&from).await?.map_or(from, |_| HOST.to_owned());
-    let to = match balancer(&to).await? {
-        Some(found) if !found.vip_subnet_id.is_empty() => found.id,
-        Some(found) if !found.vip_address.is_empty() => found.vip_address,
+    // A load balancer's outgoing connections come from its node. It listens on its network port, on its VIP,
+    // or on all node addresses.
+    let from = find_balancer(&from).await?.map_or(from, |_| HOST.to_owned());
+    let to = match find_balancer(&to).await? {
+        Some(load_balancer) if !load_balancer.vip_subnet_id.is_empty() => load_balancer.id,
+        Some(load_balancer) if !load_balancer.vip_address.is_empty() => load_balancer.vip_address,
         Some(_) => HOST.to_owned(),
         None => to,
     };
     let request = WhyRequest { project: session.project(), from, to, protocol, port };
-    let told = session.client.explanations().why(session.request(request)).await;
-    let told = ExplanationRow::new(answer(told, || what)?, |words| session.command(words));
+    let response = session.client.explanations().why(session.request(request)).await;
+    let explanation =
+        ExplanationRow::new(check_response(response, || error_context)?, |args| session.command(args));
     match session.output {
-        Output::Json => Ok(line(&serde_json::to_string_pretty(&told)?)?),
+        Output::Json => Ok(line(&serde_json::to_string_pretty(&explanation)?)?),
         Output::Table => {
-            line(&format!("{}\n", told.sentence()))?;
-            Ok(session.output.rows(&told.steps)?)
+            line(&format!("{}\n", explanation.summary()))?;
+            Ok(session.output.rows(&explanation.steps)?)
         }
     }
 }
@@ -162,8 +163,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traffic_is_typed_as_rules_have_it() {
-        let read = |text| traffic(text).map(|Traffic { protocol, port }| (protocol, port));
+    fn traffic_uses_rule_syntax() {
+        let parse = |text| traffic(text).map(|Traffic { protocol, port }| (protocol, port));
         for (text, expected) in [
             ("443", (TCP, 443)),
             ("tcp:443", (TCP, 443)),
@@ -171,15 +172,15 @@ mod tests {
             ("icmp", (ICMP, 0)),
             ("icmpv6", (ICMPV6, 0)),
         ] {
-            assert_eq!(read(text), Ok(expected), "{text}");
+            assert_eq!(parse(text), Ok(expected), "{text}");
         }
-        for wrong in ["", "0", "70000", "tcp", "tcp:", "tcp:80-90", "icmp:8", "http", "all"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+        for invalid in ["", "0", "70000", "tcp", "tcp:", "tcp:80-90", "icmp:8", "http", "all"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn remedy_can_be_typed_as_it_is_shown() {
+    fn remedy_is_a_complete_command() {
         let response = WhyResponse {
             outcome: Outcome::Stopped.into(),
             message: "web-1 does not reach db-1 with tcp:5432: port db-1 is disabled".to_owned(),
@@ -187,12 +188,12 @@ mod tests {
             steps: vec![Step { message: "port db-1 is disabled".to_owned(), ..Step::default() }],
             ..WhyResponse::default()
         };
-        let command = |words: &[&str]| format!("photon net {}", words.join(" "));
-        let told = ExplanationRow::new(response.clone(), command);
-        assert_eq!(told.outcome, "STOPPED");
-        assert!(told.sentence().ends_with("; to change that: photon net port update db-1 --state on"));
-        assert_eq!(told.steps[0].cells(), ["no", "port db-1 is disabled", ""]);
-        let told = ExplanationRow::new(WhyResponse { remedy: Vec::new(), ..response }, command);
-        assert_eq!(told.sentence(), told.message);
+        let command = |args: &[&str]| format!("photon net {}", args.join(" "));
+        let explanation = ExplanationRow::new(response.clone(), command);
+        assert_eq!(explanation.outcome, "STOPPED");
+        assert!(explanation.summary().ends_with("; to change that: photon net port update db-1 --state on"));
+        assert_eq!(explanation.steps[0].cells(), ["no", "port db-1 is disabled", ""]);
+        let explanation = ExplanationRow::new(WhyResponse { remedy: Vec::new(), ..response }, command);
+        assert_eq!(explanation.summary(), explanation.message);
     }
 }

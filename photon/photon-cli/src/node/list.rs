@@ -9,7 +9,7 @@ use photon_projects::Machine;
 use photon_up::layout::JoinService;
 use serde::Serialize;
 
-use super::{maintenance, voters::listens};
+use super::{maintenance, voters::is_listening};
 use crate::{
     connect::{nodes, request},
     context::Context,
@@ -33,7 +33,7 @@ impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] = &["NUMBER", "NAME", "ADDRESS", "DATABASE", "STATUS"];
 
     fn cells(&self) -> Vec<String> {
-        let holds = match (self.voter, self.may_vote) {
+        let database_role = match (self.voter, self.may_vote) {
             (true, _) => "yes",
             (false, true) => "standby",
             (false, false) => "no",
@@ -42,16 +42,16 @@ impl Row for NodeRow {
             self.number.to_string(),
             self.name.clone(),
             self.address.clone(),
-            holds.to_owned(),
+            database_role.to_owned(),
             self.status.to_owned(),
         ]
     }
 }
 
 pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let machines = all(context, timeout_s).await?;
-    let are_up = join_all(machines.iter().map(|machine| listens(machine, JoinService::USUAL.port))).await;
-    let cordoned = cordoned(context, timeout_s).await.unwrap_or_default();
+    let nodes = list_nodes(context, timeout_s).await?;
+    let are_up = join_all(nodes.iter().map(|node| is_listening(node, JoinService::USUAL.port))).await;
+    let cordoned = cordoned_node_names(context, timeout_s).await.unwrap_or_default();
     let row = |(Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }, is_up)| {
         let status = match (is_up, cordoned.contains(&name)) {
             (true, false) => "up",
@@ -60,15 +60,16 @@ pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Re
         };
         NodeRow { number, name, address: address.to_string(), voter, may_vote, joined_unix_ms, status }
     };
-    Ok(output.rows(&machines.into_iter().zip(are_up).map(row).collect::<Vec<_>>())?)
+    let rows: Vec<_> = nodes.into_iter().zip(are_up).map(row).collect();
+    Ok(output.rows(&rows)?)
 }
 
-async fn all(context: &Context, timeout_s: u64) -> Result<Vec<Machine>> {
+async fn list_nodes(context: &Context, timeout_s: u64) -> Result<Vec<Machine>> {
     if is_login(context) {
-        let listed = nodes::at_voter(context, "")?
+        let response = nodes::client_for_voter(context, "")?
             .list_nodes(request(Empty {}, Duration::from_secs(timeout_s)))
             .await?;
-        let machine = |Node { number, name, address, voter, may_vote, joined_unix_ms }| {
+        let from_proto = |Node { number, name, address, voter, may_vote, joined_unix_ms }| {
             Ok(Machine {
                 number,
                 name,
@@ -79,13 +80,13 @@ async fn all(context: &Context, timeout_s: u64) -> Result<Vec<Machine>> {
                 joined_unix_ms,
             })
         };
-        return listed.into_inner().nodes.into_iter().map(machine).collect();
+        return response.into_inner().nodes.into_iter().map(from_proto).collect();
     }
     let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
     Ok(editor.machines().await?)
 }
 
-async fn cordoned(context: &Context, timeout_s: u64) -> Result<BTreeSet<String>> {
-    let machines = vm::machine::all(&maintenance::session(context, timeout_s)?).await?;
-    Ok(machines.into_iter().filter(|machine| machine.is_cordoned).map(|machine| machine.name).collect())
+async fn cordoned_node_names(context: &Context, timeout_s: u64) -> Result<BTreeSet<String>> {
+    let nodes = vm::machine::list_nodes(&maintenance::session(context, timeout_s)?).await?;
+    Ok(nodes.into_iter().filter(|node| node.is_cordoned).map(|node| node.name).collect())
 }

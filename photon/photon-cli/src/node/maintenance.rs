@@ -1,8 +1,9 @@
-//! `photon node maintenance`: readies a node to be switched off for a while. Its objects and its vote stay.
+//! `photon node maintenance`: prepares a node for a temporary shutdown. The node keeps its stored objects and
+//! its voter status.
 
 use anyhow::{Result, ensure};
 
-use super::{Meant, voters};
+use super::{TargetNode, voters};
 use crate::{
     connect::PlasmaVmc,
     context::Context,
@@ -11,29 +12,33 @@ use crate::{
     output::Output,
     vm::{
         Session,
-        machine::{self, MachineVerb},
+        machine::{self, NodeCommand},
     },
 };
 
 pub(super) fn session(context: &Context, timeout_s: u64) -> Result<Session> {
-    Ok(Session { client: PlasmaVmc::of(context, timeout_s)?, project: String::new(), output: Output::Table })
+    Ok(Session {
+        client: PlasmaVmc::from_context(context, timeout_s)?,
+        project: String::new(),
+        output: Output::Table,
+    })
 }
 
-pub(super) async fn run(meant: &Meant<'_>, cancel: bool) -> Result<()> {
-    let name = &meant.machine.name;
-    if meant.machine.voter && !cancel {
-        let (others, away) = voters::others(meant).await;
-        let fix = if away.is_empty() {
+pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
+    let name = &target.node.name;
+    if target.node.voter && !cancel {
+        let (other_voters, unreachable) = voters::probe_other_voters(target).await;
+        let fix = if unreachable.is_empty() {
             "join more voters".to_owned()
         } else {
-            format!("start {}", away.join(" and "))
+            format!("start {}", unreachable.join(" and "))
         };
         ensure!(
-            2 * (others - away.len()) > others + 1,
+            2 * (other_voters - unreachable.len()) > other_voters + 1,
             Misuse(format!("without {name}, the cloud has no quorum; first {fix}"))
         );
     }
-    move_instances(meant, cancel).await?;
+    move_instances(target, cancel).await?;
     Ok(match cancel {
         true => report(&format!("{name} is used again")),
         false => report(&format!(
@@ -43,14 +48,13 @@ pub(super) async fn run(meant: &Meant<'_>, cancel: bool) -> Result<()> {
 }
 
 /// Cordons a node and moves its instances away, or uncordons it.
-pub(super) async fn move_instances(meant: &Meant<'_>, cancel: bool) -> Result<()> {
-    let (session, machine) = (session(meant.context, meant.timeout_s)?, meant.machine.name.clone());
-    if machine::all(&session).await?.iter().all(|known| known.name != machine) {
+pub(super) async fn move_instances(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
+    let session = session(target.context, target.timeout_s)?;
+    let name = target.node.name.clone();
+    if machine::list_nodes(&session).await?.iter().all(|node| node.name != name) {
         return Ok(());
     }
-    machine::run(
-        if cancel { MachineVerb::Uncordon { machine } } else { MachineVerb::Drain { machine } },
-        &session,
-    )
-    .await
+    let command =
+        if cancel { NodeCommand::Uncordon { machine: name } } else { NodeCommand::Drain { machine: name } };
+    machine::run(command, &session).await
 }

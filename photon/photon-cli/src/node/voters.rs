@@ -14,7 +14,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::Meant;
+use super::TargetNode;
 use crate::{
     cluster,
     connect::{Credentials, request},
@@ -24,119 +24,124 @@ use crate::{
     project,
 };
 
-/// Where the nodes of FlareDB and of ChainFire are called by their peers, on every voter.
-const DATABASE: u16 = 7001;
-const PEERS: u16 = 7401;
-/// A machine that takes no connection in so long is away.
-const THERE_WITHIN: Duration = Duration::from_secs(2);
-/// How long a new voter is waited for. It goes on by itself.
-const PROMOTED_WITHIN: Duration = Duration::from_secs(120);
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The port on which FlareDB listens for its peers on every voter.
+const FLAREDB_PEER_PORT: u16 = 7001;
+const CHAINFIRE_PEER_PORT: u16 = 7401;
+/// A node that does not accept a connection within this time counts as unreachable.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for a new voter. After the timeout, the promotion continues in the background.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// `photon node promote`
-pub(super) async fn promote(meant: &Meant<'_>) -> Result<()> {
-    let machine = &meant.machine;
-    if machine.may_vote && !listens(machine, PEERS).await {
-        bail!("{} does not answer at {}; start it first: photon up", machine.name, machine.address);
+/// Runs `photon node promote`.
+pub(super) async fn promote(target: &TargetNode<'_>) -> Result<()> {
+    let node = &target.node;
+    if node.may_vote && !is_listening(node, CHAINFIRE_PEER_PORT).await {
+        bail!("{} does not answer at {}; start it first: photon up", node.name, node.address);
     }
-    meant.editor.promote_machine(machine).await?;
-    until_promoted(machine, meant).await
+    target.editor.promote_machine(node).await?;
+    wait_until_promoted(node, target).await
 }
 
-/// Waits until a machine votes in both clusters.
-pub(super) async fn until_promoted(machine: &Machine, meant: &Meant<'_>) -> Result<()> {
-    let (name, started) = (&machine.name, Instant::now());
+/// Waits until a node is a voter in both FlareDB and ChainFire.
+pub(super) async fn wait_until_promoted(node: &Machine, target: &TargetNode<'_>) -> Result<()> {
+    let name = &node.name;
+    let started = Instant::now();
     remark(&format!("waiting until {name} has the data of FlareDB and ChainFire"));
-    let database = project::database(meant.context, meant.timeout_s)?.cluster();
-    let votes = async || {
-        let (nodes, members) = (database.members().await?, members(meant).await?);
-        let in_flaredb = nodes.iter().any(|node| node.node_id == machine.number && node.voter);
-        anyhow::Ok(in_flaredb && member_of(machine, &members).is_some_and(|member| !member.is_learner))
+    let database = project::database(target.context, target.timeout_s)?.cluster();
+    let is_voter = async || {
+        let flaredb_members = database.members().await?;
+        let members = members(target).await?;
+        let in_flaredb = flaredb_members.iter().any(|member| member.node_id == node.number && member.voter);
+        anyhow::Ok(in_flaredb && find_member(node, &members).is_some_and(|member| !member.is_learner))
     };
-    while !votes().await.unwrap_or(false) {
-        if started.elapsed() > PROMOTED_WITHIN {
+    while !is_voter().await.unwrap_or(false) {
+        if started.elapsed() > PROMOTION_TIMEOUT {
             bail!(
                 "{name} does not have it after {} s, and continues in the background; see what `photon up` says there, or `journalctl -u photon-promote`",
-                PROMOTED_WITHIN.as_secs()
+                PROMOTION_TIMEOUT.as_secs()
             );
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(report(&format!("{name} holds the data of FlareDB and ChainFire"))?)
 }
 
-/// The first machine that stands by and runs.
-pub(super) async fn successor<'a>(meant: &'a Meant<'_>) -> Option<&'a Machine> {
-    let standing: Vec<_> = meant.others.iter().filter(|other| other.may_vote && !other.voter).collect();
-    let run = join_all(standing.iter().map(|other| listens(other, PEERS))).await;
-    standing.into_iter().zip(run).find_map(|(other, runs)| runs.then_some(other))
+/// Returns the first standby node that is reachable.
+pub(super) async fn successor<'a>(target: &'a TargetNode<'_>) -> Option<&'a Machine> {
+    let standbys: Vec<_> = target.others.iter().filter(|other| other.may_vote && !other.voter).collect();
+    let probes = join_all(standbys.iter().map(|other| is_listening(other, CHAINFIRE_PEER_PORT))).await;
+    standbys.into_iter().zip(probes).find_map(|(other, is_up)| is_up.then_some(other))
 }
 
-/// How many other voters there are, and which of them are away.
-pub(super) async fn others<'a>(meant: &'a Meant<'_>) -> (usize, Vec<&'a str>) {
-    let voters: Vec<_> = meant.others.iter().filter(|other| other.voter).collect();
-    let run = voters.iter().map(async |it| listens(it, DATABASE).await && listens(it, PEERS).await);
-    let away = voters.iter().zip(join_all(run).await).filter(|(_, runs)| !runs);
-    let away: Vec<_> = away.map(|(voter, _)| voter.name.as_str()).collect();
-    (voters.len(), away)
+/// Returns the number of other voters and the names of the unreachable ones.
+pub(super) async fn probe_other_voters<'a>(target: &'a TargetNode<'_>) -> (usize, Vec<&'a str>) {
+    let voters: Vec<_> = target.others.iter().filter(|other| other.voter).collect();
+    let probes = voters.iter().map(async |voter| {
+        is_listening(voter, FLAREDB_PEER_PORT).await && is_listening(voter, CHAINFIRE_PEER_PORT).await
+    });
+    let unreachable = voters.iter().zip(join_all(probes).await).filter(|(_, is_up)| !is_up);
+    let unreachable: Vec<_> = unreachable.map(|(voter, _)| voter.name.as_str()).collect();
+    (voters.len(), unreachable)
 }
 
-/// Takes a machine's nodes out of both clusters, whether they run or not.
-pub(super) async fn dismiss(meant: &Meant<'_>) -> Result<()> {
-    let (voters, away) = others(meant).await;
-    check_quorum(&meant.machine.name, voters, &away)?;
-    let database = project::database(meant.context, meant.timeout_s)?.cluster();
-    if database.members().await?.iter().any(|member| member.node_id == meant.machine.number) {
-        database.remove(meant.machine.number).await?;
+/// Removes a node from the membership of both clusters, whether or not it is running.
+pub(super) async fn remove_voter(target: &TargetNode<'_>) -> Result<()> {
+    let (voters, unreachable) = probe_other_voters(target).await;
+    check_quorum(&target.node.name, voters, &unreachable)?;
+    let database = project::database(target.context, target.timeout_s)?.cluster();
+    if database.members().await?.iter().any(|member| member.node_id == target.node.number) {
+        database.remove(target.node.number).await?;
     }
-    leave_chainfire(meant).await
+    leave_chainfire(target).await
 }
 
-/// Pure: whether the cloud works with so many other voters, of which these are away.
-fn check_quorum(name: &str, others: usize, away: &[&str]) -> Result<(), Misuse> {
-    if others == 0 {
+/// Checks that a majority of the remaining voters is reachable.
+fn check_quorum(name: &str, other_voters: usize, unreachable: &[&str]) -> Result<(), Misuse> {
+    if other_voters == 0 {
         return Err(Misuse(
             "no other node holds the data of FlareDB and ChainFire; add one first: photon token create --join --voter".to_owned(),
         ));
     }
-    if 2 * away.len() >= others {
+    if 2 * unreachable.len() >= other_voters {
         return Err(Misuse(format!(
             "without {name}, too few nodes that hold the data of FlareDB and ChainFire would run; first start or remove {}",
-            away.join(" or ")
+            unreachable.join(" or ")
         )));
     }
     Ok(())
 }
 
-/// Has another node of ChainFire remove that of a machine, which may be dead.
-async fn leave_chainfire(meant: &Meant<'_>) -> Result<()> {
-    let members = members(meant).await?;
-    let Some(&Member { id, .. }) = member_of(&meant.machine, &members) else { return Ok(()) };
-    let credentials = Credentials::read(meant.context)?;
-    let others = members.iter().filter(|member| member.id != id).flat_map(|member| &member.client_ur_ls);
-    let mut failed = None;
-    for endpoint in others {
-        let mut cluster = ClusterClient::new(credentials.caller(endpoint)?);
-        match cluster.member_remove(request(MemberRemoveRequest { id }, meant.timeout())).await {
+/// Removes the node's ChainFire member through another member, because the node itself may be down.
+async fn leave_chainfire(target: &TargetNode<'_>) -> Result<()> {
+    let members = members(target).await?;
+    let Some(&Member { id, .. }) = find_member(&target.node, &members) else { return Ok(()) };
+    let credentials = Credentials::read(target.context)?;
+    let endpoints = members.iter().filter(|member| member.id != id).flat_map(|member| &member.client_ur_ls);
+    let mut last_error = None;
+    for endpoint in endpoints {
+        let mut cluster = ClusterClient::new(credentials.channel(endpoint)?);
+        match cluster.member_remove(request(MemberRemoveRequest { id }, target.timeout())).await {
             Ok(_) => return Ok(()),
-            Err(status) => failed = Some(status),
+            Err(status) => last_error = Some(status),
         }
     }
-    Err(failed.context("ChainFire has no other node")?).context("ChainFire has not removed the node's node")
+    Err(last_error.context("ChainFire has no other node")?)
+        .context("ChainFire has not removed the node's node")
 }
 
-async fn members(meant: &Meant<'_>) -> Result<Vec<Member>> {
-    let credentials = Credentials::read(meant.context)?;
-    cluster::members(&credentials, &meant.context.chainfire_endpoints, meant.timeout()).await
+async fn members(target: &TargetNode<'_>) -> Result<Vec<Member>> {
+    let credentials = Credentials::read(target.context)?;
+    cluster::list_members(&credentials, &target.context.chainfire_endpoints, target.timeout()).await
 }
 
-fn member_of<'a>(machine: &Machine, members: &'a [Member]) -> Option<&'a Member> {
-    let own = format!("https://{}", SocketAddr::new(machine.address, PEERS));
-    members.iter().find(|member| member.peer_ur_ls.contains(&own))
+fn find_member<'a>(node: &Machine, members: &'a [Member]) -> Option<&'a Member> {
+    let peer_url = format!("https://{}", SocketAddr::new(node.address, CHAINFIRE_PEER_PORT));
+    members.iter().find(|member| member.peer_ur_ls.contains(&peer_url))
 }
 
-pub(super) async fn listens(machine: &Machine, port: u16) -> bool {
-    matches!(timeout(THERE_WITHIN, TcpStream::connect((machine.address, port))).await, Ok(Ok(_)))
+pub(super) async fn is_listening(node: &Machine, port: u16) -> bool {
+    matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((node.address, port))).await, Ok(Ok(_)))
 }
 
 #[cfg(test)]
@@ -144,11 +149,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voter_goes_only_if_most_of_the_others_run() {
-        for (others, away, may) in
+    fn removal_requires_majority_of_remaining_voters() {
+        for (others, unreachable, is_allowed) in
             [(0, 0, false), (1, 0, true), (2, 0, true), (2, 1, false), (3, 1, true), (4, 2, false)]
         {
-            assert_eq!(check_quorum("m1", others, &vec!["m2"; away]).is_ok(), may, "{others} {away}");
+            assert_eq!(
+                check_quorum("m1", others, &vec!["m2"; unreachable]).is_ok(),
+                is_allowed,
+                "{others} {unreachable}"
+            );
         }
         assert!(check_quorum("m1", 2, &["m3"]).unwrap_err().0.ends_with("first start or remove m3"));
     }

@@ -1,4 +1,5 @@
-//! `photon project show` and `photon project limit`: how much a project has, and may have. Each service counts what is its own.
+//! `photon project show` and `photon project limit`: a project's usage and quotas. Each service tracks its
+//! own resources.
 
 mod budgets;
 mod machines;
@@ -14,7 +15,7 @@ use prismnet_proto::v1 as prismnet;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use self::{budgets::Budgets, machines::OfMachines, metadata::MetadataLimits, networks::OfNetworks};
+use self::{budgets::Budgets, machines::ComputeQuotas, metadata::MetadataLimits, networks::NetworkQuotas};
 use crate::storage::parse_size;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
@@ -56,23 +57,23 @@ pub(crate) struct Limit {
     #[arg(long, value_name = "NUMBER", group = "limits")]
     certificates: Option<u64>,
     #[command(flatten)]
-    of_networks: OfNetworks,
+    network_quotas: NetworkQuotas,
     #[command(flatten)]
-    of_machines: OfMachines,
+    compute_quotas: ComputeQuotas,
     #[command(flatten)]
     budgets: Budgets,
     #[command(flatten)]
     metadata: MetadataLimits,
 }
 
-/// What a project has of a kind, and may have.
+/// A project's usage and limit for one kind of resource.
 #[derive(Debug, Serialize)]
-struct StockRow {
+struct QuotaRow {
     project: String,
     kind: String,
-    /// `None`: the limit has no cloud-wide usage.
+    /// Current usage. `None` if the limit has no cloud-wide usage figure.
     count: Option<u64>,
-    /// `None`: a share that depends on the capacity.
+    /// The limit. `None` for the default share, which depends on capacity.
     most: Option<u64>,
 }
 
@@ -80,7 +81,7 @@ fn unlimited_or<E>(text: &str, parse: fn(&str) -> Result<u64, E>) -> Result<u64,
     if text.eq_ignore_ascii_case("unlimited") { Ok(u64::MAX) } else { parse(text) }
 }
 
-impl Row for StockRow {
+impl Row for QuotaRow {
     const COLUMNS: &'static [&'static str] = &["PROJECT", "WHAT", "HAS", "MAY HAVE"];
 
     fn cells(&self) -> Vec<String> {
@@ -94,52 +95,52 @@ impl Row for StockRow {
     }
 }
 
-/// A project with what the services of the context count.
+/// A project's usage and quotas, collected from the services in the context.
 #[derive(Debug, Default)]
-struct Shown {
+struct ProjectUsage {
     id: String,
     name: String,
     is_closed: bool,
-    stocks: Vec<StockRow>,
+    quotas: Vec<QuotaRow>,
     /// Granted domain suffixes.
     domains: Vec<String>,
 }
 
-impl Shown {
-    /// What one service says.
-    fn add(&mut self, id: String, name: String, is_closed: bool, stocks: &[(&str, u64, u64)]) {
+impl ProjectUsage {
+    /// Merges one service's response. Each quota is a tuple of label, usage and limit.
+    fn add(&mut self, id: String, name: String, is_closed: bool, quotas: &[(&str, u64, u64)]) {
         self.id = id;
         self.name = name;
         self.is_closed |= is_closed;
-        for (kind, count, most) in stocks {
-            self.push(kind, Some(*count), Some(*most));
+        for (kind, count, limit) in quotas {
+            self.push(kind, Some(*count), Some(*limit));
         }
     }
 
-    fn push(&mut self, kind: &str, count: Option<u64>, most: Option<u64>) {
-        self.stocks.push(StockRow { project: self.name.clone(), kind: kind.to_owned(), count, most });
+    fn push(&mut self, kind: &str, count: Option<u64>, limit: Option<u64>) {
+        self.quotas.push(QuotaRow { project: self.name.clone(), kind: kind.to_owned(), count, most: limit });
     }
 
     fn add_storage(&mut self, project: lightningstor::Project) {
-        let mut stocks = vec![
+        let mut quotas = vec![
             ("buckets", project.buckets, project.buckets_max),
             ("access keys", project.access_keys, project.access_keys_max),
         ];
         let quota = project.quota.unwrap_or_default();
-        stocks.extend(quota.bytes.map(|most| ("storage bytes", project.bytes, most)));
-        stocks.extend(quota.objects.map(|most| ("objects", project.objects, most)));
-        self.add(project.id, project.name, project.is_closed, &stocks);
+        quotas.extend(quota.bytes.map(|limit| ("storage bytes", project.bytes, limit)));
+        quotas.extend(quota.objects.map(|limit| ("objects", project.objects, limit)));
+        self.add(project.id, project.name, project.is_closed, &quotas);
     }
 
-    fn add_balancing(&mut self, project: fiberlb::Project) {
-        let stocks = [
+    fn add_lb(&mut self, project: fiberlb::Project) {
+        let quotas = [
             ("load balancers", project.load_balancers, project.load_balancers_max),
             ("listeners", project.listeners, project.listeners_max),
             ("pools", project.pools, project.pools_max),
             ("members", project.members, project.members_max),
             ("certificates", project.certificates, project.certificates_max),
         ];
-        self.add(project.id, project.name, project.is_closed, &stocks);
+        self.add(project.id, project.name, project.is_closed, &quotas);
         // An older server reports neither limit.
         if project.metadata_records_max > 0 || project.metadata_bytes_max > 0 {
             self.add_metadata(
@@ -153,98 +154,95 @@ impl Shown {
     }
 
     fn add_networks(&mut self, project: prismnet::Project) {
-        let stocks = networks::stocks(&project);
-        self.add(project.id, project.name, project.is_closed, &stocks);
+        let quotas = networks::quota_usage(&project);
+        self.add(project.id, project.name, project.is_closed, &quotas);
         for quota in project.budgets {
             self.add_metadata("net", &quota.resource, quota.used, quota.limit);
         }
     }
 
-    fn add_machines(&mut self, project: plasmavmc::Project) {
-        let stocks = machines::stocks(&project);
-        self.add(project.id, project.name, project.is_closed, &stocks);
-        for stock in project.stocks {
-            self.add_metadata("vm", &stock.resource, stock.used, stock.limit);
+    fn add_compute(&mut self, project: plasmavmc::Project) {
+        let quotas = machines::quota_usage(&project);
+        self.add(project.id, project.name, project.is_closed, &quotas);
+        for quota in project.stocks {
+            self.add_metadata("vm", &quota.resource, quota.used, quota.limit);
         }
     }
 
-    /// One object: `buckets` and `buckets_max`, and so on.
+    /// Renders one flat JSON object with a pair of fields per quota, such as `buckets` and `buckets_max`.
     fn json(&self) -> Value {
         let mut fields = Map::new();
         fields.insert("id".to_owned(), self.id.clone().into());
         fields.insert("name".to_owned(), self.name.clone().into());
         fields.insert("is_closed".to_owned(), self.is_closed.into());
         fields.insert("domains".to_owned(), self.domains.clone().into());
-        for StockRow { kind, count, most, .. } in &self.stocks {
+        for QuotaRow { kind, count, most: limit, .. } in &self.quotas {
             let field = kind.to_ascii_lowercase().replace(' ', "_");
-            fields.insert(format!("{field}_max"), (*most).into());
+            fields.insert(format!("{field}_max"), (*limit).into());
             fields.insert(field, (*count).into());
         }
         Value::Object(fields)
     }
 }
 
-/// Shows what a project has and may have, in all services that the context names.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Prints a project's usage and quotas in all services of the context.
 pub(super) async fn show(project: &str, context: &Context, timeout_s: u64, output: Output) -> Result<()> {
-    let mut shown = Shown { name: project.to_owned(), ..Shown::default() };
-    let failed = "the project cannot be shown";
-    // Who has none of them is told how to get the first one.
-    let others = [
+    let mut usage = ProjectUsage { name: project.to_owned(), ..ProjectUsage::default() };
+    let error_context = "the project cannot be shown";
+    // A context without any service gets the error for a missing LightningSTOR, which explains how to add it.
+    let other_endpoints = [
         &context.flashdns_endpoint,
         &context.fiberlb_endpoint,
         &context.prismnet_endpoint,
         &context.plasmavmc_endpoint,
     ];
-    let has_others = others.into_iter().any(Option::is_some);
+    let has_others = other_endpoints.into_iter().any(Option::is_some);
     if context.lightningstor_endpoint.is_some() || !has_others {
-        let storage = LightningStor::of(context, timeout_s)?;
+        let storage = LightningStor::from_context(context, timeout_s)?;
         let request = lightningstor::GetProjectRequest { project: project.to_owned() };
-        let found = storage.projects().get_project(storage.request(request)).await;
-        shown.add_storage(found.context(failed)?.into_inner().project.unwrap_or_default());
-        shown.add_storage_budgets(&storage, project).await.context(failed)?;
+        let response = storage.projects().get_project(storage.request(request)).await;
+        usage.add_storage(response.context(error_context)?.into_inner().project.unwrap_or_default());
+        usage.add_storage_budgets(&storage, project).await.context(error_context)?;
     }
     if context.fiberlb_endpoint.is_some() {
-        let balancing = FiberLb::of(context, timeout_s)?;
+        let lb = FiberLb::from_context(context, timeout_s)?;
         let request = fiberlb::GetProjectRequest { project: project.to_owned() };
-        let found = balancing.projects().get_project(balancing.request(request)).await;
-        shown.add_balancing(found.context(failed)?.into_inner());
-        shown.add_balancing_budgets(&balancing, project).await.context(failed)?;
+        let response = lb.projects().get_project(lb.request(request)).await;
+        usage.add_lb(response.context(error_context)?.into_inner());
+        usage.add_lb_budgets(&lb, project).await.context(error_context)?;
     }
     if context.prismnet_endpoint.is_some() {
-        let networks = PrismNet::of(context, timeout_s)?;
+        let networks = PrismNet::from_context(context, timeout_s)?;
         let request = prismnet::GetProjectRequest { project: project.to_owned() };
-        let found = networks.projects().get_project(networks.request(request)).await;
-        shown.add_networks(found.context(failed)?.into_inner());
+        let response = networks.projects().get_project(networks.request(request)).await;
+        usage.add_networks(response.context(error_context)?.into_inner());
     }
     if context.plasmavmc_endpoint.is_some() {
-        let machines = PlasmaVmc::of(context, timeout_s)?;
+        let compute = PlasmaVmc::from_context(context, timeout_s)?;
         let request = plasmavmc::GetProjectRequest { project: project.to_owned() };
-        let found = machines.projects().get_project(machines.request(request)).await;
-        shown.add_machines(found.context(failed)?.into_inner());
+        let response = compute.projects().get_project(compute.request(request)).await;
+        usage.add_compute(response.context(error_context)?.into_inner());
     }
     if context.flashdns_endpoint.is_some() {
-        shown.add_dns_budgets(&FlashDns::of(context, timeout_s)?, project).await.context(failed)?;
+        usage
+            .add_dns_budgets(&FlashDns::from_context(context, timeout_s)?, project)
+            .await
+            .context(error_context)?;
     }
     match output {
-        Output::Json => line(&serde_json::to_string_pretty(&shown.json())?)?,
-        Output::Table => output.rows(&shown.stocks)?,
+        Output::Json => line(&serde_json::to_string_pretty(&usage.json())?)?,
+        Output::Table => output.rows(&usage.quotas)?,
     }
-    if output == Output::Table && !shown.domains.is_empty() {
-        remark(&format!("Domains: {}", shown.domains.join(", ")));
+    if output == Output::Table && !usage.domains.is_empty() {
+        remark(&format!("Domains: {}", usage.domains.join(", ")));
     }
-    if shown.is_closed {
-        remark(&format!("It is being deleted; to finish that: photon project delete {}", shown.name));
+    if usage.is_closed {
+        remark(&format!("It is being deleted; to finish that: photon project delete {}", usage.name));
     }
     Ok(())
 }
 
-/// Changes what a project may have, and shows it.
-///
-/// # Errors
-/// As above.
+/// Updates a project's quotas and prints the result.
 pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, output: Output) -> Result<()> {
     let Limit {
         project,
@@ -257,14 +255,14 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
         pools,
         members,
         certificates,
-        of_networks,
-        of_machines,
+        network_quotas,
+        compute_quotas,
         budgets,
         metadata,
     } = limit;
-    let failed = || format!("the limits of project {project} were not changed");
+    let error_context = || format!("the limits of project {project} were not changed");
     if buckets.or(access_keys).or(bytes_max).or(objects_max).is_some() {
-        let storage = LightningStor::of(context, timeout_s)?;
+        let storage = LightningStor::from_context(context, timeout_s)?;
         let request = lightningstor::LimitProjectRequest {
             project: project.clone(),
             buckets_max: buckets,
@@ -272,10 +270,10 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
             bytes_max,
             objects_max,
         };
-        storage.projects().limit_project(storage.request(request)).await.with_context(failed)?;
+        storage.projects().limit_project(storage.request(request)).await.with_context(error_context)?;
     }
     if load_balancers.or(listeners).or(pools).or(members).or(certificates).is_some() {
-        let balancing = FiberLb::of(context, timeout_s)?;
+        let lb = FiberLb::from_context(context, timeout_s)?;
         let request = fiberlb::LimitProjectRequest {
             project: project.clone(),
             load_balancers_max: load_balancers,
@@ -285,23 +283,23 @@ pub(super) async fn limit(limit: Limit, context: &Context, timeout_s: u64, outpu
             certificates_max: certificates,
             ..Default::default()
         };
-        balancing.projects().limit_project(balancing.request(request)).await.with_context(failed)?;
+        lb.projects().limit_project(lb.request(request)).await.with_context(error_context)?;
     }
-    let limits = of_networks.limits();
+    let limits = network_quotas.limits();
     if !limits.is_empty() {
-        let networks = PrismNet::of(context, timeout_s)?;
+        let networks = PrismNet::from_context(context, timeout_s)?;
         let request = prismnet::LimitProjectRequest { project: project.clone(), limits };
-        networks.projects().limit_project(networks.request(request)).await.with_context(failed)?;
+        networks.projects().limit_project(networks.request(request)).await.with_context(error_context)?;
     }
-    let limits = of_machines.limits();
+    let limits = compute_quotas.limits();
     if !limits.is_empty() {
-        let machines = PlasmaVmc::of(context, timeout_s)?;
+        let compute = PlasmaVmc::from_context(context, timeout_s)?;
         let request = plasmavmc::LimitProjectRequest { project: project.clone(), limits };
-        machines.projects().limit_project(machines.request(request)).await.with_context(failed)?;
+        compute.projects().limit_project(compute.request(request)).await.with_context(error_context)?;
     }
-    let incomplete = || format!("not all limits of project {project} were changed");
-    Box::pin(budgets.set(&project, context, timeout_s)).await.with_context(incomplete)?;
-    Box::pin(metadata.set(&project, context, timeout_s)).await.with_context(incomplete)?;
+    let partial_error_context = || format!("not all limits of project {project} were changed");
+    Box::pin(budgets.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
+    Box::pin(metadata.set(&project, context, timeout_s)).await.with_context(partial_error_context)?;
     show(&project, context, timeout_s, output).await
 }
 
@@ -311,29 +309,29 @@ mod tests {
 
     #[test]
     fn budgets_show_their_service_and_special_limits() {
-        let mut shown = Shown::default();
-        shown.add_metadata("net", "port", 1, 2);
-        shown.add_metadata("net", "metadata_bytes", 7, u64::MAX);
-        shown.push("lb connections", None, None);
-        assert_eq!(shown.stocks[0].cells()[1..], ["net metadata bytes", "7", "unlimited"]);
-        assert_eq!(shown.stocks[1].cells()[1..], ["lb connections", "-", "default share"]);
-        assert_eq!(shown.json()["net_metadata_bytes"], 7);
+        let mut usage = ProjectUsage::default();
+        usage.add_metadata("net", "port", 1, 2);
+        usage.add_metadata("net", "metadata_bytes", 7, u64::MAX);
+        usage.push("lb connections", None, None);
+        assert_eq!(usage.quotas[0].cells()[1..], ["net metadata bytes", "7", "unlimited"]);
+        assert_eq!(usage.quotas[1].cells()[1..], ["lb connections", "-", "default share"]);
+        assert_eq!(usage.json()["net_metadata_bytes"], 7);
     }
 
     #[test]
-    fn all_services_count_into_one_object() {
-        let mut shown = Shown::default();
+    fn usage_of_all_services_merges_into_one_object() {
+        let mut usage = ProjectUsage::default();
         let storage = lightningstor::Project { buckets: 3, buckets_max: 1_000, ..Default::default() };
-        shown.add_storage(storage);
+        usage.add_storage(storage);
         let quota = |resource: &str| prismnet::Quota { resource: resource.to_owned(), used: 2, limit: 50 };
         let quotas = vec![quota("floatingip"), quota("network"), quota("of newer versions")];
         let name = "shop".to_owned();
-        shown.add_networks(prismnet::Project { name, quotas, ..Default::default() });
-        let json = shown.json();
+        usage.add_networks(prismnet::Project { name, quotas, ..Default::default() });
+        let json = usage.json();
         assert_eq!(json["name"], "shop");
         assert_eq!(json["buckets_max"], 1_000);
         assert_eq!(json["floating_ips"], 2);
         assert_eq!(json["networks_max"], 50);
-        assert_eq!(shown.stocks.last().unwrap().cells(), ["shop", "networks", "2", "50"]);
+        assert_eq!(usage.quotas.last().unwrap().cells(), ["shop", "networks", "2", "50"]);
     }
 }

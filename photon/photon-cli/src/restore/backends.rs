@@ -1,4 +1,5 @@
-//! Gives the services of a rebuilt node the backends that they had at the time of the backup.
+//! Configures each service of a rebuilt node with the metadata backend that it used at the time of the
+//! backup.
 
 use std::{fs, path::Path};
 
@@ -17,16 +18,17 @@ use crate::backup::{
     stores::{Store, StoreMap, Stores},
 };
 
-/// Both databases must already run with the backup's snapshots.
+/// Restores each service's backend. FlareDB and ChainFire must already be running from the backup's
+/// snapshots.
 pub(super) async fn rebuild<'a>(admin: &'a Admin, archive: &Archive) -> Result<Stores<'a>> {
     let backends = Backends::of(&admin.layout);
     let mut stores = Stores::new(admin, StoreMap::new())?;
     for service in SERVICES {
         let name = service.name;
         let store = archive.store_of(service, &stores).await?;
-        let configured = backends.settings(name)?.map(|settings| settings.metadata.backend);
+        let current_backend = backends.settings(name)?.map(|settings| settings.metadata.backend);
         match &store {
-            Store::Flaredb if configured == Some(Backend::Flaredb) => {}
+            Store::Flaredb if current_backend == Some(Backend::Flaredb) => {}
             Store::Flaredb => backends.set(name, Cluster::Flaredb)?,
             Store::Chainfire => backends.set(name, Cluster::Chainfire)?,
             Store::Embedded(dir) => rebuild_embedded(dir, service, &archive.dump(service)).await?,
@@ -52,9 +54,9 @@ async fn rebuild_embedded(dir: &Path, service: Namespace, file: &Path) -> Result
         return Ok(());
     }
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
-        let aside = dir.with_added_extension(format!("replaced-{}", unix_ms()));
-        fs::rename(dir, &aside).with_context(|| format!("{} cannot be moved aside", dir.display()))?;
-        remark(&format!("the earlier records of {name} are in {}", aside.display()));
+        let replaced_dir = dir.with_added_extension(format!("replaced-{}", unix_ms()));
+        fs::rename(dir, &replaced_dir).with_context(|| format!("{} cannot be moved aside", dir.display()))?;
+        remark(&format!("the earlier records of {name} are in {}", replaced_dir.display()));
     }
     fs::create_dir_all(dir).with_context(|| format!("{} cannot be created", dir.display()))?;
     let store = Box::pin(EmbeddedAdmin::connect(dir, service)).await?;

@@ -1,4 +1,4 @@
-//! Reads and corrects services' JSON records while no service sees them.
+//! Reads and edits services' JSON records while no service can access them.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +8,26 @@ use serde_json::Value;
 
 use crate::backup::stores::Stores;
 
-/// Records of one commit.
+/// Maximum number of writes per commit.
 const RECORDS_MAX: usize = 100;
 
 /// Records by their keys. The fields of each are under `record`.
 pub(super) type Records = BTreeMap<String, Value>;
 
-/// The records under a prefix that `select` takes something from.
+/// Reads the records under `prefix`, filtered and mapped by `select`.
 pub(super) async fn read(
     stores: &Stores<'_>,
     prefix: &str,
     select: impl Fn(Value) -> Option<Value>,
 ) -> Result<Records> {
-    let (store, mut records, mut token) = (stores.open(prefix).await?, Records::new(), None);
+    let store = stores.open(prefix).await?;
+    let mut records = Records::new();
+    let mut token = None;
     loop {
         let page = store.scan(prefix, 0, token.as_ref()).await?;
         for record in page.records {
-            records.extend(select(serde_json::from_slice(&record.value)?).map(|value| (record.key, value)));
+            let value = select(serde_json::from_slice(&record.value)?);
+            records.extend(value.map(|value| (record.key, value)));
         }
         token = page.next;
         if token.is_none() {
@@ -41,22 +44,24 @@ pub(super) async fn edit(stores: &Stores<'_>, prefix: &str, change: impl FnOnce(
     write(stores, prefix, &before, &after).await
 }
 
-/// Uploads that were under way at the time of the snapshot may have been acknowledged since. Without their notes, their data is an orphan
-/// and not garbage.
+/// Deletes the garbage records of uploads that were in flight at the time of the snapshot. Those uploads may
+/// have been acknowledged since. Without the records, their data becomes an orphan instead of being
+/// garbage-collected.
 pub(super) async fn forget_pending_uploads(stores: &Stores<'_>) -> Result<()> {
     let prefix = "/lightningstor/dead/";
     let pending =
-        read(stores, prefix, |dead| (dead["record"]["is_pending"] == true).then_some(Value::Null)).await?;
+        read(stores, prefix, |garbage| (garbage["record"]["is_pending"] == true).then_some(Value::Null))
+            .await?;
     write(stores, prefix, &pending, &Records::new()).await
 }
 
 async fn write(stores: &Stores<'_>, prefix: &str, before: &Records, after: &Records) -> Result<()> {
-    let gone =
+    let deletes =
         before.keys().filter(|key| !after.contains_key(*key)).map(|key| Write::Delete { key: key.clone() });
     let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
     let writes: Vec<_> = changed
         .map(|(key, value)| Write::Put { key: key.clone(), value: value.to_string().into() })
-        .chain(gone)
+        .chain(deletes)
         .collect();
     for writes in writes.chunks(RECORDS_MAX) {
         stores.open(prefix).await?.commit(Commit { writes: writes.to_vec(), ..Commit::default() }).await?;
@@ -64,7 +69,7 @@ async fn write(stores: &Stores<'_>, prefix: &str, before: &Records, after: &Reco
     Ok(())
 }
 
-/// The last part of a key: an id, or the name of a node.
-pub(super) fn name_of(key: &str) -> &str {
+/// Returns the last segment of a key, which is a resource ID or a node name.
+pub(super) fn last_segment(key: &str) -> &str {
     key.rsplit('/').next().unwrap_or_default()
 }

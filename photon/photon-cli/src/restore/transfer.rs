@@ -1,4 +1,5 @@
-//! Moves each service's records from wherever a backup has them to the store that the service uses now.
+//! Moves each service's records from the backend that they were backed up from to the store that the service
+//! uses now.
 //!
 //! All records pass through the scratch FlareDB, so the rest of a restore deals with one backend.
 
@@ -19,12 +20,12 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{
     archive::Archive,
     dump,
-    stores::{Store, StoreMap, Stores, chainfire},
+    stores::{Store, StoreMap, Stores, connect_chainfire},
 };
 
 const PREPARED_SNAPSHOT: &str = "prepared";
 
-/// The current stores, and the migration state that leads services to them. A restore preserves both.
+/// The current stores, and the migration state that directs services to them. A restore preserves both.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Destinations {
     pub(super) stores: StoreMap,
@@ -35,12 +36,13 @@ pub(super) struct Destinations {
 }
 
 impl Destinations {
-    /// Refuses an unfinished migration, whose migrator would copy a partial restore.
+    /// Reads the current destinations. Fails during a migration, because the migrator would copy a partial
+    /// restore.
     pub(super) async fn read(live: &Stores<'_>) -> Result<Self> {
         let mut destinations = Self { stores: live.map.clone(), ..Self::default() };
         for service in SERVICES {
             let name = service.name;
-            let gate = chainfire(live.admin, service).await?.gate_state().await?;
+            let gate = connect_chainfire(live.admin, service).await?.gate_state().await?;
             let migration = live.migration(service).await?;
             let state = migration.as_ref().map(|migration| migration.state());
             ensure!(
@@ -58,7 +60,7 @@ impl Destinations {
     }
 }
 
-/// The steps of a transfer, in the order of their definition.
+/// A transfer in three steps: `stage`, `split`, then `commit`.
 pub(super) struct Transfer<'a> {
     pub(super) workspace: &'a Workspace,
     pub(super) live: &'a Stores<'a>,
@@ -91,7 +93,7 @@ impl Transfer<'_> {
                     Some(admin) => admin,
                     empty => empty.insert(self.workspace.scratch_chainfire(&archive.chainfire)?),
                 };
-                dump::save(&chainfire(admin, service).await?.store(), service, &file).await?;
+                dump::save(&connect_chainfire(admin, service).await?.store(), service, &file).await?;
             } else if is_migrated && self.scratch.migration(service).await?.is_none() {
                 dump::save(&*self.scratch.open(service.prefix).await?, service, &file).await?;
             } else {
@@ -110,11 +112,11 @@ impl Transfer<'_> {
     pub(super) async fn split(&self, skipped: &Skipped) -> Result<Targets> {
         let mut targets = Targets::new();
         for service in SERVICES {
-            match self.live.of(service) {
+            match self.live.store_for(service) {
                 Store::Flaredb => continue,
                 _ if skipped.contains_key(service.name) => {}
                 Store::Chainfire => {
-                    targets.push((service, Box::new(chainfire(self.live.admin, service).await?)))
+                    targets.push((service, Box::new(connect_chainfire(self.live.admin, service).await?)))
                 }
                 Store::Embedded(dir) => {
                     let store = Box::pin(EmbeddedAdmin::connect(dir, service)).await?;
@@ -158,7 +160,7 @@ impl Transfer<'_> {
         service: Namespace,
         origin: &Store,
     ) -> Result<Option<&'static str>> {
-        let destination = self.live.of(service);
+        let destination = self.live.store_for(service);
         if origin.needs_dump() && !archive.dump(service).exists() {
             ensure!(
                 *destination != Store::Flaredb,

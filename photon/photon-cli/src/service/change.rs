@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-/// What can be changed about everything that has a name and can be turned off.
+/// Update options for resources that have a name and an administrative state.
 #[derive(Debug, Args)]
 pub(crate) struct Change {
     #[command(flatten)]
@@ -11,10 +11,10 @@ pub(crate) struct Change {
     #[arg(long, value_enum)]
     pub(crate) state: Option<State>,
     #[command(flatten)]
-    pub(crate) terms: Terms,
+    pub(crate) terms: WriteOptions,
 }
 
-/// What something is called.
+/// Options that change a resource's name and description.
 #[derive(Debug, Args)]
 pub(crate) struct Naming {
     /// New name.
@@ -25,9 +25,9 @@ pub(crate) struct Naming {
     pub(crate) description: Option<String>,
 }
 
-/// Under which condition something is changed, and what is waited for.
+/// The version precondition of a change, and whether to wait for the change to apply.
 #[derive(Debug, Args)]
-pub(crate) struct Terms {
+pub(crate) struct WriteOptions {
     /// Only if the resource is still at this version, as shown by `--output json`.
     #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true)]
     pub(crate) if_version: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Terms {
     pub(crate) wait: Wait,
 }
 
-/// Whether to wait.
+/// Whether to wait for all nodes to apply a change.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
     /// Do not wait for all nodes to apply the change.
@@ -43,7 +43,7 @@ pub(crate) struct Wait {
     pub(crate) no_wait: bool,
 }
 
-/// Whether something is used.
+/// The administrative state of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum State {
     /// Enabled.
@@ -53,13 +53,13 @@ pub(crate) enum State {
 }
 
 impl State {
-    /// As the API has it.
+    /// Returns the value of the API's `admin_state_up` field.
     pub(crate) fn admin_state_up(self) -> bool {
         self == Self::On
     }
 }
 
-/// The same as it is typed, for tables.
+/// Formats `admin_state_up` for tables, as `on` or `off`.
 pub(crate) fn state(admin_state_up: bool) -> String {
     if admin_state_up { "on" } else { "off" }.to_owned()
 }

@@ -2,30 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use super::called;
+use super::name_or_id;
 
-/// Names by ids.
+/// Maps resource IDs to names.
 #[derive(Debug, Default)]
 pub(crate) struct Names(BTreeMap<String, String>);
 
 impl FromIterator<(String, String)> for Names {
-    /// Of ids with names, which may be empty.
-    fn from_iter<I: IntoIterator<Item = (String, String)>>(all: I) -> Self {
+    /// Collects `(id, name)` pairs, skipping empty names.
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(pairs: I) -> Self {
         // `collect` would compile a sort for each caller.
         let mut names = BTreeMap::new();
-        names.extend(all.into_iter().filter(|(_, name)| !name.is_empty()));
+        names.extend(pairs.into_iter().filter(|(_, name)| !name.is_empty()));
         Self(names)
     }
 }
 
 impl Names {
-    /// The name of one; its id, if it has none.
-    pub(crate) fn of(&self, id: &str) -> String {
-        called(self.0.get(id).map_or("", String::as_str), id)
+    /// Returns the resource's name, or its ID if it has no known name.
+    pub(crate) fn name_or_id(&self, id: &str) -> String {
+        name_or_id(self.0.get(id).map_or("", String::as_str), id)
     }
 
-    /// The names of several.
-    pub(crate) fn all<'a>(&self, ids: impl IntoIterator<Item = &'a String>) -> String {
-        ids.into_iter().map(|id| self.of(id)).collect::<Vec<_>>().join(", ")
+    /// Returns the names of `ids`, separated by commas.
+    pub(crate) fn join_names<'a>(&self, ids: impl IntoIterator<Item = &'a String>) -> String {
+        ids.into_iter().map(|id| self.name_or_id(id)).collect::<Vec<_>>().join(", ")
     }
 }

@@ -1,4 +1,5 @@
-//! The processes of a cloud of several machines. A context names those of one machine, as of the day on which it was written.
+//! Discovers the processes of a multi-node cloud. A context lists only one node's processes, as of the time
+//! it was written.
 
 use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
@@ -9,58 +10,63 @@ use super::probe::Kind;
 
 type Processes = BTreeSet<(Kind, String)>;
 
-/// What to ask in place of `named`, if the CA's certificate is in the folder of a machine. Its roster is there also when no database answers.
-pub(super) fn of_cloud(named: Processes, ca: &Path) -> Processes {
+/// Expands `configured` to all nodes if a roster file is next to the CA certificate, as in a node's data
+/// directory. The roster is available even when the databases are down.
+pub(super) fn discover_processes(configured: Processes, ca: &Path) -> Processes {
     match Roster::read(&ca.with_file_name(photon_join::ROSTER)) {
-        Ok(roster) => everywhere(named, &roster),
-        Err(_alone) => named,
+        Ok(roster) => expand_to_roster(configured, &roster),
+        Err(_no_roster) => configured,
     }
 }
 
-/// Each service at every machine, and no node of a machine that was removed.
-fn everywhere(named: Processes, roster: &Roster) -> Processes {
-    let addresses = || roster.machines.iter().map(|machine| machine.address);
-    let at_all =
+/// Expands each service to every node in the roster, and drops the database members of removed nodes.
+fn expand_to_roster(configured: Processes, roster: &Roster) -> Processes {
+    let addresses = || roster.machines.iter().map(|node| node.address);
+    let on_all_nodes =
         |kind, port| addresses().map(move |ip| (kind, format!("https://{}", SocketAddr::new(ip, port))));
-    let mut all: Processes = at_all(Kind::Join, JoinService::USUAL.port).collect();
-    for (kind, endpoint) in named {
+    let mut processes: Processes = on_all_nodes(Kind::Join, JoinService::USUAL.port).collect();
+    for (kind, endpoint) in configured {
         let socket = endpoint.strip_prefix("https://").and_then(|socket| socket.parse::<SocketAddr>().ok());
         match (kind, socket) {
             (Kind::ChainFire | Kind::FlareDb, Some(socket)) => {
-                all.extend(addresses().any(|ip| ip == socket.ip()).then_some((kind, endpoint)));
+                processes.extend(addresses().any(|ip| ip == socket.ip()).then_some((kind, endpoint)));
             }
-            (_, Some(socket)) => all.extend(at_all(kind, socket.port())),
-            (_, None) => all.extend([(kind, endpoint)]),
+            (_, Some(socket)) => processes.extend(on_all_nodes(kind, socket.port())),
+            (_, None) => processes.extend([(kind, endpoint)]),
         }
     }
-    all
+    processes
 }
 
 #[cfg(test)]
 mod tests {
-    use photon_runtime::roster::Listed;
+    use photon_runtime::roster::RosterNode;
 
     use super::*;
 
     #[test]
-    fn services_are_asked_at_every_machine_and_nothing_at_one_that_is_gone() {
-        let listed = |number| Listed {
+    fn expansion_covers_all_nodes_and_drops_removed_ones() {
+        let roster_entry = |number| RosterNode {
             name: String::new(),
             address: [10, 0, 0, number].into(),
             voter: true,
             keys: [].into(),
         };
-        let at = |kind, place: &str| (kind, format!("https://10.0.0.{place}"));
-        let named = [at(Kind::FlareDb, "1:7001"), at(Kind::FlareDb, "2:7001"), at(Kind::FlashDns, "2:7201")];
+        let process = |kind, suffix: &str| (kind, format!("https://10.0.0.{suffix}"));
+        let configured = [
+            process(Kind::FlareDb, "1:7001"),
+            process(Kind::FlareDb, "2:7001"),
+            process(Kind::FlashDns, "2:7201"),
+        ];
         let expected = [
-            at(Kind::FlareDb, "2:7001"),
-            at(Kind::FlashDns, "2:7201"),
-            at(Kind::FlashDns, "3:7201"),
-            at(Kind::Join, "2:7206"),
-            at(Kind::Join, "3:7206"),
+            process(Kind::FlareDb, "2:7001"),
+            process(Kind::FlashDns, "2:7201"),
+            process(Kind::FlashDns, "3:7201"),
+            process(Kind::Join, "2:7206"),
+            process(Kind::Join, "3:7206"),
         ];
         assert_eq!(
-            everywhere(named.into(), &Roster { machines: vec![listed(2), listed(3)] }),
+            expand_to_roster(configured.into(), &Roster { machines: vec![roster_entry(2), roster_entry(3)] }),
             expected.into()
         );
     }

@@ -1,4 +1,4 @@
-//! Asks one process: a health check, and of FlareDB and ChainFire what its node sees of the cluster.
+//! Probes one process: a health check and, for FlareDB and ChainFire, the member's view of its cluster.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use tonic_health::pb::{
 };
 
 use super::{Health, ProcessRow, report::Report};
-use crate::connect::{Caller, Credentials, request};
+use crate::connect::{AuthChannel, Credentials, request};
 
-/// What a process is, as the context or another process says.
+/// The service that a process runs, according to the context or a cluster's member list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     ChainFire,
@@ -27,35 +27,40 @@ pub(super) enum Kind {
     Join,
 }
 
-/// What a node of a cluster sees of it.
+/// One member's view of its Raft cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ClusterView {
     /// Leader, follower or learner.
     pub(super) role: String,
-    /// Log entries that it has applied.
+    /// The member's applied index.
     pub(super) applied: u64,
-    /// Log entries that it knows to be committed.
+    /// The highest commit index known to the member.
     pub(super) committed: u64,
-    /// Where the members of its cluster are asked.
+    /// The client endpoints of the cluster's members.
     pub(super) members: Vec<String>,
 }
 
-/// What a process answered.
+/// The result of probing one process.
 #[derive(Debug)]
-pub(super) struct Answer {
-    /// What it says about itself.
+pub(super) struct ProbeResult {
+    /// The process's readiness report.
     pub(super) report: Option<Report>,
-    /// Whether it serves, or why it did not answer.
+    /// Whether the process is serving, or why the health check failed.
     pub(super) serving: Result<bool, String>,
-    /// What a node of a cluster sees of it, or why it did not say.
-    pub(super) cluster: Option<Result<Seen, String>>,
+    /// For a cluster member, its view of the cluster or the error from fetching it.
+    pub(super) cluster: Option<Result<ClusterView, String>>,
 }
 
-/// Asks one process everything.
-pub(super) async fn ask(credentials: &Credentials, kind: Kind, endpoint: &str, timeout: Duration) -> Answer {
-    let caller = match credentials.caller(endpoint) {
+/// Fetches a process's health and, for a cluster member, its cluster status.
+pub(super) async fn probe_process(
+    credentials: &Credentials,
+    kind: Kind,
+    endpoint: &str,
+    timeout: Duration,
+) -> ProbeResult {
+    let caller = match credentials.channel(endpoint) {
         Ok(caller) => caller,
-        Err(error) => return Answer { report: None, serving: Err(error.to_string()), cluster: None },
+        Err(error) => return ProbeResult { report: None, serving: Err(error.to_string()), cluster: None },
     };
     let health = check(caller.clone(), timeout).await.map_err(|status| credentials.explain(&status));
     let cluster = match (&health, kind) {
@@ -64,26 +69,26 @@ pub(super) async fn ask(credentials: &Credentials, kind: Kind, endpoint: &str, t
         _ => None,
     };
     let report = health.as_ref().ok().and_then(report);
-    let serving = health.map(|answer| answer.get_ref().status() == ServingStatus::Serving);
-    Answer {
+    let serving = health.map(|response| response.get_ref().status() == ServingStatus::Serving);
+    ProbeResult {
         report,
         serving,
-        cluster: cluster.map(|seen| seen.map_err(|status| credentials.explain(&status))),
+        cluster: cluster.map(|view| view.map_err(|status| credentials.explain(&status))),
     }
 }
 
-async fn check(caller: Caller, timeout: Duration) -> Result<Response<HealthCheckResponse>, Status> {
+async fn check(caller: AuthChannel, timeout: Duration) -> Result<Response<HealthCheckResponse>, Status> {
     HealthClient::new(caller).check(request(HealthCheckRequest::default(), timeout)).await
 }
 
-async fn flaredb(caller: Caller, timeout: Duration) -> Result<Seen, Status> {
+async fn flaredb(caller: AuthChannel, timeout: Duration) -> Result<ClusterView, Status> {
     let status = ClusterClient::new(caller).status(request(StatusRequest {}, timeout)).await?.into_inner();
     // There is one region; with several, the first is the one that knows the cluster's members.
-    Ok(status.regions.into_iter().next().map(of_region).unwrap_or_default())
+    Ok(status.regions.into_iter().next().map(view_from_region).unwrap_or_default())
 }
 
-fn of_region(region: RegionStatus) -> Seen {
-    Seen {
+fn view_from_region(region: RegionStatus) -> ClusterView {
+    ClusterView {
         role: region.role,
         applied: region.applied_index,
         committed: region.committed_index,
@@ -91,14 +96,14 @@ fn of_region(region: RegionStatus) -> Seen {
     }
 }
 
-async fn chainfire(caller: Caller, timeout: Duration) -> Result<Seen, Status> {
+async fn chainfire(caller: AuthChannel, timeout: Duration) -> Result<ClusterView, Status> {
     let mut maintenance = etcdserverpb::maintenance_client::MaintenanceClient::new(caller.clone());
     let status = maintenance.status(request(etcdserverpb::StatusRequest {}, timeout)).await?.into_inner();
-    // What this node knows itself is enough, and there also when nobody leads.
+    // A local read is sufficient, and works without a leader.
     let list = etcdserverpb::MemberListRequest { linearizable: false };
     let mut cluster = etcdserverpb::cluster_client::ClusterClient::new(caller);
     let members = cluster.member_list(request(list, timeout)).await?.into_inner().members;
-    Ok(Seen {
+    Ok(ClusterView {
         role: role_in_chainfire(&status).to_owned(),
         applied: status.raft_applied_index,
         committed: status.raft_index,
@@ -106,51 +111,51 @@ async fn chainfire(caller: Caller, timeout: Duration) -> Result<Seen, Status> {
     })
 }
 
-/// What a ChainFire node is in its cluster, by its own status.
+/// Returns a ChainFire member's Raft role, according to its own status.
 pub(crate) fn role_in_chainfire(status: &etcdserverpb::StatusResponse) -> &'static str {
-    let own = status.header.as_ref().map(|header| header.member_id);
-    match own {
+    let member_id = status.header.as_ref().map(|header| header.member_id);
+    match member_id {
         _ if status.is_learner => "learner",
-        Some(own) if own == status.leader => "leader",
+        Some(member_id) if member_id == status.leader => "leader",
         _ => "follower",
     }
 }
 
-fn report(answer: &Response<HealthCheckResponse>) -> Option<Report> {
-    let bytes = answer.metadata().get_bin(PROCESS_METADATA)?.to_bytes().ok()?;
+fn report(response: &Response<HealthCheckResponse>) -> Option<Report> {
+    let bytes = response.metadata().get_bin(PROCESS_METADATA)?.to_bytes().ok()?;
     Report::parse(&bytes)
 }
 
-impl Answer {
-    fn seen(&self) -> Option<&Seen> {
+impl ProbeResult {
+    fn cluster_view(&self) -> Option<&ClusterView> {
         self.cluster.as_ref()?.as_ref().ok()
     }
 
-    /// Where the members of this node's cluster are asked.
+    /// Returns the client endpoints of the cluster members that this process reported.
     pub(super) fn members(&self) -> impl Iterator<Item = &str> {
-        self.seen().into_iter().flat_map(|seen| &seen.members).map(String::as_str)
+        self.cluster_view().into_iter().flat_map(|view| &view.members).map(String::as_str)
     }
 
-    /// How far the cluster is, as far as this node knows.
+    /// Returns the highest commit index known to this member.
     pub(super) fn committed(&self) -> Option<u64> {
-        self.seen().map(|seen| seen.committed)
+        self.cluster_view().map(|view| view.committed)
     }
 
-    /// The row of this process; `committed` is how far the furthest node of the cluster is.
+    /// Builds the process's row. `committed` is the highest commit index in its cluster.
     pub(super) fn row(&self, kind: Kind, endpoint: &str, committed: Option<u64>) -> ProcessRow {
-        let seen = self.seen();
-        let applied = seen.map(|seen| seen.applied);
+        let view = self.cluster_view();
+        let applied = view.map(|view| view.applied);
         ProcessRow {
             process: self.process(kind),
             endpoint: endpoint.to_owned(),
-            role: seen.map_or_else(|| role(kind).to_owned(), |seen| seen.role.clone()),
+            role: view.map_or_else(|| default_role(kind).to_owned(), |view| view.role.clone()),
             health: self.health(),
             version: self.report.as_ref().map_or_else(|| "-".to_owned(), |report| report.version.clone()),
             commit: self.report.as_ref().and_then(|report| report.commit.clone()),
             feature_level: self.report.as_ref().map(|report| report.feature_level),
             applied,
             lag: committed.zip(applied).map(|(committed, applied)| committed.saturating_sub(applied)),
-            why: self.why(),
+            why: self.reason(),
             warnings: self.report.as_ref().map(Report::warnings).unwrap_or_default(),
             ends: None,
             node: None,
@@ -181,24 +186,24 @@ impl Answer {
         }
     }
 
-    fn why(&self) -> String {
-        let own = match &self.serving {
-            Err(why) => why.clone(),
-            Ok(_) => self.report.as_ref().map(Report::why).unwrap_or_default(),
+    fn reason(&self) -> String {
+        let health_reason = match &self.serving {
+            Err(error) => error.clone(),
+            Ok(_) => self.report.as_ref().map(Report::summary).unwrap_or_default(),
         };
-        let cluster = self.cluster.as_ref().and_then(|answer| answer.as_ref().err());
-        let cluster = cluster.map(|why| format!("the cluster's status: {why}"));
-        [Some(own), cluster]
+        let cluster_error = self.cluster.as_ref().and_then(|response| response.as_ref().err());
+        let cluster_error = cluster_error.map(|error| format!("the cluster's status: {error}"));
+        [Some(health_reason), cluster_error]
             .into_iter()
             .flatten()
-            .filter(|words| !words.is_empty())
+            .filter(|reason| !reason.is_empty())
             .collect::<Vec<_>>()
             .join("; ")
     }
 }
 
-/// The role of a process that has no other, or of which nothing else is known.
-fn role(kind: Kind) -> &'static str {
+/// The role to show for a process that has no Raft role or did not report one.
+fn default_role(kind: Kind) -> &'static str {
     match kind {
         Kind::ChainFire => "coordination",
         Kind::FlareDb => "database",

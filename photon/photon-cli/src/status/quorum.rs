@@ -5,7 +5,7 @@ use std::fmt;
 use super::ProcessRow;
 use crate::{connect::failover::roster, context::Context};
 
-/// The voters of the store that is worse off.
+/// The voter counts of FlareDB or ChainFire, whichever tolerates fewer failures.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Quorum {
     pub(crate) voters: usize,
@@ -13,24 +13,25 @@ pub(crate) struct Quorum {
 }
 
 impl Quorum {
-    /// `None`: the context does not show it.
-    pub(crate) fn of(rows: &[ProcessRow], context: &Context) -> Option<Self> {
+    /// Returns `None` if the rows include no voters.
+    pub(crate) fn from_rows(rows: &[ProcessRow], context: &Context) -> Option<Self> {
         let count = |is_voter: &dyn Fn(&ProcessRow) -> bool| {
             let voters = || rows.iter().filter(|row| is_voter(row));
-            Some(Self { voters: voters().count(), ready: voters().filter(|row| row.is_ready()).count() })
-                .filter(|it| it.voters > 0)
+            let ready = voters().filter(|row| row.is_ready()).count();
+            let quorum = Self { voters: voters().count(), ready };
+            (quorum.voters > 0).then_some(quorum)
         };
         let stores = ["flaredb", "chainfire"]
             .map(|store| count(&|row| row.service() == store && row.role != "learner"));
-        // Who may not ask the stores sees by photon-join whether a voter is there.
+        // For callers without access to the stores, fall back to the health of photon-join on each voter.
         let voters: Vec<_> =
             roster(context).into_iter().filter(|node| node.voter).map(|node| Some(node.name)).collect();
-        let worst = stores.into_iter().flatten().min_by_key(|quorum| quorum.spare());
+        let worst = stores.into_iter().flatten().min_by_key(|quorum| quorum.failure_tolerance());
         worst.or_else(|| count(&|row| row.service() == "photon-join" && voters.contains(&row.node)))
     }
 
-    /// `None`: there is no majority.
-    pub(crate) fn spare(self) -> Option<usize> {
+    /// Returns how many more voters may fail, or `None` if quorum is already lost.
+    pub(crate) fn failure_tolerance(self) -> Option<usize> {
         self.ready.checked_sub(self.voters / 2 + 1)
     }
 }
@@ -38,7 +39,7 @@ impl Quorum {
 impl fmt::Display for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} voters ready: the cloud ", self.ready, self.voters)?;
-        match self.spare() {
+        match self.failure_tolerance() {
             None => f.write_str("has no quorum"),
             Some(0) if self.voters < 3 => f.write_str("tolerates no failure, which takes three voters"),
             Some(0) => f.write_str("tolerates no further failure"),

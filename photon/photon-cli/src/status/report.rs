@@ -35,16 +35,18 @@ impl Condition {
 }
 
 impl Report {
-    /// Reads a report; one of an older or newer version that cannot be read is none.
+    /// Parses a report. Returns `None` if it is unreadable, for example because it comes from an incompatible
+    /// version.
     pub(super) fn parse(json: &[u8]) -> Option<Self> {
         serde_json::from_slice(json).ok()
     }
 
-    /// The conditions that are not met, with their reasons; of a process that meets all, what else there is to know.
-    pub(super) fn why(&self) -> String {
-        let unmet = self.words(|condition| !condition.ok);
+    /// Describes the unmet conditions. If all are met, returns their informational reasons instead, excluding
+    /// warnings.
+    pub(super) fn summary(&self) -> String {
+        let unmet = self.format_conditions(|condition| !condition.ok);
         if unmet.is_empty() {
-            self.words(|condition| condition.reason.is_some() && condition.warning().is_none())
+            self.format_conditions(|condition| condition.reason.is_some() && condition.warning().is_none())
         } else {
             unmet
         }
@@ -58,12 +60,12 @@ impl Report {
         warnings.collect()
     }
 
-    fn words(&self, wanted: impl Fn(&Condition) -> bool) -> String {
-        let shown = self.conditions.iter().filter(|(_, condition)| wanted(condition));
-        let words = shown.map(|(name, condition)| match &condition.reason {
+    fn format_conditions(&self, predicate: impl Fn(&Condition) -> bool) -> String {
+        let matching = self.conditions.iter().filter(|(_, condition)| predicate(condition));
+        let entries = matching.map(|(name, condition)| match &condition.reason {
             Some(reason) => format!("{name}: {reason}"),
             None => name.clone(),
         });
-        words.collect::<Vec<_>>().join("; ")
+        entries.collect::<Vec<_>>().join("; ")
     }
 }

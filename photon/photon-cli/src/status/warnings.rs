@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::ProcessRow;
 
-/// A problem that leaves its process ready.
+/// A problem that does not affect the process's readiness.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Warning {
     pub(crate) check: String,

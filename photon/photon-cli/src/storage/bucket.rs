@@ -1,25 +1,25 @@
-//! `photon storage bucket`: buckets as wholes.
+//! `photon storage bucket`: lists, creates and deletes buckets, and sets their versioning.
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_client::{Bucket, S3, S3Error};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, Row},
 };
 use serde::Serialize;
 
 use super::{
     clear::{Versions, clear},
+    format_timestamp,
     local_cloud::{Cloud, with_s3},
     spellings::BothSpellings,
-    time,
 };
 use crate::{connect::LightningStor, outcome::report};
 
 /// Subcommands for buckets.
 #[derive(Debug, Subcommand)]
-pub(crate) enum BucketVerb {
+pub(crate) enum BucketCommand {
     /// List buckets.
     List,
     /// Create a bucket, e.g. `photon storage bucket create backups`. An existing bucket is left unchanged.
@@ -51,7 +51,7 @@ pub(crate) enum BucketVerb {
     },
 }
 
-/// With the names that S3's API has for it.
+/// Output row for a bucket, with the S3 API's field names.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct BucketRow {
@@ -63,54 +63,53 @@ impl Row for BucketRow {
     const COLUMNS: &'static [&'static str] = &["BUCKET", "CREATED (UTC)"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), time(&self.creation_date)]
+        vec![self.name.clone(), format_timestamp(&self.creation_date)]
     }
 }
 
-/// Carries out a verb on buckets.
-///
-/// # Errors
-/// What S3 says, under a sentence that says what did not happen.
+/// Runs a `photon storage bucket` subcommand.
 pub(super) async fn run(
-    verb: BucketVerb,
+    command: BucketCommand,
     client: &LightningStor,
     context: Option<&str>,
     output: Output,
 ) -> Result<()> {
-    match verb {
-        BucketVerb::List => {
-            let cloud = Cloud::open_to_read(client, context).await?;
-            let listed = async { cloud.s3.buckets().await.context("the buckets cannot be listed") };
+    match command {
+        BucketCommand::List => {
+            let cloud = Cloud::open_read_only(client, context).await?;
+            let listing = async { cloud.s3.buckets().await.context("the buckets cannot be listed") };
             let row = |Bucket { name, created }| BucketRow { name, creation_date: created };
-            let rows: Vec<_> = cloud.during(listed).await?.into_iter().map(row).map(BothSpellings).collect();
+            let buckets = cloud.run_with_cleanup(listing).await?;
+            let rows: Vec<_> = buckets.into_iter().map(row).map(BothSpellings).collect();
             Ok(output.rows(&rows)?)
         }
-        BucketVerb::Create { bucket } => {
+        BucketCommand::Create { bucket } => {
             let cloud = Cloud::open(client, context).await?;
-            let created = async {
-                let created = cloud.s3.create_bucket(&bucket).await;
-                created.with_context(|| format!("bucket {bucket} was not created"))
+            let creation = async {
+                let result = cloud.s3.create_bucket(&bucket).await;
+                result.with_context(|| format!("bucket {bucket} was not created"))
             };
-            cloud.during(created).await?;
+            cloud.run_with_cleanup(creation).await?;
             Ok(report(&format!("created {bucket}"))?)
         }
-        BucketVerb::Versioning { bucket, state } => {
+        BucketCommand::Versioning { bucket, state } => {
             let status = if state == "on" { "Enabled" } else { "Suspended" };
-            let what = format!("could not change the versioning of bucket {bucket}");
-            with_s3(client, context, &bucket, &what, async |s3: &S3| {
+            let error_context = format!("could not change the versioning of bucket {bucket}");
+            with_s3(client, context, &bucket, &error_context, async |s3: &S3| {
                 s3.set_versioning(&bucket, status).await
             })
             .await?;
             Ok(report(&format!("versioning of {bucket}: {state}"))?)
         }
-        BucketVerb::Delete { bucket, recursive, bypass_locks, yes } => {
+        BucketCommand::Delete { bucket, recursive, bypass_locks, yes } => {
             if recursive {
-                let what = format!("This deletes bucket {bucket} with all objects in it and their versions.");
-                confirm(&what, yes, Alone::Done)?;
+                let warning =
+                    format!("This deletes bucket {bucket} with all objects in it and their versions.");
+                confirm(&warning, yes, NonInteractive::Done)?;
             }
-            let what = format!("bucket {bucket} was not deleted");
-            let deleted = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;
-            with_s3(client, context, &bucket, &what, deleted).await?;
+            let error_context = format!("bucket {bucket} was not deleted");
+            let delete_bucket = async |s3: &S3| delete(s3, &bucket, recursive, bypass_locks).await;
+            with_s3(client, context, &bucket, &error_context, delete_bucket).await?;
             Ok(report(&format!("deleted {bucket}"))?)
         }
     }

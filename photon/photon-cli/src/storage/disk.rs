@@ -1,4 +1,4 @@
-//! `photon storage disk`: the disks that data is on.
+//! `photon storage disk`: lists, drains and removes storage disks.
 
 use std::{io::IsTerminal as _, time::Duration};
 
@@ -7,7 +7,7 @@ use clap::Subcommand;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, ListDisksRequest, RemoveDiskRequest};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, Row},
 };
 use serde::Serialize;
@@ -16,12 +16,12 @@ use tonic::Status;
 
 use crate::{connect::LightningStor, outcome::report};
 
-/// Between two looks at how far a disk is.
-const EVERY: Duration = Duration::from_secs(1);
+/// How often to poll the progress of a drain.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Subcommands for disks.
 #[derive(Debug, Subcommand)]
-pub(crate) enum DiskVerb {
+pub(crate) enum DiskCommand {
     /// List disks and their share of the data. FILLING is the data a disk has yet to receive.
     List,
     /// Move all of a disk's data to other disks and wait for completion.
@@ -122,43 +122,40 @@ impl Row for DiskRow {
     }
 }
 
-/// Carries out a verb on disks.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(crate) async fn run(verb: DiskVerb, client: &LightningStor, output: Output) -> Result<()> {
-    match verb {
-        DiskVerb::List => {
+/// Runs a `photon storage disk` subcommand.
+pub(crate) async fn run(command: DiskCommand, client: &LightningStor, output: Output) -> Result<()> {
+    match command {
+        DiskCommand::List => {
             let rows: Vec<_> = disks(client).await?.into_iter().map(DiskRow::from).collect();
             Ok(output.rows(&rows)?)
         }
-        DiskVerb::Drain { id, no_wait, cancel, reduce_redundancy } => {
+        DiskCommand::Drain { id, no_wait, cancel, reduce_redundancy } => {
             let request = DrainDiskRequest {
                 id: id.clone(),
                 is_cancelled: cancel,
                 is_gone: false,
                 reduces_redundancy: reduce_redundancy,
             };
-            let drained = drain(client, request.clone()).await;
-            drained.with_context(|| format!("could not update disk {id}"))?;
+            let result = drain(client, request.clone()).await;
+            result.with_context(|| format!("could not update disk {id}"))?;
             if cancel {
                 return Ok(report(&format!("disk {id} is in use"))?);
             }
             if no_wait {
                 return Ok(report(&format!("disk {id} is being drained"))?);
             }
-            until_empty(client, &request).await?;
+            wait_until_empty(client, &request).await?;
             Ok(report(&format!("disk {id} is empty; to remove it: photon storage disk remove {id}"))?)
         }
-        DiskVerb::Remove { id, yes } => {
+        DiskCommand::Remove { id, yes } => {
             confirm(
                 &format!("This removes disk {id}. Data that is stored only there will be lost."),
                 yes,
-                Alone::Refused,
+                NonInteractive::Refused,
             )?;
-            let removed =
+            let response =
                 client.disks().remove_disk(client.request(RemoveDiskRequest { id: id.clone() })).await;
-            removed.with_context(|| format!("disk {id} was not removed"))?;
+            response.with_context(|| format!("disk {id} was not removed"))?;
             Ok(report(&format!("removed {id}"))?)
         }
     }
@@ -168,38 +165,39 @@ async fn drain(client: &LightningStor, request: DrainDiskRequest) -> Result<(), 
     client.disks().drain_disk(client.request(request)).await.map(drop)
 }
 
-/// All disks.
+/// Lists all disks.
 pub(crate) async fn disks(client: &LightningStor) -> Result<Vec<Disk>> {
-    let listed = client.disks().list_disks(client.request(ListDisksRequest {})).await;
-    Ok(listed.context("the disks cannot be listed")?.into_inner().disks)
+    let response = client.disks().list_disks(client.request(ListDisksRequest {})).await;
+    Ok(response.context("the disks cannot be listed")?.into_inner().disks)
 }
 
-/// Waits until other disks have all that a disk has.
-async fn until_empty(client: &LightningStor, request: &DrainDiskRequest) -> Result<()> {
+/// Waits until all of a disk's data has moved to other disks.
+async fn wait_until_empty(client: &LightningStor, request: &DrainDiskRequest) -> Result<()> {
     let id = request.id.as_str();
     let mut bar: Option<ProgressBar> = None;
     loop {
         let disks = disks(client).await?;
-        let left = disks.iter().find(|disk| disk.id == id).map_or(0, |disk| disk.slots);
-        let filling: u32 = disks.iter().map(|disk| disk.filling_slots).sum();
+        let remaining_slots = disks.iter().find(|disk| disk.id == id).map_or(0, |disk| disk.slots);
+        let filling_slots: u32 = disks.iter().map(|disk| disk.filling_slots).sum();
         let has_data = request.reduces_redundancy
             && disks.iter().any(|disk| disk.id == id && disk.used_bytes != Some(0));
-        if left + filling == 0 && !has_data {
+        if remaining_slots + filling_slots == 0 && !has_data {
             return Ok(());
         }
-        if filling == 0 {
-            // Whether there is a place for everything is known only when nothing else moves.
+        if filling_slots == 0 {
+            // Repeat the request: the server can only tell whether the remaining data fits elsewhere once no
+            // other data is moving.
             drain(client, request.clone()).await.with_context(|| format!("disk {id} is not empty"))?;
         }
         if std::io::stderr().is_terminal() {
             let bar = bar.get_or_insert_with(|| {
                 let style = ProgressStyle::with_template("{spinner} {msg}");
                 ProgressBar::new_spinner()
-                    .with_style(style.unwrap_or_else(|_wrong| ProgressStyle::default_spinner()))
+                    .with_style(style.unwrap_or_else(|_error| ProgressStyle::default_spinner()))
             });
-            bar.set_message(format!("{left} slots left to move, {filling} being filled"));
+            bar.set_message(format!("{remaining_slots} slots left to move, {filling_slots} being filled"));
             bar.tick();
         }
-        sleep(EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,6 +1,6 @@
-//! `photon storage doctor`: whether anything is lost, and whether anything is left over.
+//! `photon storage doctor`: checks for lost and orphaned data.
 //!
-//! The command waits for as long as the server says that it goes on.
+//! The command has no overall timeout. It waits as long as the server keeps reporting progress.
 
 mod findings;
 
@@ -17,13 +17,13 @@ use photon_runtime::output::{Output, line, remark};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
-use self::findings::{fields, rows, wrong};
+use self::findings::{rows, summarize_problems, to_json};
 use crate::connect::LightningStor;
 
-/// How often it is told how far it is where there is no terminal.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+/// How often to print progress when stderr is not a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How thoroughly to look.
+/// Arguments of `photon storage doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
     /// Also read and verify all data, at this rate in MiB/s (256 if no value is given).
@@ -38,10 +38,7 @@ pub(crate) struct Doctor {
     data: Option<u64>,
 }
 
-/// Has everything examined, and shows what was found.
-///
-/// # Errors
-/// When something is lost or left over, after it has been shown; or the call's status.
+/// Runs the check and prints the findings. Fails after printing if any data is lost or orphaned.
 pub(super) async fn run(
     doctor: &Doctor,
     client: &LightningStor,
@@ -49,85 +46,91 @@ pub(super) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     let read_bytes_per_s = doctor.data.unwrap_or(0) << 20;
-    let examined = examine(read_bytes_per_s, client, Duration::from_secs(timeout_s)).await;
-    let examined = examined.context("could not check the data")?;
-    let findings = examined.findings.clone().unwrap_or_default();
-    let (rows, wrong) = (rows(&findings), wrong(&findings));
+    let response = examine(read_bytes_per_s, client, Duration::from_secs(timeout_s)).await;
+    let response = response.context("could not check the data")?;
+    let findings = response.findings.clone().unwrap_or_default();
+    let rows = rows(&findings);
+    let problems = summarize_problems(&findings);
     match output {
-        Output::Json => line(&serde_json::to_string_pretty(&fields(&examined, &findings))?)?,
+        Output::Json => line(&serde_json::to_string_pretty(&to_json(&response, &findings))?)?,
         Output::Table if rows.is_empty() => {}
         Output::Table => output.rows(&rows)?,
     }
-    let all = format!("{} objects, {}", HumanCount(examined.objects), HumanBytes(examined.bytes));
+    let totals = format!("{} objects, {}", HumanCount(response.objects), HumanBytes(response.bytes));
     match output {
-        _ if !wrong.is_empty() => bail!("{all}: {}", wrong.join(", ")),
-        Output::Table => Ok(line(&format!("{all}: nothing is lost or orphaned."))?),
+        _ if !problems.is_empty() => bail!("{totals}: {}", problems.join(", ")),
+        Output::Table => Ok(line(&format!("{totals}: nothing is lost or orphaned."))?),
         Output::Json => Ok(()),
     }
 }
 
-/// Waits for the last answer, which has the findings.
+/// Streams progress updates until the final response, which carries the findings.
 async fn examine(
     read_bytes_per_s: u64,
     client: &LightningStor,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> Result<ExamineResponse, Status> {
     let mut doctor = client.doctor();
     let request = Request::new(ExamineRequest { read_bytes_per_s });
-    let mut news = patient(patience, doctor.examine(request)).await?.into_inner();
-    let mut screen = Screen::new();
-    while let Some(told) = patient(patience, news.message()).await? {
-        if told.findings.is_some() {
-            screen.end();
-            return Ok(told);
+    let mut updates = with_idle_timeout(idle_timeout, doctor.examine(request)).await?.into_inner();
+    let mut progress = ProgressDisplay::new();
+    while let Some(update) = with_idle_timeout(idle_timeout, updates.message()).await? {
+        if update.findings.is_some() {
+            progress.finish();
+            return Ok(update);
         }
-        screen.show(&told);
+        progress.show(&update);
     }
     Err(Status::unavailable("the server ended the call without an answer"))
 }
 
-/// Waits for a word of the server, for as long as the person does.
-async fn patient<T>(limit: Duration, word: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+/// Waits for the server's next response for at most `limit`, the user's `--timeout-s`.
+async fn with_idle_timeout<T>(
+    limit: Duration,
+    response: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     let seconds = limit.as_secs();
-    let late = |_elapsed| {
+    let timeout_status = |_elapsed| {
         Status::unavailable(format!(
             "no response from the server for {seconds} s; raise --timeout-s to wait longer"
         ))
     };
-    timeout(limit, word).await.map_err(late)?
+    timeout(limit, response).await.map_err(timeout_status)?
 }
 
-/// A line that changes on a terminal, and one now and then elsewhere.
-struct Screen {
+/// Shows progress as a spinner on a terminal, and as a periodic line otherwise.
+struct ProgressDisplay {
     bar: Option<ProgressBar>,
-    told: Instant,
+    last_printed: Instant,
 }
 
-impl Screen {
+impl ProgressDisplay {
     fn new() -> Self {
         let bar = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
         if let (Some(bar), Ok(style)) = (&bar, ProgressStyle::with_template("{spinner} {msg}")) {
             bar.set_style(style);
             bar.enable_steady_tick(Duration::from_millis(120));
         }
-        Self { bar, told: Instant::now() }
+        Self { bar, last_printed: Instant::now() }
     }
 
-    fn show(&mut self, told: &ExamineResponse) {
-        let ExamineResponse { data, objects, bytes, .. } = *told;
-        let (data, objects, bytes) = (HumanCount(data), HumanCount(objects), HumanBytes(bytes));
-        let words = format!("{data} data items on disks, {objects} objects, {bytes}");
+    fn show(&mut self, update: &ExamineResponse) {
+        let ExamineResponse { data, objects, bytes, .. } = *update;
+        let data = HumanCount(data);
+        let objects = HumanCount(objects);
+        let bytes = HumanBytes(bytes);
+        let message = format!("{data} data items on disks, {objects} objects, {bytes}");
         match &self.bar {
-            Some(bar) => bar.set_message(words),
-            None if self.told.elapsed() >= TOLD_EVERY => {
-                self.told = Instant::now();
-                remark(&words);
+            Some(bar) => bar.set_message(message),
+            None if self.last_printed.elapsed() >= PROGRESS_INTERVAL => {
+                self.last_printed = Instant::now();
+                remark(&message);
             }
             None => {}
         }
     }
 
-    fn end(&self) {
+    fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }

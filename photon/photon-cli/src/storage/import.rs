@@ -1,7 +1,7 @@
-//! `photon storage import`: buckets are copied from any other S3, with all that is in them.
+//! `photon storage import`: copies buckets and their contents from another S3 service.
 //!
-//! Nothing is noted anywhere: what is to be copied follows from both sides. So whoever was interrupted begins again, and copies only
-//! what is missing or different.
+//! The import keeps no state: it compares the source with the destination. Rerunning an interrupted import
+//! therefore copies only missing or changed objects.
 
 mod bucket;
 mod keys;
@@ -24,11 +24,11 @@ use serde::Serialize;
 use super::{local_cloud::Cloud, open, progress::Progress};
 use crate::connect::LightningStor;
 
-/// Where AWS's tools look as well.
-const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-const SESSION: &str = "AWS_SESSION_TOKEN";
+/// The environment variables that AWS tools also read.
+const SECRET_KEY_ENV: &str = "AWS_SECRET_ACCESS_KEY";
+const SESSION_TOKEN_ENV: &str = "AWS_SESSION_TOKEN";
 
-/// Another S3, and what is wanted of it.
+/// The source S3 service and the buckets to import.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     /// Buckets to import. Default: all that the access key can list.
@@ -51,16 +51,16 @@ pub(crate) struct Import {
     ca: Option<PathBuf>,
 }
 
-/// What became of a bucket.
+/// The result of importing one bucket.
 #[derive(Debug, Default, Serialize)]
 struct BucketRow {
     bucket: String,
-    /// Versions and deletions count as well, where the bucket has them.
+    /// Objects copied. In a versioned bucket, each version and delete marker counts.
     copied: u64,
     unchanged: u64,
     failed: u64,
     copied_bytes: u64,
-    /// Everything is there.
+    /// Whether the bucket was imported without failures.
     complete: bool,
 }
 
@@ -79,7 +79,7 @@ impl Row for BucketRow {
     }
 }
 
-/// Something was not copied.
+/// At least one bucket was not imported completely.
 #[derive(Debug, thiserror::Error)]
 #[error("{missing} of {all} buckets are not complete; run the same command again to resume")]
 struct Incomplete {
@@ -87,19 +87,21 @@ struct Incomplete {
     all: usize,
 }
 
-/// The secret key of another S3 and its session token, from a file or else from the environment.
+/// Reads a remote S3 service's secret key from `file`. Without a file, reads the secret key and the optional
+/// session token from the environment.
 pub(crate) fn secrets(file: Option<&std::path::Path>) -> Result<(String, Option<String>), Misuse> {
     Ok(match file {
         Some(file) => {
-            // Its name is not told: somebody may have given the secret itself.
+            // Keep the path out of the error, in case the user passed the secret itself.
             let text = fs::read_to_string(file)
                 .map_err(|error| Misuse(format!("the file of --secret-key-file cannot be read: {error}")))?;
             (text.trim().to_owned(), None)
         }
         None => {
-            let words =
-                format!("the secret of the access key is missing; --secret-key-file FILE, or set {SECRET}");
-            (given(SECRET).ok_or(Misuse(words))?, given(SESSION))
+            let message = format!(
+                "the secret of the access key is missing; --secret-key-file FILE, or set {SECRET_KEY_ENV}"
+            );
+            (non_empty_env(SECRET_KEY_ENV).ok_or(Misuse(message))?, non_empty_env(SESSION_TOKEN_ENV))
         }
     })
 }
@@ -117,27 +119,24 @@ impl Import {
         open(account, &self.ca.clone().map_or(Trusted::System, Trusted::Ca))
     }
 
-    /// The buckets that are wanted.
-    async fn wanted(&self, source: &S3) -> Result<Vec<String>> {
+    /// Returns the buckets given on the command line or, by default, all source buckets.
+    async fn bucket_names(&self, source: &S3) -> Result<Vec<String>> {
         if !self.buckets.is_empty() {
             return Ok(self.buckets.clone());
         }
-        let listed = source.buckets().await;
-        let listed = listed.with_context(|| {
+        let result = source.buckets().await;
+        let buckets = result.with_context(|| {
             format!("the buckets of {} cannot be listed; if the key may not, name them", self.from)
         })?;
-        Ok(listed.into_iter().map(|bucket| bucket.name).collect())
+        Ok(buckets.into_iter().map(|bucket| bucket.name).collect())
     }
 }
 
-fn given(variable: &str) -> Option<String> {
+fn non_empty_env(variable: &str) -> Option<String> {
     env::var(variable).ok().filter(|value| !value.is_empty())
 }
 
-/// Copies buckets, and tells what became of each.
-///
-/// # Errors
-/// When not everything is there in the end.
+/// Imports the buckets and prints a row for each. Fails if any bucket is incomplete.
 pub(super) async fn run(
     import: Import,
     client: &LightningStor,
@@ -145,15 +144,16 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<()> {
     let source = import.source()?;
-    let (cloud, progress) = (Cloud::open(client, context).await?, Progress::new(None));
-    let copied = async {
+    let cloud = Cloud::open(client, context).await?;
+    let progress = Progress::new(None);
+    let import_all = async {
         let mut rows = Vec::new();
-        for bucket in import.wanted(&source).await? {
+        for bucket in import.bucket_names(&source).await? {
             rows.push(bucket::import(&bucket, &source, &cloud.s3, &progress).await);
         }
         Ok::<_, anyhow::Error>(rows)
     };
-    let rows = cloud.during(progress.shown(copied)).await?;
+    let rows = cloud.run_with_cleanup(progress.display_during(import_all)).await?;
     output.rows(&rows)?;
     match rows.iter().filter(|row| !row.complete).count() {
         0 => Ok(()),

@@ -1,4 +1,4 @@
-//! `photon storage key`: access keys, which S3's clients sign their requests with.
+//! `photon storage key`: manages the access keys with which S3 clients sign requests.
 
 use std::{path::Path, time::Duration};
 
@@ -14,12 +14,14 @@ use photon_runtime::{
 };
 use serde::Serialize;
 
-use super::{known, profile};
-use crate::{backup::shown_time, connect::LightningStor, outcome::report, service::duration::span};
+use super::{profile, project_label};
+use crate::{
+    backup::format_time, connect::LightningStor, outcome::report, service::duration::parse_duration,
+};
 
 /// Subcommands for access keys.
 #[derive(Debug, Subcommand)]
-pub(crate) enum KeyVerb {
+pub(crate) enum KeyCommand {
     /// Create an access key and print the settings for ~/.aws/config. The secret is shown only once.
     Create(Create),
     /// List access keys, without their secrets.
@@ -37,7 +39,8 @@ pub(crate) struct Create {
     /// Comment shown in the key list.
     #[arg(long, default_value = "")]
     comment: String,
-    /// Allow only reading and listing. Like --bucket and --expires-in, this makes a scoped key, which cannot use EC2.
+    /// Allow only reading and listing. Like --bucket and --expires-in, this makes a scoped key, which cannot
+    /// use EC2.
     #[arg(long)]
     read_only: bool,
     /// Allow only the objects of this bucket.
@@ -55,19 +58,19 @@ pub(crate) struct Create {
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, &'static str> {
-    Some(span(text)?).filter(|lifetime| !lifetime.is_zero()).ok_or("expected at least 1s")
+    Some(parse_duration(text)?).filter(|lifetime| !lifetime.is_zero()).ok_or("expected at least 1s")
 }
 
-/// What a client needs.
+/// A new access key, with the endpoint and region that an S3 client needs.
 #[derive(Debug, Serialize)]
-pub(super) struct Created {
+pub(super) struct CreatedKey {
     pub(super) endpoint: String,
     pub(super) region: String,
     pub(super) access_key: String,
     pub(super) secret_key: String,
 }
 
-impl Row for Created {
+impl Row for CreatedKey {
     const COLUMNS: &'static [&'static str] = &["ENDPOINT", "REGION", "ACCESS KEY", "SECRET KEY"];
 
     fn cells(&self) -> Vec<String> {
@@ -75,24 +78,24 @@ impl Row for Created {
     }
 }
 
-impl Created {
+impl CreatedKey {
     /// A section of `~/.aws/config`, with a line on how to use it.
     fn section(&self, name: &str, ca: &Path) -> String {
         let Self { endpoint, region, access_key, secret_key } = self;
-        let trust = if endpoint.starts_with("https:") {
+        let ca_setting = if endpoint.starts_with("https:") {
             format!("\nca_bundle = {}", ca.display())
         } else {
             String::new()
         };
-        // Where S3 has its usual port, EC2 is expected at its own.
+        // If S3 uses its default port, assume that EC2 does too.
         let ec2 = endpoint.strip_suffix(":9000").map(|host| {
             format!("\nservices = {name}\n[services {name}]\nec2 =\n  endpoint_url = {host}:8773")
         });
-        let ec2 = ec2.filter(|_| !trust.is_empty()).unwrap_or_default();
+        let ec2 = ec2.filter(|_| !ca_setting.is_empty()).unwrap_or_default();
         format!(
             "\n# Add this to ~/.aws/config, then run: aws --profile {name} s3 ls\n\
              [profile {name}]\nendpoint_url = {endpoint}\nregion = {region}\n\
-             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}{trust}\n\
+             aws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}{ca_setting}\n\
              s3 =\n  signature_version = s3v4{ec2}"
         )
     }
@@ -119,8 +122,8 @@ impl From<AccessKey> for KeyRow {
         let AccessKey { id, project, comment, created_unix_ms, arn, project_name, is_read_only, scope } = key;
         let is_scoped = scope.is_some();
         let KeyScope { bucket, prefix, expires_unix_ms } = scope.unwrap_or_default();
-        let expires_unix_ms = Some(expires_unix_ms).filter(|at| *at > 0);
-        let project_name = known(&project, project_name);
+        let expires_unix_ms = Some(expires_unix_ms).filter(|expiry| *expiry > 0);
+        let project_name = project_label(&project, project_name);
         Self {
             id,
             project,
@@ -142,7 +145,7 @@ impl Row for KeyRow {
         &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "COMMENT"];
 
     fn cells(&self) -> Vec<String> {
-        let may = if self.is_read_only { "read" } else { "read, write" };
+        let access = if self.is_read_only { "read" } else { "read, write" };
         let scope = match (self.is_scoped, self.bucket.as_str()) {
             (false, _) => "project".to_owned(),
             (true, "") => "all buckets".to_owned(),
@@ -150,42 +153,43 @@ impl Row for KeyRow {
         };
         let expires = match self.expires_unix_ms {
             None => "never".to_owned(),
-            Some(at) if at <= photon_records::unix_ms() => "expired".to_owned(),
-            Some(at) => shown_time(at),
+            Some(expiry) if expiry <= photon_records::unix_ms() => "expired".to_owned(),
+            Some(expiry) => format_time(expiry),
         };
-        vec![self.id.clone(), self.project_name.clone(), may.to_owned(), scope, expires, self.comment.clone()]
+        vec![
+            self.id.clone(),
+            self.project_name.clone(),
+            access.to_owned(),
+            scope,
+            expires,
+            self.comment.clone(),
+        ]
     }
 }
 
-/// Carries out a verb on access keys.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: KeyVerb, client: &LightningStor, output: Output) -> Result<()> {
-    match verb {
-        KeyVerb::Create(wanted) => create(client, wanted, output).await,
-        KeyVerb::List => Ok(output.rows(&list(client).await?)?),
-        KeyVerb::Delete { id } => {
+/// Runs a `photon storage key` subcommand.
+pub(super) async fn run(command: KeyCommand, client: &LightningStor, output: Output) -> Result<()> {
+    match command {
+        KeyCommand::Create(args) => create(client, args, output).await,
+        KeyCommand::List => Ok(output.rows(&list(client).await?)?),
+        KeyCommand::Delete { id } => {
             let request = client.request(DeleteAccessKeyRequest { id: id.clone() });
-            let deleted = client.access_keys().delete_access_key(request).await;
-            deleted.with_context(|| format!("access key {id} was not deleted"))?;
+            let response = client.access_keys().delete_access_key(request).await;
+            response.with_context(|| format!("access key {id} was not deleted"))?;
             Ok(report(&format!("deleted {id}"))?)
         }
     }
 }
 
-/// Makes a key for a project, or for that of the caller if none is named.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn new_key(client: &LightningStor, wanted: CreateAccessKeyRequest) -> Result<Created> {
-    let created = client.access_keys().create_access_key(client.request(wanted)).await;
-    Ok(created.context("no access key was created")?.into_inner().into())
+/// Creates an access key for the request's project or, if that is empty, for the caller's project.
+pub(super) async fn new_key(client: &LightningStor, request: CreateAccessKeyRequest) -> Result<CreatedKey> {
+    let response = client.access_keys().create_access_key(client.request(request)).await;
+    Ok(response.context("no access key was created")?.into_inner().into())
 }
 
-impl From<CreateAccessKeyResponse> for Created {
-    fn from(created: CreateAccessKeyResponse) -> Self {
-        let CreateAccessKeyResponse { key, secret_key, endpoint, region } = created;
+impl From<CreateAccessKeyResponse> for CreatedKey {
+    fn from(response: CreateAccessKeyResponse) -> Self {
+        let CreateAccessKeyResponse { key, secret_key, endpoint, region } = response;
         Self { endpoint, region, access_key: key.unwrap_or_default().id, secret_key }
     }
 }
@@ -200,7 +204,7 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
         comment = format!("profile {name}");
     }
     let project = client.project.clone();
-    let created = if is_read_only || bucket.is_some() || expires_in.is_some() {
+    let key = if is_read_only || bucket.is_some() || expires_in.is_some() {
         let request = client.request(CreateScopedAccessKeyRequest {
             project,
             comment,
@@ -209,53 +213,45 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
             prefix: prefix.unwrap_or_default(),
             lifetime_s: expires_in.unwrap_or_default().as_secs(),
         });
-        client
-            .access_keys()
-            .create_scoped_access_key(request)
-            .await
-            .context("could not create a scoped access key")?
-            .into_inner()
-            .into()
+        let response = client.access_keys().create_scoped_access_key(request).await;
+        response.context("could not create a scoped access key")?.into_inner().into()
     } else {
         new_key(client, CreateAccessKeyRequest { project, comment, is_read_only }).await?
     };
     match name {
-        Some(name) => Ok(line(&created.section(&name, &client.ca))?),
-        None => Ok(output.row(&created)?),
+        Some(name) => Ok(line(&key.section(&name, &client.ca))?),
+        None => Ok(output.row(&key)?),
     }
 }
 
-/// Output to a terminal or a pipe can end up in any file, so the default then also avoids the profiles of existing keys.
-async fn profile_name(client: &LightningStor, chosen: Option<String>) -> Result<String> {
-    match (chosen, profile::redirected_sections()) {
+/// Chooses the profile name. Output to a terminal or pipe could end up in any file, so in that case the
+/// default also avoids the profiles of existing keys.
+async fn profile_name(client: &LightningStor, requested_name: Option<String>) -> Result<String> {
+    match (requested_name, profile::redirected_sections()) {
         (Some(name), Some(sections)) if profile::is_taken(&name, &sections) => {
             Err(Misuse(format!("the output file already has a profile {name}; choose another --profile"))
                 .into())
         }
         (Some(name), _) => Ok(name),
-        (None, Some(sections)) => Ok(profile::unused(&sections)),
+        (None, Some(sections)) => Ok(profile::unused_name(&sections)),
         (None, None) => {
             let mut sections = profile::configured_sections();
-            sections.extend(
-                list(client).await.context("no access key was created")?.into_iter().map(|key| key.comment),
-            );
-            Ok(profile::unused(&sections))
+            let keys = list(client).await.context("no access key was created")?;
+            sections.extend(keys.into_iter().map(|key| key.comment));
+            Ok(profile::unused_name(&sections))
         }
     }
 }
 
 async fn list(client: &LightningStor) -> Result<Vec<KeyRow>> {
-    let (mut rows, mut page_token) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page_token = String::new();
     loop {
         let request = ListAccessKeysRequest { page_token, ..ListAccessKeysRequest::default() };
         let page = client.access_keys().list_access_keys(client.request(request)).await;
         let page = page.context("the access keys cannot be listed")?.into_inner();
-        rows.extend(
-            page.keys
-                .into_iter()
-                .map(KeyRow::from)
-                .filter(|row| client.lists(&row.project, &row.project_name)),
-        );
+        let page_rows = page.keys.into_iter().map(KeyRow::from);
+        rows.extend(page_rows.filter(|row| client.matches_project(&row.project, &row.project_name)));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(rows);
@@ -268,10 +264,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_says_which_keys_may_only_read() {
-        for (is_read_only, may) in [(true, "read"), (false, "read, write")] {
+    fn row_shows_read_only_access() {
+        for (is_read_only, access) in [(true, "read"), (false, "read, write")] {
             let row = KeyRow::from(AccessKey { is_read_only, ..AccessKey::default() });
-            assert_eq!(row.cells()[2], may);
+            assert_eq!(row.cells()[2], access);
             assert_eq!(serde_json::to_value(&row).unwrap()["is_read_only"], is_read_only);
         }
     }

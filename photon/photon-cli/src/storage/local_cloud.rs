@@ -1,6 +1,6 @@
-//! The own cloud's S3, with session credentials that are renewed while a command runs.
+//! An S3 client for this cloud, with session credentials that are renewed while a command runs.
 //!
-//! With a server that has no sessions, the command creates an access key and deletes it afterwards.
+//! If the server does not support sessions, the command creates an access key and deletes it afterwards.
 
 use std::{convert::Infallible, path::PathBuf, time::Duration};
 
@@ -9,49 +9,46 @@ use lightningstor_client::{Account, S3, S3Error, Trusted};
 use lightningstor_proto::v1::{
     CreateAccessKeyRequest, CreateSessionRequest, DeleteAccessKeyRequest, Session,
 };
-use photon_runtime::{operator::unless_ended, output::remark};
+use photon_runtime::{operator::cancel_on_signal, output::remark};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::{
-    failed,
-    key::{Created, new_key},
-    open,
+    key::{CreatedKey, new_key},
+    open, with_s3_hint,
 };
 use crate::{connect::LightningStor, context};
 
-/// The key's comment in the list of keys, in case it is left behind.
+/// The temporary key's comment, which identifies it in the key list if it is left behind.
 const COMMENT: &str = "photon storage, while it runs";
-/// A session lasts 15 minutes, so several renewals may fail.
+/// A session lasts 15 minutes, so it survives several failed renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The own cloud.
+/// An S3 client for this cloud, with temporary credentials.
 pub(super) struct Cloud<'a> {
     client: &'a LightningStor,
-    /// The temporary access key. `None`: a session is used.
+    /// The temporary access key, or `None` if a session is used.
     key: Option<String>,
     is_read_only: bool,
     pub(super) s3: S3,
 }
 
 impl<'a> Cloud<'a> {
-    /// Gets credentials. Use them inside [`Cloud::during`], which renews and releases them.
-    ///
-    /// # Errors
-    /// The call's status.
+    /// Gets credentials. Use them inside [`Cloud::run_with_cleanup`], which renews and releases them.
     pub(super) async fn open(client: &'a LightningStor, context: Option<&str>) -> Result<Self> {
-        Self::with_key(client, context, false).await
+        Self::with_credentials(client, context, false).await
     }
 
-    /// The same with a key that may only read. Viewers can make no other.
-    ///
-    /// # Errors
-    /// As [`Cloud::open`].
-    pub(super) async fn open_to_read(client: &'a LightningStor, context: Option<&str>) -> Result<Self> {
-        Self::with_key(client, context, true).await
+    /// Like [`Cloud::open`], with read-only credentials. These are the only kind that viewers can obtain.
+    pub(super) async fn open_read_only(client: &'a LightningStor, context: Option<&str>) -> Result<Self> {
+        Self::with_credentials(client, context, true).await
     }
 
-    async fn with_key(client: &'a LightningStor, context: Option<&str>, is_read_only: bool) -> Result<Self> {
+    async fn with_credentials(
+        client: &'a LightningStor,
+        context: Option<&str>,
+        is_read_only: bool,
+    ) -> Result<Self> {
         let ca: PathBuf = context::load(context)?.ca;
         match create_session(client, is_read_only).await {
             Err(status) if status.code() == Code::Unimplemented => {}
@@ -60,37 +57,35 @@ impl<'a> Cloud<'a> {
                 return Ok(Self { client, key: None, is_read_only, s3: open(account, &Trusted::Ca(ca))? });
             }
         }
-        let wanted = CreateAccessKeyRequest {
+        let request = CreateAccessKeyRequest {
             project: client.project.clone(),
             comment: COMMENT.to_owned(),
             is_read_only,
         };
-        let Created { endpoint, region, access_key, secret_key } = new_key(client, wanted).await?;
+        let CreatedKey { endpoint, region, access_key, secret_key } = new_key(client, request).await?;
         let key = access_key.clone();
         let account = Account { endpoint, region, access_key, secret_key, session_token: None };
         match open(account, &Trusted::Ca(ca)) {
             Ok(s3) => Ok(Self { client, key: Some(key), is_read_only, s3 }),
             Err(error) => {
-                delete(client, &key).await;
+                delete_temporary_key(client, &key).await;
                 Err(error.into())
             }
         }
     }
 
-    /// Does some work. Then it deletes the key and aborts unfinished uploads, also if the work has failed or was interrupted.
-    ///
-    /// # Errors
-    /// Those of the work.
-    pub(super) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let done = tokio::select! {
-            done = unless_ended(Box::pin(work)) => done,
+    /// Runs `work` while renewing the session. Afterwards aborts unfinished uploads and deletes the temporary
+    /// key, even if `work` failed or was interrupted.
+    pub(super) async fn run_with_cleanup<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let result = tokio::select! {
+            result = cancel_on_signal(Box::pin(work)) => result,
             never = Box::pin(self.renew_session()), if self.key.is_none() => match never {},
         };
-        self.s3.give_up().await;
+        self.s3.abort_all_uploads().await;
         if let Some(key) = &self.key {
-            delete(self.client, key).await;
+            delete_temporary_key(self.client, key).await;
         }
-        done?
+        result?
     }
 
     async fn renew_session(&self) -> Infallible {
@@ -105,32 +100,30 @@ impl<'a> Cloud<'a> {
         }
     }
 
-    /// Does some work on a bucket. `what` says that it did not happen.
-    ///
-    /// # Errors
-    /// Those of the work, under `what`, and with what to type next.
-    pub(super) async fn work_on<T>(
+    /// Like [`Cloud::run_with_cleanup`], for an operation on `bucket`. Adds `error_context` and a suggested
+    /// command to S3 errors.
+    pub(super) async fn run_on_bucket<T>(
         &self,
         bucket: &str,
-        what: &str,
+        error_context: &str,
         work: impl AsyncFnOnce(&S3) -> Result<T, S3Error>,
     ) -> Result<T> {
-        self.during(async { work(&self.s3).await.map_err(|error| failed(error, bucket, what)) }).await
+        self.run_with_cleanup(async {
+            work(&self.s3).await.map_err(|error| with_s3_hint(error, bucket, error_context))
+        })
+        .await
     }
 }
 
-/// Opens the own cloud for some work on a bucket.
-///
-/// # Errors
-/// Those of [`Cloud::open`] and [`Cloud::work_on`].
+/// Obtains read-write credentials and runs `work` through [`Cloud::run_on_bucket`].
 pub(super) async fn with_s3<T>(
     client: &LightningStor,
     context: Option<&str>,
     bucket: &str,
-    what: &str,
+    error_context: &str,
     work: impl AsyncFnOnce(&S3) -> Result<T, S3Error>,
 ) -> Result<T> {
-    Cloud::open(client, context).await?.work_on(bucket, what, work).await
+    Cloud::open(client, context).await?.run_on_bucket(bucket, error_context, work).await
 }
 
 async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Account, Status> {
@@ -140,12 +133,12 @@ async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Ac
     Ok(Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) })
 }
 
-async fn delete(client: &LightningStor, key: &str) {
+async fn delete_temporary_key(client: &LightningStor, key: &str) {
     let request = client.request(DeleteAccessKeyRequest { id: key.to_owned() });
     if let Err(status) = client.access_keys().delete_access_key(request).await {
-        let why = status.message();
+        let reason = status.message();
         remark(&format!(
-            "warning: could not delete the temporary access key ({why}); run: photon storage key delete {key}"
+            "warning: could not delete the temporary access key ({reason}); run: photon storage key delete {key}"
         ));
     }
 }

@@ -1,6 +1,7 @@
-//! `photon storage object`: objects and files, in the words that people have for copying files.
+//! `photon storage object`: lists, uploads, downloads and deletes objects, following the conventions of `cp`.
 //!
-//! An object is written `BUCKET/KEY`, as a path. A name that ends with a slash is a folder, and so is a bucket alone.
+//! An object is written as the path `BUCKET/KEY`. A bare bucket, or a path that ends with a slash, is treated
+//! as a directory.
 
 mod fetch;
 mod files;
@@ -12,24 +13,24 @@ mod put;
 
 use anyhow::{Result, ensure};
 use clap::Subcommand;
-use lightningstor_client::{At, Listed, Pages, S3, S3Error};
+use lightningstor_client::{Listed, ObjectRef, Pages, S3, S3Error};
 use photon_runtime::{
-    operator::{Alone, Misuse, confirm},
+    operator::{Misuse, NonInteractive, confirm},
     output::{Output, Row},
 };
 use serde::Serialize;
 
 use super::{
     clear::{Versions, clear},
+    format_timestamp,
     local_cloud::{Cloud, with_s3},
     spellings::BothSpellings,
-    time,
 };
 use crate::{connect::LightningStor, outcome::report};
 
 /// Subcommands for objects.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ObjectVerb {
+pub(crate) enum ObjectCommand {
     /// List the objects of a bucket, e.g. `photon storage object list backups 2026/`.
     List {
         /// Bucket name.
@@ -58,7 +59,7 @@ pub(crate) enum ObjectVerb {
     },
 }
 
-/// With the names that S3's API has for it.
+/// Output row for an object, with the S3 API's field names.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct ObjectRow {
@@ -69,8 +70,8 @@ struct ObjectRow {
 }
 
 impl From<Listed> for ObjectRow {
-    fn from(listed: Listed) -> Self {
-        let Listed { key, bytes, modified, etag, .. } = listed;
+    fn from(entry: Listed) -> Self {
+        let Listed { key, bytes, modified, etag, .. } = entry;
         Self { key, size: bytes, last_modified: modified, e_tag: format!("\"{etag}\"") }
     }
 }
@@ -79,70 +80,70 @@ impl Row for ObjectRow {
     const COLUMNS: &'static [&'static str] = &["BYTES", "CHANGED (UTC)", "KEY"];
 
     fn cells(&self) -> Vec<String> {
-        // A control character could do anything to a terminal.
+        // Escape control characters, which could inject terminal commands.
         let is_plain = !self.key.chars().any(char::is_control);
         let key = if is_plain { self.key.clone() } else { format!("{:?}", self.key) };
-        vec![self.size.to_string(), time(&self.last_modified), key]
+        vec![self.size.to_string(), format_timestamp(&self.last_modified), key]
     }
 }
 
-/// Carries out a verb on objects.
-///
-/// # Errors
-/// What S3 says, under a sentence that says what did not happen.
+/// Runs a `photon storage object` subcommand.
 pub(super) async fn run(
-    verb: ObjectVerb,
+    command: ObjectCommand,
     client: &LightningStor,
     context: Option<&str>,
     output: Output,
 ) -> Result<()> {
-    match verb {
-        ObjectVerb::List { bucket, prefix } => {
-            // As a path, it is understood as well.
+    match command {
+        ObjectCommand::List { bucket, prefix } => {
+            // `BUCKET/PREFIX` is accepted too.
             let (bucket, key) = names::parse(&bucket)?;
-            let (prefix, what) = (format!("{key}{prefix}"), format!("{bucket} cannot be listed"));
-            let listed = async |s3: &S3| list(s3, bucket, &prefix).await;
-            let cloud = Cloud::open_to_read(client, context).await?;
-            Ok(output.rows(&cloud.work_on(bucket, &what, listed).await?)?)
+            let prefix = format!("{key}{prefix}");
+            let error_context = format!("{bucket} cannot be listed");
+            let operation = async |s3: &S3| list(s3, bucket, &prefix).await;
+            let cloud = Cloud::open_read_only(client, context).await?;
+            Ok(output.rows(&cloud.run_on_bucket(bucket, &error_context, operation).await?)?)
         }
-        ObjectVerb::Presign(wanted) => presign::run(wanted, client, output).await,
-        ObjectVerb::Put(put) => put::run(put, client, context).await,
-        ObjectVerb::Get(get) => get::run(get, client, context).await,
-        ObjectVerb::Delete { object, recursive, yes } => {
+        ObjectCommand::Presign(args) => presign::run(args, client, output).await,
+        ObjectCommand::Put(put) => put::run(put, client, context).await,
+        ObjectCommand::Get(get) => get::run(get, client, context).await,
+        ObjectCommand::Delete { object, recursive, yes } => {
             let (bucket, key) = names::parse(&object)?;
             if recursive {
-                let what = format!("This deletes all objects below {bucket}/{}.", names::folder(key));
-                confirm(&what, yes, Alone::Done)?;
-            } else if names::is_folder(key) {
-                let words =
+                let warning = format!("This deletes all objects below {bucket}/{}.", names::dir_prefix(key));
+                confirm(&warning, yes, NonInteractive::Done)?;
+            } else if names::is_dir_prefix(key) {
+                let message =
                     format!("{object} is not an object; to delete everything under it, add --recursive");
-                return Err(Misuse(words).into());
+                return Err(Misuse(message).into());
             }
-            let what = format!("{bucket}/{key} was not deleted");
+            let error_context = format!("{bucket}/{key} was not deleted");
             if recursive {
-                let folder = names::folder(key);
-                let deleted = async |s3: &S3| clear(s3, bucket, &folder, Versions::Current).await;
-                let count = with_s3(client, context, bucket, &what, deleted).await?;
-                ensure!(count > 0, "there is nothing below {bucket}/{folder}");
+                let prefix = names::dir_prefix(key);
+                let operation = async |s3: &S3| clear(s3, bucket, &prefix, Versions::Current).await;
+                let count = with_s3(client, context, bucket, &error_context, operation).await?;
+                ensure!(count > 0, "there is nothing below {bucket}/{prefix}");
                 return Ok(report(&format!("deleted {count} objects"))?);
             }
-            let deleted = async |s3: &S3| delete(s3, At::new(bucket, key)).await;
-            with_s3(client, context, bucket, &what, deleted).await?;
+            let operation = async |s3: &S3| delete(s3, ObjectRef::new(bucket, key)).await;
+            with_s3(client, context, bucket, &error_context, operation).await?;
             Ok(report(&format!("deleted {bucket}/{key}"))?)
         }
     }
 }
 
 async fn list(s3: &S3, bucket: &str, prefix: &str) -> Result<Vec<BothSpellings<ObjectRow>>, S3Error> {
-    let (mut pages, mut rows) = (Pages::new(s3, bucket, prefix, false), Vec::new());
+    let mut pages = Pages::new(s3, bucket, prefix, false);
+    let mut rows = Vec::new();
     while let Some(page) = pages.next().await? {
         rows.extend(page.into_iter().map(ObjectRow::from).map(BothSpellings));
     }
     Ok(rows)
 }
 
-/// Deletes an object that is there. S3 deletes also what is not there, and nobody would notice a mistyped name.
-async fn delete(s3: &S3, at: At<'_>) -> Result<(), S3Error> {
+/// Deletes an object, failing if it does not exist. S3 reports success for a missing key, which would hide a
+/// typo.
+async fn delete(s3: &S3, at: ObjectRef<'_>) -> Result<(), S3Error> {
     s3.head(at).await?;
     s3.delete(at).await
 }

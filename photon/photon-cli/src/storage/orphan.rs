@@ -1,27 +1,27 @@
-//! `photon storage orphan`: data on disks that no record names.
+//! `photon storage orphan`: manages on-disk data that no record references.
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use lightningstor_proto::v1::{Orphan, OrphanAction, ResolveOrphansRequest};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::{Output, Row},
 };
 use serde::Serialize;
 use tonic::Status;
 
-use crate::{backup::shown_time, connect::LightningStor};
+use crate::{backup::format_time, connect::LightningStor};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum OrphanCommand {
     /// List orphans, newest first.
     List,
     /// Recover orphans as objects. Never overwrites: if the key exists, `.recovered-ID` is appended.
     Recover {
         #[command(flatten)]
-        which: Which,
+        selection: OrphanSelection,
         /// Recover into this bucket instead of the original one.
         #[arg(long)]
         bucket: Option<String>,
@@ -29,7 +29,7 @@ pub(crate) enum Verb {
     /// Delete orphans.
     Discard {
         #[command(flatten)]
-        which: Which,
+        selection: OrphanSelection,
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
@@ -38,7 +38,7 @@ pub(crate) enum Verb {
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct Which {
+pub(crate) struct OrphanSelection {
     /// Orphan IDs, as shown by `photon storage orphan list`.
     ids: Vec<String>,
     /// All orphans.
@@ -61,19 +61,21 @@ impl Row for OrphanRow {
 
     fn cells(&self) -> Vec<String> {
         let size = if self.bytes == 0 { String::new() } else { HumanBytes(self.bytes).to_string() };
-        let (key, written) =
-            (self.key.escape_debug().to_string(), shown_time(self.written_unix_ms.unsigned_abs()));
+        let key = self.key.escape_debug().to_string();
+        let written = format_time(self.written_unix_ms.unsigned_abs());
         vec![self.id.clone(), self.bucket.clone(), key, size, written, self.error.clone()]
     }
 }
 
-pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> Result<()> {
-    let (action, Which { ids, all }, bucket) = match verb {
-        Verb::List => (OrphanAction::Unspecified, Which { ids: Vec::new(), all: true }, None),
-        Verb::Recover { which, bucket } => (OrphanAction::Recover, which, bucket),
-        Verb::Discard { which, yes } => {
-            confirm("This deletes data that may be the only copy of objects.", yes, Alone::Refused)?;
-            (OrphanAction::Discard, which, None)
+pub(super) async fn run(command: OrphanCommand, client: &LightningStor, output: Output) -> Result<()> {
+    let (action, OrphanSelection { ids, all }, bucket) = match command {
+        OrphanCommand::List => {
+            (OrphanAction::Unspecified, OrphanSelection { ids: Vec::new(), all: true }, None)
+        }
+        OrphanCommand::Recover { selection, bucket } => (OrphanAction::Recover, selection, bucket),
+        OrphanCommand::Discard { selection, yes } => {
+            confirm("This deletes data that may be the only copy of objects.", yes, NonInteractive::Refused)?;
+            (OrphanAction::Discard, selection, None)
         }
     };
     let request = ResolveOrphansRequest {
@@ -82,20 +84,20 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
         is_all: all,
         bucket: bucket.unwrap_or_default(),
     };
-    let mut found =
+    let mut orphans =
         client.doctor().resolve_orphans(request).await.context("could not scan the disks")?.into_inner();
     let mut rows = Vec::new();
-    while let Some(Orphan { id, bucket, key, bytes, written_unix_ms, error }) = found.message().await? {
+    while let Some(Orphan { id, bucket, key, bytes, written_unix_ms, error }) = orphans.message().await? {
         rows.push(OrphanRow { id, bucket, key, bytes, written_unix_ms, error });
     }
     output.rows(&rows)?;
-    if let Some(unknown) = ids.iter().find(|id| rows.iter().all(|row| row.id != **id)) {
+    if let Some(unknown_id) = ids.iter().find(|id| rows.iter().all(|row| row.id != **id)) {
         return Err(Status::not_found(format!(
-            "there is no orphan {unknown:?}; see: photon storage orphan list"
+            "there is no orphan {unknown_id:?}; see: photon storage orphan list"
         ))
         .into());
     }
-    let failed = rows.iter().filter(|row| !row.error.is_empty()).count();
-    ensure!(failed == 0, "{failed} of {} are still orphans", rows.len());
+    let failed_count = rows.iter().filter(|row| !row.error.is_empty()).count();
+    ensure!(failed_count == 0, "{failed_count} of {} are still orphans", rows.len());
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! `photon storage policy`: who may use a bucket beside the access keys of its project.
+//! `photon storage policy`: grants access to a bucket beyond its project's access keys.
 //!
-//! A policy is the server's matter: its text is sent and shown as it is. Only one statement is known here, which lets everybody
-//! read. It has a name, so that it is found again and taken back, and nothing else of the policy changes.
+//! The server interprets policies; the CLI sends and prints them verbatim. The exception is the public-read
+//! statement. It has a fixed `Sid`, so that the CLI can update or remove it without changing the rest of the
+//! policy.
 
 use std::{
     io,
@@ -10,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
-use lightningstor_client::{At, S3, S3Error};
+use lightningstor_client::{ObjectRef, S3, S3Error};
 use lightningstor_proto::v1::SetBucketAclsRequest;
 use photon_runtime::{
     output::{line, remark},
@@ -21,17 +22,17 @@ use serde_json::{Map, Value, json};
 use super::local_cloud::{Cloud, with_s3};
 use crate::{connect::LightningStor, outcome::report};
 
-/// What S3 calls the settings.
+/// S3 subresource names.
 const POLICY: &str = "policy";
 const PUBLIC_ACCESS: &str = "publicAccessBlock";
-/// Name of the statement that lets everybody read.
-const EVERYBODY: &str = "PhotonEverybodyReads";
-/// Stdin, as a file's name.
+/// The `Sid` of the public-read statement.
+const PUBLIC_READ_SID: &str = "PhotonEverybodyReads";
+/// The file name that stands for stdin.
 const STDIN: &str = "-";
 
 /// Subcommands for policies of buckets.
 #[derive(Debug, Subcommand)]
-pub(crate) enum PolicyVerb {
+pub(crate) enum PolicyCommand {
     /// Show the policy of a bucket.
     Show {
         /// Bucket name.
@@ -61,7 +62,8 @@ pub(crate) enum PolicyVerb {
     Acls {
         /// Bucket name.
         bucket: String,
-        /// off: reject and ignore ACLs. private: allow grants to projects. public: also allow grants to everyone.
+        /// off: reject and ignore ACLs. private: allow grants to projects. public: also allow grants to
+        /// everyone.
         #[arg(value_parser = ["off", "private", "public"])]
         mode: String,
     },
@@ -72,7 +74,7 @@ pub(crate) enum PolicyVerb {
     },
 }
 
-/// A policy would take these characters for others, and let in more than was asked for.
+/// Rejects wildcards and policy variables, which would grant more access than requested.
 fn parse_prefix(text: &str) -> Result<String, &'static str> {
     match text.contains(['*', '?']) || text.contains("${") {
         true => Err("expected a literal key prefix, without wildcards"),
@@ -80,36 +82,35 @@ fn parse_prefix(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Carries out a verb on policies.
-///
-/// # Errors
-/// What S3 says, under a sentence that says what did not happen.
-pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Option<&str>) -> Result<()> {
-    match verb {
-        PolicyVerb::Show { bucket } => {
-            let what = format!("the policy of bucket {bucket} cannot be shown");
-            let shown = async |s3: &S3| s3.document(&bucket, POLICY).await;
-            let cloud = Cloud::open_to_read(client, context).await?;
-            Ok(line(cloud.work_on(&bucket, &what, shown).await?.trim_end())?)
+/// Runs a `photon storage policy` subcommand.
+pub(super) async fn run(command: PolicyCommand, client: &LightningStor, context: Option<&str>) -> Result<()> {
+    match command {
+        PolicyCommand::Show { bucket } => {
+            let error_context = format!("the policy of bucket {bucket} cannot be shown");
+            let operation = async |s3: &S3| s3.document(&bucket, POLICY).await;
+            let cloud = Cloud::open_read_only(client, context).await?;
+            let policy = cloud.run_on_bucket(&bucket, &error_context, operation).await?;
+            Ok(line(policy.trim_end())?)
         }
-        PolicyVerb::Set { bucket, file } => {
+        PolicyCommand::Set { bucket, file } => {
             let text = read(&file)?;
-            let what = format!("the policy of bucket {bucket} was not set");
-            let set = async |s3: &S3| s3.set(&bucket, POLICY, &text).await;
-            with_s3(client, context, &bucket, &what, set).await?;
+            let error_context = format!("the policy of bucket {bucket} was not set");
+            let operation = async |s3: &S3| s3.set(&bucket, POLICY, &text).await;
+            with_s3(client, context, &bucket, &error_context, operation).await?;
             Ok(report(&format!("set the policy of {bucket}"))?)
         }
-        PolicyVerb::Delete { bucket } => {
-            let what = format!("the policy of bucket {bucket} was not deleted");
-            let deleted = async |s3: &S3| s3.unset(&bucket, POLICY).await;
-            with_s3(client, context, &bucket, &what, deleted).await?;
+        PolicyCommand::Delete { bucket } => {
+            let error_context = format!("the policy of bucket {bucket} was not deleted");
+            let operation = async |s3: &S3| s3.unset(&bucket, POLICY).await;
+            with_s3(client, context, &bucket, &error_context, operation).await?;
             Ok(report(&format!("deleted the policy of {bucket}"))?)
         }
-        PolicyVerb::Public { bucket, prefix } => {
-            let what = format!("bucket {bucket} was not made public");
-            let opened = async |s3: &S3| open(s3, &bucket, &prefix).await;
-            let (address, is_open_elsewhere) = with_s3(client, context, &bucket, &what, opened).await?;
-            if is_open_elsewhere {
+        PolicyCommand::Public { bucket, prefix } => {
+            let error_context = format!("bucket {bucket} was not made public");
+            let operation = async |s3: &S3| make_public(s3, &bucket, &prefix).await;
+            let (address, has_other_public_grants) =
+                with_s3(client, context, &bucket, &error_context, operation).await?;
+            if has_other_public_grants {
                 remark(&format!(
                     "warning: other policy statements also grant public access: photon storage policy show {bucket}"
                 ));
@@ -118,7 +119,7 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
                 "objects under {address} are now public\nto undo: photon storage policy private {bucket}"
             ))?)
         }
-        PolicyVerb::Acls { bucket, mode } => {
+        PolicyCommand::Acls { bucket, mode } => {
             let request = client.request(SetBucketAclsRequest { bucket: bucket.clone(), acls: mode.clone() });
             client
                 .buckets()
@@ -127,10 +128,10 @@ pub(super) async fn run(verb: PolicyVerb, client: &LightningStor, context: Optio
                 .with_context(|| format!("could not configure ACLs for bucket {bucket}"))?;
             Ok(report(&format!("ACLs of {bucket}: {mode}"))?)
         }
-        PolicyVerb::Private { bucket } => {
-            let what = format!("bucket {bucket} was not made private");
-            let closed = async |s3: &S3| close(s3, &bucket).await;
-            with_s3(client, context, &bucket, &what, closed).await?;
+        PolicyCommand::Private { bucket } => {
+            let error_context = format!("bucket {bucket} was not made private");
+            let operation = async |s3: &S3| make_private(s3, &bucket).await;
+            with_s3(client, context, &bucket, &error_context, operation).await?;
             Ok(report(&format!("public access to {bucket} is blocked"))?)
         }
     }
@@ -141,29 +142,30 @@ fn read(file: &Path) -> Result<String> {
     text.with_context(|| format!("{} cannot be read", file.display()))
 }
 
-/// Lets everybody read what has keys that begin with `prefix`. Tells where that is, and whether other statements let everybody in as
-/// well: they did nothing while public access was blocked.
-async fn open(s3: &S3, bucket: &str, prefix: &str) -> Result<(String, bool), S3Error> {
+/// Allows anonymous reads under `prefix`. Returns the public URL, and whether other statements also grant
+/// public access. Those had no effect while public access was blocked.
+async fn make_public(s3: &S3, bucket: &str, prefix: &str) -> Result<(String, bool), S3Error> {
     let policy = s3.setting(bucket, POLICY).await?;
     let mut policy = policy.map_or_else(|| Ok(Policy::new()), |text| Policy::parse(&text))?;
-    let is_open_elsewhere = policy.statements.iter().any(is_for_everybody);
-    policy.open(bucket, prefix);
-    let before = s3.setting(bucket, PUBLIC_ACCESS).await?;
-    // A bucket that blocks public access takes no such policy.
-    s3.set(bucket, PUBLIC_ACCESS, &public_access(Some(before.as_deref().unwrap_or_default()))).await?;
-    let opened = s3.set(bucket, POLICY, &policy.text().unwrap_or_default()).await;
-    if let (Err(_), Some(before)) = (&opened, before) {
-        s3.set(bucket, PUBLIC_ACCESS, &before).await?;
+    let has_other_public_grants = policy.statements.iter().any(grants_public_access);
+    policy.grant_public_read(bucket, prefix);
+    let previous_block = s3.setting(bucket, PUBLIC_ACCESS).await?;
+    // Lift the public access block first, or the bucket rejects the policy.
+    s3.set(bucket, PUBLIC_ACCESS, &public_access(Some(previous_block.as_deref().unwrap_or_default())))
+        .await?;
+    let result = s3.set(bucket, POLICY, &policy.into_json().unwrap_or_default()).await;
+    if let (Err(_), Some(previous_block)) = (&result, previous_block) {
+        s3.set(bucket, PUBLIC_ACCESS, &previous_block).await?;
     }
-    opened.map(|()| (s3.address(At::new(bucket, prefix)), is_open_elsewhere))
+    result.map(|()| (s3.address(ObjectRef::new(bucket, prefix)), has_other_public_grants))
 }
 
-/// Takes that back, and has the bucket refuse policies that let everybody in.
-async fn close(s3: &S3, bucket: &str) -> Result<(), S3Error> {
+/// Removes the public-read statement and blocks public access.
+async fn make_private(s3: &S3, bucket: &str) -> Result<(), S3Error> {
     if let Some(text) = s3.setting(bucket, POLICY).await? {
         let mut policy = Policy::parse(&text)?;
-        if policy.close() {
-            match policy.text() {
+        if policy.revoke_public_read() {
+            match policy.into_json() {
                 Some(rest) => s3.set(bucket, POLICY, &rest).await?,
                 None => s3.unset(bucket, POLICY).await?,
             }
@@ -172,89 +174,94 @@ async fn close(s3: &S3, bucket: &str) -> Result<(), S3Error> {
     s3.set(bucket, PUBLIC_ACCESS, &public_access(None)).await
 }
 
-/// A public access block. Given the current one, it allows public policies and keeps the ACL settings; otherwise it blocks everything.
+/// Builds a public access block configuration. Given the current one, it allows public policies and keeps the
+/// ACL settings; given `None`, it blocks everything.
 fn public_access(current: Option<&str>) -> String {
     let is_blocked = current.is_none();
-    let [blocks, ignores] = ["<BlockPublicAcls>true", "<IgnorePublicAcls>true"]
-        .map(|set| current.is_none_or(|current| current.contains(set)));
+    let is_set = |setting: &str| current.is_none_or(|current| current.contains(setting));
+    let blocks_acls = is_set("<BlockPublicAcls>true");
+    let ignores_acls = is_set("<IgnorePublicAcls>true");
     format!(
         "<PublicAccessBlockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
-         <BlockPublicAcls>{blocks}</BlockPublicAcls><IgnorePublicAcls>{ignores}</IgnorePublicAcls>\
+         <BlockPublicAcls>{blocks_acls}</BlockPublicAcls><IgnorePublicAcls>{ignores_acls}</IgnorePublicAcls>\
          <BlockPublicPolicy>{is_blocked}</BlockPublicPolicy>\
          <RestrictPublicBuckets>{is_blocked}</RestrictPublicBuckets></PublicAccessBlockConfiguration>"
     )
 }
 
-/// A policy, with what everybody may read apart from the rest.
+/// A bucket policy, with the public-read statement split from the other statements.
 #[derive(Debug)]
 struct Policy {
-    /// All but its statements.
-    head: Map<String, Value>,
+    /// The top-level fields other than `Statement`.
+    top_level: Map<String, Value>,
     statements: Vec<Value>,
-    /// ARNs of what everybody may read.
-    public: Vec<Value>,
+    /// The resource ARNs of the public-read statement.
+    public_arns: Vec<Value>,
 }
 
 impl Policy {
     fn new() -> Self {
-        let head = Map::from_iter([("Version".to_owned(), json!("2012-10-17"))]);
-        Self { head, statements: Vec::new(), public: Vec::new() }
+        let top_level = Map::from_iter([("Version".to_owned(), json!("2012-10-17"))]);
+        Self { top_level, statements: Vec::new(), public_arns: Vec::new() }
     }
 
     fn parse(text: &str) -> Result<Self, S3Error> {
-        let head = serde_json::from_str(text);
-        let mut head: Map<String, Value> =
-            head.map_err(|error| S3Error::Strange(format!("its policy is not valid JSON: {error}")))?;
-        let (own, statements): (Vec<_>, Vec<_>) =
-            all(head.remove("Statement")).into_iter().partition(|statement| statement["Sid"] == EVERYBODY);
-        let public = own.into_iter().flat_map(|mut statement| all(Some(statement["Resource"].take())));
-        Ok(Self { head, statements, public: public.collect() })
+        let top_level = serde_json::from_str(text);
+        let mut top_level: Map<String, Value> =
+            top_level.map_err(|error| S3Error::Strange(format!("its policy is not valid JSON: {error}")))?;
+        let (public_statements, statements): (Vec<_>, Vec<_>) = one_or_many(top_level.remove("Statement"))
+            .into_iter()
+            .partition(|statement| statement["Sid"] == PUBLIC_READ_SID);
+        let public_arns = public_statements
+            .into_iter()
+            .flat_map(|mut statement| one_or_many(Some(statement["Resource"].take())));
+        Ok(Self { top_level, statements, public_arns: public_arns.collect() })
     }
 
-    /// Lets everybody read what has keys that begin with `prefix`.
-    fn open(&mut self, bucket: &str, prefix: &str) {
+    /// Adds `prefix` to the public-read statement.
+    fn grant_public_read(&mut self, bucket: &str, prefix: &str) {
         let resource = json!(format!("arn:aws:s3:::{bucket}/{prefix}*"));
-        if !self.public.contains(&resource) {
-            self.public.push(resource);
+        if !self.public_arns.contains(&resource) {
+            self.public_arns.push(resource);
         }
     }
 
-    /// Lets nobody read because everybody may; whether somebody could.
-    fn close(&mut self) -> bool {
-        !std::mem::take(&mut self.public).is_empty()
+    /// Removes the public-read statement, and returns whether it existed.
+    fn revoke_public_read(&mut self) -> bool {
+        !std::mem::take(&mut self.public_arns).is_empty()
     }
 
-    /// As it is stored; nothing if it says nothing.
-    fn text(mut self) -> Option<String> {
-        if !self.public.is_empty() {
+    /// Serializes the policy. Returns `None` if it has no statements.
+    fn into_json(mut self) -> Option<String> {
+        if !self.public_arns.is_empty() {
             self.statements.push(json!({
-                "Sid": EVERYBODY,
+                "Sid": PUBLIC_READ_SID,
                 "Effect": "Allow",
                 "Principal": "*",
                 "Action": "s3:GetObject",
-                "Resource": self.public,
+                "Resource": self.public_arns,
             }));
         }
         if self.statements.is_empty() {
             return None;
         }
-        self.head.insert("Statement".to_owned(), Value::Array(self.statements));
-        Some(Value::Object(self.head).to_string())
+        self.top_level.insert("Statement".to_owned(), Value::Array(self.statements));
+        Some(Value::Object(self.top_level).to_string())
     }
 }
 
-/// Whether a statement allows something to everybody, under whatever conditions.
-fn is_for_everybody(statement: &Value) -> bool {
+/// Whether a statement allows any action to the principal `*`, ignoring its conditions.
+fn grants_public_access(statement: &Value) -> bool {
     let principal = &statement["Principal"];
-    let named = all(Some(principal["AWS"].clone()));
-    statement["Effect"] == "Allow" && (principal == "*" || named.iter().any(|one| one == "*"))
+    let aws_principals = one_or_many(Some(principal["AWS"].clone()));
+    statement["Effect"] == "Allow" && (principal == "*" || aws_principals.iter().any(|item| item == "*"))
 }
 
-/// Where policies have a list, they may have its only element.
-fn all(value: Option<Value>) -> Vec<Value> {
+/// Normalizes a policy element that may be either a list or a single value.
+fn one_or_many(value: Option<Value>) -> Vec<Value> {
     match value {
-        Some(Value::Array(all)) => all,
-        Some(one) => vec![one],
+        Some(Value::Array(items)) => items,
+        Some(item) => vec![item],
         None => Vec::new(),
     }
 }
@@ -263,16 +270,16 @@ fn all(value: Option<Value>) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    fn opened(mut policy: Policy, prefix: &str) -> String {
-        policy.open("backups", prefix);
-        policy.text().unwrap()
+    fn with_public_prefix(mut policy: Policy, prefix: &str) -> String {
+        policy.grant_public_read("backups", prefix);
+        policy.into_json().unwrap()
     }
 
     #[test]
-    fn everybody_may_read_what_was_opened_so_far_until_it_is_taken_back() {
-        let once = opened(Policy::new(), "public/");
-        let twice = opened(Policy::parse(&once).unwrap(), "icons/");
-        assert_eq!(opened(Policy::parse(&twice).unwrap(), "icons/"), twice);
+    fn public_prefixes_accumulate_until_revoked() {
+        let once = with_public_prefix(Policy::new(), "public/");
+        let twice = with_public_prefix(Policy::parse(&once).unwrap(), "icons/");
+        assert_eq!(with_public_prefix(Policy::parse(&twice).unwrap(), "icons/"), twice);
         let statement = json!({
             "Sid": "PhotonEverybodyReads",
             "Effect": "Allow",
@@ -283,22 +290,22 @@ mod tests {
         let policy: Value = serde_json::from_str(&twice).unwrap();
         assert_eq!(policy, json!({ "Version": "2012-10-17", "Statement": [statement] }));
         let mut policy = Policy::parse(&twice).unwrap();
-        assert!(policy.close() && policy.text().is_none());
+        assert!(policy.revoke_public_read() && policy.into_json().is_none());
     }
 
     #[test]
-    fn other_statements_stay() {
+    fn other_statements_are_preserved() {
         let other = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "*" });
-        let written = json!({ "Id": "7", "Statement": other }).to_string();
-        let mut policy = Policy::parse(&opened(Policy::parse(&written).unwrap(), "")).unwrap();
-        assert!(policy.close() && !policy.close());
-        let left: Value = serde_json::from_str(&policy.text().unwrap()).unwrap();
-        assert_eq!(left, json!({ "Id": "7", "Statement": [other] }));
+        let original = json!({ "Id": "7", "Statement": other }).to_string();
+        let mut policy = Policy::parse(&with_public_prefix(Policy::parse(&original).unwrap(), "")).unwrap();
+        assert!(policy.revoke_public_read() && !policy.revoke_public_read());
+        let remaining: Value = serde_json::from_str(&policy.into_json().unwrap()).unwrap();
+        assert_eq!(remaining, json!({ "Id": "7", "Statement": [other] }));
     }
 
     #[test]
-    fn statements_that_let_everybody_in_are_found() {
-        for (effect, principal, is_open) in [
+    fn public_statements_are_detected() {
+        for (effect, principal, is_public) in [
             ("Allow", json!("*"), true),
             ("Allow", json!({ "AWS": "*" }), true),
             ("Allow", json!({ "AWS": ["100000000002", "*"] }), true),
@@ -306,12 +313,12 @@ mod tests {
             ("Deny", json!("*"), false),
         ] {
             let statement = json!({ "Effect": effect, "Principal": principal });
-            assert_eq!(is_for_everybody(&statement), is_open, "{statement}");
+            assert_eq!(grants_public_access(&statement), is_public, "{statement}");
         }
     }
 
     #[test]
-    fn prefix_is_no_pattern() {
+    fn prefix_rejects_wildcards() {
         for prefix in ["", "public/", "100$ {a}"] {
             assert_eq!(parse_prefix(prefix).as_deref(), Ok(prefix));
         }

@@ -1,4 +1,5 @@
-//! Names for profiles in `~/.aws/config`. AWS's tools reject the whole file if it has two sections of one name.
+//! Chooses profile names for `~/.aws/config`. AWS tools reject the whole file if two sections have the same
+//! name.
 
 use std::{
     env, fs,
@@ -13,9 +14,10 @@ pub(super) fn parse(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_owned()).ok_or("expected 1 to 64 letters, digits, dots, hyphens and underscores")
 }
 
-/// The sections of the file that standard output is redirected to, if it is.
+/// Returns the section names in the file that stdout is redirected to, or `None` if stdout is not a regular
+/// file.
 pub(super) fn redirected_sections() -> Option<Vec<String>> {
-    sections_of(Path::new(STDOUT))
+    read_sections(Path::new(STDOUT))
 }
 
 /// The sections of the user's AWS configuration.
@@ -23,10 +25,10 @@ pub(super) fn configured_sections() -> Vec<String> {
     let file = env::var_os("AWS_CONFIG_FILE")
         .map(PathBuf::from)
         .or_else(|| Some(env::home_dir()?.join(".aws/config")));
-    file.and_then(|file| sections_of(&file)).unwrap_or_default()
+    file.and_then(|file| read_sections(&file)).unwrap_or_default()
 }
 
-fn sections_of(file: &Path) -> Option<Vec<String>> {
+fn read_sections(file: &Path) -> Option<Vec<String>> {
     file.is_file().then(|| sections(&String::from_utf8_lossy(&fs::read(file).unwrap_or_default())))
 }
 
@@ -40,7 +42,7 @@ pub(super) fn is_taken(name: &str, sections: &[String]) -> bool {
 }
 
 /// The first unused name of `photon`, `photon-2`, `photon-3` and so on.
-pub(super) fn unused(sections: &[String]) -> String {
+pub(super) fn unused_name(sections: &[String]) -> String {
     let numbered = (2..=sections.len() + 1).map(|number| format!("photon-{number}"));
     ["photon".to_owned()]
         .into_iter()
@@ -54,14 +56,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_profile_repeats_no_section() {
+    fn new_profile_name_avoids_existing_sections() {
         for (text, name) in [
             ("", "photon"),
             ("# [profile photon]\n[profile photons]", "photon"),
             ("[profile  photon] # old\r\n", "photon-2"),
             ("[profile photon]\n[services photon-2]", "photon-3"),
         ] {
-            assert_eq!(unused(&sections(text)), name, "{text}");
+            assert_eq!(unused_name(&sections(text)), name, "{text}");
         }
     }
 }

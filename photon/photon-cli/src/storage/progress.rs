@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use lightningstor_client::Meter;
-use photon_runtime::{operator::told, output::remark};
+use photon_runtime::{operator::with_progress, output::remark};
 
-/// Bytes on their way.
+/// The progress of a transfer, in bytes.
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    /// `bytes` is all that will come, where that is known.
+    /// `bytes` is the total size, if known.
     pub(crate) fn new(bytes: Option<u64>) -> Self {
         let bar = bytes.map_or_else(ProgressBar::no_length, ProgressBar::new);
         let template = match bytes {
@@ -23,54 +23,50 @@ impl Progress {
         Self(bar)
     }
 
-    /// Shows how far it is while some work is done.
-    pub(crate) async fn shown<T>(&self, work: impl Future<Output = T>) -> T {
+    /// Displays progress while `work` runs.
+    pub(crate) async fn display_during<T>(&self, work: impl Future<Output = T>) -> T {
         if self.0.is_hidden() {
-            return told(work, || self.words()).await;
+            return with_progress(work, || self.status_line()).await;
         }
         self.0.enable_steady_tick(Duration::from_millis(120));
-        let done = work.await;
+        let output = work.await;
         self.0.finish_and_clear();
-        done
+        output
     }
 
-    fn words(&self) -> String {
-        let all = self
-            .0
-            .length()
-            .filter(|all| *all > 0)
-            .map(|all| format!(" of {}", HumanBytes(all)))
-            .unwrap_or_default();
-        format!("{}{all} {}", HumanBytes(self.0.position()), self.0.message()).trim_end().to_owned()
+    fn status_line(&self) -> String {
+        let total_bytes = self.0.length().filter(|bytes| *bytes > 0);
+        let total = total_bytes.map(|bytes| format!(" of {}", HumanBytes(bytes))).unwrap_or_default();
+        format!("{}{total} {}", HumanBytes(self.0.position()), self.0.message()).trim_end().to_owned()
     }
 
-    /// Shows a text beside the bytes.
-    pub(crate) fn note(&self, words: String) {
-        self.0.set_message(words);
+    /// Sets the message shown next to the byte count.
+    pub(crate) fn set_message(&self, message: String) {
+        self.0.set_message(message);
     }
 
-    /// Prints a line that stays.
-    pub(super) fn tell(&self, words: &str) {
-        self.0.suspend(|| remark(words));
+    /// Prints a permanent line above the bar.
+    pub(super) fn print_line(&self, message: &str) {
+        self.0.suspend(|| remark(message));
     }
 
-    /// Adds to the bytes that are expected.
-    pub(super) fn expect(&self, bytes: u64) {
+    /// Increases the expected total.
+    pub(super) fn add_to_total(&self, bytes: u64) {
         self.0.inc_length(bytes);
     }
 
-    /// Takes over what a server reports.
-    pub(crate) fn set(&self, done: u64, total: u64) {
+    /// Sets the position and total to values reported by a server.
+    pub(crate) fn set(&self, position: u64, total: u64) {
         self.0.set_length(total);
-        self.0.set_position(done);
+        self.0.set_position(position);
     }
 
-    /// Adds to the bytes that have arrived.
+    /// Adds to the transferred byte count.
     pub(crate) fn add(&self, bytes: u64) {
         self.0.inc(bytes);
     }
 
-    /// All bytes that have arrived.
+    /// Returns the number of bytes transferred.
     pub(super) fn bytes(&self) -> u64 {
         self.0.position()
     }

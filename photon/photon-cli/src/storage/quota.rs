@@ -1,4 +1,4 @@
-//! `photon storage quota`: how much a bucket may hold.
+//! `photon storage quota`: sets and removes bucket quotas.
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
@@ -9,8 +9,9 @@ use crate::{connect::LightningStor, outcome::report};
 
 /// Subcommands for quotas.
 #[derive(Debug, Subcommand)]
-pub(crate) enum QuotaVerb {
-    /// Replace a bucket's quota on size, object count or both. A bucket over quota keeps its data but cannot grow.
+pub(crate) enum QuotaCommand {
+    /// Replace a bucket's quota on size, object count or both. A bucket over quota keeps its data but cannot
+    /// grow.
     Set {
         /// Bucket name.
         bucket: String,
@@ -28,17 +29,14 @@ pub(crate) enum QuotaVerb {
     },
 }
 
-/// Carries out a verb on quotas.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: QuotaVerb, client: &LightningStor) -> Result<()> {
-    let (bucket, quota, done) = match verb {
-        QuotaVerb::Set { bucket, size, objects } => (bucket, Some(Quota { bytes: size, objects }), "set"),
-        QuotaVerb::Remove { bucket } => (bucket, None, "removed"),
+/// Runs a `photon storage quota` subcommand.
+pub(super) async fn run(command: QuotaCommand, client: &LightningStor) -> Result<()> {
+    let (bucket, quota, action) = match command {
+        QuotaCommand::Set { bucket, size, objects } => (bucket, Some(Quota { bytes: size, objects }), "set"),
+        QuotaCommand::Remove { bucket } => (bucket, None, "removed"),
     };
     let request = client.request(SetBucketQuotaRequest { bucket: bucket.clone(), quota });
-    let answered = client.buckets().set_bucket_quota(request).await;
-    answered.with_context(|| format!("the quota of bucket {bucket} was not {done}"))?;
-    Ok(report(&format!("{done} the quota of {bucket}"))?)
+    let response = client.buckets().set_bucket_quota(request).await;
+    response.with_context(|| format!("the quota of bucket {bucket} was not {action}"))?;
+    Ok(report(&format!("{action} the quota of {bucket}"))?)
 }

@@ -25,12 +25,13 @@ pub(super) const EXAMPLES: &str = "Examples:
   photon storage replication set photos s3://offsite --endpoint https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
   photon storage replication status
   photon storage replication remove photos";
-/// The server stops counting here.
+/// The server caps its count of pending objects at this value.
 const PENDING_MAX: u64 = 1_000;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
-    /// Replicate a bucket's existing objects and all later changes. Replaces the previous target. Operators only.
+pub(crate) enum ReplicationCommand {
+    /// Replicate a bucket's existing objects and all later changes. Replaces the previous target. Operators
+    /// only.
     Set {
         /// Source bucket.
         bucket: String,
@@ -70,7 +71,7 @@ struct StatusRow {
 }
 
 impl StatusRow {
-    fn of(source: Bucket) -> Option<Self> {
+    fn from_bucket(source: Bucket) -> Option<Self> {
         let Replication { target, is_scanning, pending_objects, failed_objects, lag_ms, error } =
             source.replication?;
         let ReplicationTarget { endpoint, bucket, prefix, keeps_deleted, .. } = target?;
@@ -98,21 +99,21 @@ impl Row for StatusRow {
     const COLUMNS: &'static [&'static str] = &["BUCKET", "TARGET", "STATE", "PENDING", "LAG", "ERROR"];
 
     fn cells(&self) -> Vec<String> {
-        let more = if self.pending_objects < PENDING_MAX { "" } else { "+" };
+        let overflow_mark = if self.pending_objects < PENDING_MAX { "" } else { "+" };
         vec![
             self.bucket.clone(),
             self.target.clone(),
             self.state.to_owned(),
-            format!("{}{more}", self.pending_objects),
+            format!("{}{overflow_mark}", self.pending_objects),
             format!("{} s", self.lag_ms.div_ceil(1_000)),
             self.error.clone(),
         ]
     }
 }
 
-pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> Result<()> {
-    match verb {
-        Verb::Set { bucket, target: location, keep_deleted, s3 } => {
+pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, output: Output) -> Result<()> {
+    match command {
+        ReplicationCommand::Set { bucket, target: location, keep_deleted, s3 } => {
             let (target, secret_key) = target(&location, keep_deleted, &s3)?;
             let request = client.request(SetBucketReplicationRequest {
                 bucket: bucket.clone(),
@@ -128,7 +129,7 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
                 "replicating {bucket} to {location}; see: photon storage replication status"
             ))?)
         }
-        Verb::Status { bucket } => {
+        ReplicationCommand::Status { bucket } => {
             let mut buckets = usage::buckets(client).await?;
             if client.project.is_empty() {
                 match usage::system_buckets(client).await {
@@ -136,14 +137,14 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
                     result => buckets.extend(result.context("the system buckets cannot be listed")?),
                 }
             }
-            let mut rows: Vec<_> = buckets.into_iter().filter_map(StatusRow::of).collect();
+            let mut rows: Vec<_> = buckets.into_iter().filter_map(StatusRow::from_bucket).collect();
             if let Some(bucket) = bucket {
                 rows.retain(|row| row.bucket == bucket);
                 ensure!(!rows.is_empty(), "bucket {bucket} does not exist or is not replicated");
             }
             Ok(output.rows(&rows)?)
         }
-        Verb::Remove { bucket } => {
+        ReplicationCommand::Remove { bucket } => {
             let request = client.request(DeleteBucketReplicationRequest { bucket: bucket.clone() });
             client
                 .buckets()
@@ -155,7 +156,7 @@ pub(super) async fn run(verb: Verb, client: &LightningStor, output: Output) -> R
     }
 }
 
-/// The target and its secret key.
+/// Builds the replication target from the arguments, and returns it with its secret key.
 fn target(location: &str, keeps_deleted: bool, s3: &S3Options) -> Result<(ReplicationTarget, String)> {
     let Location::Remote { bucket, key, .. } = Location::parse(location, s3)? else {
         return Err(Misuse("expected s3://BUCKET or s3://BUCKET/PATH".to_owned()).into());

@@ -1,10 +1,10 @@
-//! Sizes as people type them: `100GiB`, `1.5T`, `500`.
+//! Parses human-readable sizes: `100GiB`, `1.5T`, `500`.
 //!
-//! Letters mean what they mean to `dd` and `truncate`: `G` and `GiB` are 1024³ bytes, `GB` is 1000³.
+//! Units follow `dd` and `truncate`: `G` and `GiB` are 1024³ bytes, and `GB` is 1000³.
 
-const LETTERS: [char; 6] = ['K', 'M', 'G', 'T', 'P', 'E'];
+const UNIT_PREFIXES: [char; 6] = ['K', 'M', 'G', 'T', 'P', 'E'];
 
-/// Why a text is no size.
+/// An error from parsing a size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SizeError {
     #[error("expected a number of bytes or a size such as 500GB, 100GiB or 1.5TiB")]
@@ -13,10 +13,7 @@ pub(crate) enum SizeError {
     TooLarge,
 }
 
-/// The bytes of a size. What a fraction leaves of a byte is dropped.
-///
-/// # Errors
-/// When it is none, or too large for any bucket.
+/// Parses a size into bytes, rounding down. The size must be less than 8 EiB.
 pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
@@ -25,7 +22,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
     if whole.is_empty() || fraction.is_empty() || fraction.contains('.') {
         return Err(SizeError::Malformed);
     }
-    // What stands behind 18 digits is less than two bytes, even of exbibytes.
+    // Digits after the 18th decimal place amount to less than two bytes, even for EiB.
     let fraction = fraction.get(..18).unwrap_or(fraction);
     let whole: u64 = whole.parse().map_err(|_too_long| SizeError::TooLarge)?;
     let part: u64 = fraction.parse().map_err(|_malformed| SizeError::Malformed)?;
@@ -35,14 +32,14 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
     Ok(bytes.unsigned_abs())
 }
 
-/// How many bytes a unit has, whichever way its letters are written.
+/// Returns the number of bytes in `unit`, ignoring case.
 fn unit_bytes(unit: &str) -> Option<u128> {
     let unit = unit.to_ascii_uppercase();
     let mut letters = unit.chars();
     let Some(first) = letters.next().filter(|first| *first != 'B') else {
         return matches!(unit.as_str(), "" | "B").then_some(1);
     };
-    let power = LETTERS.iter().position(|letter| *letter == first)?;
+    let power = UNIT_PREFIXES.iter().position(|letter| *letter == first)?;
     let base: u128 = match letters.as_str() {
         "" | "IB" => 1024,
         "B" => 1000,
@@ -56,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_as_people_type_them() {
+    fn parses_binary_and_decimal_units() {
         for (text, bytes) in [
             ("0", 0),
             ("500", 500),
@@ -76,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn malformed_and_oversized_input_is_rejected() {
         for text in
             ["", "GiB", "-1", "+1G", "1,5G", "1.2.3G", ".5G", "1.G", "10X", "10GiBs", "10 G B", "1e9", "½G"]
         {

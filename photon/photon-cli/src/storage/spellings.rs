@@ -1,4 +1,5 @@
-//! Rows whose JSON has each field under S3's name, and in snake case as all other commands have it.
+//! Rows whose JSON contains each field twice: under its S3 name, and in snake case like all other commands'
+//! output.
 
 use photon_runtime::output::Row;
 use serde::{Serialize, Serializer, ser::Error as _};
@@ -26,8 +27,8 @@ impl<R: Row> Row for BothSpellings<R> {
 
 /// `LastModified` is `last_modified`, and `ETag` is `etag`.
 fn snake_case(name: &str) -> String {
-    let letters = name.char_indices().flat_map(|(at, letter)| {
-        [(at > 1 && letter.is_uppercase()).then_some('_'), Some(letter.to_ascii_lowercase())]
+    let letters = name.char_indices().flat_map(|(index, letter)| {
+        [(index > 1 && letter.is_uppercase()).then_some('_'), Some(letter.to_ascii_lowercase())]
     });
     letters.flatten().collect()
 }

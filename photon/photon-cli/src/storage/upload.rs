@@ -7,9 +7,9 @@ use futures::{Stream, StreamExt as _, future::BoxFuture, stream};
 use http::HeaderMap;
 pub(crate) use lightningstor_client::multipart::{PART_BYTES, part_bytes, ranges};
 use lightningstor_client::{
-    At, Data, S3, S3Error,
+    Data, ObjectRef, S3, S3Error,
     multipart::{self, Content},
-    patiently,
+    with_retries,
 };
 use tokio::{
     fs::File,
@@ -18,24 +18,24 @@ use tokio::{
 
 use super::progress::Progress;
 
-/// Bytes that are read of a file at a time.
+/// The buffer size for file reads.
 const READ_BYTES: usize = 256 << 10;
 
-/// Data that can be opened as often as it has to be sent.
+/// Upload content that can be reopened for each retry.
 pub(crate) enum Piece<'a> {
     /// A part of a file, or all of it.
     File { path: &'a Path, range: Range<u64> },
-    /// A part of an object elsewhere, as long as that has this ETag.
-    Object { from: &'a S3, at: At<'a>, etag: Option<&'a str>, range: Range<u64> },
-    /// What cannot be read twice.
-    Held(Bytes),
+    /// A range of a remote object, conditional on its ETag.
+    Object { from: &'a S3, at: ObjectRef<'a>, etag: Option<&'a str>, range: Range<u64> },
+    /// Buffered data from a source that cannot be reread.
+    Buffered(Bytes),
 }
 
 impl Content for Piece<'_> {
     fn bytes(&self) -> u64 {
         match self {
             Self::File { range, .. } | Self::Object { range, .. } => range.end - range.start,
-            Self::Held(data) => data.len() as u64,
+            Self::Buffered(data) => data.len() as u64,
         }
     }
 
@@ -44,11 +44,11 @@ impl Content for Piece<'_> {
             match self {
                 Self::File { path, range } => read(path, range).await.map_err(S3Error::Unread),
                 Self::Object { from, at, etag, range } => {
-                    // No range has nothing in it.
+                    // HTTP cannot express an empty range.
                     let range = Some(range.clone()).filter(|range| !range.is_empty());
                     Ok(from.open(*at, range, *etag).await?.data)
                 }
-                Self::Held(data) => Ok(stream::iter([Ok(data.clone())]).boxed()),
+                Self::Buffered(data) => Ok(stream::iter([Ok(data.clone())]).boxed()),
             }
         })
     }
@@ -57,40 +57,34 @@ impl Content for Piece<'_> {
 async fn read(path: &Path, range: &Range<u64>) -> io::Result<Data> {
     let mut file = File::open(path).await?;
     file.seek(io::SeekFrom::Start(range.start)).await?;
-    Ok(stream::try_unfold(file.take(range.end - range.start), next).boxed())
+    Ok(stream::try_unfold(file.take(range.end - range.start), next_chunk).boxed())
 }
 
-async fn next(mut file: Take<File>) -> io::Result<Option<(Bytes, Take<File>)>> {
-    let mut piece = BytesMut::with_capacity(READ_BYTES);
-    file.read_buf(&mut piece).await?;
-    Ok(Some(piece.freeze()).filter(|piece| !piece.is_empty()).map(|piece| (piece, file)))
+async fn next_chunk(mut file: Take<File>) -> io::Result<Option<(Bytes, Take<File>)>> {
+    let mut chunk = BytesMut::with_capacity(READ_BYTES);
+    file.read_buf(&mut chunk).await?;
+    Ok(Some(chunk.freeze()).filter(|chunk| !chunk.is_empty()).map(|chunk| (chunk, file)))
 }
 
-/// Stores something small as an object.
-///
-/// # Errors
-/// Any.
-pub(super) async fn in_one(
+/// Uploads `piece` with a single PUT, retrying transient errors.
+pub(super) async fn upload_single(
     s3: &S3,
-    at: At<'_>,
+    at: ObjectRef<'_>,
     headers: &HeaderMap,
     piece: &Piece<'_>,
     progress: &Progress,
 ) -> Result<(), S3Error> {
-    patiently(async || {
+    with_retries(async || {
         let (data, attempt) = progress.meter().count(piece.open().await?);
         s3.put(at, headers.clone(), piece.bytes(), data).await.inspect_err(|_error| attempt.undo())
     })
     .await
 }
 
-/// Stores pieces as one object.
-///
-/// # Errors
-/// Any.
-pub(crate) async fn in_parts(
+/// Uploads `pieces` as the parts of one object.
+pub(crate) async fn upload_multipart(
     s3: &S3,
-    at: At<'_>,
+    at: ObjectRef<'_>,
     headers: HeaderMap,
     pieces: impl Stream<Item = io::Result<Piece<'_>>> + Send,
     progress: &Progress,
@@ -105,14 +99,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn part_of_a_file_is_read_again_as_it_was() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("f");
+    async fn file_range_can_be_reopened() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("f");
         std::fs::write(&path, "0123456789").unwrap();
         let piece = Piece::File { path: &path, range: 3..7 };
         for _ in 0..2 {
-            let read: Vec<Bytes> = piece.open().await.unwrap().try_collect().await.unwrap();
-            assert_eq!((read.concat(), piece.bytes()), (b"3456".to_vec(), 4));
+            let chunks: Vec<Bytes> = piece.open().await.unwrap().try_collect().await.unwrap();
+            assert_eq!((chunks.concat(), piece.bytes()), (b"3456".to_vec(), 4));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `photon storage usage`: how much each bucket holds, and may hold.
+//! `photon storage usage`: shows each bucket's usage and quota.
 
 use anyhow::{Context as _, Result};
 use indicatif::{HumanBytes, HumanCount};
@@ -7,7 +7,7 @@ use photon_runtime::output::{Output, Row};
 use serde::Serialize;
 use tonic::Status;
 
-use super::known;
+use super::project_label;
 use crate::connect::LightningStor;
 
 #[derive(Debug, Serialize)]
@@ -30,7 +30,7 @@ struct QuotaCell {
 }
 
 impl QuotaCell {
-    fn shown(&self) -> String {
+    fn summary(&self) -> String {
         let size = self.bytes.map(|bytes| HumanBytes(bytes).to_string());
         let objects = self.objects.map(|objects| format!("{} objects", HumanCount(objects)));
         size.into_iter().chain(objects).collect::<Vec<_>>().join(", ")
@@ -41,7 +41,7 @@ impl From<Bucket> for UsageRow {
     fn from(bucket: Bucket) -> Self {
         let Bucket { name, project, created_unix_ms, objects, bytes, quota, project_name, acls, .. } = bucket;
         let quota = quota.map(|Quota { bytes, objects }| QuotaCell { bytes, objects });
-        let project_name = known(&project, project_name);
+        let project_name = project_label(&project, project_name);
         Self { name, project, project_name, created_unix_ms, objects, bytes, quota, acls }
     }
 }
@@ -51,15 +51,12 @@ impl Row for UsageRow {
 
     fn cells(&self) -> Vec<String> {
         let size = HumanBytes(self.bytes).to_string();
-        let quota = self.quota.as_ref().map_or_else(|| "-".to_owned(), QuotaCell::shown);
+        let quota = self.quota.as_ref().map_or_else(|| "-".to_owned(), QuotaCell::summary);
         vec![self.name.clone(), self.project_name.clone(), self.objects.to_string(), size, quota]
     }
 }
 
-/// Shows how much each bucket holds, and its quota.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Prints each bucket's usage and quota.
 pub(super) async fn run(client: &LightningStor, system: bool, output: Output) -> Result<()> {
     let buckets = match system {
         true => system_buckets(client).await.context("the system buckets cannot be listed")?,
@@ -77,13 +74,16 @@ pub(super) async fn system_buckets(client: &LightningStor) -> Result<Vec<Bucket>
 
 /// The buckets of the selected projects.
 pub(super) async fn buckets(client: &LightningStor) -> Result<Vec<Bucket>> {
-    let (mut rows, mut page_token) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut page_token = String::new();
     loop {
         let request = ListBucketsRequest { page_token, ..ListBucketsRequest::default() };
         let page = client.buckets().list_buckets(client.request(request)).await;
         let page = page.context("the buckets cannot be listed")?.into_inner();
         rows.extend(
-            page.buckets.into_iter().filter(|bucket| client.lists(&bucket.project, &bucket.project_name)),
+            page.buckets
+                .into_iter()
+                .filter(|bucket| client.matches_project(&bucket.project, &bucket.project_name)),
         );
         page_token = page.next_page_token;
         if page_token.is_empty() {

@@ -1,11 +1,11 @@
-//! Tokens that let new nodes in.
+//! Join tokens, which admit new nodes to the cloud.
 
 use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use photon_join::{JoinToken, reached_at};
-use photon_runtime::{Introduction, authority_sha256, pki::sha256_hex};
+use photon_join::{JoinToken, join_service_address};
+use photon_runtime::{CaPin, authority_sha256, pki::sha256_hex};
 use serde::Serialize;
 
 use crate::{
@@ -15,11 +15,11 @@ use crate::{
     project,
 };
 
-/// What a join token is good for.
+/// Options of a join token.
 #[derive(Debug, Args)]
-pub(crate) struct Ticket {
-    /// Allow the node to become a FlareDB and ChainFire voter: immediately if there are fewer than three, otherwise later. It then
-    /// receives the cloud's CA key.
+pub(crate) struct JoinTokenOptions {
+    /// Allow the node to become a FlareDB and ChainFire voter: immediately if there are fewer than three,
+    /// otherwise later. It then receives the cloud's CA key.
     #[arg(long, requires = "join")]
     voter: bool,
     /// Number of nodes that may join with the token.
@@ -31,45 +31,48 @@ pub(crate) struct Ticket {
 }
 
 #[derive(Debug, Serialize)]
-struct Created {
+struct CreatedJoinToken {
     token: String,
     uses: u32,
     minutes: u32,
     voter: bool,
 }
 
-/// Makes a join token, and prints the command that is typed at the new machine.
-///
-/// # Errors
-/// When no machine of the cloud is reached by others, or FlareDB refuses the token.
-pub(crate) async fn create(ticket: &Ticket, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let editor = project::create(context, timeout_s).await?;
-    let machines = editor.machines().await?;
-    let doors: Vec<_> =
-        machines.iter().filter(|machine| machine.voter).map(|machine| reached_at(machine.address)).collect();
-    if doors.is_empty() {
-        let words =
+/// Creates a join token and prints the command to run on the new node. Fails in a single-node cloud that
+/// advertises no address.
+pub(crate) async fn create(
+    ticket: &JoinTokenOptions,
+    context: &Context,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
+    let editor = project::open_or_create(context, timeout_s).await?;
+    let nodes = editor.machines().await?;
+    let join_endpoints: Vec<_> =
+        nodes.iter().filter(|node| node.voter).map(|node| join_service_address(node.address)).collect();
+    if join_endpoints.is_empty() {
+        let message =
             "this cloud is for one node; to let others join, stop it and type `photon up --address IP`";
-        return Err(Misuse(words.to_owned()).into());
+        return Err(Misuse(message.to_owned()).into());
     }
     let ca = fs::read(&context.ca).with_context(|| format!("{} cannot be read", context.ca.display()))?;
-    let authority =
+    let ca_fingerprint =
         authority_sha256(&ca).with_context(|| format!("{} holds no certificate", context.ca.display()))?;
-    let token = JoinToken::generate(Introduction(authority), &doors);
-    let Ticket { voter, uses, minutes } = *ticket;
+    let token = JoinToken::generate(CaPin(ca_fingerprint), &join_endpoints);
+    let JoinTokenOptions { voter, uses, minutes } = *ticket;
     let lifetime = Duration::from_secs(u64::from(minutes) * 60);
-    let good_for = photon_projects::Ticket { uses, lifetime, voter };
-    editor.create_join_token(&sha256_hex(token.secret()), good_for).await?;
+    let limits = photon_projects::JoinTokenSpec { uses, lifetime, voter };
+    editor.create_join_token(&sha256_hex(token.secret()), limits).await?;
     match output {
         Output::Table => line(&format!("photon up --join {}", token.expose()))?,
         Output::Json => {
-            let created = Created { token: token.expose(), uses, minutes, voter };
-            line(&serde_json::to_string_pretty(&created)?)?;
+            let created_token = CreatedJoinToken { token: token.expose(), uses, minutes, voter };
+            line(&serde_json::to_string_pretty(&created_token)?)?;
         }
     }
-    let machines = if uses == 1 { "one machine".to_owned() } else { format!("{uses} machines") };
-    remark(&format!("Type this at the new node. It lets in {machines} within {minutes} minutes."));
-    if !voter && doors.len() < 3 {
+    let nodes = if uses == 1 { "one machine".to_owned() } else { format!("{uses} machines") };
+    remark(&format!("Type this at the new node. It lets in {nodes} within {minutes} minutes."));
+    if !voter && join_endpoints.len() < 3 {
         remark(
             "warning: the cloud tolerates no failure before it has three voters, and this adds none; use --voter",
         );
@@ -101,7 +104,7 @@ impl Row for JoinRow {
 pub(super) async fn list(context: &Context, output: Output, timeout_s: u64) -> Result<()> {
     let mut rows = Vec::new();
     if let Some(editor) = project::open(context, timeout_s).await? {
-        let row = |(id, photon_projects::Ticket { uses, lifetime, voter })| JoinRow {
+        let row = |(id, photon_projects::JoinTokenSpec { uses, lifetime, voter })| JoinRow {
             id,
             uses,
             minutes: lifetime.as_secs().div_ceil(60),

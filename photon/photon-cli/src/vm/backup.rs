@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
-use super::{Session, answer, launch, parse::shown, span, transfer};
-use crate::{connect::PrismNet, dns::display::utc, outcome::report};
+use super::{Session, check_response, launch, parse::format_size, parse_duration, transfer};
+use crate::{connect::PrismNet, dns::display::format_utc, outcome::report};
 
 #[derive(Debug, Args)]
 pub(super) struct Backups {
@@ -22,11 +22,11 @@ pub(super) struct Backups {
     #[arg(long, global = true, value_name = "NAME", default_value = "local")]
     target: String,
     #[command(subcommand)]
-    verb: Verb,
+    command: BackupCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum BackupCommand {
     /// Back up all disks of an instance, which may be running. Only changed data is sent.
     Create {
         /// Instance name or ID.
@@ -60,7 +60,7 @@ enum Verb {
         /// Instance name or ID.
         instance: String,
         /// Backup interval, e.g. 6h or 1d.
-        #[arg(long, value_name = "TIME", value_parser = span, required_unless_present = "off")]
+        #[arg(long, value_name = "TIME", value_parser = parse_duration, required_unless_present = "off")]
         every: Option<Duration>,
         /// Number of scheduled backups to keep.
         #[arg(long, value_name = "NUMBER", default_value_t = 7)]
@@ -71,54 +71,52 @@ enum Verb {
     },
     /// Manage backup targets in any S3 service.
     #[command(subcommand)]
-    Target(Box<target::Verb>),
+    Target(Box<target::TargetCommand>),
 }
 
 pub(super) async fn run(
-    Backups { target, verb }: Backups,
+    Backups { target, command }: Backups,
     session: &Session,
     networks: Option<PrismNet>,
 ) -> Result<()> {
-    let (project, mut backups) = (session.project(), session.client.backups());
-    let all =
+    let project = session.project();
+    let mut backups = session.client.backups();
+    let list_request =
         v1::ListBackupsRequest { project: project.clone(), target: target.clone(), ..Default::default() };
-    match verb {
-        Verb::Create { instance } => {
-            let failed = format!("the backup of {instance} has failed");
-            let begun = session
-                .client
-                .transfers()
-                .create_backup(v1::CreateBackupRequest { project, instance, target })
-                .await;
-            let backup = transfer::follow(begun, None, failed).await?;
-            list(v1::ListBackupsRequest { backup, ..all }, session)
-                .await?
-                .iter()
-                .try_for_each(|row| Ok(session.output.row(row)?))
+    match command {
+        BackupCommand::Create { instance } => {
+            let error_context = format!("the backup of {instance} has failed");
+            let request = v1::CreateBackupRequest { project, instance, target };
+            let response = session.client.transfers().create_backup(request).await;
+            let backup = transfer::wait_for_transfer(response, None, error_context).await?;
+            let rows = list(v1::ListBackupsRequest { backup, ..list_request }, session).await?;
+            rows.iter().try_for_each(|row| Ok(session.output.row(row)?))
         }
-        Verb::List { instance } => Ok(session.output.rows(
-            &list(v1::ListBackupsRequest { instance: instance.unwrap_or_default(), ..all }, session).await?,
-        )?),
-        Verb::Restore { backup, kernel, options } => {
+        BackupCommand::List { instance } => {
+            let request = v1::ListBackupsRequest { instance: instance.unwrap_or_default(), ..list_request };
+            let rows = list(request, session).await?;
+            Ok(session.output.rows(&rows)?)
+        }
+        BackupCommand::Restore { backup, kernel, options } => {
             let source = kernel.map(v1::create_instance_request::Source::Image);
-            let origin = v1::CreateInstanceRequest {
+            let request = v1::CreateInstanceRequest {
                 project,
                 source,
                 backup,
                 backup_target: target,
                 ..Default::default()
             };
-            launch::launch(origin, *options, session, networks).await
+            launch::launch(request, *options, session, networks).await
         }
-        Verb::Delete { backup, yes } => {
-            confirm(&format!("This deletes backup {backup}."), yes, Alone::Done)?;
-            let deleted = backups
+        BackupCommand::Delete { backup, yes } => {
+            confirm(&format!("This deletes backup {backup}."), yes, NonInteractive::Done)?;
+            let response = backups
                 .delete_backup(v1::DeleteBackupRequest { project, target, backup: backup.clone() })
                 .await;
-            answer(deleted, || format!("the deletion of backup {backup} has failed"))?;
+            check_response(response, || format!("the deletion of backup {backup} has failed"))?;
             Ok(report(&format!("deleted {backup}"))?)
         }
-        Verb::Schedule { instance, every, keep, .. } => {
+        BackupCommand::Schedule { instance, every, keep, .. } => {
             let interval_s = every.map(|every| u32::try_from(every.as_secs()).unwrap_or(u32::MAX));
             let schedule = interval_s.map(|interval_s| v1::BackupSchedule {
                 target,
@@ -126,24 +124,22 @@ pub(super) async fn run(
                 keep,
                 ..Default::default()
             });
-            let done = schedule
+            let summary = schedule
                 .clone()
                 .map_or_else(|| "none".to_owned(), |schedule| ScheduleRow::from(schedule).summary());
             let request =
                 session.request(v1::ScheduleBackupsRequest { project, instance: instance.clone(), schedule });
-            answer(backups.schedule_backups(request).await, || {
-                format!("the schedule of {instance} was not changed")
-            })?;
-            Ok(report(&format!("scheduled backups of {instance}: {done}"))?)
+            let response = backups.schedule_backups(request).await;
+            check_response(response, || format!("the schedule of {instance} was not changed"))?;
+            Ok(report(&format!("scheduled backups of {instance}: {summary}"))?)
         }
-        Verb::Target(verb) => target::run(*verb, session).await,
+        BackupCommand::Target(command) => target::run(*command, session).await,
     }
 }
 
 async fn list(request: v1::ListBackupsRequest, session: &Session) -> Result<Vec<BackupRow>> {
-    let listed = answer(session.client.backups().list_backups(request).await, || {
-        "the backups cannot be listed".to_owned()
-    })?;
+    let response = session.client.backups().list_backups(request).await;
+    let listing = check_response(response, || "the backups cannot be listed".to_owned())?;
     let row = |backup: v1::Backup| BackupRow {
         id: backup.id,
         project_id: backup.project_id,
@@ -154,10 +150,10 @@ async fn list(request: v1::ListBackupsRequest, session: &Session) -> Result<Vec<
         is_scheduled: backup.is_scheduled,
         created_unix_ms: backup.created_unix_ms,
     };
-    Ok(listed.backups.into_iter().map(row).collect())
+    Ok(listing.backups.into_iter().map(row).collect())
 }
 
-/// A backup, as the API has it.
+/// Output row for a backup, with the API's field names.
 #[derive(Debug, Serialize)]
 struct BackupRow {
     id: String,
@@ -179,15 +175,15 @@ impl Row for BackupRow {
         vec![
             self.id.clone(),
             self.instance_name.clone(),
-            utc(self.created_unix_ms),
-            shown(self.size_bytes),
-            shown(self.transferred_bytes),
+            format_utc(self.created_unix_ms),
+            format_size(self.size_bytes),
+            format_size(self.transferred_bytes),
             kind.to_owned(),
         ]
     }
 }
 
-/// A schedule, as the API has it.
+/// A backup schedule, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct ScheduleRow {
     target: String,
@@ -207,13 +203,13 @@ impl From<v1::BackupSchedule> for ScheduleRow {
 
 impl ScheduleRow {
     pub(super) fn summary(&self) -> String {
-        let last = match (self.last_attempt_unix_ms, self.error.as_str()) {
+        let last_attempt = match (self.last_attempt_unix_ms, self.error.as_str()) {
             (0, _) => String::new(),
-            (at, "") => format!("; last at {} (UTC)", utc(at)),
-            (at, error) => format!("; FAILED at {} (UTC): {error}", utc(at)),
+            (time, "") => format!("; last at {} (UTC)", format_utc(time)),
+            (time, error) => format!("; FAILED at {} (UTC): {error}", format_utc(time)),
         };
         format!(
-            "every {} to {}, keeping {}{last}",
+            "every {} to {}, keeping {}{last_attempt}",
             indicatif::HumanDuration(Duration::from_secs(self.interval_s.into())),
             self.target,
             self.keep

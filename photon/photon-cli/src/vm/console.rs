@@ -1,4 +1,5 @@
-//! `photon vm log` and `photon vm console`: what an instance writes to its serial console, and what is typed there.
+//! `photon vm log` and `photon vm console`: reads an instance's serial console output, or attaches to it
+//! interactively.
 
 use std::{
     future::pending,
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use photon_runtime::{
-    operator::unless_ended,
+    operator::cancel_on_signal,
     output::{bytes, remark},
 };
 use plasmavmc_proto::v1::{OpenConsoleRequest, ReadConsoleRequest};
@@ -23,15 +24,15 @@ use tokio::{
 };
 use tonic::Request;
 
-use super::{Session, answer, convert};
+use super::{Session, check_response, convert};
 use crate::{failure::Misuse, storage::parse_size};
 
 /// Ctrl-], as in telnet and virsh.
-const END: u8 = 0x1d;
-/// So many times somebody may type before the first of it is sent.
-const TYPED_AHEAD: usize = 64;
+const DETACH_KEY: u8 = 0x1d;
+/// Maximum number of input chunks waiting to be sent.
+const INPUT_QUEUE_CAPACITY: usize = 64;
 
-/// What of the log is shown.
+/// Arguments of `photon vm log`.
 #[derive(Debug, Args)]
 pub(super) struct Log {
     /// Instance name or ID.
@@ -44,10 +45,7 @@ pub(super) struct Log {
     last: Option<u64>,
 }
 
-/// Prints what an instance has written.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
+/// Prints an instance's serial console log.
 pub(super) async fn log(Log { instance, follow, last }: Log, session: &Session) -> Result<()> {
     let request = ReadConsoleRequest {
         project: session.project(),
@@ -55,105 +53,108 @@ pub(super) async fn log(Log { instance, follow, last }: Log, session: &Session) 
         last_bytes: last.unwrap_or_default(),
         follows: follow,
     };
-    let failed = || format!("the log of instance {instance} cannot be read");
-    let opened = session.client.consoles().read_console(Request::new(request)).await;
-    let mut written = answer(opened, failed)?;
+    let error_context = || format!("the log of instance {instance} cannot be read");
+    let response = session.client.consoles().read_console(Request::new(request)).await;
+    let mut output = check_response(response, error_context)?;
     let print = async {
-        while let Some(more) = written.message().await.map_err(|status| convert::WORDS.explain(status))? {
-            bytes(&more.data)?;
+        while let Some(chunk) =
+            output.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+        {
+            bytes(&chunk.data)?;
         }
         anyhow::Ok(())
     };
     tokio::select! {
-        printed = print => printed.with_context(failed),
-        () = unread() => Ok(()),
+        result = print => result.with_context(error_context),
+        () = stdout_closed() => Ok(()),
     }
 }
 
-/// Waits until nobody reads what is printed, as when `grep --max-count 1` has found what it looks for.
-async fn unread() {
+/// Waits until the reader of stdout closes the pipe, as `grep --max-count 1` does after its first match.
+async fn stdout_closed() {
     let stdout = io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
-    // A file is read later.
+    // A regular file cannot be polled, and has no reader that could disconnect.
     let Ok(stdout) = stdout else { return pending().await };
-    while stdout.ready(Interest::ERROR).await.is_ok_and(|found| !found.is_error()) {}
+    while stdout.ready(Interest::ERROR).await.is_ok_and(|readiness| !readiness.is_error()) {}
 }
 
-/// The terminal passes on every key as it is until this is dropped.
-struct Raw(Termios);
+/// Keeps the terminal in raw mode, and restores the saved settings on drop.
+struct RawModeGuard(Termios);
 
-impl Raw {
-    fn begin() -> io::Result<Self> {
-        let before = tcgetattr(io::stdin())?;
-        let mut raw = before.clone();
+impl RawModeGuard {
+    fn enable() -> io::Result<Self> {
+        let saved_settings = tcgetattr(io::stdin())?;
+        let mut raw = saved_settings.clone();
         raw.make_raw();
         tcsetattr(io::stdin(), OptionalActions::Now, &raw)?;
-        Ok(Self(before))
+        Ok(Self(saved_settings))
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawModeGuard {
     fn drop(&mut self) {
-        // A terminal that is gone needs no settings.
-        // Nobody is left to be told.
-        let _gone = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
+        // Ignore errors: a closed terminal needs no settings and could not show a message.
+        let _result = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }
 
-/// Connects the terminal with an instance's serial console until somebody types Ctrl-].
-///
-/// # Errors
-/// When there is no terminal, and the call's status.
+/// Attaches the terminal to an instance's serial console until the user presses Ctrl-]. Fails if stdin is not
+/// a terminal.
 pub(super) async fn open(instance: &str, session: &Session) -> Result<()> {
     if !io::stdin().is_terminal() {
-        let (log, exec) = (session.command(&["log", instance]), session.command(&["exec", instance]));
-        let words = format!("a console needs a terminal; without one: {log}, or {exec} -- PROGRAM");
-        return Err(Misuse(words).into());
+        let log = session.command(&["log", instance]);
+        let exec = session.command(&["exec", instance]);
+        let message = format!("a console needs a terminal; without one: {log}, or {exec} -- PROGRAM");
+        return Err(Misuse(message).into());
     }
-    let (sender, receiver) = mpsc::channel(TYPED_AHEAD);
-    let (project, named) = (session.project(), instance.to_owned());
-    let first = OpenConsoleRequest { project, instance: named, data: Vec::new() };
-    let next = |mut typed: mpsc::Receiver<Vec<u8>>| async move {
-        let data = typed.recv().await?;
-        Some((OpenConsoleRequest { data, ..OpenConsoleRequest::default() }, typed))
+    let (sender, receiver) = mpsc::channel(INPUT_QUEUE_CAPACITY);
+    let project = session.project();
+    let instance_name = instance.to_owned();
+    let first = OpenConsoleRequest { project, instance: instance_name, data: Vec::new() };
+    let next_request = |mut input: mpsc::Receiver<Vec<u8>>| async move {
+        let data = input.recv().await?;
+        Some((OpenConsoleRequest { data, ..OpenConsoleRequest::default() }, input))
     };
-    let keys = stream::iter([first]).chain(stream::unfold(receiver, next));
-    let failed = || format!("the console of instance {instance} is closed");
-    let opened = session.client.consoles().open_console(Request::new(keys)).await;
-    let mut screen = answer(opened, failed)?;
+    let requests = stream::iter([first]).chain(stream::unfold(receiver, next_request));
+    let error_context = || format!("the console of instance {instance} is closed");
+    let response = session.client.consoles().open_console(Request::new(requests)).await;
+    let mut output = check_response(response, error_context)?;
     remark(&format!("this is the console of {instance}; to leave it, type Ctrl-]"));
-    let raw = Raw::begin().context("the terminal cannot be switched to raw mode")?;
-    let (typing, has_left) = oneshot::channel::<()>();
+    let raw_mode = RawModeGuard::enable().context("the terminal cannot be switched to raw mode")?;
+    let (detach_tx, detach_rx) = oneshot::channel::<()>();
     thread::spawn(move || {
-        pass_on(io::stdin().lock(), &sender);
-        drop(typing);
+        forward_input(io::stdin().lock(), &sender);
+        drop(detach_tx);
     });
     let show = async {
-        while let Some(more) = screen.message().await.map_err(|status| convert::WORDS.explain(status))? {
-            bytes(&more.data)?;
+        while let Some(chunk) =
+            output.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+        {
+            bytes(&chunk.data)?;
         }
         anyhow::Ok(())
     };
-    let shown = unless_ended(async {
+    let result = cancel_on_signal(async {
         tokio::select! {
-            shown = show => shown,
-            _ = has_left => Ok(()),
+            result = show => result,
+            _ = detach_rx => Ok(()),
         }
     })
     .await;
-    drop(raw);
-    // What comes now begins on a line of its own.
+    drop(raw_mode);
+    // Start any further output on a new line.
     remark("");
-    shown?.with_context(failed)
+    result?.with_context(error_context)
 }
 
-/// Sends what is typed, until that is Ctrl-] or nobody wants it any more.
-fn pass_on(mut keys: impl io::Read, to: &mpsc::Sender<Vec<u8>>) {
-    let mut read = [0; 1_024];
-    while let Ok(count @ 1..) = keys.read(&mut read) {
-        let typed = read.get(..count).unwrap_or_default();
-        let text: Vec<u8> = typed.iter().copied().take_while(|key| *key != END).collect();
-        let has_ended = text.len() < count;
-        if to.blocking_send(text).is_err() || has_ended {
+/// Forwards input until Ctrl-], EOF, or the channel closes.
+fn forward_input(mut input: impl io::Read, sender: &mpsc::Sender<Vec<u8>>) {
+    let mut buffer = [0; 1_024];
+    while let Ok(count @ 1..) = input.read(&mut buffer) {
+        let chunk = buffer.get(..count).unwrap_or_default();
+        let text: Vec<u8> = chunk.iter().copied().take_while(|key| *key != DETACH_KEY).collect();
+        let is_detached = text.len() < count;
+        if sender.blocking_send(text).is_err() || is_detached {
             return;
         }
     }
@@ -164,9 +165,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_typed_is_passed_on_until_somebody_leaves() {
-        let (sender, mut receiver) = mpsc::channel(TYPED_AHEAD);
-        pass_on(&b"ls\r\x03\x1dexit\r"[..], &sender);
+    fn input_is_forwarded_until_detach_key() {
+        let (sender, mut receiver) = mpsc::channel(INPUT_QUEUE_CAPACITY);
+        forward_input(&b"ls\r\x03\x1dexit\r"[..], &sender);
         drop(sender);
         assert_eq!(receiver.blocking_recv().as_deref(), Some(&b"ls\r\x03"[..]));
         assert_eq!(receiver.blocking_recv(), None);

@@ -1,4 +1,4 @@
-//! Converts arguments to PlasmaVMC's API types.
+//! Maps PlasmaVMC's API errors to command-line terms.
 
 use tonic::Request;
 
@@ -7,10 +7,10 @@ use crate::{
     service::{Service, Translation},
 };
 
-pub(crate) const WORDS: Translation =
-    Translation { verb: "vm", fields: &FIELDS, measures: &[], lists: &LISTS };
+pub(crate) const TRANSLATION: Translation =
+    Translation { subcommand: "vm", fields: &FIELDS, referenced_fields: &[], list_hints: &LIST_HINTS };
 
-/// The API's fields, and what is typed for them.
+/// Each API field with the option or argument that sets it.
 const FIELDS: [(&str, &str); 30] = [
     ("expected_version", "--if-version"),
     ("cpus", "--cpus"),
@@ -18,7 +18,7 @@ const FIELDS: [(&str, &str); 30] = [
     ("disk_bytes", "--disk"),
     ("size_bytes", "--size"),
     ("volumes", "--volume"),
-    // Of a network interface.
+    // Network interface fields.
     ("interfaces", "--network"),
     ("network", "--network"),
     ("port", "--port"),
@@ -38,7 +38,7 @@ const FIELDS: [(&str, &str); 30] = [
     ("input", "--stdin"),
     ("public_key", "the key"),
     ("ready_text", "--ready"),
-    // Of an image.
+    // Image fields.
     ("format", "--format"),
     ("sha256", "--sha256"),
     ("is_public", "--public"),
@@ -46,8 +46,9 @@ const FIELDS: [(&str, &str); 30] = [
     ("kernel_arguments", "--kernel-arguments"),
 ];
 
-/// How PlasmaVMC, or PrismNET behind it, begins to say that something is not there, and the command that shows what is.
-const LISTS: [(&str, &str); 12] = [
+/// The prefix of each not-found message from PlasmaVMC or, through it, PrismNET, with the command that lists
+/// those resources.
+const LIST_HINTS: [(&str, &str); 12] = [
     ("there is no project", "photon project list"),
     ("there is no volume", "photon vm volume list"),
     ("there is no snapshot", "photon vm snapshot list"),
@@ -59,15 +60,15 @@ const LISTS: [(&str, &str); 12] = [
     ("there is no network", "photon net list"),
     ("there is no port", "photon net port list"),
     ("there is no security group", "photon net group list"),
-    // An instance, or something that only newer versions have.
+    // Fallback for instances and for resource types added by newer servers.
     ("", "photon vm list"),
 ];
 
 impl Service for PlasmaVmc {
-    const WORDS: Translation = WORDS;
+    const TRANSLATION: Translation = TRANSLATION;
 
     fn request<T>(&self, message: T) -> Request<T> {
-        // That of the client itself.
+        // Calls the inherent method, not this one.
         Self::request(self, message)
     }
 }
@@ -79,24 +80,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_is_not_there_comes_with_the_list_of_what_is() {
-        let told = |message: &str| WORDS.explain(Status::not_found(message)).message().to_owned();
-        for (missing, list) in [
+    fn not_found_suggests_list_command() {
+        let translate = |message: &str| TRANSLATION.explain(Status::not_found(message)).message().to_owned();
+        for (message, list) in [
             ("there is no instance \"wbe\" in the project", "photon vm list"),
             ("there is no image \"debain\" in the project", "photon image list"),
             ("there is no network \"shpo\" in the project", "photon net list"),
             ("there is no group \"web\" in the project", "photon vm group list"),
             ("there is no security group \"web\" in the project", "photon net group list"),
         ] {
-            assert_eq!(told(missing), format!("{missing}; see {list}"));
+            assert_eq!(translate(message), format!("{message}; see {list}"));
         }
     }
 
     #[test]
-    fn refusals_name_what_was_typed() {
-        let refused = Status::invalid_argument("interfaces[0].address: 10.0.0.5 is taken");
-        assert_eq!(WORDS.explain(refused).message(), "address=: 10.0.0.5 is taken");
-        let refused = Status::invalid_argument("memory_mib: 0 is not accepted; accepted: 64 to 1048576");
-        assert!(WORDS.explain(refused).message().starts_with("--memory: 0 "));
+    fn validation_errors_name_cli_options() {
+        let status = Status::invalid_argument("interfaces[0].address: 10.0.0.5 is taken");
+        assert_eq!(TRANSLATION.explain(status).message(), "address=: 10.0.0.5 is taken");
+        let status = Status::invalid_argument("memory_mib: 0 is not accepted; accepted: 64 to 1048576");
+        assert!(TRANSLATION.explain(status).message().starts_with("--memory: 0 "));
     }
 }

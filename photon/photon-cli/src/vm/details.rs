@@ -4,7 +4,7 @@ use anyhow::Result;
 use photon_runtime::output::{Output, Row};
 use serde::Serialize;
 
-/// One of these lines.
+/// One labelled line of the detail view.
 #[derive(Debug, Serialize)]
 pub(crate) struct Detail {
     what: &'static str,
@@ -19,24 +19,21 @@ impl Row for Detail {
     }
 }
 
-/// Lines of what there is to say.
-pub(crate) fn facts(all: impl IntoIterator<Item = (&'static str, String)>) -> Vec<Detail> {
-    let said = all.into_iter().filter(|(_, value)| !value.is_empty());
-    said.map(|(what, value)| Detail { what, value }).collect()
+/// Builds detail lines from label and value pairs, skipping empty values.
+pub(crate) fn detail_lines(pairs: impl IntoIterator<Item = (&'static str, String)>) -> Vec<Detail> {
+    let non_empty = pairs.into_iter().filter(|(_, value)| !value.is_empty());
+    non_empty.map(|(label, value)| Detail { what: label, value }).collect()
 }
 
-/// Shows a thing: people get these lines, and programs the row that it is in lists.
-///
-/// # Errors
-/// When stdout cannot be written.
-pub(crate) fn print(row: &impl Row, facts: &[Detail], output: Output) -> Result<()> {
+/// Prints a resource: `lines` for table output, and the same `row` as in lists for JSON.
+pub(crate) fn print(row: &impl Row, lines: &[Detail], output: Output) -> Result<()> {
     match output {
         Output::Json => Ok(output.row(row)?),
-        Output::Table => Ok(output.rows(facts)?),
+        Output::Table => Ok(output.rows(lines)?),
     }
 }
 
-/// Tags as they can be typed.
+/// Formats tags as comma-separated `NAME=VALUE` pairs.
 pub(crate) fn tags<'a>(tags: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
     tags.into_iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,4 @@
-//! `photon vm exec`: runs a program in a guest, and ends as that does.
+//! `photon vm exec`: runs a program in a guest and exits with its status.
 
 use std::{
     cell::Cell,
@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use photon_runtime::{
-    operator::told,
+    operator::with_progress,
     output::{Output, bytes, line, remark},
 };
 use plasmavmc_proto::v1::{RunProgramRequest, RunProgramResponse};
@@ -17,21 +17,21 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 
-use super::{Session, answer, span};
-use crate::failure::Ended;
+use super::{Session, check_response, parse_duration};
+use crate::failure::GuestExit;
 
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const AGENT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A program, and where it runs.
+/// Arguments of `photon vm exec`.
 #[derive(Debug, Args)]
 pub(super) struct Exec {
     /// Instance name or ID.
     instance: String,
     /// Command timeout, up to 1h.
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "60s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
     patience: Duration,
     /// How long to wait for the guest agent, which starts at boot.
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "60s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
     wait: Duration,
     /// Pass stdin to the command.
     #[arg(long)]
@@ -41,81 +41,84 @@ pub(super) struct Exec {
     words: Vec<String>,
 }
 
-/// How a program has ended, as the API has it.
+/// A program's exit code and output, with the API's field names.
 #[derive(Debug, Serialize)]
-struct Ending {
+struct ExecOutput {
     exit_code: i32,
     output: String,
     error_output: String,
     is_cut: bool,
 }
 
-impl From<RunProgramResponse> for Ending {
+impl From<RunProgramResponse> for ExecOutput {
     fn from(RunProgramResponse { exit_code, output, error_output, is_cut }: RunProgramResponse) -> Self {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         Self { exit_code, output: text(output), error_output: text(error_output), is_cut }
     }
 }
 
-/// Runs a program, and prints what it prints.
-///
-/// # Errors
-/// [`Ended`] when it ends with another code than 0.
-pub(super) async fn run(wanted: Exec, session: &Session) -> Result<()> {
-    let Exec { instance, patience, wait, stdin: has_input, words } = wanted;
+/// Runs a program and prints its output. Fails with [`GuestExit`] if its exit code is not 0.
+pub(super) async fn run(args: Exec, session: &Session) -> Result<()> {
+    let Exec { instance, patience: timeout, wait, stdin: has_input, words: argv } = args;
     let mut input = Vec::new();
     if has_input {
         stdin().lock().read_to_end(&mut input).context("stdin cannot be read")?;
     }
-    let program = words.first().cloned().unwrap_or_default();
-    let timeout_s = u32::try_from(patience.as_secs()).unwrap_or(u32::MAX);
-    let request =
-        RunProgramRequest { project: session.project(), instance: instance.clone(), words, input, timeout_s };
-    let ended = answer(ask(request, patience, wait, session).await, || {
-        format!("{program} did not run in instance {instance}")
-    })?;
-    let (exit_code, is_cut) = (ended.exit_code, ended.is_cut);
-    print(ended, session.output)?;
-    if is_cut {
+    let program = argv.first().cloned().unwrap_or_default();
+    let timeout_s = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
+    let request = RunProgramRequest {
+        project: session.project(),
+        instance: instance.clone(),
+        words: argv,
+        input,
+        timeout_s,
+    };
+    let result = run_with_agent_retry(request, timeout, wait, session).await;
+    let response = check_response(result, || format!("{program} did not run in instance {instance}"))?;
+    let exit_code = response.exit_code;
+    let is_truncated = response.is_cut;
+    print(response, session.output)?;
+    if is_truncated {
         remark("the rest of its output was truncated");
     }
-    if exit_code == 0 { Ok(()) } else { Err(Ended(exit_code).into()) }
+    if exit_code == 0 { Ok(()) } else { Err(GuestExit(exit_code).into()) }
 }
 
-/// Asks the guest's agent, as soon as there is one.
-async fn ask(
+/// Runs the program through the guest agent, retrying for up to `wait` until the agent is available.
+async fn run_with_agent_retry(
     request: RunProgramRequest,
-    patience: Duration,
+    timeout: Duration,
     wait: Duration,
     session: &Session,
 ) -> Result<Response<RunProgramResponse>, Status> {
-    let (until, is_booting) = (Instant::now() + wait, Cell::new(false));
-    let asked = async {
+    let deadline = Instant::now() + wait;
+    let is_booting = Cell::new(false);
+    let attempts = async {
         loop {
-            let request = session.client.patient_request(request.clone(), patience);
+            let request = session.client.request_with_extra_time(request.clone(), timeout);
             match session.client.consoles().run_program(request).await {
-                Err(status) if has_no_agent(&status) && Instant::now() < until => is_booting.set(true),
-                answered => return answered,
+                Err(status) if has_no_agent(&status) && Instant::now() < deadline => is_booting.set(true),
+                result => return result,
             }
-            sleep(ASK_AGAIN_AFTER).await;
+            sleep(AGENT_RETRY_INTERVAL).await;
         }
     };
-    let words = || if is_booting.get() { "waiting for the guest's agent" } else { "" }.to_owned();
-    told(asked, words).await
+    let progress_message = || if is_booting.get() { "waiting for the guest's agent" } else { "" }.to_owned();
+    with_progress(attempts, progress_message).await
 }
 
-/// Whether the program has not run because nobody in the guest has answered.
+/// Whether the request failed because the guest agent did not respond.
 fn has_no_agent(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition && status.message().contains("agent")
 }
 
-fn print(ended: RunProgramResponse, output: Output) -> Result<()> {
+fn print(response: RunProgramResponse, output: Output) -> Result<()> {
     if matches!(output, Output::Json) {
-        return Ok(line(&serde_json::to_string_pretty(&Ending::from(ended))?)?);
+        return Ok(line(&serde_json::to_string_pretty(&ExecOutput::from(response))?)?);
     }
-    // A closed stderr leaves nobody to tell.
-    drop(stderr().lock().write_all(&ended.error_output));
-    Ok(bytes(&ended.output)?)
+    // If stderr is closed, the error cannot be reported anyway.
+    drop(stderr().lock().write_all(&response.error_output));
+    Ok(bytes(&response.output)?)
 }
 
 #[cfg(test)]
@@ -125,28 +128,30 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         exec: Exec,
     }
 
     #[test]
-    fn program_keeps_its_own_options() {
-        for words in ["web -- ls -l --stdin /", "web ls -l --stdin /", "web --wait 5m -- ls -l --stdin /"] {
-            let typed = Typed::try_parse_from(["exec"].into_iter().chain(words.split(' ')));
-            let Exec { instance, words: program, stdin, .. } = typed.unwrap().exec;
+    fn options_after_program_are_passed_through() {
+        for command_line in
+            ["web -- ls -l --stdin /", "web ls -l --stdin /", "web --wait 5m -- ls -l --stdin /"]
+        {
+            let cli = TestCli::try_parse_from(["exec"].into_iter().chain(command_line.split(' ')));
+            let Exec { instance, words: program, stdin, .. } = cli.unwrap().exec;
             assert_eq!(
                 (instance.as_str(), program.join(" ").as_str()),
                 ("web", "ls -l --stdin /"),
-                "{words}"
+                "{command_line}"
             );
-            assert!(!stdin, "{words}");
+            assert!(!stdin, "{command_line}");
         }
-        assert!(Typed::try_parse_from(["exec", "web"]).is_err());
+        assert!(TestCli::try_parse_from(["exec", "web"]).is_err());
     }
 
     #[test]
-    fn only_an_agent_is_waited_for() {
+    fn only_missing_agent_is_retried() {
         assert!(has_no_agent(&Status::failed_precondition("the guest has no agent that answers")));
         assert!(!has_no_agent(&Status::failed_precondition("the instance is off")));
         assert!(!has_no_agent(&Status::not_found("there is no instance \"agent\"")));

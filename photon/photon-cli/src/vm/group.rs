@@ -1,4 +1,4 @@
-//! `photon vm group`: which instances are near each other, or away from each other.
+//! `photon vm group`: manages placement groups for affinity and anti-affinity.
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -8,12 +8,12 @@ use plasmavmc_proto::v1::{
 };
 use serde::Serialize;
 
-use super::{Session, all, answer, called, instance, names::Names};
+use super::{Session, check_response, collect_pages, instance, name_or_id, names::Names};
 use crate::outcome::report;
 
 /// Subcommands for groups.
 #[derive(Debug, Subcommand)]
-pub(super) enum GroupVerb {
+pub(super) enum GroupCommand {
     /// Create a placement group. Add instances with `photon vm launch --group`.
     Create(Create),
     /// List groups.
@@ -34,8 +34,8 @@ pub(super) struct Create {
     #[arg(long, value_enum, default_value_t = Rule::Apart)]
     rule: Rule,
     /// Failure domain that the rule applies to.
-    #[arg(long, value_enum, default_value_t = Place::Machine)]
-    place: Place,
+    #[arg(long, value_enum, default_value_t = FailureDomain::Machine)]
+    place: FailureDomain,
     /// Make the rule best-effort. Otherwise, creating an instance fails if the rule cannot be met.
     #[arg(long)]
     soft: bool,
@@ -50,14 +50,14 @@ enum Rule {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Place {
+enum FailureDomain {
     /// A node.
     Machine,
     /// All nodes of a zone.
     Zone,
 }
 
-/// A group, as the API has it.
+/// Output row for a placement group, with the API's field names.
 #[derive(Debug, Serialize)]
 struct GroupRow {
     id: String,
@@ -67,7 +67,7 @@ struct GroupRow {
     place: &'static str,
     is_soft: bool,
     instance_ids: Vec<String>,
-    /// What the instances are called, for people.
+    /// The instances' names, for table output.
     #[serde(skip)]
     instances: String,
     created_unix_ms: i64,
@@ -78,7 +78,7 @@ impl GroupRow {
         Self {
             rule: group.rule().as_str_name().trim_start_matches("GROUP_RULE_"),
             place: group.place().as_str_name().trim_start_matches("GROUP_PLACE_"),
-            instances: instances.all(&group.instance_ids),
+            instances: instances.join_names(&group.instance_ids),
             id: group.id,
             project_id: group.project_id,
             name: group.name,
@@ -95,7 +95,7 @@ impl Row for GroupRow {
     fn cells(&self) -> Vec<String> {
         let soft = if self.is_soft { ", if possible" } else { "" };
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             format!("{}{soft}", self.rule.to_ascii_lowercase()),
             self.place.to_ascii_lowercase(),
             self.instances.clone(),
@@ -103,20 +103,17 @@ impl Row for GroupRow {
     }
 }
 
-/// Carries out a verb on groups.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: GroupVerb, session: &Session) -> Result<()> {
-    match verb {
-        GroupVerb::Create(Create { name, rule, place, soft }) => {
+/// Runs a `photon vm group` subcommand.
+pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> {
+    match command {
+        GroupCommand::Create(Create { name, rule, place, soft }) => {
             let rule = match rule {
                 Rule::Apart => GroupRule::Apart,
                 Rule::Together => GroupRule::Together,
             };
             let place = match place {
-                Place::Machine => GroupPlace::Machine,
-                Place::Zone => GroupPlace::Zone,
+                FailureDomain::Machine => GroupPlace::Machine,
+                FailureDomain::Zone => GroupPlace::Zone,
             };
             let request = CreateGroupRequest {
                 project: session.project(),
@@ -125,40 +122,37 @@ pub(super) async fn run(verb: GroupVerb, session: &Session) -> Result<()> {
                 place: place.into(),
                 is_soft: soft,
             };
-            let created = session.client.groups().create_group(session.request(request)).await;
-            let created = answer(created, || format!("group {name} was not created"))?;
-            Ok(session.output.row(&GroupRow::new(created, &Names::default()))?)
+            let response = session.client.groups().create_group(session.request(request)).await;
+            let group = check_response(response, || format!("group {name} was not created"))?;
+            Ok(session.output.row(&GroupRow::new(group, &Names::default()))?)
         }
-        GroupVerb::List => {
+        GroupCommand::List => {
             let instances = instance::names(session).await?;
-            let groups = all_of(session).await?.into_iter().map(|group| GroupRow::new(group, &instances));
+            let groups = list_all(session).await?.into_iter().map(|group| GroupRow::new(group, &instances));
             Ok(session.output.rows(&groups.collect::<Vec<_>>())?)
         }
-        GroupVerb::Delete { group } => {
+        GroupCommand::Delete { group } => {
             let request = DeleteGroupRequest { project: session.project(), group: group.clone() };
-            let deleted = session.client.groups().delete_group(session.request(request)).await;
-            answer(deleted, || format!("group {group} was not deleted"))?;
+            let response = session.client.groups().delete_group(session.request(request)).await;
+            check_response(response, || format!("group {group} was not deleted"))?;
             Ok(report(&format!("deleted {group}"))?)
         }
     }
 }
 
-async fn all_of(session: &Session) -> Result<Vec<Group>> {
-    all(async |page_token| {
+async fn list_all(session: &Session) -> Result<Vec<Group>> {
+    collect_pages(async |page_token| {
         let request = ListGroupsRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.groups().list_groups(session.request(request)).await;
-        let page = answer(listed, || "the groups cannot be listed".to_owned())?;
+        let response = session.client.groups().list_groups(session.request(request)).await;
+        let page = check_response(response, || "the groups cannot be listed".to_owned())?;
         Ok((page.groups, page.next_page_token))
     })
     .await
 }
 
-/// What the groups are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the names of the project's placement groups by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
+    Ok(list_all(session).await?.into_iter().map(|group| (group.id, group.name)).collect())
 }
 
 #[cfg(test)]
@@ -166,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_says_how_its_instances_are_to_each_other() {
+    fn row_shows_rule_and_instances() {
         let group = Group {
             name: "web".to_owned(),
             rule: GroupRule::Apart.into(),

@@ -25,7 +25,7 @@ pub(super) struct Devices {
     cpu_model: Option<String>,
 }
 
-/// What is chosen at creation.
+/// Hardware settings that are fixed at creation.
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Hardware")]
 pub(super) struct Platform {
@@ -63,14 +63,14 @@ enum Nic {
 }
 
 impl Devices {
-    /// `None`: nothing was chosen.
+    /// Builds the API message. Returns `None` if no hardware option was given.
     pub(super) fn request(&self, platform: &Platform) -> Option<v1::Hardware> {
         let hardware = v1::Hardware {
-            firmware: platform.firmware.map_or(0, |chosen| chosen as i32),
+            firmware: platform.firmware.map_or(0, |value| value as i32),
             has_tpm: platform.tpm,
-            disk_bus: self.disk_bus.map_or(0, |chosen| chosen as i32),
-            nic_model: self.nic.map_or(0, |chosen| chosen as i32),
-            boot_device: self.boot.map_or(0, |chosen| chosen as i32),
+            disk_bus: self.disk_bus.map_or(0, |value| value as i32),
+            nic_model: self.nic.map_or(0, |value| value as i32),
+            boot_device: self.boot.map_or(0, |value| value as i32),
             cpu_model: self.cpu_model.clone().unwrap_or_default(),
             cpu_features: Vec::new(),
         };
@@ -78,7 +78,7 @@ impl Devices {
     }
 }
 
-/// Hardware, as the API has it.
+/// An instance's hardware, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct HardwareRow {
     firmware: &'static str,

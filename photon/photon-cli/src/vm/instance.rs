@@ -1,11 +1,11 @@
-//! `photon vm list`, `show`, `update`, `resize` and `delete`: instances as wholes.
+//! `photon vm list`, `show`, `update`, `resize` and `delete`: inspects and changes existing instances.
 
 pub(super) mod row;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::remark,
 };
 use plasmavmc_proto::v1::{
@@ -15,18 +15,18 @@ use plasmavmc_proto::v1::{
 
 use self::row::InstanceRow;
 use super::{
-    Session, all, answer,
+    Session,
     change::Naming,
-    details, group,
+    check_response, collect_pages, details, group,
     hardware::{Devices, Platform},
     names::Names,
     operation::{self, Wait},
-    parse::{self, Expected},
+    parse::{self, ExpectedVersion},
     volume,
 };
 use crate::{image, outcome::report};
 
-/// Changes to an instance while it runs.
+/// Arguments of `photon vm update`.
 #[derive(Debug, Args)]
 pub(super) struct Update {
     /// Instance name or ID.
@@ -40,12 +40,12 @@ pub(super) struct Update {
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
     #[command(flatten)]
-    expected: Expected,
+    expected: ExpectedVersion,
     #[command(flatten)]
     devices: Devices,
 }
 
-/// What an instance has from now on.
+/// The new size of an instance.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct Resize {
@@ -62,7 +62,7 @@ pub(super) struct Resize {
     disk: Option<u64>,
 }
 
-/// Which instance goes.
+/// Arguments of `photon vm delete`.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
     /// Instance name or ID.
@@ -71,48 +71,39 @@ pub(super) struct Delete {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    expected: Expected,
+    expected: ExpectedVersion,
     #[command(flatten)]
     wait: Wait,
 }
 
 /// Lists instances.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn list(machine: &str, session: &Session) -> Result<()> {
-    let instances = all_of(&session.project, machine, session).await?;
+pub(super) async fn list(node: &str, session: &Session) -> Result<()> {
+    let instances = list_all(&session.project, node, session).await?;
     let images = image::names(session).await?;
     let rows: Vec<_> = instances.into_iter().map(|instance| InstanceRow::new(instance, &images)).collect();
     Ok(session.output.rows(&rows)?)
 }
 
-/// Shows an instance with all that it has, and why it does not run.
-///
-/// # Errors
-/// As above.
+/// Prints an instance's details, including the reason if it is not running.
 pub(super) async fn show(instance: &str, session: &Session) -> Result<()> {
-    let row = InstanceRow::new(find(instance, session).await?, &image::names(session).await?);
-    let (volumes, groups) = (volume::names(session).await?, group::names(session).await?);
-    details::print(&row, &row.facts(&volumes, &groups, &session.project), session.output)
+    let instance = find(instance, session).await?;
+    let images = image::names(session).await?;
+    let row = InstanceRow::new(instance, &images);
+    let volumes = volume::names(session).await?;
+    let groups = group::names(session).await?;
+    details::print(&row, &row.details(&volumes, &groups, &session.project), session.output)
 }
 
-/// An instance as it is now.
-///
-/// # Errors
-/// As above.
+/// Fetches an instance by name or ID.
 pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> {
     let request = GetInstanceRequest { project: session.project(), instance: instance.to_owned() };
-    let found = session.client.instances().get_instance(session.request(request)).await;
-    answer(found, || format!("instance {instance} cannot be shown"))
+    let response = session.client.instances().get_instance(session.request(request)).await;
+    check_response(response, || format!("instance {instance} cannot be shown"))
 }
 
-/// Renames or describes an instance.
-///
-/// # Errors
-/// As above.
-pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
-    let Update { instance, naming: Naming { name, description }, recovers, tags, expected, devices } = wanted;
+/// Updates an instance's name, description, tags, recovery setting or hardware.
+pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
+    let Update { instance, naming: Naming { name, description }, recovers, tags, expected, devices } = args;
     let request = UpdateInstanceRequest {
         project: session.project(),
         instance: instance.clone(),
@@ -125,18 +116,16 @@ pub(super) async fn update(wanted: Update, session: &Session) -> Result<()> {
         tags: (!tags.is_empty()).then(|| Tags { tags: parse::tags(tags) }),
         ..UpdateInstanceRequest::default()
     };
-    let updated = session.client.instances().update_instance(session.request(request)).await;
-    print(Some(answer(updated, || format!("instance {instance} was not changed"))?), session).await
+    let response = session.client.instances().update_instance(session.request(request)).await;
+    let updated_instance = check_response(response, || format!("instance {instance} was not changed"))?;
+    print(Some(updated_instance), session).await
 }
 
-/// Gives an instance more or less.
-///
-/// # Errors
-/// As above.
-pub(super) async fn resize(wanted: Resize, session: &Session) -> Result<()> {
-    let Resize { instance, cpus, memory, disk } = wanted;
+/// Changes an instance's vCPUs or memory, or grows its boot disk.
+pub(super) async fn resize(args: Resize, session: &Session) -> Result<()> {
+    let Resize { instance, cpus, memory, disk } = args;
     if let Some(bytes) = disk {
-        grow(&instance, bytes, session).await?;
+        grow_boot_disk(&instance, bytes, session).await?;
     }
     if cpus.or(memory).is_none() {
         return print(Some(find(&instance, session).await?), session).await;
@@ -148,84 +137,73 @@ pub(super) async fn resize(wanted: Resize, session: &Session) -> Result<()> {
         memory_mib: memory,
         ..UpdateInstanceRequest::default()
     };
-    let resized = session.client.instances().update_instance(session.request(request)).await;
-    let resized = answer(resized, || format!("instance {instance} was not resized"))?;
-    let is_off = resized.power() == Power::Off;
-    print(Some(resized), session).await?;
+    let response = session.client.instances().update_instance(session.request(request)).await;
+    let resized_instance = check_response(response, || format!("instance {instance} was not resized"))?;
+    let is_off = resized_instance.power() == Power::Off;
+    print(Some(resized_instance), session).await?;
     if !is_off {
-        let next = session.command(&["restart", &instance]);
-        remark(&format!("{instance} has its new processors and memory when it is started again: {next}"));
+        let hint = session.command(&["restart", &instance]);
+        remark(&format!("{instance} has its new processors and memory when it is started again: {hint}"));
     }
     Ok(())
 }
 
-/// Gives the disk that an instance boots from more room.
-async fn grow(instance: &str, bytes: u64, session: &Session) -> Result<()> {
-    let found = find(instance, session).await?;
-    let first = found.volumes.into_iter().next();
-    let first = first.with_context(|| format!("instance {instance} has no disk that could grow"))?;
+async fn grow_boot_disk(instance: &str, bytes: u64, session: &Session) -> Result<()> {
+    let record = find(instance, session).await?;
+    let boot_disk = record.volumes.into_iter().next();
+    let boot_disk = boot_disk.with_context(|| format!("instance {instance} has no disk that could grow"))?;
     let request = UpdateVolumeRequest {
         project: session.project(),
-        volume: first.volume_id,
+        volume: boot_disk.volume_id,
         size_bytes: Some(bytes),
         ..UpdateVolumeRequest::default()
     };
-    let grown = session.client.volumes().update_volume(session.request(request)).await;
-    answer(grown, || format!("the disk of instance {instance} was not resized")).map(drop)
+    let response = session.client.volumes().update_volume(session.request(request)).await;
+    check_response(response, || format!("the disk of instance {instance} was not resized")).map(drop)
 }
 
-/// Deletes an instance, and waits until nothing of it is left.
-///
-/// # Errors
-/// As above, and when the person has thought better of it.
-pub(super) async fn delete(wanted: Delete, session: &Session) -> Result<()> {
-    let Delete { instance, yes, expected, wait } = wanted;
+/// Deletes an instance after confirmation, and waits for the deletion to complete.
+pub(super) async fn delete(args: Delete, session: &Session) -> Result<()> {
+    let Delete { instance, yes, expected, wait } = args;
     confirm(
         &format!("This deletes instance {instance} with its snapshots, and the disks that were made for it."),
         yes,
-        Alone::Done,
+        NonInteractive::Done,
     )?;
     let request = DeleteInstanceRequest {
         project: session.project(),
         instance: instance.clone(),
         expected_version: expected.version,
     };
-    let begun = session.client.instances().delete_instance(session.request(request)).await;
-    let begun = answer(begun, || format!("instance {instance} was not deleted"))?;
-    let gone = operation::until_gone(begun, &wait, session).await;
-    gone.with_context(|| format!("instance {instance} is not gone yet"))?;
-    let done = if wait.no_wait { "deleting" } else { "deleted" };
-    Ok(report(&format!("{done} {instance}"))?)
+    let response = session.client.instances().delete_instance(session.request(request)).await;
+    let deletion = check_response(response, || format!("instance {instance} was not deleted"))?;
+    let result = operation::wait_until_deleted(deletion, &wait, session).await;
+    result.with_context(|| format!("instance {instance} is not gone yet"))?;
+    let state = if wait.no_wait { "deleting" } else { "deleted" };
+    Ok(report(&format!("{state} {instance}"))?)
 }
 
-/// The instances of a project, or all that the caller may know of; with a machine, those that are there.
-///
-/// # Errors
-/// The call's status.
-pub(super) async fn all_of(project: &str, machine: &str, session: &Session) -> Result<Vec<Instance>> {
-    all(async |page_token| {
-        let (project, machine) = (project.to_owned(), machine.to_owned());
-        let request = ListInstancesRequest { project, page_size: 0, page_token, machine };
-        let listed = session.client.instances().list_instances(session.request(request)).await;
-        let page = answer(listed, || "the instances cannot be listed".to_owned())?;
+/// Lists the instances of `project`, or all instances visible to the caller if it is empty. A non-empty
+/// `node` filters by node.
+pub(super) async fn list_all(project: &str, node: &str, session: &Session) -> Result<Vec<Instance>> {
+    collect_pages(async |page_token| {
+        let project = project.to_owned();
+        let node = node.to_owned();
+        let request = ListInstancesRequest { project, page_size: 0, page_token, machine: node };
+        let response = session.client.instances().list_instances(session.request(request)).await;
+        let page = check_response(response, || "the instances cannot be listed".to_owned())?;
         Ok((page.instances, page.next_page_token))
     })
     .await
 }
 
-/// What the instances are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the names of the project's instances by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    let instances = all_of(&session.project, "", session).await?;
+    let instances = list_all(&session.project, "", session).await?;
     Ok(instances.into_iter().map(|instance| (instance.id, instance.name)).collect())
 }
 
-/// Shows an instance after a change, if there is one any more.
-///
-/// # Errors
-/// The call's status.
+/// Prints an instance after a change, if it still exists.
 pub(super) async fn print(instance: Option<Instance>, session: &Session) -> Result<()> {
     let Some(instance) = instance else { return Ok(()) };
     let images = image::names(session).await?;

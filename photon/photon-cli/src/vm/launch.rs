@@ -1,4 +1,4 @@
-//! `photon vm launch`: a new instance, from a wish to one that runs.
+//! `photon vm launch`: creates and starts an instance.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -11,20 +11,20 @@ use tonic::{Response, Status};
 use uuid::Uuid;
 
 use super::{
-    Session, answer,
+    Session, check_response,
     hardware::{Devices, Platform},
     instance,
     operation::{self, Wait},
-    parse::{self, shown},
+    parse::{self, format_size},
     ssh, text_file,
 };
 use crate::{connect::PrismNet, failure::Misuse};
 
-/// So much cloud-init may be told.
+/// Size limit for cloud-init user data.
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
-/// How often an instance is asked for. All requests have the same token, so that there is one in the end.
+/// Maximum number of create requests. They share one client token, so at most one instance is created.
 const ATTEMPTS: u32 = 3;
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Specification of an instance.
 #[derive(Debug, Args)]
@@ -39,16 +39,17 @@ pub(super) struct Launch {
 /// Launch options other than the source.
 #[derive(Debug, Args)]
 pub(super) struct Options {
-    /// Instance name, also used in its networks: letters, digits and hyphens. Default: the image name with a numeric suffix.
+    /// Instance name, also used in its networks: letters, digits and hyphens. Default: the image name with a
+    /// numeric suffix.
     name: Option<String>,
     #[command(flatten)]
     size: Size,
     #[command(flatten)]
-    wiring: Wiring,
+    networking: NetworkOptions,
     #[command(flatten)]
     first_boot: FirstBoot,
     #[command(flatten)]
-    place: Place,
+    placement: PlacementOptions,
     /// Additional volume to attach (name or ID). Repeatable.
     #[arg(long = "volume", value_name = "VOLUME", value_delimiter = ',')]
     volumes: Vec<String>,
@@ -69,7 +70,7 @@ pub(super) struct Options {
     devices: Devices,
 }
 
-/// How much it has.
+/// CPU, memory and disk options.
 #[derive(Debug, Args)]
 struct Size {
     /// Number of vCPUs. Default: 1.
@@ -83,11 +84,11 @@ struct Size {
     disk: Option<u64>,
 }
 
-/// Which networks it is in.
+/// Network options.
 #[derive(Debug, Args)]
-struct Wiring {
-    /// Network name or ID, optionally followed by an address and security groups. Repeatable. Default: the project's network, or a new
-    /// default network.
+struct NetworkOptions {
+    /// Network name or ID, optionally followed by an address and security groups. Repeatable. Default: the
+    /// project's network, or a new default network.
     #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = parse::interface)]
     networks: Vec<InterfaceSpec>,
     /// Existing `photon net` port to attach (name or ID). Repeatable. Kept when the instance is deleted.
@@ -98,11 +99,11 @@ struct Wiring {
     no_network: bool,
 }
 
-/// What cloud-init gets in the guest.
+/// Options passed to cloud-init in the guest.
 #[derive(Debug, Args)]
 struct FirstBoot {
-    /// SSH key to authorize, from `photon vm key` (name or ID). Repeatable. Default: in a cloud with default networks, the key of
-    /// `photon vm ssh`.
+    /// SSH key to authorize, from `photon vm key` (name or ID). Repeatable. Default: in a cloud with default
+    /// networks, the key of `photon vm ssh`.
     #[arg(long = "key", value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
     /// File with cloud-init user data for the first boot.
@@ -110,9 +111,9 @@ struct FirstBoot {
     user_data: Option<PathBuf>,
 }
 
-/// Where it is.
+/// Placement options.
 #[derive(Debug, Args)]
-struct Place {
+struct PlacementOptions {
     /// Placement group name or ID; see `photon vm group`.
     #[arg(long, value_name = "GROUP", default_value = "", hide_default_value = true)]
     group: String,
@@ -122,42 +123,44 @@ struct Place {
     /// Zone to run in.
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     zone: String,
-    /// Restart the instance on another node if its node fails. Its disks are mirrored on two nodes, if there are two.
+    /// Restart the instance on another node if its node fails. Its disks are mirrored on two nodes, if there
+    /// are two.
     #[arg(long)]
     recovers: bool,
 }
 
-impl Wiring {
+impl NetworkOptions {
     fn interfaces(self) -> Vec<InterfaceSpec> {
-        let of_port = |port| InterfaceSpec { port, ..InterfaceSpec::default() };
-        self.networks.into_iter().chain(self.ports.into_iter().map(of_port)).collect()
+        let port_interface = |port| InterfaceSpec { port, ..InterfaceSpec::default() };
+        self.networks.into_iter().chain(self.ports.into_iter().map(port_interface)).collect()
     }
 }
 
 impl FirstBoot {
-    /// What the file says.
+    /// Reads the `--user-data` file, if any. Warns if cloud-init would not recognize its format.
     fn user_data(&self) -> Result<Vec<u8>> {
         let Some(file) = &self.user_data else { return Ok(Vec::new()) };
         let data = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
-        let (data, is_known) = text_file::user_data(data);
-        if !is_known {
+        let (data, is_known_format) = text_file::normalize_user_data(data);
+        if !is_known_format {
             remark(&format!(
                 "warning: cloud-init ignores {}, which begins with neither #cloud-config nor #!",
                 file.display()
             ));
         }
         if data.len() > USER_DATA_BYTES_MAX {
-            let (file, limit) = (file.display(), shown(USER_DATA_BYTES_MAX as u64));
-            let words = format!("{file} is too long: at most {limit} are accepted; let it fetch the rest");
-            return Err(Misuse(words).into());
+            let file = file.display();
+            let limit = format_size(USER_DATA_BYTES_MAX as u64);
+            let message = format!("{file} is too long: at most {limit} are accepted; let it fetch the rest");
+            return Err(Misuse(message).into());
         }
         Ok(data)
     }
 }
 
 impl Options {
-    /// All in one request.
-    fn request(self, origin: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
+    /// Builds the create request by applying these options to `base`.
+    fn into_request(self, base: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
         let user_data = self.first_boot.user_data()?;
         Ok(CreateInstanceRequest {
             name: self.name.unwrap_or_default(),
@@ -168,59 +171,54 @@ impl Options {
             cdrom: self.devices.cdrom.unwrap_or_default(),
             disk_bytes: self.size.disk.unwrap_or_default(),
             volumes: self.volumes,
-            has_no_interface: self.wiring.no_network,
-            interfaces: self.wiring.interfaces(),
+            has_no_interface: self.networking.no_network,
+            interfaces: self.networking.interfaces(),
             key_pairs: self.first_boot.keys,
             public_key: String::new(),
             user_data,
             stays_off: self.off,
-            machine: self.place.machine,
-            zone: self.place.zone,
-            group: self.place.group,
+            machine: self.placement.machine,
+            zone: self.placement.zone,
+            group: self.placement.group,
             tags: parse::tags(self.tags),
-            recovers: self.place.recovers,
+            recovers: self.placement.recovers,
             client_token: Uuid::new_v4().to_string(),
-            ..origin
+            ..base
         })
     }
 }
 
-/// Makes an instance, and waits until it runs.
-///
-/// # Errors
-/// Why there is none, or why it does not run.
-pub(super) async fn run(wanted: Launch, session: &Session, networks: Option<PrismNet>) -> Result<()> {
-    let origin = CreateInstanceRequest {
-        project: session.project(),
-        source: Some(wanted.source),
-        ..Default::default()
-    };
-    launch(origin, wanted.options, session, networks).await
+/// Creates an instance and waits until it is running.
+pub(super) async fn run(args: Launch, session: &Session, networks: Option<PrismNet>) -> Result<()> {
+    let base =
+        CreateInstanceRequest { project: session.project(), source: Some(args.source), ..Default::default() };
+    launch(base, args.options, session, networks).await
 }
 
-/// The same from a request that says only what it is made of.
+/// Like [`run`], but takes the project and boot source from the partial request `base`.
 pub(super) async fn launch(
-    origin: CreateInstanceRequest,
-    wanted: Options,
+    base: CreateInstanceRequest,
+    options: Options,
     session: &Session,
     networks: Option<PrismNet>,
 ) -> Result<()> {
-    let wait = Wait { no_wait: wanted.wait.no_wait };
-    let mut request = wanted.request(origin)?;
+    let wait = Wait { no_wait: options.wait.no_wait };
+    let mut request = options.into_request(base)?;
     let needs_key = request.key_pairs.is_empty()
         && !request.has_no_interface
         && !matches!(request.source, Some(Source::Volume(_)));
     if needs_key && let Some(networks) = networks {
         request.public_key = ssh::default_key(&networks).await.unwrap_or_default();
     }
-    let wanted = request.name.clone();
-    let begun = answer(create(request, session).await, || match wanted.as_str() {
+    let requested_name = request.name.clone();
+    let pending = check_response(create(request, session).await, || match requested_name.as_str() {
         "" => "the instance was not created".to_owned(),
         name => format!("instance {name} was not created"),
     })?;
-    let name = begun.instance.as_ref().map_or(&begun.instance_id, |instance| &instance.name).clone();
-    let launched = operation::until_done(begun, &wait, session).await.with_context(|| {
-        let (log, delete) = (session.command(&["log", &name]), session.command(&["delete", &name]));
+    let name = pending.instance.as_ref().map_or(&pending.instance_id, |instance| &instance.name).clone();
+    let launched = operation::wait_until_done(pending, &wait, session).await.with_context(|| {
+        let log = session.command(&["log", &name]);
+        let delete = session.command(&["delete", &name]);
         format!(
             "instance {name} was created, but is not running; its console log: {log}; to delete it: {delete}"
         )
@@ -228,14 +226,16 @@ pub(super) async fn launch(
     instance::print(launched, session).await
 }
 
-/// Asks for an instance, and again if nobody knows what has become of that.
+/// Sends the create request, retrying while its outcome is unknown.
 async fn create(request: CreateInstanceRequest, session: &Session) -> Result<Response<Operation>, Status> {
     let mut attempt = 1;
     loop {
         let request = session.request(request.clone());
         match session.client.instances().create_instance(request).await {
-            Err(status) if attempt < ATTEMPTS && operation::is_open(&status) => sleep(ASK_AGAIN_AFTER).await,
-            answered => return answered,
+            Err(status) if attempt < ATTEMPTS && operation::is_outcome_unknown(&status) => {
+                sleep(RETRY_INTERVAL).await
+            }
+            result => return result,
         }
         attempt += 1;
     }
@@ -248,60 +248,64 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         launch: Launch,
     }
 
-    fn request(words: &str) -> Result<CreateInstanceRequest> {
-        let typed = Typed::try_parse_from(["launch"].into_iter().chain(words.split(' ')))?;
-        typed.launch.options.request(CreateInstanceRequest {
+    fn parse_request(args: &str) -> Result<CreateInstanceRequest> {
+        let cli = TestCli::try_parse_from(["launch"].into_iter().chain(args.split(' ')))?;
+        cli.launch.options.into_request(CreateInstanceRequest {
             project: "shop".to_owned(),
-            source: Some(typed.launch.source),
+            source: Some(cli.launch.source),
             ..Default::default()
         })
     }
 
     #[test]
-    fn instance_is_one_request_with_all_that_it_gets() {
-        let typed = request(
+    fn options_map_to_request_fields() {
+        let parsed = parse_request(
             "debian web --cpus 2 --memory 2G --disk 20G --network shop,address=10.0.0.5 --port web-2 --key ada,bob \
              --volume data --group web --zone a --tag team=shop --recovers --off",
         );
-        let typed = typed.unwrap();
-        assert_eq!((typed.name.as_str(), typed.source), ("web", Some(Source::Image("debian".to_owned()))));
-        assert_eq!((typed.cpus, typed.memory_mib, typed.disk_bytes), (2, 2_048, 20 << 30));
-        let places = typed.interfaces.iter().map(|wanted| (wanted.network.as_str(), wanted.port.as_str()));
-        assert_eq!(places.collect::<Vec<_>>(), [("shop", ""), ("", "web-2")]);
-        assert_eq!((typed.key_pairs.len(), typed.volumes.len(), typed.tags["team"].as_str()), (2, 1, "shop"));
-        assert!(typed.recovers && typed.stays_off && !typed.has_no_interface);
+        let parsed = parsed.unwrap();
+        assert_eq!((parsed.name.as_str(), parsed.source), ("web", Some(Source::Image("debian".to_owned()))));
+        assert_eq!((parsed.cpus, parsed.memory_mib, parsed.disk_bytes), (2, 2_048, 20 << 30));
+        let interfaces =
+            parsed.interfaces.iter().map(|interface| (interface.network.as_str(), interface.port.as_str()));
+        assert_eq!(interfaces.collect::<Vec<_>>(), [("shop", ""), ("", "web-2")]);
+        assert_eq!(
+            (parsed.key_pairs.len(), parsed.volumes.len(), parsed.tags["team"].as_str()),
+            (2, 1, "shop")
+        );
+        assert!(parsed.recovers && parsed.stays_off && !parsed.has_no_interface);
     }
 
     #[test]
-    fn nothing_that_was_not_typed_is_asked_for() {
-        let typed = request("volume:data").unwrap();
-        let client_token = typed.client_token.clone();
+    fn omitted_options_leave_request_defaults() {
+        let parsed = parse_request("volume:data").unwrap();
+        let client_token = parsed.client_token.clone();
         assert!(!client_token.is_empty());
         let source = Some(Source::Volume("data".to_owned()));
         assert_eq!(
-            typed,
+            parsed,
             CreateInstanceRequest { project: "shop".to_owned(), client_token, source, ..Default::default() }
         );
-        assert!(request("debian --no-network").unwrap().has_no_interface);
-        for wrong in
+        assert!(parse_request("debian --no-network").unwrap().has_no_interface);
+        for invalid_args in
             ["debian --no-network --network shop", "debian --memory much", "debian --network shop,web"]
         {
-            assert!(request(wrong).is_err(), "{wrong}");
+            assert!(parse_request(invalid_args).is_err(), "{invalid_args}");
         }
     }
 
     #[test]
-    fn what_is_too_long_for_cloud_init_is_refused_before_anybody_is_asked() {
+    fn oversized_user_data_is_rejected_locally() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let words = format!("debian --user-data {}", file.path().display());
+        let args = format!("debian --user-data {}", file.path().display());
         for (bytes, is_accepted) in [(USER_DATA_BYTES_MAX, true), (USER_DATA_BYTES_MAX + 1, false)] {
             fs::write(file.path(), vec![b'#'; bytes]).unwrap();
-            assert_eq!(request(&words).is_ok(), is_accepted, "{bytes}");
+            assert_eq!(parse_request(&args).is_ok(), is_accepted, "{bytes}");
         }
     }
 }

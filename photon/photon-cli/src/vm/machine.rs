@@ -1,4 +1,4 @@
-//! `photon vm machine`: the machines that instances are at, for operators.
+//! `photon vm machine`: operator commands for the nodes that host instances.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -9,15 +9,15 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{
-    Session, answer, called, moves,
-    parse::{GIB, MIB, shown},
+    Session, check_response, moves, name_or_id,
+    parse::{GIB, MIB, format_size},
     volume,
 };
 use crate::outcome::report;
 
 /// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
-pub(crate) enum MachineVerb {
+pub(crate) enum NodeCommand {
     /// List nodes with their capacity, allocated resources and CPU accelerator.
     List,
     /// Stop scheduling new instances on a node. Existing instances stay.
@@ -49,9 +49,9 @@ struct ResourcesRow {
     disk_gib: u64,
 }
 
-/// A machine, as the API has it.
+/// Output row for a node, with the API's field names.
 #[derive(Debug, Serialize)]
-struct MachineRow {
+struct NodeRow {
     name: String,
     zone: String,
     capacity: ResourcesRow,
@@ -71,24 +71,24 @@ impl From<Option<Resources>> for ResourcesRow {
     }
 }
 
-impl From<Machine> for MachineRow {
-    fn from(machine: Machine) -> Self {
+impl From<Machine> for NodeRow {
+    fn from(node: Machine) -> Self {
         Self {
-            name: machine.name,
-            zone: machine.zone,
-            capacity: machine.capacity.into(),
-            reserved: machine.reserved.into(),
-            instances: machine.instances,
-            accelerator: machine.accelerator,
-            accelerator_reason: machine.accelerator_reason,
-            is_cordoned: machine.is_cordoned,
-            is_dead: machine.is_dead,
-            reported_unix_ms: machine.reported_unix_ms,
+            name: node.name,
+            zone: node.zone,
+            capacity: node.capacity.into(),
+            reserved: node.reserved.into(),
+            instances: node.instances,
+            accelerator: node.accelerator,
+            accelerator_reason: node.accelerator_reason,
+            is_cordoned: node.is_cordoned,
+            is_dead: node.is_dead,
+            reported_unix_ms: node.reported_unix_ms,
         }
     }
 }
 
-impl MachineRow {
+impl NodeRow {
     fn state(&self) -> &'static str {
         match (self.is_dead, self.is_cordoned) {
             (true, _) => "dead",
@@ -98,53 +98,58 @@ impl MachineRow {
     }
 }
 
-impl Row for MachineRow {
+impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
         &["MACHINE", "ZONE", "STATE", "INSTANCES", "CPUS", "MEMORY", "DISK", "ACCELERATOR", "BECAUSE"];
 
     fn cells(&self) -> Vec<String> {
-        let (has, may) = (&self.reserved, &self.capacity);
-        let of = |used: u64, all: u64, unit: u64| {
-            format!("{} of {}", shown(used.saturating_mul(unit)), shown(all.saturating_mul(unit)))
+        let reserved = &self.reserved;
+        let capacity = &self.capacity;
+        let format_usage = |used: u64, total: u64, unit: u64| {
+            format!(
+                "{} of {}",
+                format_size(used.saturating_mul(unit)),
+                format_size(total.saturating_mul(unit))
+            )
         };
         vec![
             self.name.clone(),
             self.zone.clone(),
             self.state().to_owned(),
             self.instances.to_string(),
-            format!("{} of {}", has.cpus, may.cpus),
-            of(has.memory_mib, may.memory_mib, MIB),
-            of(has.disk_gib, may.disk_gib, GIB),
+            format!("{} of {}", reserved.cpus, capacity.cpus),
+            format_usage(reserved.memory_mib, capacity.memory_mib, MIB),
+            format_usage(reserved.disk_gib, capacity.disk_gib, GIB),
             self.accelerator.clone(),
             self.accelerator_reason.clone(),
         ]
     }
 }
 
-/// Carries out a verb on machines.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
-    let mut machines = session.client.machines();
-    match verb {
-        MachineVerb::List => {
-            let listed = all(session).await?;
-            Ok(session.output.rows(&listed.into_iter().map(MachineRow::from).collect::<Vec<_>>())?)
+/// Runs a node subcommand.
+pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
+    let mut client = session.client.nodes();
+    match command {
+        NodeCommand::List => {
+            let nodes = list_nodes(session).await?;
+            let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
+            Ok(session.output.rows(&rows)?)
         }
-        MachineVerb::Cordon { machine } => cordon(machine, false, session).await,
-        MachineVerb::Drain { machine } => {
+        NodeCommand::Cordon { machine } => cordon(machine, false, session).await,
+        NodeCommand::Drain { machine } => {
             cordon(machine.clone(), false, session).await?;
             moves::drain(&machine, session).await
         }
-        MachineVerb::Uncordon { machine } => cordon(machine, true, session).await,
-        MachineVerb::Remove { machine } => {
+        NodeCommand::Uncordon { machine } => cordon(machine, true, session).await,
+        NodeCommand::Remove { machine } => {
             let request = session.request(RemoveMachineRequest { machine: machine.clone() });
-            answer(machines.remove_machine(request).await, || format!("node {machine} was not removed"))?;
-            for left in volume::detached_at(&machine, session).await.unwrap_or_default() {
+            check_response(client.remove_machine(request).await, || {
+                format!("node {machine} was not removed")
+            })?;
+            for stranded in volume::list_detached_on(&machine, session).await.unwrap_or_default() {
                 remark(&format!(
                     "warning: the data of volume {} is still on {machine}",
-                    called(&left.name, &left.id)
+                    name_or_id(&stranded.name, &stranded.id)
                 ));
             }
             Ok(report(&format!("removed {machine}"))?)
@@ -152,18 +157,18 @@ pub(crate) async fn run(verb: MachineVerb, session: &Session) -> Result<()> {
     }
 }
 
-/// All machines that instances may be at.
-pub(crate) async fn all(session: &Session) -> Result<Vec<Machine>> {
-    let listed = session.client.machines().list_machines(session.request(ListMachinesRequest {})).await;
-    Ok(answer(listed, || "the nodes cannot be listed".to_owned())?.machines)
+/// Lists all nodes that can host instances.
+pub(crate) async fn list_nodes(session: &Session) -> Result<Vec<Machine>> {
+    let response = session.client.nodes().list_machines(session.request(ListMachinesRequest {})).await;
+    Ok(check_response(response, || "the nodes cannot be listed".to_owned())?.machines)
 }
 
-async fn cordon(machine: String, is_cancelled: bool, session: &Session) -> Result<()> {
-    let request = CordonMachineRequest { machine: machine.clone(), is_cancelled };
-    let cordoned = session.client.machines().cordon_machine(session.request(request)).await;
-    answer(cordoned, || format!("node {machine} was not changed"))?;
-    let news = if is_cancelled { "gets new instances again" } else { "gets no new instances" };
-    Ok(report(&format!("{machine} {news}"))?)
+async fn cordon(node: String, is_cancelled: bool, session: &Session) -> Result<()> {
+    let request = CordonMachineRequest { machine: node.clone(), is_cancelled };
+    let response = session.client.nodes().cordon_machine(session.request(request)).await;
+    check_response(response, || format!("node {node} was not changed"))?;
+    let effect = if is_cancelled { "gets new instances again" } else { "gets no new instances" };
+    Ok(report(&format!("{node} {effect}"))?)
 }
 
 #[cfg(test)]
@@ -171,8 +176,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_says_how_much_of_it_is_left() {
-        let machine = Machine {
+    fn node_row_shows_usage_and_capacity() {
+        let node = Machine {
             name: "host-1".to_owned(),
             zone: "a".to_owned(),
             capacity: Some(Resources { cpus: 8, memory_mib: 15_360, disk_gib: 100 }),
@@ -183,7 +188,7 @@ mod tests {
             is_cordoned: true,
             ..Machine::default()
         };
-        let row = MachineRow::from(machine);
+        let row = NodeRow::from(node);
         assert_eq!(
             row.cells().join(" | "),
             "host-1 | a | cordoned | 2 | 3 of 8 | 2 GiB of 15 GiB | 20 GiB of 100 GiB | tcg | there is no /dev/kvm"

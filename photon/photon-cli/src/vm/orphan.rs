@@ -1,10 +1,10 @@
-//! `photon vm orphan`: volumes whose files lie on a node where no record expects them.
+//! `photon vm orphan`: manages volume files found on a node that no volume record points to.
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use photon_runtime::{
-    operator::{Alone, confirm},
+    operator::{NonInteractive, confirm},
     output::Row,
 };
 use plasmavmc_proto::v1::{AdoptVolumeRequest, DiscardVolumeRequest, ListOrphanVolumesRequest, OrphanVolume};
@@ -12,18 +12,19 @@ use serde::Serialize;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Session, answer};
-use crate::{backup::shown_time, failure::Misuse, outcome::report};
+use super::{Session, check_response};
+use crate::{backup::format_time, failure::Misuse, outcome::report};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum OrphanCommand {
     /// List the orphans of all nodes.
     List,
-    /// Adopt an orphan as a volume on its current node. If it has a record, its instance moves there; otherwise it goes to --project.
+    /// Adopt an orphan as a volume on its current node. If it has a record, its instance moves there;
+    /// otherwise it goes to --project.
     Adopt {
         #[command(flatten)]
-        which: Which,
+        selector: OrphanSelector,
         /// A name for a volume without a record.
         #[arg(long)]
         name: Option<String>,
@@ -31,7 +32,7 @@ pub(crate) enum Verb {
     /// Delete an orphan.
     Discard {
         #[command(flatten)]
-        which: Which,
+        selector: OrphanSelector,
         /// Skip confirmation.
         #[arg(long)]
         yes: bool,
@@ -39,7 +40,7 @@ pub(crate) enum Verb {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Which {
+pub(crate) struct OrphanSelector {
     /// Orphan ID, as shown by `photon vm orphan list`.
     id: Uuid,
     /// Node that holds the orphan, if several do.
@@ -52,7 +53,7 @@ struct OrphanRow {
     id: String,
     node: String,
     size_bytes: u64,
-    /// What its record says, if it has one.
+    /// The node named in the volume's record. Empty if the volume has no record.
     expected_node: String,
     instance_id: String,
 }
@@ -66,7 +67,7 @@ impl Row for OrphanRow {
             .parse::<Uuid>()
             .ok()
             .and_then(|id| id.get_timestamp())
-            .map(|time| shown_time(time.to_unix().0 * 1_000));
+            .map(|time| format_time(time.to_unix().0 * 1_000));
         let size = HumanBytes(self.size_bytes).to_string();
         vec![
             self.id.clone(),
@@ -79,40 +80,42 @@ impl Row for OrphanRow {
     }
 }
 
-pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
-    let mut machines = session.client.machines();
-    match verb {
-        Verb::List => Ok(session.output.rows(&list(session).await?)?),
-        Verb::Adopt { which, name } => {
-            let (id, machine) = which.find(session).await?;
+pub(super) async fn run(command: OrphanCommand, session: &Session) -> Result<()> {
+    let mut client = session.client.nodes();
+    match command {
+        OrphanCommand::List => Ok(session.output.rows(&list(session).await?)?),
+        OrphanCommand::Adopt { selector, name } => {
+            let (id, node) = selector.resolve(session).await?;
             let request = AdoptVolumeRequest {
                 id: id.clone(),
-                machine,
+                machine: node,
                 project: session.project(),
                 name: name.unwrap_or_default(),
             };
-            let volume = answer(machines.adopt_volume(session.request(request)).await, || {
+            let volume = check_response(client.adopt_volume(session.request(request)).await, || {
                 format!("volume {id} was not adopted")
             })?;
             Ok(report(&format!("volume {id} is on {}", volume.machine))?)
         }
-        Verb::Discard { which, yes } => {
-            let (id, machine) = which.find(session).await?;
+        OrphanCommand::Discard { selector, yes } => {
+            let (id, node) = selector.resolve(session).await?;
             confirm(
-                &format!("This deletes volume {id} on {machine}, which may be its only copy."),
+                &format!("This deletes volume {id} on {node}, which may be its only copy."),
                 yes,
-                Alone::Refused,
+                NonInteractive::Refused,
             )?;
-            let request = session.request(DiscardVolumeRequest { id: id.clone(), machine });
-            answer(machines.discard_volume(request).await, || format!("volume {id} was not discarded"))?;
+            let request = session.request(DiscardVolumeRequest { id: id.clone(), machine: node });
+            check_response(client.discard_volume(request).await, || {
+                format!("volume {id} was not discarded")
+            })?;
             Ok(report(&format!("discarded {id}"))?)
         }
     }
 }
 
-impl Which {
-    /// The id, and the node.
-    async fn find(self, session: &Session) -> Result<(String, String)> {
+impl OrphanSelector {
+    /// Returns the orphan's ID and the node that holds it.
+    async fn resolve(self, session: &Session) -> Result<(String, String)> {
         let id = self.id.to_string();
         let nodes: Vec<_> = match self.node {
             Some(node) => vec![node],
@@ -132,9 +135,9 @@ impl Which {
 }
 
 async fn list(session: &Session) -> Result<Vec<OrphanRow>> {
-    let listed =
-        session.client.machines().list_orphan_volumes(session.request(ListOrphanVolumesRequest {})).await;
-    let row = |OrphanVolume { id, machine, size_bytes, record }| {
+    let response =
+        session.client.nodes().list_orphan_volumes(session.request(ListOrphanVolumesRequest {})).await;
+    let to_row = |OrphanVolume { id, machine, size_bytes, record }| {
         let record = record.unwrap_or_default();
         OrphanRow {
             id,
@@ -144,5 +147,6 @@ async fn list(session: &Session) -> Result<Vec<OrphanRow>> {
             instance_id: record.instance_id,
         }
     };
-    Ok(answer(listed, || "the orphans cannot be listed".to_owned())?.orphans.into_iter().map(row).collect())
+    let orphans = check_response(response, || "the orphans cannot be listed".to_owned())?.orphans;
+    Ok(orphans.into_iter().map(to_row).collect())
 }

@@ -1,4 +1,4 @@
-//! `photon vm start`, `stop`, `restart`, `pause` and `resume`: what an instance's processors do.
+//! `photon vm start`, `stop`, `restart`, `pause` and `resume`: change an instance's power state.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use plasmavmc_proto::v1::{
 };
 
 use super::{
-    Session, answer, instance,
+    Session, check_response, instance,
     operation::{self, Wait},
-    span,
+    parse_duration,
 };
 
 const STOP_EXAMPLES: &str = "Examples:
@@ -20,9 +20,9 @@ const STOP_EXAMPLES: &str = "Examples:
   photon vm stop web --patience 5m
   photon vm stop web --now";
 
-/// Which instance is meant.
+/// The instance to act on.
 #[derive(Debug, Args)]
-pub(super) struct Which {
+pub(super) struct TargetArgs {
     /// Instance name or ID.
     pub(super) instance: String,
     #[command(flatten)]
@@ -31,51 +31,51 @@ pub(super) struct Which {
 
 /// An instance and its shutdown options.
 #[derive(Debug, Args)]
-pub(super) struct WhichEnds {
+pub(super) struct ShutdownArgs {
     #[command(flatten)]
-    pub(super) which: Which,
+    pub(super) target: TargetArgs,
     /// Power off without a guest shutdown. Data not yet written to disk is lost.
     #[arg(long)]
     now: bool,
     /// Graceful shutdown timeout before a forced power-off. Default: 60s.
-    #[arg(long, value_name = "TIME", value_parser = span, conflicts_with = "now")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "now")]
     patience: Option<Duration>,
 }
 
 /// Power subcommands.
 #[derive(Debug, Subcommand)]
-pub(super) enum Order {
+pub(super) enum PowerCommand {
     /// Start a stopped instance.
-    Start(Which),
+    Start(TargetArgs),
     /// Shut down an instance gracefully, forcing it off after the timeout.
     #[command(after_help = STOP_EXAMPLES)]
-    Stop(WhichEnds),
+    Stop(ShutdownArgs),
     /// Shut down an instance as `stop` does, then start it.
-    Restart(WhichEnds),
+    Restart(ShutdownArgs),
     /// Pause an instance's vCPUs, keeping its memory. Continue with `resume`.
-    Pause(Which),
+    Pause(TargetArgs),
     /// Resume a paused instance.
-    Resume(Which),
+    Resume(TargetArgs),
 }
 
-impl WhichEnds {
-    /// As the API has it. `None`: what is usual.
-    pub(super) fn patience_s(&self) -> Option<u32> {
-        let given = self.patience.map(|patience| u32::try_from(patience.as_secs()).unwrap_or(u32::MAX));
-        if self.now { Some(0) } else { given }
+impl ShutdownArgs {
+    /// Returns the graceful shutdown timeout in seconds, or `None` for the server's default.
+    pub(super) fn shutdown_timeout_s(&self) -> Option<u32> {
+        let seconds = self.patience.map(|timeout| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX));
+        if self.now { Some(0) } else { seconds }
     }
 }
 
-impl Order {
-    fn which(&self) -> &Which {
+impl PowerCommand {
+    fn target(&self) -> &TargetArgs {
         match self {
-            Self::Start(which) | Self::Pause(which) | Self::Resume(which) => which,
-            Self::Stop(ends) | Self::Restart(ends) => &ends.which,
+            Self::Start(target) | Self::Pause(target) | Self::Resume(target) => target,
+            Self::Stop(shutdown) | Self::Restart(shutdown) => &shutdown.target,
         }
     }
 
-    /// What is so if it fails.
-    fn failure(&self) -> &'static str {
+    /// Returns the text that follows "instance NAME" in this command's error message.
+    fn failure_text(&self) -> &'static str {
         match self {
             Self::Start(_) | Self::Resume(_) => "does not run",
             Self::Stop(_) => "is not off",
@@ -85,35 +85,36 @@ impl Order {
     }
 }
 
-/// Gives an order, and waits until it is carried out.
-///
-/// # Errors
-/// The call's status, or why it is not done, under a sentence that says what is not so.
-pub(super) async fn run(order: Order, session: &Session) -> Result<()> {
-    let Which { instance: named, wait } = order.which();
-    let (project, instance, mut instances) = (session.project(), named.clone(), session.client.instances());
-    let begun = match &order {
-        Order::Start(_) => {
+/// Runs a power subcommand and waits for it to take effect.
+pub(super) async fn run(command: PowerCommand, session: &Session) -> Result<()> {
+    let TargetArgs { instance: name_or_id, wait } = command.target();
+    let project = session.project();
+    let instance = name_or_id.clone();
+    let mut instances = session.client.instances();
+    let response = match &command {
+        PowerCommand::Start(_) => {
             instances.start_instance(session.request(StartInstanceRequest { project, instance })).await
         }
-        Order::Pause(_) => {
+        PowerCommand::Pause(_) => {
             instances.pause_instance(session.request(PauseInstanceRequest { project, instance })).await
         }
-        Order::Resume(_) => {
+        PowerCommand::Resume(_) => {
             instances.resume_instance(session.request(ResumeInstanceRequest { project, instance })).await
         }
-        Order::Stop(ends) => {
-            let request = StopInstanceRequest { project, instance, patience_s: ends.patience_s() };
+        PowerCommand::Stop(shutdown) => {
+            let request =
+                StopInstanceRequest { project, instance, patience_s: shutdown.shutdown_timeout_s() };
             instances.stop_instance(session.request(request)).await
         }
-        Order::Restart(ends) => {
-            let request = RestartInstanceRequest { project, instance, patience_s: ends.patience_s() };
+        PowerCommand::Restart(shutdown) => {
+            let request =
+                RestartInstanceRequest { project, instance, patience_s: shutdown.shutdown_timeout_s() };
             instances.restart_instance(session.request(request)).await
         }
     };
-    let failed = || format!("instance {named} {}", order.failure());
-    let done = operation::until_done(answer(begun, failed)?, wait, session).await;
-    instance::print(done.with_context(failed)?, session).await
+    let error_context = || format!("instance {name_or_id} {}", command.failure_text());
+    let result = operation::wait_until_done(check_response(response, error_context)?, wait, session).await;
+    instance::print(result.with_context(error_context)?, session).await
 }
 
 #[cfg(test)]
@@ -123,18 +124,18 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
-        ends: WhichEnds,
+        shutdown: ShutdownArgs,
     }
 
     #[test]
-    fn guest_gets_the_time_that_was_typed() {
-        let patience_s = |words: &str| {
-            let typed = Typed::try_parse_from(["stop"].into_iter().chain(words.split(' ')));
-            typed.map(|typed| typed.ends.patience_s()).map_err(drop)
+    fn shutdown_timeout_follows_flags() {
+        let parse_timeout_s = |args: &str| {
+            let cli = TestCli::try_parse_from(["stop"].into_iter().chain(args.split(' ')));
+            cli.map(|cli| cli.shutdown.shutdown_timeout_s()).map_err(drop)
         };
-        for (words, expected) in [
+        for (args, expected) in [
             ("web", Ok(None)),
             ("web --now", Ok(Some(0))),
             ("web --patience 90s", Ok(Some(90))),
@@ -142,7 +143,7 @@ mod tests {
             ("web --now --patience 90s", Err(())),
             ("web --patience 90", Err(())),
         ] {
-            assert_eq!(patience_s(words), expected, "{words}");
+            assert_eq!(parse_timeout_s(args), expected, "{args}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `photon vm screen`: a local port for VNC clients, whose connections go through the API with the caller's token.
+//! `photon vm screen`: a local port for VNC clients, whose connections go through the API with the caller's
+//! token.
 
 use std::net::Ipv4Addr;
 
@@ -13,7 +14,7 @@ use tokio::{
 };
 use tonic::Streaming;
 
-use super::{Session, answer};
+use super::{Session, check_response};
 
 #[derive(Debug, Args)]
 pub(super) struct Screen {
@@ -27,16 +28,17 @@ pub(super) struct Screen {
     keep: bool,
 }
 
-pub(super) async fn run(wanted: Screen, session: &Session) -> Result<()> {
-    // A refusal comes now, and not inside the VNC client.
-    open(&wanted.instance, stream::empty(), session).await?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, wanted.port.unwrap_or(0)))
+pub(super) async fn run(args: Screen, session: &Session) -> Result<()> {
+    // Open the screen once now, so that errors are reported here instead of in the VNC client.
+    open(&args.instance, stream::empty(), session).await?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port.unwrap_or(0)))
         .await
         .context("the port cannot be opened")?;
-    remark(&format!("the screen of {} is at vnc://{}", wanted.instance, listener.local_addr()?));
+    remark(&format!("the screen of {} is at vnc://{}", args.instance, listener.local_addr()?));
     loop {
-        match relay(listener.accept().await?.0, &wanted.instance, session).await {
-            ended if !wanted.keep => return ended,
+        let (client, _) = listener.accept().await?;
+        match relay(client, &args.instance, session).await {
+            result if !args.keep => return result,
             Err(error) => remark(&error.to_string()),
             Ok(()) => {}
         }
@@ -50,9 +52,9 @@ async fn open(
 ) -> Result<Streaming<OpenConsoleResponse>> {
     let first =
         OpenConsoleRequest { project: session.project(), instance: instance.to_owned(), data: Vec::new() };
-    answer(session.client.consoles().open_screen(stream::iter([first]).chain(input)).await, || {
-        format!("the screen of {instance} cannot be opened")
-    })
+    let requests = stream::iter([first]).chain(input);
+    let response = session.client.consoles().open_screen(requests).await;
+    check_response(response, || format!("the screen of {instance} cannot be opened"))
 }
 
 async fn relay(client: TcpStream, instance: &str, session: &Session) -> Result<()> {
@@ -60,8 +62,9 @@ async fn relay(client: TcpStream, instance: &str, session: &Session) -> Result<(
     let (reader, mut writer) = client.into_split();
     let input = stream::unfold(reader, |mut reader| async move {
         let mut data = Vec::with_capacity(4 << 10);
-        (reader.read_buf(&mut data).await.ok()? > 0)
-            .then_some((OpenConsoleRequest { data, ..Default::default() }, reader))
+        let bytes_read = reader.read_buf(&mut data).await.ok()?;
+        let request = OpenConsoleRequest { data, ..Default::default() };
+        (bytes_read > 0).then_some((request, reader))
     });
     let mut output = open(instance, input, session).await?;
     while let Some(message) = output.message().await.context("the screen was closed")?

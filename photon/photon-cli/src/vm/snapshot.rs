@@ -1,11 +1,11 @@
-//! `photon vm snapshot`: what the disks of an instance were at some moment.
+//! `photon vm snapshot`: manages point-in-time snapshots of an instance's disks.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Subcommand;
 use photon_runtime::{
-    operator::{Alone, confirm, told},
+    operator::{NonInteractive, confirm, with_progress},
     output::Row,
 };
 use plasmavmc_proto::v1::{
@@ -18,20 +18,20 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use super::{
-    Session, Unserved, all, answer, called, instance,
+    NotApplied, Session, check_response, collect_pages, instance, name_or_id,
     names::Names,
     operation::{self, Wait},
-    parse::{self, Expected},
+    parse::{self, ExpectedVersion},
 };
-use crate::{dns::display::utc, outcome::report};
+use crate::{dns::display::format_utc, outcome::report};
 
-const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// What takes longer does not come about by waiting.
-const AT_MOST: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long to wait for a node to create or delete a snapshot.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Subcommands for snapshots.
 #[derive(Debug, Subcommand)]
-pub(super) enum SnapshotVerb {
+pub(super) enum SnapshotCommand {
     /// Snapshot all disks of an instance without stopping it.
     Create {
         /// Instance name or ID.
@@ -50,7 +50,8 @@ pub(super) enum SnapshotVerb {
         #[arg(default_value = "", hide_default_value = true)]
         instance: String,
     },
-    /// Revert all disks of an instance to a snapshot. The instance is stopped during the restore. Asks for confirmation on a terminal.
+    /// Revert all disks of an instance to a snapshot. The instance is stopped during the restore. Asks for
+    /// confirmation on a terminal.
     Restore {
         /// Snapshot name or ID.
         snapshot: String,
@@ -68,13 +69,13 @@ pub(super) enum SnapshotVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        expected: Expected,
+        expected: ExpectedVersion,
         #[command(flatten)]
         wait: Wait,
     },
 }
 
-/// A snapshot, as the API has it.
+/// Output row for a snapshot, with the API's field names.
 #[derive(Debug, Serialize)]
 struct SnapshotRow {
     id: String,
@@ -82,7 +83,7 @@ struct SnapshotRow {
     name: String,
     description: String,
     instance_id: String,
-    /// What the instance is called, for people.
+    /// The instance's name. Only shown in tables.
     #[serde(skip)]
     instance: String,
     volume_ids: Vec<String>,
@@ -96,7 +97,7 @@ impl SnapshotRow {
     fn new(snapshot: Snapshot, instances: &Names) -> Self {
         Self {
             state: snapshot.state().as_str_name().trim_start_matches("SNAPSHOT_STATE_"),
-            instance: instances.of(&snapshot.instance_id),
+            instance: instances.name_or_id(&snapshot.instance_id),
             id: snapshot.id,
             project_id: snapshot.project_id,
             name: snapshot.name,
@@ -115,23 +116,20 @@ impl Row for SnapshotRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             self.instance.clone(),
             self.state.to_ascii_lowercase(),
-            utc(self.created_unix_ms),
+            format_utc(self.created_unix_ms),
             self.error.clone(),
         ]
     }
 }
 
-/// Carries out a verb on snapshots.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: SnapshotVerb, session: &Session) -> Result<()> {
-    match verb {
-        SnapshotVerb::Create { instance, name, description, wait } => {
-            let name = name.unwrap_or_else(|| name_now(&instance));
+/// Runs a snapshot subcommand.
+pub(super) async fn run(command: SnapshotCommand, session: &Session) -> Result<()> {
+    match command {
+        SnapshotCommand::Create { instance, name, description, wait } => {
+            let name = name.unwrap_or_else(|| timestamped_name(&instance));
             create(
                 CreateSnapshotRequest { project: session.project(), instance, name, description },
                 &wait,
@@ -139,108 +137,113 @@ pub(super) async fn run(verb: SnapshotVerb, session: &Session) -> Result<()> {
             )
             .await
         }
-        SnapshotVerb::List { instance } => {
+        SnapshotCommand::List { instance } => {
             let names = instance::names(session).await?;
-            let snapshots = all_of(&instance, session).await?.into_iter();
+            let snapshots = list_snapshots(&instance, session).await?.into_iter();
             let rows: Vec<_> = snapshots.map(|snapshot| SnapshotRow::new(snapshot, &names)).collect();
             Ok(session.output.rows(&rows)?)
         }
-        SnapshotVerb::Restore { snapshot, yes, wait } => restore(&snapshot, yes, &wait, session).await,
-        SnapshotVerb::Delete { snapshot, yes, expected, wait } => {
-            confirm(&format!("This deletes snapshot {snapshot}."), yes, Alone::Done)?;
-            // By its id: another one may get its name meanwhile.
-            let (id, project) = (find(&snapshot, session).await?.id, session.project());
+        SnapshotCommand::Restore { snapshot, yes, wait } => restore(&snapshot, yes, &wait, session).await,
+        SnapshotCommand::Delete { snapshot, yes, expected, wait } => {
+            confirm(&format!("This deletes snapshot {snapshot}."), yes, NonInteractive::Done)?;
+            // Use the ID, because another snapshot could take over the name in the meantime.
+            let id = find(&snapshot, session).await?.id;
+            let project = session.project();
             let request =
                 DeleteSnapshotRequest { project, snapshot: id.clone(), expected_version: expected.version };
-            let deleted = session.client.snapshots().delete_snapshot(session.request(request)).await;
-            answer(deleted, || format!("snapshot {snapshot} was not deleted"))?;
+            let response = session.client.snapshots().delete_snapshot(session.request(request)).await;
+            check_response(response, || format!("snapshot {snapshot} was not deleted"))?;
             if !wait.no_wait {
-                until_settled(&id, session).await?;
+                wait_until_settled(&id, session).await?;
             }
             Ok(report(&format!("deleted {snapshot}"))?)
         }
     }
 }
 
-/// A name that tells when that was.
-fn name_now(instance: &str) -> String {
+/// Returns the default snapshot name: the instance name and the current time.
+fn timestamped_name(instance: &str) -> String {
     let now_unix_ms = OffsetDateTime::now_utc().unix_timestamp().saturating_mul(1_000);
-    format!("{}-{}", parse::stem(instance), utc(now_unix_ms).replace(' ', "-").replace(':', ""))
+    let timestamp = format_utc(now_unix_ms).replace(' ', "-").replace(':', "");
+    format!("{}-{timestamp}", parse::slugify(instance))
 }
 
 async fn create(request: CreateSnapshotRequest, wait: &Wait, session: &Session) -> Result<()> {
-    let failed = format!("no snapshot of instance {} was created", request.instance);
-    let created = session.client.snapshots().create_snapshot(session.request(request)).await;
-    let mut snapshot = answer(created, || failed.clone())?;
+    let error_context = format!("no snapshot of instance {} was created", request.instance);
+    let response = session.client.snapshots().create_snapshot(session.request(request)).await;
+    let mut snapshot = check_response(response, || error_context.clone())?;
     if !wait.no_wait {
-        let settled = until_settled(&snapshot.id, session).await?;
-        snapshot = settled.with_context(|| failed.clone())?;
+        let settled = wait_until_settled(&snapshot.id, session).await?;
+        snapshot = settled.with_context(|| error_context.clone())?;
         if snapshot.state() == SnapshotState::Failed {
-            return Err(anyhow!("{}", snapshot.error)).context(failed);
+            return Err(anyhow!("{}", snapshot.error)).context(error_context);
         }
     }
-    Ok(session.output.row(&SnapshotRow::new(snapshot, &instance::names(session).await?))?)
+    let instance_names = instance::names(session).await?;
+    Ok(session.output.row(&SnapshotRow::new(snapshot, &instance_names))?)
 }
 
-async fn restore(snapshot: &str, yes: bool, wait: &Wait, session: &Session) -> Result<()> {
-    let found = find(snapshot, session).await?;
-    let (instance, since) =
-        (instance::names(session).await?.of(&found.instance_id), utc(found.created_unix_ms));
-    let lost = format!(
-        "This takes the disks of instance {instance} back to {since} (UTC). What was written since then is lost."
+async fn restore(name_or_id: &str, yes: bool, wait: &Wait, session: &Session) -> Result<()> {
+    let snapshot = find(name_or_id, session).await?;
+    let instance = instance::names(session).await?.name_or_id(&snapshot.instance_id);
+    let created_at = format_utc(snapshot.created_unix_ms);
+    let warning = format!(
+        "This takes the disks of instance {instance} back to {created_at} (UTC). What was written since then is lost."
     );
-    confirm(&lost, yes, Alone::Done)?;
+    confirm(&warning, yes, NonInteractive::Done)?;
     let request = RestoreSnapshotRequest {
         project: session.project(),
-        instance: found.instance_id,
-        snapshot: found.id,
+        instance: snapshot.instance_id,
+        snapshot: snapshot.id,
     };
-    let begun = session.client.instances().restore_snapshot(session.request(request)).await;
-    let failed = || format!("instance {instance} was not restored to snapshot {snapshot}");
-    let restored = operation::until_done(answer(begun, failed)?, wait, session).await;
-    instance::print(restored.with_context(failed)?, session).await
+    let response = session.client.instances().restore_snapshot(session.request(request)).await;
+    let error_context = || format!("instance {instance} was not restored to snapshot {name_or_id}");
+    let result = operation::wait_until_done(check_response(response, error_context)?, wait, session).await;
+    instance::print(result.with_context(error_context)?, session).await
 }
 
 async fn find(snapshot: &str, session: &Session) -> Result<Snapshot> {
     let request = GetSnapshotRequest { project: session.project(), snapshot: snapshot.to_owned() };
-    let found = session.client.snapshots().get_snapshot(session.request(request)).await;
-    answer(found, || format!("snapshot {snapshot} cannot be shown"))
+    let response = session.client.snapshots().get_snapshot(session.request(request)).await;
+    check_response(response, || format!("snapshot {snapshot} cannot be shown"))
 }
 
-/// Waits until a machine has taken a snapshot, or has taken it away: then there is none.
-async fn until_settled(id: &str, session: &Session) -> Result<Option<Snapshot>> {
-    let words = || "waiting for the instance's node".to_owned();
-    let settled = timeout(AT_MOST, told(look(id, session), words)).await;
-    settled.unwrap_or_else(|_elapsed| {
-        let seconds = AT_MOST.as_secs();
-        Err(Unserved(format!(
+/// Waits until the node has finished creating or deleting a snapshot. Returns `None` if it was deleted.
+async fn wait_until_settled(id: &str, session: &Session) -> Result<Option<Snapshot>> {
+    let progress_message = || "waiting for the instance's node".to_owned();
+    let result =
+        timeout(WAIT_TIMEOUT, with_progress(poll_until_settled(id, session), progress_message)).await;
+    result.unwrap_or_else(|_elapsed| {
+        let seconds = WAIT_TIMEOUT.as_secs();
+        Err(NotApplied(format!(
             "the instance's node has not done it after {seconds} s; see photon vm machine list"
         ))
         .into())
     })
 }
 
-async fn look(id: &str, session: &Session) -> Result<Option<Snapshot>> {
+async fn poll_until_settled(id: &str, session: &Session) -> Result<Option<Snapshot>> {
     loop {
         let request = GetSnapshotRequest { project: session.project(), snapshot: id.to_owned() };
-        let found = match session.client.snapshots().get_snapshot(session.request(request)).await {
+        let snapshot = match session.client.snapshots().get_snapshot(session.request(request)).await {
             Err(status) if status.code() == Code::NotFound => return Ok(None),
-            found => answer(found, || "the snapshot's status is unknown".to_owned())?,
+            response => check_response(response, || "the snapshot's status is unknown".to_owned())?,
         };
-        if !matches!(found.state(), SnapshotState::Creating | SnapshotState::Deleting) {
-            return Ok(Some(found));
+        if !matches!(snapshot.state(), SnapshotState::Creating | SnapshotState::Deleting) {
+            return Ok(Some(snapshot));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The snapshots of an instance; all, if none is named.
-async fn all_of(instance: &str, session: &Session) -> Result<Vec<Snapshot>> {
-    all(async |page_token| {
-        let (project, instance) = (session.project(), instance.to_owned());
+/// Lists an instance's snapshots, or all snapshots if `instance` is empty.
+async fn list_snapshots(instance: &str, session: &Session) -> Result<Vec<Snapshot>> {
+    collect_pages(async |page_token| {
+        let project = session.project();
+        let instance = instance.to_owned();
         let request = ListSnapshotsRequest { project, instance, page_size: 0, page_token };
-        let listed = session.client.snapshots().list_snapshots(session.request(request)).await;
-        let page = answer(listed, || "the snapshots cannot be listed".to_owned())?;
+        let response = session.client.snapshots().list_snapshots(session.request(request)).await;
+        let page = check_response(response, || "the snapshots cannot be listed".to_owned())?;
         Ok((page.snapshots, page.next_page_token))
     })
     .await
@@ -251,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshot_that_failed_says_why() {
+    fn failed_snapshot_row_shows_error() {
         let snapshot = Snapshot {
             name: "before".to_owned(),
             instance_id: "i".to_owned(),
@@ -266,8 +269,8 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_without_a_name_is_called_after_its_moment() {
-        let name = name_now("web");
+    fn default_name_contains_timestamp() {
+        let name = timestamped_name("web");
         assert!(name.starts_with("web-20") && name.len() == "web-2026-12-23-190102".len(), "{name}");
     }
 }

@@ -1,4 +1,4 @@
-//! `photon vm ssh`: OpenSSH through a tunnel of the control API, and the key that it logs in with.
+//! `photon vm ssh`: runs OpenSSH through a control API tunnel and manages the default login key.
 
 use std::{
     env, fs,
@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use futures::stream;
 use photon_runtime::{
-    operator::{Contexts, told},
+    operator::{Contexts, with_progress},
     output::remark,
 };
 use prismnet_proto::v1::GetDefaultsRequest;
@@ -25,12 +25,12 @@ use crate::{connect::PrismNet, failure::Misuse, net::tunnel::Connect};
 
 const KEY_FILE: &str = "id_ed25519";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// ssh hands this to a shell, so the values come by the environment.
-const PROXY: &str =
+/// ssh runs this command in a shell, so the values are passed as environment variables.
+const PROXY_COMMAND: &str =
     r#"ProxyCommand="$TUNNEL_PROGRAM" net connect --project "$TUNNEL_PROJECT" "$TUNNEL_PORT" %p"#;
 const NO_OPENSSH: &str = "OpenSSH cannot be started; install its client, such as the package openssh-client";
 
-/// Who logs in where.
+/// Arguments of `photon vm ssh`.
 #[derive(Debug, Args)]
 pub(super) struct Login {
     /// Instance name or ID. Default user: the one created by cloud-init, or root.
@@ -47,42 +47,42 @@ pub(super) struct Login {
     arguments: Vec<String>,
 }
 
-/// The folder beside the contexts with the key and the known hosts.
-fn folder() -> Result<PathBuf> {
-    let folder = Contexts::path()?.with_file_name("ssh");
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    made.with_context(|| format!("{} cannot be created", folder.display()))?;
-    Ok(folder)
+/// Returns the directory for the key and `known_hosts`, next to the contexts file. Creates it if needed.
+fn ssh_dir() -> Result<PathBuf> {
+    let dir = Contexts::path()?.with_file_name("ssh");
+    let result = fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
+    result.with_context(|| format!("{} cannot be created", dir.display()))?;
+    Ok(dir)
 }
 
-/// The public key for a launch that names none, if the cloud has default networks.
+/// Returns the public key for a launch without `--key`, if the cloud has default networks.
 pub(super) async fn default_key(networks: &PrismNet) -> Option<String> {
     let defaults = networks.hosts().get_defaults(networks.request(GetDefaultsRequest {})).await;
-    let key = defaults.ok()?.into_inner().default_networks.then(public_key)?;
+    let has_default_networks = defaults.ok()?.into_inner().default_networks;
+    let key = has_default_networks.then(public_key)?;
     key.inspect_err(|error| remark(&format!("the instance gets no key for `photon vm ssh`: {error:#}"))).ok()
 }
 
-/// Generates the key at its first use.
+/// Returns the default public key, generating the key pair on first use.
 fn public_key() -> Result<String> {
-    let folder = folder()?;
-    // Launches may run side by side.
-    let lock = fs::File::open(&folder)?;
+    let dir = ssh_dir()?;
+    // Lock the directory, because launches may run concurrently.
+    let lock = fs::File::open(&dir)?;
     lock.lock()?;
-    let private = folder.join(KEY_FILE);
-    if !private.exists() {
+    let private_path = dir.join(KEY_FILE);
+    if !private_path.exists() {
         let mut keygen = Command::new("ssh-keygen");
-        let made = keygen
+        let output = keygen
             .args(["-q", "-t", "ed25519", "-N", "", "-C", "photon", "-f"])
-            .arg(&private)
+            .arg(&private_path)
             .output()
             .context(NO_OPENSSH)?;
-        ensure!(made.status.success(), "ssh-keygen: {}", String::from_utf8_lossy(&made.stderr).trim());
+        ensure!(output.status.success(), "ssh-keygen: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
-    let public = private.with_extension("pub");
-    Ok(fs::read_to_string(&public)
-        .with_context(|| format!("{} cannot be read", public.display()))?
-        .trim()
-        .to_owned())
+    let public_path = private_path.with_extension("pub");
+    let key = fs::read_to_string(&public_path)
+        .with_context(|| format!("{} cannot be read", public_path.display()))?;
+    Ok(key.trim().to_owned())
 }
 
 /// Replaces this process with ssh.
@@ -103,35 +103,37 @@ pub(super) async fn run(
     };
     let target = Connect { port: interface.port_id.clone(), number: login.port };
     let deadline = Instant::now() + Duration::from_secs(login.wait_s.into());
-    let listening = async {
+    let wait_for_sshd = async {
         loop {
             match target.open(networks, &instance.project_id, stream::empty()).await {
                 Err(status) if status.code() == Code::Unavailable && Instant::now() < deadline => {
                     sleep(RETRY_INTERVAL).await
                 }
-                opened => return opened.map(drop),
+                result => return result.map(drop),
             }
         }
     };
-    let reached = told(listening, || format!("waiting for the SSH server of {name}")).await;
-    reached.with_context(|| format!("instance {name} cannot be reached"))?;
+    let result = with_progress(wait_for_sshd, || format!("waiting for the SSH server of {name}")).await;
+    result.with_context(|| format!("instance {name} cannot be reached"))?;
 
-    let (folder, program) = (folder()?, env::current_exe()?);
+    let dir = ssh_dir()?;
+    let program = env::current_exe()?;
     let ssh = |user: &str| {
         let mut ssh = Command::new("ssh");
         ssh.env("TUNNEL_PROGRAM", &program)
             .env("TUNNEL_PROJECT", &instance.project_id)
             .env("TUNNEL_PORT", &target.port);
         ssh.envs(context.map(|name| ("PHOTON_CONTEXT", name)));
-        // Names and addresses are used again, ids never. The tunnel itself is authenticated by TLS.
+        // Host keys are stored by instance ID, because names and addresses get reused. TLS authenticates the
+        // tunnel itself.
         let mut options = vec![
-            PROXY.to_owned(),
+            PROXY_COMMAND.to_owned(),
             "StrictHostKeyChecking=accept-new".to_owned(),
             "LogLevel=ERROR".to_owned(),
         ];
-        options.push(format!("UserKnownHostsFile={}", option_path(&folder.join("known_hosts"))));
-        // With one IdentityFile, ssh no longer tries the usual ones.
-        options.push(format!("IdentityFile={}", option_path(&folder.join(KEY_FILE))));
+        options.push(format!("UserKnownHostsFile={}", quote_option_path(&dir.join("known_hosts"))));
+        // Setting IdentityFile disables ssh's default key files, so list those too.
+        options.push(format!("IdentityFile={}", quote_option_path(&dir.join(KEY_FILE))));
         options.extend(["ed25519", "ecdsa", "rsa"].map(|kind| format!("IdentityFile=~/.ssh/id_{kind}")));
         ssh.args(options.iter().flat_map(|option| ["-o", option]));
         ssh.args(["-p", &login.port.to_string(), "-l", user, &format!("photon-{}", instance.id)]);
@@ -141,22 +143,23 @@ pub(super) async fn run(
     Err(ssh(&user).args(&login.arguments).exec()).context(NO_OPENSSH)
 }
 
-/// A path as the value of an option of ssh.
-fn option_path(path: &Path) -> String {
+/// Quotes and escapes a path for use as an ssh option value.
+fn quote_option_path(path: &Path) -> String {
     format!("\"{}\"", path.to_string_lossy().replace('\\', r"\\").replace('"', "\\\"").replace('%', "%%"))
 }
 
-/// Asks the guest: cloud-init answers a login of root with the name of the user that it has made.
-fn default_user(mut as_root: Command) -> Result<String> {
-    as_root
+/// Detects the guest's default user. cloud-init rejects a root login with a message that names the user it
+/// created.
+fn default_user(mut root_login: Command) -> Result<String> {
+    root_login
         .args(["-o", "BatchMode=yes", "true"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
-    let mut probe = as_root.spawn().context(NO_OPENSSH)?;
+    let mut probe = root_login.spawn().context(NO_OPENSSH)?;
     let lines = BufReader::new(probe.stdout.take().context("ssh has no output")?).lines();
     let user = lines.map_while(Result::ok).find_map(|line| suggested_user(&line));
-    // It would sleep for ten seconds.
+    // cloud-init's command sleeps for ten seconds after printing the message.
     probe.kill()?;
     probe.wait()?;
     Ok(user.unwrap_or_else(|| "root".to_owned()))
@@ -174,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_plain_name_is_taken_from_the_guest() {
+    fn suggested_user_accepts_only_safe_names() {
         let line = |user: &str| format!(r#"Please login as the user "{user}" rather than the user "root"."#);
         assert_eq!(suggested_user(&line("cloud-user")).unwrap(), "cloud-user");
         assert_eq!(suggested_user(&line("$(id)")), None);

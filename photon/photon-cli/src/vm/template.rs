@@ -1,11 +1,11 @@
-//! `photon vm template`: guests that have booted, from which new instances go on in a moment.
+//! `photon vm template`: manages pre-booted guests that new instances resume from.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
 use photon_runtime::{
-    operator::{Alone, confirm, told},
+    operator::{NonInteractive, confirm, with_progress},
     output::Row,
 };
 use plasmavmc_proto::v1::{
@@ -16,20 +16,20 @@ use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Session, Unserved, all, answer, called,
+    NotApplied, Session, check_response, collect_pages, name_or_id,
     names::Names,
     operation::Wait,
-    parse::{self, Expected, MIB, shown},
+    parse::{self, ExpectedVersion, MIB, format_size},
 };
 use crate::{image, outcome::report};
 
-const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// Where processors are emulated, large systems take minutes to boot.
-const AT_MOST: Duration = Duration::from_secs(1_800);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Large guests take minutes to boot under CPU emulation.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Subcommands for templates.
 #[derive(Debug, Subcommand)]
-pub(super) enum TemplateVerb {
+pub(super) enum TemplateCommand {
     /// Boot an image once and save its memory state. New instances resume from it.
     Create(Create),
     /// List templates.
@@ -42,7 +42,7 @@ pub(super) enum TemplateVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        expected: Expected,
+        expected: ExpectedVersion,
     },
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Create {
     wait: Wait,
 }
 
-/// What a machine has of a template, as the API has it.
+/// Output row for one node's copy of a template, with the API's field names.
 #[derive(Debug, Serialize)]
 struct CopyRow {
     machine: String,
@@ -77,7 +77,7 @@ struct CopyRow {
     error: String,
 }
 
-/// A template, as the API has it.
+/// Output row for a template, with the API's field names.
 #[derive(Debug, Serialize)]
 struct TemplateRow {
     id: String,
@@ -85,7 +85,7 @@ struct TemplateRow {
     name: String,
     description: String,
     image_id: String,
-    /// What the image is called, for people.
+    /// The image's name. Only shown in tables.
     #[serde(skip)]
     image: String,
     cpus: u32,
@@ -106,7 +106,7 @@ impl From<TemplateCopy> for CopyRow {
 impl TemplateRow {
     fn new(template: Template, images: &Names) -> Self {
         Self {
-            image: images.of(&template.image_id),
+            image: images.name_or_id(&template.image_id),
             id: template.id,
             project_id: template.project_id,
             name: template.name,
@@ -121,15 +121,15 @@ impl TemplateRow {
         }
     }
 
-    /// The machines that are so far with it.
-    fn machines(&self, state: &str) -> String {
-        let machines = self.copies.iter().filter(|copy| copy.state == state);
-        machines.map(|copy| copy.machine.as_str()).collect::<Vec<_>>().join(", ")
+    /// Returns a comma-separated list of the nodes whose copy is in `state`.
+    fn nodes_in_state(&self, state: &str) -> String {
+        let copies = self.copies.iter().filter(|copy| copy.state == state);
+        copies.map(|copy| copy.machine.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    fn why(&self) -> String {
-        let failed = self.copies.iter().filter(|copy| !copy.error.is_empty());
-        failed.map(|copy| format!("{}: {}", copy.machine, copy.error)).collect::<Vec<_>>().join("; ")
+    fn copy_errors(&self) -> String {
+        let failed_copies = self.copies.iter().filter(|copy| !copy.error.is_empty());
+        failed_copies.map(|copy| format!("{}: {}", copy.machine, copy.error)).collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -139,42 +139,43 @@ impl Row for TemplateRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             self.image.clone(),
             self.cpus.to_string(),
-            shown(u64::from(self.memory_mib) * MIB),
-            self.machines("READY"),
-            self.machines("CREATING"),
-            self.why(),
+            format_size(u64::from(self.memory_mib) * MIB),
+            self.nodes_in_state("READY"),
+            self.nodes_in_state("CREATING"),
+            self.copy_errors(),
         ]
     }
 }
 
-/// Carries out a verb on templates.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: TemplateVerb, session: &Session) -> Result<()> {
-    match verb {
-        TemplateVerb::Create(wanted) => create(wanted, session).await,
-        TemplateVerb::List => {
+/// Runs a template subcommand.
+pub(super) async fn run(command: TemplateCommand, session: &Session) -> Result<()> {
+    match command {
+        TemplateCommand::Create(args) => create(args, session).await,
+        TemplateCommand::List => {
             let images = image::names(session).await?;
-            let rows = all_of(session).await?.into_iter().map(|template| TemplateRow::new(template, &images));
+            let rows = list_templates(session)
+                .await?
+                .into_iter()
+                .map(|template| TemplateRow::new(template, &images));
             Ok(session.output.rows(&rows.collect::<Vec<_>>())?)
         }
-        TemplateVerb::Delete { template, yes, expected } => {
-            confirm(&format!("This deletes template {template}."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), expected.version);
+        TemplateCommand::Delete { template, yes, expected } => {
+            confirm(&format!("This deletes template {template}."), yes, NonInteractive::Done)?;
+            let project = session.project();
+            let expected_version = expected.version;
             let request = DeleteTemplateRequest { project, template: template.clone(), expected_version };
-            let deleted = session.client.templates().delete_template(session.request(request)).await;
-            answer(deleted, || format!("template {template} was not deleted"))?;
+            let response = session.client.templates().delete_template(session.request(request)).await;
+            check_response(response, || format!("template {template} was not deleted"))?;
             Ok(report(&format!("deleted {template}"))?)
         }
     }
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { name, image, cpus, memory, ready, description, wait } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { name, image, cpus, memory, ready, description, wait } = args;
     let request = CreateTemplateRequest {
         project: session.project(),
         name: name.clone(),
@@ -184,49 +185,51 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         memory_mib: memory.unwrap_or_default(),
         ready_text: ready,
     };
-    let created = session.client.templates().create_template(session.request(request)).await;
-    let mut template = answer(created, || format!("template {name} was not created"))?;
+    let response = session.client.templates().create_template(session.request(request)).await;
+    let mut template = check_response(response, || format!("template {name} was not created"))?;
     if !wait.no_wait {
-        let settled = until_settled(&template.id, session).await;
-        template = settled.with_context(|| {
+        let result = wait_until_ready(&template.id, session).await;
+        template = result.with_context(|| {
             let delete = session.command(&["template", "delete", &name]);
             format!("template {name} was created, but cannot be used; to delete it: {delete}")
         })?;
     }
-    Ok(session.output.row(&TemplateRow::new(template, &image::names(session).await?))?)
+    let image_names = image::names(session).await?;
+    Ok(session.output.row(&TemplateRow::new(template, &image_names))?)
 }
 
-/// Waits until a machine has booted a template.
-async fn until_settled(id: &str, session: &Session) -> Result<Template> {
-    let words = || "waiting for its guest to be ready".to_owned();
-    let settled = timeout(AT_MOST, told(look(id, session), words)).await;
-    settled.unwrap_or_else(|_elapsed| {
-        let next = session.command(&["template", "list"]);
-        let seconds = AT_MOST.as_secs();
-        Err(Unserved(format!("it is still booting after {seconds} s; to see its status: {next}")).into())
+/// Waits until one node has booted the template.
+async fn wait_until_ready(id: &str, session: &Session) -> Result<Template> {
+    let progress_message = || "waiting for its guest to be ready".to_owned();
+    let result = timeout(BOOT_TIMEOUT, with_progress(poll_until_ready(id, session), progress_message)).await;
+    result.unwrap_or_else(|_elapsed| {
+        let list_command = session.command(&["template", "list"]);
+        let seconds = BOOT_TIMEOUT.as_secs();
+        Err(NotApplied(format!("it is still booting after {seconds} s; to see its status: {list_command}"))
+            .into())
     })
 }
 
-async fn look(id: &str, session: &Session) -> Result<Template> {
+async fn poll_until_ready(id: &str, session: &Session) -> Result<Template> {
     loop {
         let request = GetTemplateRequest { project: session.project(), template: id.to_owned() };
-        let found = session.client.templates().get_template(session.request(request)).await;
-        let found = answer(found, || "the template's status is unknown".to_owned())?;
-        if found.copies.iter().any(|copy| copy.state() == TemplateState::Ready) {
-            return Ok(found);
+        let response = session.client.templates().get_template(session.request(request)).await;
+        let template = check_response(response, || "the template's status is unknown".to_owned())?;
+        if template.copies.iter().any(|copy| copy.state() == TemplateState::Ready) {
+            return Ok(template);
         }
-        if let Some(failed) = found.copies.iter().find(|copy| copy.state() == TemplateState::Failed) {
-            return Err(anyhow!("{}", failed.error));
+        if let Some(failed_copy) = template.copies.iter().find(|copy| copy.state() == TemplateState::Failed) {
+            return Err(anyhow!("{}", failed_copy.error));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn all_of(session: &Session) -> Result<Vec<Template>> {
-    all(async |page_token| {
+async fn list_templates(session: &Session) -> Result<Vec<Template>> {
+    collect_pages(async |page_token| {
         let request = ListTemplatesRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.templates().list_templates(session.request(request)).await;
-        let page = answer(listed, || "the templates cannot be listed".to_owned())?;
+        let response = session.client.templates().list_templates(session.request(request)).await;
+        let page = check_response(response, || "the templates cannot be listed".to_owned())?;
         Ok((page.templates, page.next_page_token))
     })
     .await
@@ -237,9 +240,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn template_says_which_machines_have_it() {
-        let copy = |machine: &str, state: TemplateState, error: &str| TemplateCopy {
-            machine: machine.to_owned(),
+    fn template_row_groups_nodes_by_state() {
+        let copy = |node: &str, state: TemplateState, error: &str| TemplateCopy {
+            machine: node.to_owned(),
             state: state.into(),
             error: error.to_owned(),
         };
@@ -251,13 +254,13 @@ mod tests {
             copies: vec![
                 copy("host-1", TemplateState::Ready, ""),
                 copy("host-2", TemplateState::Creating, ""),
-                copy("host-3", TemplateState::Failed, "there is no room"),
+                copy("host-3", TemplateState::Failed, "disk full"),
             ],
             ..Template::default()
         };
         let images = [("d".to_owned(), "debian".to_owned())].into_iter().collect();
         let row = TemplateRow::new(template, &images);
-        let expected = ["web", "debian", "1", "512 MiB", "host-1", "host-2", "host-3: there is no room"];
+        let expected = ["web", "debian", "1", "512 MiB", "host-1", "host-2", "host-3: disk full"];
         assert_eq!(row.cells(), expected);
         assert_eq!(serde_json::to_value(&row).unwrap()["copies"][2]["state"], "FAILED");
     }

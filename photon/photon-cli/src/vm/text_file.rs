@@ -1,7 +1,7 @@
-//! Keys and user data as editors and shells of other systems save them.
+//! Normalizes key and user data files saved with a byte order mark, as UTF-16 or with CRLF line endings.
 
-/// How user data begins that cloud-init, cloudbase-init or Ignition understand.
-const KNOWN_STARTS: [&str; 10] = [
+/// Prefixes of the user data formats that cloud-init, cloudbase-init or Ignition recognize.
+const KNOWN_PREFIXES: [&str; 10] = [
     "#cloud-",
     "#!",
     "#include",
@@ -14,7 +14,7 @@ const KNOWN_STARTS: [&str; 10] = [
     "{",
 ];
 
-/// The text in UTF-8 without a byte order mark; `None`: it is binary.
+/// Decodes UTF-8 or UTF-16 text and strips the byte order mark. Returns `None` for binary data.
 pub(super) fn decode(data: &[u8]) -> Option<String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         char::decode_utf16(rest.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
@@ -26,17 +26,21 @@ pub(super) fn decode(data: &[u8]) -> Option<String> {
     }
 }
 
-/// User data as guests need it, and whether they will know what it is.
-pub(super) fn user_data(data: Vec<u8>) -> (Vec<u8>, bool) {
+/// Converts user data to UTF-8, with LF line endings for scripts. Also returns whether its format is
+/// recognized.
+pub(super) fn normalize_user_data(data: Vec<u8>) -> (Vec<u8>, bool) {
     let Some(mut text) = decode(&data) else {
         let is_known = data.starts_with(b"\x1f\x8b") || data.starts_with(b"#!");
         return (data, is_known);
     };
-    if text.split_once('\n').is_some_and(|(first, _)| first.starts_with("#!") && first.ends_with('\r')) {
+    if text
+        .split_once('\n')
+        .is_some_and(|(first_line, _)| first_line.starts_with("#!") && first_line.ends_with('\r'))
+    {
         text = text.replace("\r\n", "\n");
     }
     let start = text.trim_start().to_ascii_lowercase();
-    (text.into_bytes(), KNOWN_STARTS.iter().any(|known| start.starts_with(known)))
+    (text.into_bytes(), KNOWN_PREFIXES.iter().any(|prefix| start.starts_with(prefix)))
 }
 
 #[cfg(test)]
@@ -44,13 +48,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn user_data_from_windows_is_converted_and_unknown_data_is_noticed() {
-        let saved = "\u{feff}#!/bin/sh\r\necho é\r\n";
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(bytes).collect();
-        for data in [saved.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-            assert_eq!(user_data(data), ("#!/bin/sh\necho é\n".into(), true));
+    fn user_data_is_normalized_and_unknown_format_detected() {
+        let script = "\u{feff}#!/bin/sh\r\necho é\r\n";
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| script.encode_utf16().flat_map(bytes).collect();
+        for data in [script.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(normalize_user_data(data), ("#!/bin/sh\necho é\n".into(), true));
         }
-        assert_eq!(user_data("packages: [a]".into()), ("packages: [a]".into(), false));
-        assert_eq!(user_data(vec![0x1f, 0x8b, 0xff]), (vec![0x1f, 0x8b, 0xff], true));
+        assert_eq!(normalize_user_data("packages: [a]".into()), ("packages: [a]".into(), false));
+        assert_eq!(normalize_user_data(vec![0x1f, 0x8b, 0xff]), (vec![0x1f, 0x8b, 0xff], true));
     }
 }

@@ -1,4 +1,4 @@
-//! Follows the long calls that read disks, and shows their progress.
+//! Waits for streaming disk transfers and shows their progress.
 
 use std::{fs::File, os::unix::fs::FileExt as _, path::Path};
 
@@ -7,18 +7,22 @@ use photon_runtime::WholeFile;
 use plasmavmc_proto::v1::{ExportVolumeRequest, MoveVolumeRequest, TransferUpdate};
 use tonic::{Response, Status, Streaming};
 
-use super::{Session, answer, convert};
+use super::{Session, check_response, convert};
 use crate::{failure::Misuse, outcome::report, storage::Progress};
 
-/// Waits for the end of a transfer, and returns the id of its result. Data goes to `file`.
-pub(crate) async fn follow(
-    begun: Result<Response<Streaming<TransferUpdate>>, Status>,
+/// Waits for a transfer to finish and returns the ID of its result. Writes received data to `file`, if given.
+pub(crate) async fn wait_for_transfer(
+    response: Result<Response<Streaming<TransferUpdate>>, Status>,
     file: Option<&File>,
-    failed: String,
+    error_context: String,
 ) -> Result<String> {
-    let (mut updates, progress, mut length) = (answer(begun, || failed.clone())?, Progress::new(Some(0)), 0);
-    let listen = async {
-        while let Some(update) = updates.message().await.map_err(|status| convert::WORDS.explain(status))? {
+    let mut updates = check_response(response, || error_context.clone())?;
+    let progress = Progress::new(Some(0));
+    let mut length = 0;
+    let receive = async {
+        while let Some(update) =
+            updates.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+        {
             if !update.result_id.is_empty() {
                 file.map_or(Ok(()), |file| file.set_len(length))?;
                 return Ok(update.result_id);
@@ -29,38 +33,33 @@ pub(crate) async fn follow(
         }
         bail!("the server has ended the transfer early")
     };
-    progress.shown(listen).await.context(failed)
+    progress.display_during(receive).await.context(error_context)
 }
 
-/// Writes a volume to a sparse file, which appears when it is whole.
+/// Exports a volume to a sparse file, which appears at `path` only once it is complete.
 pub(super) async fn export(volume: String, path: &Path, session: &Session) -> Result<()> {
-    let shown = path.display();
-    ensure!(!path.try_exists()?, Misuse(format!("{shown} exists already")));
-    let is_raw = path.extension().is_none_or(|found| {
-        !["qcow2", "vmdk", "vhd", "vhdx", "vdi"].iter().any(|other| found.eq_ignore_ascii_case(other))
+    let display_path = path.display();
+    ensure!(!path.try_exists()?, Misuse(format!("{display_path} exists already")));
+    let is_raw = path.extension().is_none_or(|extension| {
+        !["qcow2", "vmdk", "vhd", "vhdx", "vdi"].iter().any(|format| extension.eq_ignore_ascii_case(format))
     });
     ensure!(
         is_raw,
         Misuse("disks are exported raw; name the file so, and convert it with `qemu-img convert`".to_owned())
     );
-    let whole = WholeFile::create(path).with_context(|| format!("{shown} cannot be written"))?;
-    let begun = session
+    let output = WholeFile::create(path).with_context(|| format!("{display_path} cannot be written"))?;
+    let response = session
         .client
         .transfers()
         .export_volume(ExportVolumeRequest { project: session.project(), volume })
         .await;
-    follow(begun, Some(&whole.file()?), format!("{shown} was not written")).await?;
-    whole.finish()?;
-    Ok(report(&format!("wrote {shown}"))?)
+    wait_for_transfer(response, Some(&output.file()?), format!("{display_path} was not written")).await?;
+    output.finish()?;
+    Ok(report(&format!("wrote {display_path}"))?)
 }
 
-pub(super) async fn move_volume(volume: &str, machine: String, session: &Session) -> Result<()> {
-    let request = MoveVolumeRequest { project: session.project(), volume: volume.to_owned(), machine };
-    follow(
-        session.client.transfers().move_volume(request).await,
-        None,
-        format!("volume {volume} was not moved"),
-    )
-    .await
-    .map(drop)
+pub(super) async fn move_volume(volume: &str, node: String, session: &Session) -> Result<()> {
+    let request = MoveVolumeRequest { project: session.project(), volume: volume.to_owned(), machine: node };
+    let response = session.client.transfers().move_volume(request).await;
+    wait_for_transfer(response, None, format!("volume {volume} was not moved")).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! `photon vm volume`: disks that instances have, or could have.
+//! `photon vm volume`: manages disks that can be attached to instances.
 
 mod row;
 
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use photon_runtime::operator::{Alone, confirm};
+use photon_runtime::operator::{NonInteractive, confirm};
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest, DetachVolumeRequest, GetVolumeRequest,
     ListVolumesRequest, UpdateVolumeRequest, Volume,
@@ -14,17 +14,17 @@ use plasmavmc_proto::v1::{
 
 use self::row::VolumeRow;
 use super::{
-    Session, all, answer, details, instance,
+    Session, check_response, collect_pages, details, instance,
     names::Names,
     operation::{self, Wait},
-    parse::{self, Expected},
+    parse::{self, ExpectedVersion},
     transfer,
 };
 use crate::{image, outcome::report};
 
 /// Subcommands for volumes.
 #[derive(Debug, Subcommand)]
-pub(super) enum VolumeVerb {
+pub(super) enum VolumeCommand {
     /// Create a volume, empty or from an image.
     Create(Create),
     /// List volumes.
@@ -80,7 +80,7 @@ pub(super) enum VolumeVerb {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        expected: Expected,
+        expected: ExpectedVersion,
     },
 }
 
@@ -103,48 +103,54 @@ pub(super) struct Create {
     description: String,
 }
 
-/// Carries out a verb on volumes.
-///
-/// # Errors
-/// The call's status, under a sentence that says what did not happen.
-pub(super) async fn run(verb: VolumeVerb, session: &Session) -> Result<()> {
-    match verb {
-        VolumeVerb::Create(wanted) => create(wanted, session).await,
-        VolumeVerb::List => Ok(session.output.rows(&rows(all_of(session).await?, session).await?)?),
-        VolumeVerb::Show { volume } => {
-            let found = rows(vec![find(&volume, session).await?], session).await?;
-            found.iter().try_for_each(|row| details::print(row, &row.facts(), session.output))
+/// Runs a volume subcommand.
+pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()> {
+    match command {
+        VolumeCommand::Create(args) => create(args, session).await,
+        VolumeCommand::List => {
+            let volumes = list_volumes(session).await?;
+            let volume_rows = rows(volumes, session).await?;
+            Ok(session.output.rows(&volume_rows)?)
         }
-        VolumeVerb::Grow { volume, size } => {
+        VolumeCommand::Show { volume } => {
+            let volume_rows = rows(vec![find(&volume, session).await?], session).await?;
+            volume_rows.iter().try_for_each(|row| details::print(row, &row.details(), session.output))
+        }
+        VolumeCommand::Grow { volume, size } => {
             let request = UpdateVolumeRequest {
                 project: session.project(),
                 volume: volume.clone(),
                 size_bytes: Some(size),
                 ..UpdateVolumeRequest::default()
             };
-            let grown = session.client.volumes().update_volume(session.request(request)).await;
-            print(answer(grown, || format!("volume {volume} was not resized"))?, session).await
+            let response = session.client.volumes().update_volume(session.request(request)).await;
+            print(check_response(response, || format!("volume {volume} was not resized"))?, session).await
         }
-        VolumeVerb::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
-        VolumeVerb::Detach { volume, wait } => detach(&volume, &wait, session).await,
-        VolumeVerb::Export { volume, file } => transfer::export(volume, &file, session).await,
-        VolumeVerb::Move { volume, machine } => {
+        VolumeCommand::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
+        VolumeCommand::Detach { volume, wait } => detach(&volume, &wait, session).await,
+        VolumeCommand::Export { volume, file } => transfer::export(volume, &file, session).await,
+        VolumeCommand::Move { volume, machine } => {
             transfer::move_volume(&volume, machine.unwrap_or_default(), session).await?;
             print(find(&volume, session).await?, session).await
         }
-        VolumeVerb::Delete { volume, yes, expected } => {
-            confirm(&format!("This deletes volume {volume} with all that is on it."), yes, Alone::Done)?;
-            let (project, expected_version) = (session.project(), expected.version);
+        VolumeCommand::Delete { volume, yes, expected } => {
+            confirm(
+                &format!("This deletes volume {volume} with all that is on it."),
+                yes,
+                NonInteractive::Done,
+            )?;
+            let project = session.project();
+            let expected_version = expected.version;
             let request = DeleteVolumeRequest { project, volume: volume.clone(), expected_version };
-            let deleted = session.client.volumes().delete_volume(session.request(request)).await;
-            answer(deleted, || format!("volume {volume} was not deleted"))?;
+            let response = session.client.volumes().delete_volume(session.request(request)).await;
+            check_response(response, || format!("volume {volume} was not deleted"))?;
             Ok(report(&format!("deleted {volume}"))?)
         }
     }
 }
 
-async fn create(wanted: Create, session: &Session) -> Result<()> {
-    let Create { name, size, image, tags, description } = wanted;
+async fn create(args: Create, session: &Session) -> Result<()> {
+    let Create { name, size, image, tags, description } = args;
     let request = CreateVolumeRequest {
         project: session.project(),
         name: name.clone(),
@@ -154,74 +160,75 @@ async fn create(wanted: Create, session: &Session) -> Result<()> {
         tags: parse::tags(tags),
         ..Default::default()
     };
-    let created = session.client.volumes().create_volume(session.request(request)).await;
-    print(answer(created, || format!("volume {name} was not created"))?, session).await
+    let response = session.client.volumes().create_volume(session.request(request)).await;
+    print(check_response(response, || format!("volume {name} was not created"))?, session).await
 }
 
 async fn attach(volume: String, instance: String, wait: &Wait, session: &Session) -> Result<()> {
-    let failed = format!("instance {instance} did not get volume {volume}");
+    let error_context = format!("instance {instance} did not get volume {volume}");
     let request = AttachVolumeRequest {
         project: session.project(),
         instance,
         volume: volume.clone(),
         device: String::new(),
     };
-    let begun = session.client.instances().attach_volume(session.request(request)).await;
-    let begun = answer(begun, || failed.clone())?;
-    operation::until_done(begun, wait, session).await.context(failed)?;
+    let response = session.client.instances().attach_volume(session.request(request)).await;
+    let pending = check_response(response, || error_context.clone())?;
+    operation::wait_until_done(pending, wait, session).await.context(error_context)?;
     print(find(&volume, session).await?, session).await
 }
 
-async fn detach(volume: &str, wait: &Wait, session: &Session) -> Result<()> {
-    let found = find(volume, session).await?;
-    if found.instance_id.is_empty() {
-        // That is how it was to be.
-        return print(found, session).await;
+async fn detach(name_or_id: &str, wait: &Wait, session: &Session) -> Result<()> {
+    let volume = find(name_or_id, session).await?;
+    if volume.instance_id.is_empty() {
+        // Already detached.
+        return print(volume, session).await;
     }
-    let (project, instance) = (session.project(), found.instance_id);
-    let request = DetachVolumeRequest { project, instance, volume: found.id };
-    let begun = session.client.instances().detach_volume(session.request(request)).await;
-    let failed = || format!("volume {volume} was not detached");
-    operation::until_done(answer(begun, failed)?, wait, session).await.with_context(failed)?;
-    print(find(volume, session).await?, session).await
+    let project = session.project();
+    let instance = volume.instance_id;
+    let request = DetachVolumeRequest { project, instance, volume: volume.id };
+    let response = session.client.instances().detach_volume(session.request(request)).await;
+    let error_context = || format!("volume {name_or_id} was not detached");
+    operation::wait_until_done(check_response(response, error_context)?, wait, session)
+        .await
+        .with_context(error_context)?;
+    print(find(name_or_id, session).await?, session).await
 }
 
 async fn find(volume: &str, session: &Session) -> Result<Volume> {
     let request = GetVolumeRequest { project: session.project(), volume: volume.to_owned() };
-    let found = session.client.volumes().get_volume(session.request(request)).await;
-    answer(found, || format!("volume {volume} cannot be shown"))
+    let response = session.client.volumes().get_volume(session.request(request)).await;
+    check_response(response, || format!("volume {volume} cannot be shown"))
 }
 
-async fn all_of(session: &Session) -> Result<Vec<Volume>> {
-    all(async |page_token| {
+async fn list_volumes(session: &Session) -> Result<Vec<Volume>> {
+    collect_pages(async |page_token| {
         let request = ListVolumesRequest { project: session.project(), page_size: 0, page_token };
-        let listed = session.client.volumes().list_volumes(session.request(request)).await;
-        let page = answer(listed, || "the volumes cannot be listed".to_owned())?;
+        let response = session.client.volumes().list_volumes(session.request(request)).await;
+        let page = check_response(response, || "the volumes cannot be listed".to_owned())?;
         Ok((page.volumes, page.next_page_token))
     })
     .await
 }
 
-/// The volumes that no instance has, and whose data is on a node.
-pub(super) async fn detached_at(machine: &str, session: &Session) -> Result<Vec<Volume>> {
-    Ok(all_of(session)
+/// Lists the detached volumes stored on `node`.
+pub(super) async fn list_detached_on(node: &str, session: &Session) -> Result<Vec<Volume>> {
+    Ok(list_volumes(session)
         .await?
         .into_iter()
-        .filter(|volume| volume.machine == machine && volume.instance_id.is_empty())
+        .filter(|volume| volume.machine == node && volume.instance_id.is_empty())
         .collect())
 }
 
-/// What the volumes are called.
-///
-/// # Errors
-/// The call's status.
+/// Returns the volume names by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(all_of(session).await?.into_iter().map(|volume| (volume.id, volume.name)).collect())
+    Ok(list_volumes(session).await?.into_iter().map(|volume| (volume.id, volume.name)).collect())
 }
 
-/// Rows with the names of images and instances.
+/// Builds output rows, resolving image and instance IDs to names.
 async fn rows(volumes: Vec<Volume>, session: &Session) -> Result<Vec<VolumeRow>> {
-    let (images, instances) = (image::names(session).await?, instance::names(session).await?);
+    let images = image::names(session).await?;
+    let instances = instance::names(session).await?;
     Ok(volumes.into_iter().map(|volume| VolumeRow::new(volume, &images, &instances)).collect())
 }
 
@@ -237,21 +244,21 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(subcommand)]
-        verb: VolumeVerb,
+        command: VolumeCommand,
     }
 
     #[test]
-    fn volume_has_a_size_or_an_image() {
-        let parse = |words: &str| Typed::try_parse_from(["volume"].into_iter().chain(words.split(' ')));
-        for words in
+    fn volume_commands_check_required_arguments() {
+        let parse = |args: &str| TestCli::try_parse_from(["volume"].into_iter().chain(args.split(' ')));
+        for args in
             ["create data --size 100G", "create data --image debian", "grow data 200G", "attach data web"]
         {
-            assert!(parse(words).is_ok(), "{words}");
+            assert!(parse(args).is_ok(), "{args}");
         }
-        for wrong in ["create data", "create data --size much", "grow data", "attach data", "detach"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+        for invalid_args in ["create data", "create data --size much", "grow data", "attach data", "detach"] {
+            assert!(parse(invalid_args).is_err(), "{invalid_args}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A process that is called like FlashDNS, behind TLS and a token as in a cloud. Whatever zone it is asked for, it has it, with
-//! two record sets.
+//! A fake FlashDNS server with real TLS and token authentication. Every requested zone exists and has two
+//! record sets.
 
 use flashdns_proto::v1::{
     self,
@@ -31,105 +31,113 @@ impl HasCommon for Config {
     }
 }
 
-/// What answers.
 #[derive(Clone, Copy, Debug)]
-struct StandIn;
+struct FakeFlashDns;
 
-impl Service for StandIn {
+impl Service for FakeFlashDns {
     const NAME: &'static str = "flashdns";
     type Config = Config;
 
     async fn start(_config: Config, _context: Context) -> Result<Started, StartError> {
         let server = GrpcServer::new().descriptors(flashdns_proto::FILE_DESCRIPTOR_SET);
-        Ok(server.service(ZonesServer::new(StandIn)).service(RecordSetsServer::new(StandIn)).into())
+        Ok(server.service(ZonesServer::new(FakeFlashDns)).service(RecordSetsServer::new(FakeFlashDns)).into())
     }
 }
 
-/// Makes an authority and an administrator in this home, and starts the process with a certificate of theirs.
+/// Creates a CA and an admin token in `home`, and starts the fake server with a certificate from that CA.
 pub(crate) async fn start(home: &Home) -> Process {
-    home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
     let issue = ["pki", "issue", "--dir", "pki", "--service", "flashdns", "--node", "1"];
-    home.must(&[&issue[..], &["--address", "127.0.0.1"]].concat());
-    home.must(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]);
+    home.run_ok(&[&issue[..], &["--address", "127.0.0.1"]].concat());
+    home.run_ok(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]);
     let file = |name: &str| Some(home.path().join("pki").join(name));
     let config = Config {
         tls: TlsConfig { cert: file("flashdns-1.crt"), key: file("flashdns-1.key"), ca: file("ca.crt") },
         auth: AuthConfig { tokens_file: file("tokens.toml"), ..AuthConfig::default() },
         ..Config::default()
     };
-    Process::start::<StandIn>(config).await.unwrap()
+    Process::start::<FakeFlashDns>(config).await.unwrap()
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
-fn unused<T>() -> Answer<T> {
+fn unused<T>() -> RpcResult<T> {
     Err(Status::unimplemented("no test calls this"))
 }
 
 #[tonic::async_trait]
-impl Zones for StandIn {
+impl Zones for FakeFlashDns {
     type ImportZoneTransferStream = Self::ImportZoneFileStream;
     type ImportZoneFileStream = Empty<Result<v1::ImportZoneFileResponse, Status>>;
     type ExportZoneStream = Empty<Result<v1::ExportZoneResponse, Status>>;
 
-    async fn get_zone(&self, request: Request<v1::GetZoneRequest>) -> Answer<v1::Zone> {
+    async fn get_zone(&self, request: Request<v1::GetZoneRequest>) -> RpcResult<v1::Zone> {
         let name = request.into_inner().name;
         Ok(Response::new(v1::Zone { name, record_sets: 2, ..v1::Zone::default() }))
     }
 
-    async fn delete_zone(&self, _request: Request<v1::DeleteZoneRequest>) -> Answer<v1::DeleteZoneResponse> {
+    async fn delete_zone(
+        &self,
+        _request: Request<v1::DeleteZoneRequest>,
+    ) -> RpcResult<v1::DeleteZoneResponse> {
         Ok(Response::new(v1::DeleteZoneResponse::default()))
     }
 
-    async fn create_zone(&self, _request: Request<v1::CreateZoneRequest>) -> Answer<v1::Zone> {
+    async fn create_zone(&self, _request: Request<v1::CreateZoneRequest>) -> RpcResult<v1::Zone> {
         unused()
     }
 
-    async fn list_zones(&self, _request: Request<v1::ListZonesRequest>) -> Answer<v1::ListZonesResponse> {
+    async fn list_zones(&self, _request: Request<v1::ListZonesRequest>) -> RpcResult<v1::ListZonesResponse> {
         unused()
     }
 
-    async fn update_zone(&self, _request: Request<v1::UpdateZoneRequest>) -> Answer<v1::Zone> {
+    async fn update_zone(&self, _request: Request<v1::UpdateZoneRequest>) -> RpcResult<v1::Zone> {
         unused()
     }
 
-    async fn import_zone(&self, _request: Request<v1::ImportZoneRequest>) -> Answer<v1::ImportZoneResponse> {
+    async fn import_zone(
+        &self,
+        _request: Request<v1::ImportZoneRequest>,
+    ) -> RpcResult<v1::ImportZoneResponse> {
         unused()
     }
 
     async fn import_zone_file(
         &self,
         _request: Request<v1::ImportZoneFileRequest>,
-    ) -> Answer<Self::ImportZoneFileStream> {
+    ) -> RpcResult<Self::ImportZoneFileStream> {
         unused()
     }
 
     async fn import_zone_transfer(
         &self,
         _request: Request<v1::ImportZoneTransferRequest>,
-    ) -> Answer<Self::ImportZoneTransferStream> {
+    ) -> RpcResult<Self::ImportZoneTransferStream> {
         unused()
     }
 
-    async fn export_zone(&self, _request: Request<v1::ExportZoneRequest>) -> Answer<Self::ExportZoneStream> {
+    async fn export_zone(
+        &self,
+        _request: Request<v1::ExportZoneRequest>,
+    ) -> RpcResult<Self::ExportZoneStream> {
         unused()
     }
 
     async fn list_changes(
         &self,
         _request: Request<v1::ListChangesRequest>,
-    ) -> Answer<v1::ListChangesResponse> {
+    ) -> RpcResult<v1::ListChangesResponse> {
         unused()
     }
 }
 
 #[tonic::async_trait]
-impl RecordSets for StandIn {
-    /// In the order of the metadata store, as FlashDNS does.
+impl RecordSets for FakeFlashDns {
+    /// Returns the record sets in metadata store order, as FlashDNS does.
     async fn list_record_sets(
         &self,
         request: Request<v1::ListRecordSetsRequest>,
-    ) -> Answer<v1::ListRecordSetsResponse> {
+    ) -> RpcResult<v1::ListRecordSetsResponse> {
         let zone = request.into_inner().zone;
         let set = |name: String, rtype: &str| v1::RecordSet {
             name,
@@ -140,14 +148,14 @@ impl RecordSets for StandIn {
         Ok(Response::new(v1::ListRecordSetsResponse { record_sets, ..Default::default() }))
     }
 
-    async fn get_record_set(&self, _request: Request<v1::GetRecordSetRequest>) -> Answer<v1::RecordSet> {
+    async fn get_record_set(&self, _request: Request<v1::GetRecordSetRequest>) -> RpcResult<v1::RecordSet> {
         unused()
     }
 
     async fn change_record_sets(
         &self,
         _request: Request<v1::ChangeRecordSetsRequest>,
-    ) -> Answer<v1::ChangeRecordSetsResponse> {
+    ) -> RpcResult<v1::ChangeRecordSetsResponse> {
         unused()
     }
 }

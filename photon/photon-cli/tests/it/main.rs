@@ -1,4 +1,4 @@
-//! The binary as people and scripts meet it: its words on stderr, its rows on stdout, its exit codes.
+//! Black-box tests of the CLI binary: messages on stderr, output on stdout and exit codes.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

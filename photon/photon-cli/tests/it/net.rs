@@ -1,26 +1,26 @@
-//! `photon net` with wrong words: what is wrong is said before anybody is asked.
+//! Tests that `photon net` reports invalid arguments before it contacts a server.
 
 use expect_test::{Expect, expect};
 
-use crate::photon::{Ended, Home};
+use crate::photon::{CommandOutput, Home};
 
-/// How a command of `photon net` ends where there is no PrismNET. It must have been refused.
-fn ended(words: &str) -> Ended {
+/// Runs a `photon net` command in a context without PrismNET and asserts that it exits with a usage error.
+fn run_rejected(args: &str) -> CommandOutput {
     let home = Home::new();
-    home.must(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
-    let words: Vec<&str> = words.split(' ').collect();
-    let ended = home.photon(&[&["net"], &words[..]].concat());
-    assert_eq!((ended.code, ended.stdout.as_str()), (64, ""), "{words:?}: {}", ended.stderr);
-    ended
+    home.run_ok(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
+    let args: Vec<&str> = args.split(' ').collect();
+    let output = home.photon(&[&["net"], &args[..]].concat());
+    assert_eq!((output.code, output.stdout.as_str()), (64, ""), "{args:?}: {}", output.stderr);
+    output
 }
 
-fn refused(words: &str, expected: Expect) {
-    expected.assert_eq(&ended(words).stderr);
+fn assert_usage_error(args: &str, expected: Expect) {
+    expected.assert_eq(&run_rejected(args).stderr);
 }
 
 #[test]
-fn networks_and_routes_are_read_before_anybody_is_asked() {
-    refused(
+fn invalid_subnet_route_and_rule_are_rejected() {
+    assert_usage_error(
         "create shop --subnet 10.0.0.1/24",
         expect![[r#"
             error: invalid value '10.0.0.1/24' for '--subnet <CIDR>': expected a network by its first address, which is 10.0.0.0/24
@@ -28,7 +28,7 @@ fn networks_and_routes_are_read_before_anybody_is_asked() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         "subnet update shop --route 10.9.0.0/16",
         expect![[r#"
             error: invalid value '10.9.0.0/16' for '--route <CIDR=ADDRESS>': expected a network and the address that forwards to it, such as 10.9.0.0/16=10.0.0.9
@@ -36,7 +36,7 @@ fn networks_and_routes_are_read_before_anybody_is_asked() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         "group create web --allow http",
         expect![[r#"
             error: invalid value 'http' for '--allow <TRAFFIC>': expected tcp or udp, with ports if you like, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with a type if you like, such as icmp:8; all; or the number of a protocol
@@ -47,8 +47,8 @@ fn networks_and_routes_are_read_before_anybody_is_asked() {
 }
 
 #[test]
-fn question_is_about_one_port() {
-    refused(
+fn why_command_rejects_port_range() {
+    assert_usage_error(
         "why web-1 db-1 tcp:80-90",
         expect![[r#"
             error: invalid value 'tcp:80-90' for '<TRAFFIC>': expected a port, such as 443, tcp:443 or udp:53, or icmp
@@ -59,16 +59,16 @@ fn question_is_about_one_port() {
 }
 
 #[test]
-fn port_is_given_to_somebody() {
-    for words in ["plug web-1", "plug --namespace web", "plug web-1 --namespace web --tap tap0"] {
-        let told = ended(words).stderr;
-        assert!(told.contains("try '--help'") && !told.contains("PrismNET"), "{words}: {told}");
+fn plug_requires_port_and_one_target() {
+    for args in ["plug web-1", "plug --namespace web", "plug web-1 --namespace web --tap tap0"] {
+        let stderr = run_rejected(args).stderr;
+        assert!(stderr.contains("try '--help'") && !stderr.contains("PrismNET"), "{args}: {stderr}");
     }
 }
 
 #[test]
-fn context_without_prismnet_says_how_it_gets_one() {
-    for words in [
+fn missing_prismnet_endpoint_suggests_context_update() {
+    for args in [
         "list",
         "show shop",
         "create shop --subnet 10.0.0.0/24 --subnet fd00:1::/64 --mtu 1450",
@@ -87,8 +87,8 @@ fn context_without_prismnet_says_how_it_gets_one() {
         "why 198.51.100.7 web-1 icmp",
         "graph --svg networks.svg",
     ] {
-        refused(
-            words,
+        assert_usage_error(
+            args,
             expect![[r#"
                 error: the context has no PrismNET; add it: photon context update NAME --prismnet-endpoint URL
             "#]],
@@ -97,9 +97,9 @@ fn context_without_prismnet_says_how_it_gets_one() {
 }
 
 #[test]
-fn project_can_be_named_anywhere() {
-    let help = Home::new().must(&["net", "port", "create", "--help"]);
+fn subcommand_help_shows_project_flag_and_examples() {
+    let help = Home::new().run_ok(&["net", "port", "create", "--help"]);
     assert!(help.contains("--project <NAME>"), "{help}");
-    let examples = Home::new().must(&["net", "plug", "--help"]);
+    let examples = Home::new().run_ok(&["net", "plug", "--help"]);
     assert!(examples.contains("photon net plug --new shop --namespace web"), "{examples}");
 }

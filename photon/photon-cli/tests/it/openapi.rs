@@ -1,12 +1,12 @@
-//! The OpenAPI documents in `docs/openapi` are those that the servers have: what a change of the protobuf files means for
-//! programs is seen in them.
+//! Checks that `docs/openapi` matches the documents that the servers generate, so that the effect of a
+//! protobuf change on API clients shows up in the diff.
 
 use std::{env, fs, path::Path};
 
 use photon_runtime::openapi;
 
-/// Tests run in the folder of their package.
-const FOLDER: &str = "../../docs/openapi";
+/// Relative to the package directory, where tests run.
+const OPENAPI_DIR: &str = "../../docs/openapi";
 
 /// Each service with its descriptors.
 const SERVICES: [(&str, &[u8]); 8] = [
@@ -19,8 +19,8 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("plasmavmc", plasmavmc_proto::FILE_DESCRIPTOR_SET),
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
-/// What only processes ask each other.
-const INTERNAL: [&str; 4] = [
+/// Server-to-server gRPC services, which the documents omit.
+const INTERNAL_SERVICES: [&str; 4] = [
     "photon.join.v1.Joining",
     "photon.lightningstor.v1.Peers",
     "photon.plasmavmc.v1.Copies",
@@ -28,18 +28,19 @@ const INTERNAL: [&str; 4] = [
 ];
 
 #[test]
-fn documents_say_what_the_protobuf_files_say() {
+fn documents_match_protobuf_files() {
     for (service, descriptors) in SERVICES {
-        let document = openapi(descriptors, |name| !INTERNAL.contains(&name)).unwrap();
-        let file = Path::new(FOLDER).join(service).with_extension("json");
+        let document = openapi(descriptors, |name| !INTERNAL_SERVICES.contains(&name)).unwrap();
+        let file = Path::new(OPENAPI_DIR).join(service).with_extension("json");
         if env::var_os("UPDATE_EXPECT").is_some() {
             fs::write(&file, &document).unwrap();
         }
-        let kept = fs::read_to_string(&file).unwrap_or_default();
-        let other = kept.lines().zip(document.lines()).zip(1..).find(|((kept, new), _)| kept != new);
+        let stored = fs::read_to_string(&file).unwrap_or_default();
+        let first_difference =
+            stored.lines().zip(document.lines()).zip(1..).find(|((stored, new), _)| stored != new);
         assert!(
-            kept == document,
-            "{} is old: {other:?}. UPDATE_EXPECT=1 cargo test -p {} openapi writes it anew",
+            stored == document,
+            "{} is outdated: {first_difference:?}. Regenerate it: UPDATE_EXPECT=1 cargo test -p {} openapi",
             file.display(),
             env!("CARGO_PKG_NAME")
         );

@@ -1,15 +1,15 @@
-//! Runs the binary with a context file of its own.
+//! Runs the CLI binary with an isolated context file.
 
 use std::{path::Path, process::Command};
 
 use tempfile::TempDir;
 
-/// A person's home.
+/// A temporary home directory.
 pub(crate) struct Home(TempDir);
 
-/// How one command line ended.
+/// The exit code and output of one command.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -24,10 +24,10 @@ impl Home {
         self.0.path()
     }
 
-    /// Runs `photon` with these words; the home is shown as `~`.
-    pub(crate) fn photon(&self, words: &[&str]) -> Ended {
-        let ended = Command::new(env!("CARGO_BIN_EXE_photon-cli"))
-            .args(words)
+    /// Runs `photon` with `args`. The home directory is replaced by `~` in the output.
+    pub(crate) fn photon(&self, args: &[&str]) -> CommandOutput {
+        let output = Command::new(env!("CARGO_BIN_EXE_photon-cli"))
+            .args(args)
             .current_dir(self.path())
             .env_clear()
             .env("PHOTON_CONFIG", self.path().join("contexts.toml"))
@@ -36,13 +36,17 @@ impl Home {
         let text = |bytes: Vec<u8>| {
             String::from_utf8(bytes).unwrap().replace(&self.path().display().to_string(), "~")
         };
-        Ended { code: ended.status.code().unwrap(), stdout: text(ended.stdout), stderr: text(ended.stderr) }
+        CommandOutput {
+            code: output.status.code().unwrap(),
+            stdout: text(output.stdout),
+            stderr: text(output.stderr),
+        }
     }
 
-    /// Runs `photon`, which must succeed, and returns what it printed.
-    pub(crate) fn must(&self, words: &[&str]) -> String {
-        let ended = self.photon(words);
-        assert_eq!(ended.code, 0, "{words:?}: {}", ended.stderr);
-        ended.stdout
+    /// Runs `photon`, asserts that it succeeds, and returns its stdout.
+    pub(crate) fn run_ok(&self, args: &[&str]) -> String {
+        let output = self.photon(args);
+        assert_eq!(output.code, 0, "{args:?}: {}", output.stderr);
+        output.stdout
     }
 }

@@ -1,4 +1,4 @@
-//! The certificate authority: what it writes, who may read it, and what it refuses to replace.
+//! Tests `photon pki`: the generated files, their permissions and overwrite protection.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -8,14 +8,14 @@ use photon_runtime::{AuthConfig, Authenticator, Tls, TlsConfig};
 use crate::photon::Home;
 
 #[test]
-fn what_it_makes_is_what_a_server_takes_and_secrets_are_their_owners_only() {
+fn generated_files_load_and_secrets_are_private() {
     let home = Home::new();
     expect![[r#"
         wrote pki/ca.key
         wrote pki/cluster
         wrote pki/ca.crt
     "#]]
-    .assert_eq(&home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]));
+    .assert_eq(&home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]));
     let issue = [
         "pki",
         "issue",
@@ -34,13 +34,13 @@ fn what_it_makes_is_what_a_server_takes_and_secrets_are_their_owners_only() {
         wrote pki/flaredb-1.key
         wrote pki/flaredb-1.crt
     "#]]
-    .assert_eq(&home.must(&issue));
+    .assert_eq(&home.run_ok(&issue));
     expect![[r#"
         wrote pki/admin.token
         wrote pki/tokens.toml
     "#]]
-    .assert_eq(&home.must(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]));
-    home.must(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "viewer"]);
+    .assert_eq(&home.run_ok(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]));
+    home.run_ok(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "viewer"]);
 
     let file = |name: &str| Some(home.path().join("pki").join(name));
     let tls = TlsConfig { cert: file("flaredb-1.crt"), key: file("flaredb-1.key"), ca: file("ca.crt") };
@@ -56,51 +56,62 @@ fn what_it_makes_is_what_a_server_takes_and_secrets_are_their_owners_only() {
 }
 
 #[test]
-fn authority_is_never_replaced_and_a_name_has_one_token() {
+fn existing_ca_and_token_are_not_overwritten() {
     let home = Home::new();
-    home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
-    let before = fs::read(home.path().join("pki/ca.key")).unwrap();
-    let again = home.photon(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
-    assert_eq!((again.code, fs::read(home.path().join("pki/ca.key")).unwrap()), (64, before));
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    let original_key = fs::read(home.path().join("pki/ca.key")).unwrap();
+    let second_run = home.photon(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    assert_eq!((second_run.code, fs::read(home.path().join("pki/ca.key")).unwrap()), (64, original_key));
     expect![[r#"
         error: pki/ca.crt already exists, and replacing it invalidates every certificate; choose another --dir
     "#]]
-    .assert_eq(&again.stderr);
-    home.must(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "viewer"]);
+    .assert_eq(&second_run.stderr);
+    home.run_ok(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "viewer"]);
     let token = fs::read(home.path().join("pki/ada.token")).unwrap();
-    let again = home.photon(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "admin"]);
-    assert_eq!((again.code, fs::read(home.path().join("pki/ada.token")).unwrap()), (64, token));
+    let second_run = home.photon(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "admin"]);
+    assert_eq!((second_run.code, fs::read(home.path().join("pki/ada.token")).unwrap()), (64, token));
     expect![[r#"
         error: ada has a token; --replace makes a new one and revokes it
     "#]]
-    .assert_eq(&again.stderr);
+    .assert_eq(&second_run.stderr);
 }
 
 #[test]
-fn token_is_replaced_and_revoked_and_others_stay() {
+fn replace_and_revoke_leave_other_tokens_intact() {
     let home = Home::new();
-    home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
-    let make = |name: &str, more: &[&str]| {
-        home.must(&[&["pki", "token", "--dir", "pki", "--name", name, "--role", "viewer"], more].concat());
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    let create_token = |name: &str, extra_args: &[&str]| {
+        home.run_ok(
+            &[&["pki", "token", "--dir", "pki", "--name", name, "--role", "viewer"], extra_args].concat(),
+        );
         fs::read_to_string(home.path().join(format!("pki/{name}.token"))).unwrap()
     };
-    let known = || fs::read_to_string(home.path().join("pki/tokens.toml")).unwrap();
-    let (ada, bob) = (make("ada", &[]), make("bob", &[]));
-    let both = known();
-    let newer = make("ada", &["--replace"]);
-    assert!(newer != ada && known() != both && known().matches("[[token]]").count() == 2);
-    home.must(&["pki", "revoke", "--dir", "pki", "--name", "ada"]);
+    let read_tokens = || fs::read_to_string(home.path().join("pki/tokens.toml")).unwrap();
+    let ada = create_token("ada", &[]);
+    let bob = create_token("bob", &[]);
+    let original_tokens = read_tokens();
+    let replacement = create_token("ada", &["--replace"]);
+    assert!(
+        replacement != ada
+            && read_tokens() != original_tokens
+            && read_tokens().matches("[[token]]").count() == 2
+    );
+    home.run_ok(&["pki", "revoke", "--dir", "pki", "--name", "ada"]);
     let sha256 = bob.parse::<photon_runtime::Token>().unwrap().sha256_hex();
-    assert!(!known().contains("\"ada\"") && known().contains(&sha256), "{}", known());
+    assert!(!read_tokens().contains("\"ada\"") && read_tokens().contains(&sha256), "{}", read_tokens());
     assert!(!home.path().join("pki/ada.token").exists());
-    let again = home.photon(&["pki", "revoke", "--dir", "pki", "--name", "ada"]);
-    assert!(again.code == 64 && again.stderr.contains("no token is named \"ada\""), "{}", again.stderr);
+    let second_run = home.photon(&["pki", "revoke", "--dir", "pki", "--name", "ada"]);
+    assert!(
+        second_run.code == 64 && second_run.stderr.contains("no token is named \"ada\""),
+        "{}",
+        second_run.stderr
+    );
 }
 
 #[test]
-fn certificate_without_an_authority_is_refused_with_the_way_to_make_one() {
+fn issue_without_ca_suggests_init() {
     let home = Home::new();
-    let ended = home.photon(&[
+    let output = home.photon(&[
         "pki",
         "issue",
         "--dir",
@@ -112,27 +123,27 @@ fn certificate_without_an_authority_is_refused_with_the_way_to_make_one() {
         "--address",
         "x",
     ]);
-    assert_eq!(ended.code, 64);
+    assert_eq!(output.code, 64);
     expect![[r#"
         error: pki/ca.crt does not exist; create a CA: photon pki init --dir pki --cluster NAME
     "#]]
-    .assert_eq(&ended.stderr);
+    .assert_eq(&output.stderr);
 }
 
 #[test]
-fn certificate_of_a_person_is_no_services() {
+fn user_certificate_has_no_service_identity() {
     let home = Home::new();
-    home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
     expect![[r#"
         wrote pki/user-ada.key
         wrote pki/user-ada.crt
     "#]]
-    .assert_eq(&home.must(&["pki", "issue", "--dir", "pki", "--user", "ada"]));
-    // What the example of a context names is there.
-    assert!(home.must(&["context", "--help"]).contains("--cert user-ada.crt --key user-ada.key"));
+    .assert_eq(&home.run_ok(&["pki", "issue", "--dir", "pki", "--user", "ada"]));
+    // The example in `photon context --help` uses these file names.
+    assert!(home.run_ok(&["context", "--help"]).contains("--cert user-ada.crt --key user-ada.key"));
     let file = |name: &str| Some(home.path().join("pki").join(name));
     let tls = TlsConfig { cert: file("user-ada.crt"), key: file("user-ada.key"), ca: file("ca.crt") };
     let auth = AuthConfig { cluster: "photon".to_owned(), ..AuthConfig::default() };
-    let refused = Tls::load(&tls, &auth, "flaredb").unwrap_err().to_string();
-    assert!(refused.contains("it has 0 URI names"), "{refused}");
+    let error = Tls::load(&tls, &auth, "flaredb").unwrap_err().to_string();
+    assert!(error.contains("it has 0 URI names"), "{error}");
 }

@@ -1,26 +1,26 @@
-//! `photon project` and `photon token` with wrong words, and in a cloud that keeps no projects.
+//! Tests `photon project` and `photon token` with invalid arguments, and in a cloud without FlareDB.
 
 use expect_test::{Expect, expect};
 
 use crate::photon::Home;
 
-fn refused(home: &Home, words: &str, expected: Expect) {
-    let words: Vec<&str> = words.split(' ').collect();
-    let ended = home.photon(&words);
-    assert_eq!((ended.code, ended.stdout.as_str()), (64, ""), "{words:?}: {}", ended.stderr);
-    expected.assert_eq(&ended.stderr);
+fn assert_usage_error(home: &Home, args: &str, expected: Expect) {
+    let args: Vec<&str> = args.split(' ').collect();
+    let output = home.photon(&args);
+    assert_eq!((output.code, output.stdout.as_str()), (64, ""), "{args:?}: {}", output.stderr);
+    expected.assert_eq(&output.stderr);
 }
 
 #[test]
-fn cloud_without_flaredb_says_that_it_has_one_project() {
+fn project_commands_require_flaredb() {
     let home = Home::new();
-    home.must(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
-    for words in
+    home.run_ok(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
+    for args in
         ["project create shop", "project list", "project delete shop", "token create ci --role viewer"]
     {
-        refused(
+        assert_usage_error(
             &home,
-            words,
+            args,
             expect![[r#"
                 error: the context has no FlareDB, which keeps projects and their tokens. A cloud without it has the project default alone, and operators by photon pki token. If it has one: photon context update NAME --flaredb-endpoint URL
             "#]],
@@ -29,17 +29,17 @@ fn cloud_without_flaredb_says_that_it_has_one_project() {
 }
 
 #[test]
-fn token_of_an_admin_is_for_no_single_project() {
+fn token_create_rejects_project_admin_and_unknown_role() {
     let home = Home::new();
-    home.must(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
-    refused(
+    home.run_ok(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
+    assert_usage_error(
         &home,
         "token create ada --role admin --project shop",
         expect![[r#"
             error: an admin works in all projects; leave out --project, or choose --role editor
         "#]],
     );
-    refused(
+    assert_usage_error(
         &home,
         "token create ada --role root",
         expect![[r#"

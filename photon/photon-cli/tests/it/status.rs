@@ -1,44 +1,44 @@
-//! `photon status` against a real process of the runtime, behind TLS and a token as in a cloud.
+//! Tests `photon status` against a `photon-runtime` server with TLS and token authentication.
 
 use std::net::TcpListener;
 
 use crate::{
     flashdns,
-    photon::{Ended, Home},
+    photon::{CommandOutput, Home},
 };
 
-async fn photon(home: Home, words: &'static [&'static str]) -> (Home, Ended) {
-    let run = tokio::task::spawn_blocking(move || {
-        let ended = home.photon(words);
-        (home, ended)
+async fn photon(home: Home, args: &'static [&'static str]) -> (Home, CommandOutput) {
+    let task = tokio::task::spawn_blocking(move || {
+        let output = home.photon(args);
+        (home, output)
     });
-    run.await.unwrap()
+    task.await.unwrap()
 }
 
 #[tokio::test]
-async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() {
+async fn status_lists_processes_and_fails_if_any_is_not_ready() {
     let home = Home::new();
     let process = flashdns::start(&home).await;
     let dns = format!("https://{}", process.grpc_address());
     let set = ["context", "set", "test", "--ca", "pki/ca.crt", "--token-file", "pki/admin.token"];
-    home.must(&[&set[..], &["--flashdns-endpoint", &dns]].concat());
+    home.run_ok(&[&set[..], &["--flashdns-endpoint", &dns]].concat());
 
-    let (home, ended) = photon(home, &["status"]).await;
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{}", ended.stdout);
-    assert!(ended.stdout.contains("flashdns/1") && ended.stdout.contains("ready"), "{}", ended.stdout);
+    let (home, output) = photon(home, &["status"]).await;
+    assert_eq!((output.code, output.stderr.as_str()), (0, ""), "{}", output.stdout);
+    assert!(output.stdout.contains("flashdns/1") && output.stdout.contains("ready"), "{}", output.stdout);
 
     process.health().condition("metadata").not_ready("no answer for 31 s");
-    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let gone = format!("https://{free}");
-    home.must(&[&set[..], &["--flashdns-endpoint", &dns, "--flaredb-endpoint", &gone]].concat());
-    let (home, ended) = photon(home, &["--output", "json", "status"]).await;
-    assert_eq!(ended.code, 5);
+    let unused_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let dead_endpoint = format!("https://{unused_address}");
+    home.run_ok(&[&set[..], &["--flashdns-endpoint", &dns, "--flaredb-endpoint", &dead_endpoint]].concat());
+    let (home, output) = photon(home, &["--output", "json", "status"]).await;
+    assert_eq!(output.code, 5);
     expect_test::expect![[r#"
         error: 2 of 2 processes are not ready
     "#]]
-    .assert_eq(&ended.stderr);
-    let shown = ended.stdout.replace(&dns, "https://dns").replace(&gone, "https://gone");
-    let shown = shown.replace(photon_runtime::version::NUMBER, "VERSION");
+    .assert_eq(&output.stderr);
+    let normalized = output.stdout.replace(&dns, "https://dns").replace(&dead_endpoint, "https://gone");
+    let normalized = normalized.replace(photon_runtime::version::NUMBER, "VERSION");
     expect_test::expect![[r#"
         [
           {
@@ -67,7 +67,7 @@ async fn every_process_is_shown_and_the_exit_code_tells_whether_all_are_ready() 
           }
         ]
     "#]]
-    .assert_eq(&shown);
+    .assert_eq(&normalized);
     process.stop().await.unwrap();
     drop(home);
 }

@@ -1,4 +1,4 @@
-//! `photon storage` with wrong words: what is wrong is said before anybody is asked.
+//! Tests that `photon storage` reports invalid arguments before it contacts a server.
 
 use std::fs;
 
@@ -6,30 +6,30 @@ use expect_test::{Expect, expect};
 
 use crate::photon::Home;
 
-/// A home with a cloud that nobody runs, and two files.
+/// Returns a home with two files and a context whose endpoint is unreachable.
 fn home() -> Home {
     let home = Home::new();
-    home.must(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
-    home.must(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]);
+    home.run_ok(&["pki", "init", "--dir", "pki", "--cluster", "photon"]);
+    home.run_ok(&["pki", "token", "--dir", "pki", "--name", "admin", "--role", "admin"]);
     let set = ["context", "set", "test", "--ca", "pki/ca.crt", "--token-file", "pki/admin.token"];
-    home.must(&[&set[..], &["--lightningstor-endpoint", "https://127.0.0.1:1"]].concat());
+    home.run_ok(&[&set[..], &["--lightningstor-endpoint", "https://127.0.0.1:1"]].concat());
     for name in ["cat.jpg", "dog.jpg"] {
         fs::write(home.path().join(name), name).unwrap();
     }
     home
 }
 
-fn refused(home: &Home, words: &str, code: i32, expected: Expect) {
-    let words: Vec<&str> = words.split(' ').collect();
-    let ended = home.photon(&[&["storage"], &words[..]].concat());
-    assert_eq!((ended.code, ended.stdout.as_str()), (code, ""), "{words:?}: {}", ended.stderr);
-    expected.assert_eq(&ended.stderr);
+fn assert_fails(home: &Home, args: &str, code: i32, expected: Expect) {
+    let args: Vec<&str> = args.split(' ').collect();
+    let output = home.photon(&[&["storage"], &args[..]].concat());
+    assert_eq!((output.code, output.stdout.as_str()), (code, ""), "{args:?}: {}", output.stderr);
+    expected.assert_eq(&output.stderr);
 }
 
 #[test]
-fn files_and_objects_need_names_that_say_where_they_go() {
+fn object_commands_reject_invalid_paths() {
     let home = home();
-    refused(
+    assert_fails(
         &home,
         "object put mouse.jpg backups/",
         1,
@@ -38,7 +38,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
               because: No such file or directory (os error 2)
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "object put cat.jpg dog.jpg backups/pets",
         64,
@@ -46,7 +46,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
             error: 2 files cannot all be called pets; to store them below it, write pets/
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "object put - backups/",
         64,
@@ -54,7 +54,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
             error: an upload from stdin needs a key: photon storage object put - BUCKET/KEY
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "object put pki backups",
         64,
@@ -62,7 +62,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
             error: pki is a directory; to upload its contents, add --recursive
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "object get backups/pets/",
         64,
@@ -70,7 +70,7 @@ fn files_and_objects_need_names_that_say_where_they_go() {
             error: backups/pets/ is not an object; to download everything under it, add --recursive
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "object delete /backups/cat.jpg",
         64,
@@ -81,9 +81,9 @@ fn files_and_objects_need_names_that_say_where_they_go() {
 }
 
 #[test]
-fn import_needs_an_address_and_a_secret() {
+fn import_requires_valid_endpoint_and_secret() {
     let home = home();
-    refused(
+    assert_fails(
         &home,
         "import --from https://s3.test --access-key ada",
         64,
@@ -91,7 +91,7 @@ fn import_needs_an_address_and_a_secret() {
             error: the secret of the access key is missing; --secret-key-file FILE, or set AWS_SECRET_ACCESS_KEY
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "import --from https://s3.test --access-key ada --secret-key-file wJalrXUtnFEMI",
         64,
@@ -99,7 +99,7 @@ fn import_needs_an_address_and_a_secret() {
             error: the file of --secret-key-file cannot be read: No such file or directory (os error 2)
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "import --from s3.test --access-key ada --secret-key-file cat.jpg",
         64,
@@ -110,8 +110,8 @@ fn import_needs_an_address_and_a_secret() {
 }
 
 #[test]
-fn help_shows_how_files_come_and_go() {
-    let help = Home::new().must(&["storage", "object", "--help"]);
+fn object_help_shows_put_and_get_examples() {
+    let help = Home::new().run_ok(&["storage", "object", "--help"]);
     for example in [
         "photon storage object put photo.jpg backups/2026/\n",
         "photon storage object get backups/2026/photo.jpg\n",
@@ -121,8 +121,8 @@ fn help_shows_how_files_come_and_go() {
 }
 
 #[test]
-fn quota_needs_a_size_that_can_be_read() {
-    refused(
+fn quota_rejects_invalid_size() {
+    assert_fails(
         &home(),
         "quota set backups --size 100X",
         64,
@@ -135,9 +135,9 @@ fn quota_needs_a_size_that_can_be_read() {
 }
 
 #[test]
-fn policy_needs_a_file_and_a_prefix_that_is_no_pattern() {
+fn policy_rejects_missing_file_and_wildcard_prefix() {
     let home = home();
-    refused(
+    assert_fails(
         &home,
         "policy set backups policy.json",
         1,
@@ -146,7 +146,7 @@ fn policy_needs_a_file_and_a_prefix_that_is_no_pattern() {
               because: No such file or directory (os error 2)
         "#]],
     );
-    refused(
+    assert_fails(
         &home,
         "policy public backups --prefix public/*",
         64,
@@ -156,6 +156,6 @@ fn policy_needs_a_file_and_a_prefix_that_is_no_pattern() {
             For more information, try '--help'.
         "#]],
     );
-    let help = home.must(&["storage", "policy", "--help"]);
+    let help = home.run_ok(&["storage", "policy", "--help"]);
     assert!(help.contains("photon storage policy public backups --prefix public/\n"), "{help}");
 }

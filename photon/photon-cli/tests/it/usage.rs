@@ -1,4 +1,4 @@
-//! Wrong command lines and contexts: exit code 64, what is wrong and what to type instead.
+//! Tests usage and context errors. Each exits with code 64, names the problem and suggests a fix.
 
 use std::{
     fs,
@@ -9,16 +9,16 @@ use expect_test::{Expect, expect};
 
 use crate::photon::Home;
 
-fn refused(words: &[&str], expected: Expect) {
+fn assert_usage_error(args: &[&str], expected: Expect) {
     let home = Home::new();
-    let ended = home.photon(words);
-    assert_eq!((ended.code, ended.stdout.as_str()), (64, ""), "{words:?}: {}", ended.stderr);
-    expected.assert_eq(&ended.stderr);
+    let output = home.photon(args);
+    assert_eq!((output.code, output.stdout.as_str()), (64, ""), "{args:?}: {}", output.stderr);
+    expected.assert_eq(&output.stderr);
 }
 
 #[test]
-fn misspelt_verb_is_refused_with_the_nearest_one() {
-    refused(
+fn misspelled_subcommand_suggests_closest_match() {
+    assert_usage_error(
         &["statsu"],
         expect![[r#"
         error: unrecognized subcommand 'statsu'
@@ -30,7 +30,7 @@ fn misspelt_verb_is_refused_with_the_nearest_one() {
         For more information, try '--help'.
     "#]],
     );
-    refused(
+    assert_usage_error(
         &["dns", "zone", "creat", "example.org"],
         expect![[r#"
         error: unrecognized subcommand 'creat'
@@ -45,8 +45,8 @@ fn misspelt_verb_is_refused_with_the_nearest_one() {
 }
 
 #[test]
-fn missing_or_wrong_argument_is_named() {
-    refused(
+fn error_names_missing_or_invalid_argument() {
+    assert_usage_error(
         &["dns", "zone", "create"],
         expect![[r#"
         error: the following required arguments were not provided:
@@ -57,7 +57,7 @@ fn missing_or_wrong_argument_is_named() {
         For more information, try '--help'.
     "#]],
     );
-    refused(
+    assert_usage_error(
         &["dns", "record", "create", "example.org", "www", "A"],
         expect![[r#"
         error: the following required arguments were not provided:
@@ -68,7 +68,7 @@ fn missing_or_wrong_argument_is_named() {
         For more information, try '--help'.
     "#]],
     );
-    refused(
+    assert_usage_error(
         &["--timeout-s", "0", "status"],
         expect![[r#"
         error: invalid value '0' for '--timeout-s <TIMEOUT_S>': 0 is not in 1..=300
@@ -76,7 +76,7 @@ fn missing_or_wrong_argument_is_named() {
         For more information, try '--help'.
     "#]],
     );
-    refused(
+    assert_usage_error(
         &["--output", "xml", "status"],
         expect![[r#"
         error: invalid value 'xml' for '--output <OUTPUT>'
@@ -85,7 +85,7 @@ fn missing_or_wrong_argument_is_named() {
         For more information, try '--help'.
     "#]],
     );
-    refused(
+    assert_usage_error(
         &["pki", "issue", "--dir", "pki", "--service", "a/b", "--node", "1", "--address", "x"],
         expect![[r#"
             error: invalid value 'a/b' for '--service <NAME>': expected up to 63 letters, digits, '.', '_' and '-'
@@ -93,7 +93,7 @@ fn missing_or_wrong_argument_is_named() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         &["pki", "issue", "--dir", "pki", "--service", "a", "--node", "1", "--address", "https://db1:1"],
         expect![[r#"
             error: invalid value 'https://db1:1' for '--address <HOST>': expected a name or an IP address, without https:// and without a port
@@ -104,14 +104,14 @@ fn missing_or_wrong_argument_is_named() {
 }
 
 #[test]
-fn without_a_context_the_way_to_get_one_is_shown() {
-    refused(
+fn missing_context_error_explains_setup() {
+    assert_usage_error(
         &["status"],
         expect![[r#"
             error: no context is set: `photon up` writes one, or photon context set NAME --flaredb-endpoint URL --flashdns-endpoint URL --ca FILE --token-file FILE; for a cloud that root has started, use sudo or `photon login`
         "#]],
     );
-    refused(
+    assert_usage_error(
         &["context", "use", "work"],
         expect![[r#"
             error: context "work" is not in the context file; it has: none yet
@@ -120,22 +120,22 @@ fn without_a_context_the_way_to_get_one_is_shown() {
 }
 
 #[test]
-fn context_file_in_another_encoding_is_refused_with_what_to_do() {
+fn non_utf8_context_file_is_rejected() {
     let home = Home::new();
     fs::write(home.path().join("contexts.toml"), b"# caf\xe9\n").unwrap();
-    let ended = home.photon(&["context", "list"]);
-    assert_eq!(ended.code, 64);
+    let output = home.photon(&["context", "list"]);
+    assert_eq!(output.code, 64);
     expect![[r#"
         error: ~/contexts.toml cannot be used
           because: it is not UTF-8; save it as UTF-8
     "#]]
-    .assert_eq(&ended.stderr);
+    .assert_eq(&output.stderr);
 }
 
 #[test]
-fn context_whose_files_are_missing_is_refused_by_name() {
+fn context_error_names_missing_file() {
     let home = Home::new();
-    home.must(&[
+    home.run_ok(&[
         "context",
         "set",
         "work",
@@ -146,27 +146,27 @@ fn context_whose_files_are_missing_is_refused_by_name() {
         "--token-file",
         "t",
     ]);
-    let ended = home.photon(&["dns", "zone", "list"]);
-    assert_eq!(ended.code, 64);
+    let output = home.photon(&["dns", "zone", "list"]);
+    assert_eq!(output.code, 64);
     expect![[r#"
         error: the context cannot be used: cannot read ~/ca.crt: No such file or directory (os error 2)
     "#]]
-    .assert_eq(&ended.stderr);
+    .assert_eq(&output.stderr);
 }
 
 #[test]
 fn contexts_are_set_used_listed_and_shown() {
     let home = Home::new();
     for name in ["home", "work"] {
-        home.must(&["context", "set", name, "--ca", "/pki/ca.crt", "--token-file", "/pki/token"]);
+        home.run_ok(&["context", "set", name, "--ca", "/pki/ca.crt", "--token-file", "/pki/token"]);
     }
-    home.must(&["context", "use", "home"]);
+    home.run_ok(&["context", "use", "home"]);
     expect![[r#"
         CURRENT  NAME  FLAREDB  FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE  CA           TOKEN FILE
         *        home                                                                             /pki/ca.crt  /pki/token
                  work                                                                             /pki/ca.crt  /pki/token
     "#]]
-    .assert_eq(&home.must(&["context", "list"]));
+    .assert_eq(&home.run_ok(&["context", "list"]));
     expect![[r#"
         {
           "name": "home",
@@ -184,7 +184,7 @@ fn contexts_are_set_used_listed_and_shown() {
           "key": null
         }
     "#]]
-    .assert_eq(&home.must(&["--output", "json", "context", "show"]));
+    .assert_eq(&home.run_ok(&["--output", "json", "context", "show"]));
     expect![[r#"
         {
           "name": "work",
@@ -202,41 +202,41 @@ fn contexts_are_set_used_listed_and_shown() {
           "key": null
         }
     "#]]
-    .assert_eq(&home.must(&["--context", "work", "--output", "json", "context", "show"]));
+    .assert_eq(&home.run_ok(&["--context", "work", "--output", "json", "context", "show"]));
 }
 
 #[test]
-fn context_is_changed_in_part_and_deleted() {
+fn context_is_partially_updated_and_deleted() {
     let home = Home::new();
-    let shown = || home.must(&["context", "list"]);
+    let list_contexts = || home.run_ok(&["context", "list"]);
     let set = ["context", "set", "work", "--ca", "ca.crt", "--token-file", "t"];
-    let set = home.photon(&[&set[..], &["--flaredb-endpoint", "https://db1:1,https://db2:1"]].concat());
-    assert_eq!(set.code, 0);
+    let output = home.photon(&[&set[..], &["--flaredb-endpoint", "https://db1:1,https://db2:1"]].concat());
+    assert_eq!(output.code, 0);
     expect![[r#"
         warning: ~/ca.crt does not exist
         warning: ~/t does not exist
     "#]]
-    .assert_eq(&set.stderr);
-    let both = home.must(&["--output", "json", "context", "show"]);
-    assert!(both.contains("\"https://db1:1\"") && both.contains("\"https://db2:1\""), "{both}");
+    .assert_eq(&output.stderr);
+    let json = home.run_ok(&["--output", "json", "context", "show"]);
+    assert!(json.contains("\"https://db1:1\"") && json.contains("\"https://db2:1\""), "{json}");
     let update =
         ["context", "update", "work", "--chainfire-endpoint", "https://cf1:1", "--ca", "/etc/passwd"];
-    home.must(&update);
+    home.run_ok(&update);
     expect![[r#"
         CURRENT  NAME  FLAREDB                      FLASHDNS  LIGHTNINGSTOR  FIBERLB  PRISMNET  PLASMAVMC  CHAINFIRE      CA           TOKEN FILE
         *        work  https://db1:1,https://db2:1                                                         https://cf1:1  /etc/passwd  ~/t
     "#]]
-    .assert_eq(&shown());
-    home.must(&["context", "delete", "work"]);
-    assert!(!shown().contains("work"));
+    .assert_eq(&list_contexts());
+    home.run_ok(&["context", "delete", "work"]);
+    assert!(!list_contexts().contains("work"));
     assert_eq!(home.photon(&["context", "delete", "work"]).code, 64);
 }
 
 #[test]
 fn help_shows_examples() {
     let home = Home::new();
-    // The parser pads empty lines with spaces, which nobody sees.
-    let help = |words: &[&str]| home.must(words).lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+    // clap pads empty lines with trailing spaces.
+    let help = |args: &[&str]| home.run_ok(args).lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
     expect![[r#"
         PhotonCloud's command line
 
@@ -342,11 +342,11 @@ fn help_shows_examples() {
 }
 
 #[test]
-fn reader_that_has_seen_enough_is_no_failure() {
+fn closed_stdout_pipe_is_not_an_error() {
     let mut photon = Command::new(env!("CARGO_BIN_EXE_photon-cli"));
     photon.args(["completions", "bash"]).env_clear().stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = photon.spawn().unwrap();
-    drop(running.stdout.take());
-    let ended = running.wait_with_output().unwrap();
-    assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
+    let mut child = photon.spawn().unwrap();
+    drop(child.stdout.take());
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
 }

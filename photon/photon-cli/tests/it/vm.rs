@@ -1,25 +1,25 @@
-//! `photon vm` and `photon image` with wrong words: what is wrong is said before anybody is asked.
+//! Tests that `photon vm` and `photon image` report invalid arguments before they contact a server.
 
 use expect_test::{Expect, expect};
 
-use crate::photon::{Ended, Home};
+use crate::photon::{CommandOutput, Home};
 
-/// How a command ends where there is no PlasmaVMC. It must have been refused.
-fn ended(home: &Home, words: &str) -> Ended {
-    home.must(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
-    let words: Vec<&str> = words.split(' ').collect();
-    let ended = home.photon(&words);
-    assert_eq!((ended.code, ended.stdout.as_str()), (64, ""), "{words:?}: {}", ended.stderr);
-    ended
+/// Runs a command in a context without PlasmaVMC and asserts that it exits with a usage error.
+fn run_rejected(home: &Home, args: &str) -> CommandOutput {
+    home.run_ok(&["context", "set", "test", "--ca", "ca.crt", "--token-file", "ada.token"]);
+    let args: Vec<&str> = args.split(' ').collect();
+    let output = home.photon(&args);
+    assert_eq!((output.code, output.stdout.as_str()), (64, ""), "{args:?}: {}", output.stderr);
+    output
 }
 
-fn refused(words: &str, expected: Expect) {
-    expected.assert_eq(&ended(&Home::new(), words).stderr);
+fn assert_usage_error(args: &str, expected: Expect) {
+    expected.assert_eq(&run_rejected(&Home::new(), args).stderr);
 }
 
 #[test]
-fn sizes_and_networks_are_read_before_anybody_is_asked() {
-    refused(
+fn invalid_size_network_and_duration_are_rejected() {
+    assert_usage_error(
         "vm launch debian --memory much",
         expect![[r#"
             error: invalid value 'much' for '--memory <SIZE>': expected a size such as 512M or 2G; a number alone is in MiB
@@ -27,7 +27,7 @@ fn sizes_and_networks_are_read_before_anybody_is_asked() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         "vm volume create data --size 0",
         expect![[r#"
             error: invalid value '0' for '--size <SIZE>': expected a size such as 20G or 1.5TiB; a number alone is in GiB
@@ -35,7 +35,7 @@ fn sizes_and_networks_are_read_before_anybody_is_asked() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         "vm launch debian --network shop,10.0.0.5",
         expect![[r#"
             error: invalid value 'shop,10.0.0.5' for '--network <NETWORK[,address=ADDRESS][,group=GROUP]>': expected a network, followed by options for its port, such as shop or shop,address=10.0.0.5,group=web
@@ -43,7 +43,7 @@ fn sizes_and_networks_are_read_before_anybody_is_asked() {
             For more information, try '--help'.
         "#]],
     );
-    refused(
+    assert_usage_error(
         "vm stop web --patience 90",
         expect![[r#"
             error: invalid value '90' for '--patience <TIME>': expected a number of seconds, minutes, hours or days, such as 30s, 10m, 2h or 7d
@@ -54,8 +54,8 @@ fn sizes_and_networks_are_read_before_anybody_is_asked() {
 }
 
 #[test]
-fn context_without_plasmavmc_says_how_it_gets_one() {
-    for words in [
+fn missing_plasmavmc_endpoint_suggests_context_update() {
+    for args in [
         "vm list",
         "vm launch debian",
         "vm launch debian web --cpus 2 --memory 2G --disk 20G --network shop,address=10.0.0.5 --port web --key ada",
@@ -87,8 +87,8 @@ fn context_without_plasmavmc_says_how_it_gets_one() {
         "image list",
         "image delete debian",
     ] {
-        refused(
-            words,
+        assert_usage_error(
+            args,
             expect![[r#"
                 error: the context has no PlasmaVMC; add it: photon context update NAME --plasmavmc-endpoint URL
             "#]],
@@ -97,18 +97,18 @@ fn context_without_plasmavmc_says_how_it_gets_one() {
 }
 
 #[test]
-fn instance_gets_something_new() {
-    for words in ["vm resize web", "vm launch debian --no-network --network shop", "vm exec web", "vm launch"]
+fn missing_or_conflicting_arguments_are_rejected() {
+    for args in ["vm resize web", "vm launch debian --no-network --network shop", "vm exec web", "vm launch"]
     {
-        let told = ended(&Home::new(), words).stderr;
-        assert!(told.contains("try '--help'") && !told.contains("PlasmaVMC"), "{words}: {told}");
+        let stderr = run_rejected(&Home::new(), args).stderr;
+        assert!(stderr.contains("try '--help'") && !stderr.contains("PlasmaVMC"), "{args}: {stderr}");
     }
 }
 
 #[test]
-fn project_can_be_named_anywhere() {
-    let help = Home::new().must(&["vm", "volume", "create", "--help"]);
+fn subcommand_help_shows_project_flag_and_examples() {
+    let help = Home::new().run_ok(&["vm", "volume", "create", "--help"]);
     assert!(help.contains("--project <NAME>"), "{help}");
-    let examples = Home::new().must(&["image", "import", "--help"]);
+    let examples = Home::new().run_ok(&["image", "import", "--help"]);
     assert!(examples.contains("photon image import - --name alpine"), "{examples}");
 }

@@ -1,10 +1,10 @@
-//! Policies as rows of tables and as JSON with the API's own names.
+//! Table and JSON output for policies. JSON uses the API's field names.
 
 use fiberlb_proto::v1::{Policy, PolicyAction, PolicyRule, Pool, WeightedPool};
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-use crate::lb::{called, condition::words, rewrite::RewriteRow};
+use crate::lb::{condition::format_rule, name_or_id, rewrite::RewriteRow};
 
 #[derive(Debug, Serialize)]
 struct RuleRow {
@@ -48,7 +48,7 @@ pub(super) struct PolicyRow {
     rules: Vec<RuleRow>,
     weighted_pools: Vec<WeightRow>,
     rewrite: Option<RewriteRow>,
-    /// For people.
+    /// The rules as text, for the table only.
     #[serde(skip)]
     conditions: String,
     #[serde(skip)]
@@ -69,7 +69,7 @@ impl PolicyRow {
     /// Describes a forwarding action with the names of its pools.
     pub(super) fn name_pools(&mut self, pools: &[Pool]) {
         let name =
-            |id: &str| called(pools.iter().find(|pool| pool.id == id).map_or("", |pool| &pool.name), id);
+            |id: &str| name_or_id(pools.iter().find(|pool| pool.id == id).map_or("", |pool| &pool.name), id);
         let shares: Vec<_> = self
             .weighted_pools
             .iter()
@@ -100,7 +100,7 @@ impl From<Policy> for PolicyRow {
                 format!("{} {prefix}/…", policy.redirect_http_code)
             }
         };
-        let conditions: Vec<String> = policy.rules.iter().map(words).collect();
+        let conditions: Vec<String> = policy.rules.iter().map(format_rule).collect();
         Self {
             action: policy.action().as_str_name().trim_start_matches("POLICY_ACTION_"),
             conditions: conditions.join(" and "),
@@ -137,7 +137,7 @@ impl Row for PolicyRow {
     fn cells(&self) -> Vec<String> {
         vec![
             self.position.to_string(),
-            called(&self.name, &self.id),
+            name_or_id(&self.name, &self.id),
             self.conditions.clone(),
             self.outcome.clone(),
             if self.admin_state_up { "on" } else { "off" }.to_owned(),

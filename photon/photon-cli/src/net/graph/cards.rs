@@ -1,62 +1,63 @@
-//! Renderer-independent graph layout: a column of cards, and the edges between them. Pure.
+//! Renderer-independent graph layout: a column of cards, and the edges between them. This module does no I/O.
 //!
-//! Networks come below the first router that connects them. So a tie is short, and most people find what they look for without following one.
+//! Each network is placed below the first router that connects it. That keeps edges short, so readers rarely
+//! have to follow one.
 
 use std::collections::BTreeSet;
 
-use super::picture::{Crossing, Drops, Guest, Net, Picture};
+use super::picture::{GraphNetwork, GraphPort, GraphRouter, NodeDrops, Topology};
 
-/// Of more ports or floating IPs than these, some are not shown.
+/// A list of ports or floating IPs is truncated if it is longer than this.
 const LINES_MAX: usize = 12;
-/// So many are, then.
-const LINES_SHOWN: usize = 8;
+/// The number of lines that remain after truncation.
+const TRUNCATED_LINES: usize = 8;
 
-/// A thing with what is said of it.
+/// One box in the graph, such as a network or router.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Card {
-    /// How many others it is within, in a tree.
+    /// The nesting level in the tree view.
     pub(super) depth: usize,
     pub(super) title: String,
     pub(super) note: String,
-    /// What is in it: names, and what is said of them.
+    /// The card's entries, as name and description.
     pub(super) lines: Vec<(String, String)>,
 }
 
-/// The cards that something connects, by their places.
-pub(super) type Tie = BTreeSet<usize>;
+/// An edge: the indices of all cards that it connects.
+pub(super) type Edge = BTreeSet<usize>;
 
-/// Cards and ties as they are put together.
+/// The layout: all cards in display order, and their edges.
 #[derive(Debug, Default)]
 pub(super) struct Cards {
     pub(super) cards: Vec<Card>,
-    pub(super) ties: Vec<Tie>,
-    /// The ids of the networks that have cards, with the places of these.
-    placed: Vec<(String, usize)>,
+    pub(super) edges: Vec<Edge>,
+    /// The ID and card index of each network that has been placed.
+    network_cards: Vec<(String, usize)>,
 }
 
-impl From<&Picture> for Cards {
-    fn from(picture: &Picture) -> Self {
+impl From<&Topology> for Cards {
+    fn from(picture: &Topology) -> Self {
         let mut cards = Self::default();
-        let is_outer = |net: &&Net| net.is_external || !net.physical.is_empty();
+        let is_outer = |net: &&GraphNetwork| net.is_external || !net.physical.is_empty();
         if picture.networks.iter().any(|net| is_outer(&net)) {
             let outside = cards.add(Card { title: "outside".to_owned(), ..Card::default() });
             let outer = picture.networks.iter().filter(is_outer);
-            let mut tie = Tie::from([outside]);
-            tie.extend(outer.map(|net| cards.place(net, 1)));
-            cards.ties.push(tie);
+            let mut edge = Edge::from([outside]);
+            edge.extend(outer.map(|net| cards.place_network(net, 1)));
+            cards.edges.push(edge);
         }
         for router in &picture.routers {
-            let place = cards.add(router_card(router, picture));
-            let mut tie = Tie::from([place]);
-            let ends = router.outside.iter().map(|(network, _)| network).chain(&router.networks);
-            let ends: BTreeSet<&String> = ends.collect();
-            for net in picture.networks.iter().filter(|net| ends.contains(&net.id)) {
-                tie.insert(cards.place(net, 1));
+            let index = cards.add(router_card(router, picture));
+            let mut edge = Edge::from([index]);
+            let network_ids = router.outside.iter().map(|(network, _)| network).chain(&router.networks);
+            let network_ids: BTreeSet<&String> = network_ids.collect();
+            for net in picture.networks.iter().filter(|net| network_ids.contains(&net.id)) {
+                edge.insert(cards.place_network(net, 1));
             }
-            cards.ties.push(tie);
+            cards.edges.push(edge);
         }
         for net in &picture.networks {
-            cards.place(net, 0);
+            cards.place_network(net, 0);
         }
         if !picture.machines.is_empty() {
             cards.add(drops_card(&picture.machines));
@@ -71,18 +72,18 @@ impl Cards {
         self.cards.len() - 1
     }
 
-    /// The place of a network's card, which it gets if it has none.
-    fn place(&mut self, net: &Net, depth: usize) -> usize {
-        if let Some((_, place)) = self.placed.iter().find(|(id, _)| *id == net.id) {
-            return *place;
+    /// Returns the index of a network's card, adding the card if necessary.
+    fn place_network(&mut self, net: &GraphNetwork, depth: usize) -> usize {
+        if let Some((_, index)) = self.network_cards.iter().find(|(id, _)| *id == net.id) {
+            return *index;
         }
-        let place = self.add(Card { depth, ..net_card(net) });
-        self.placed.push((net.id.clone(), place));
-        place
+        let index = self.add(Card { depth, ..net_card(net) });
+        self.network_cards.push((net.id.clone(), index));
+        index
     }
 }
 
-fn router_card(router: &Crossing, picture: &Picture) -> Card {
+fn router_card(router: &GraphRouter, picture: &Topology) -> Card {
     let outside = router.outside.as_ref().map(|(id, address)| {
         let name = picture.networks.iter().find(|net| net.id == *id).map_or(id, |net| &net.name);
         format!("router, at {address} in {name}")
@@ -92,42 +93,47 @@ fn router_card(router: &Crossing, picture: &Picture) -> Card {
     Card { title: router.name.clone(), note, ..Card::default() }
 }
 
-fn net_card(net: &Net) -> Card {
-    let (external, off) = (if net.is_external { "external" } else { "" }, if net.is_on { "" } else { "off" });
+fn net_card(net: &GraphNetwork) -> Card {
+    let external = if net.is_external { "external" } else { "" };
+    let off = if net.is_on { "" } else { "off" };
     let kinds = [external, &net.physical, off].into_iter().filter(|kind| !kind.is_empty()).map(str::to_owned);
     let note: Vec<String> = net.cidrs.iter().cloned().chain(kinds).collect();
-    let float = |(address, port): &(String, String)| {
-        let whose = if port.is_empty() { "nobody's".to_owned() } else { format!("is {port}") };
-        (address.clone(), whose)
+    let floating_ip_line = |(address, port): &(String, String)| {
+        let association = if port.is_empty() { "nobody's".to_owned() } else { format!("is {port}") };
+        (address.clone(), association)
     };
-    let mut lines = few(net.floats.iter().map(float), "floating IPs");
-    lines.extend(few(net.ports.iter().map(guest_line), "ports"));
+    let mut lines = truncate_lines(net.floats.iter().map(floating_ip_line), "floating IPs");
+    lines.extend(truncate_lines(net.ports.iter().map(guest_line), "ports"));
     Card { title: net.name.clone(), note: note.join(", "), lines, depth: 0 }
 }
 
-/// All lines, or the first ones and how many there are besides.
-fn few(lines: impl ExactSizeIterator<Item = (String, String)>, what: &str) -> Vec<(String, String)> {
+/// Truncates a long list, ending it with a count of the omitted entries.
+fn truncate_lines(
+    lines: impl ExactSizeIterator<Item = (String, String)>,
+    noun: &str,
+) -> Vec<(String, String)> {
     let count = lines.len();
-    let shown = if count > LINES_MAX { LINES_SHOWN } else { count };
-    let more = (count > shown).then(|| (format!("and {} more {what}", count - shown), String::new()));
-    lines.take(shown).chain(more).collect()
+    let visible_count = if count > LINES_MAX { TRUNCATED_LINES } else { count };
+    let more = (count > visible_count)
+        .then(|| (format!("and {} more {noun}", count - visible_count), String::new()));
+    lines.take(visible_count).chain(more).collect()
 }
 
-fn guest_line(guest: &Guest) -> (String, String) {
-    let place = match guest.machine.as_str() {
+fn guest_line(guest: &GraphPort) -> (String, String) {
+    let location = match guest.machine.as_str() {
         _ if !guest.is_on => "off".to_owned(),
         "" => "plugged in nowhere".to_owned(),
-        machine => format!("on {machine}"),
+        node => format!("on {node}"),
     };
-    (guest.name.clone(), format!("{} {place}", guest.addresses.join(", ")))
+    (guest.name.clone(), format!("{} {location}", guest.addresses.join(", ")))
 }
 
-fn drops_card(machines: &[Drops]) -> Card {
-    let line = |drops: &Drops| {
+fn drops_card(nodes: &[NodeDrops]) -> Card {
+    let line = |drops: &NodeDrops| {
         let packets = drops.packets.iter().map(|(reason, count)| format!("{reason} {count}"));
         (drops.machine.clone(), packets.collect::<Vec<_>>().join(", "))
     };
-    let lines = machines.iter().map(line).collect();
+    let lines = nodes.iter().map(line).collect();
     let title = "dropped packets".to_owned();
     Card { title, note: "by machine".to_owned(), lines, depth: 0 }
 }
@@ -135,12 +141,12 @@ fn drops_card(machines: &[Drops]) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::graph::examples::picture;
+    use crate::net::graph::examples::example_topology;
 
     #[test]
-    fn networks_are_below_the_first_router_that_connects_them() {
-        let Cards { cards, ties, .. } = Cards::from(&picture());
-        let shown: Vec<_> = cards.iter().map(|card| (card.depth, card.title.as_str())).collect();
+    fn networks_follow_their_first_router() {
+        let Cards { cards, edges, .. } = Cards::from(&example_topology());
+        let layout: Vec<_> = cards.iter().map(|card| (card.depth, card.title.as_str())).collect();
         let expected = [
             (0, "outside"),
             (1, "office"),
@@ -151,16 +157,19 @@ mod tests {
             (0, "alone"),
             (0, "dropped packets"),
         ];
-        assert_eq!(shown, expected);
-        assert_eq!(ties, [Tie::from([0, 1]), Tie::from([1, 2, 3, 4]), Tie::from([3, 5])]);
+        assert_eq!(layout, expected);
+        assert_eq!(edges, [Edge::from([0, 1]), Edge::from([1, 2, 3, 4]), Edge::from([3, 5])]);
     }
 
     #[test]
-    fn of_many_ports_some_are_shown() {
-        let ports = |count| (0..count).map(|_| Guest::default()).collect();
-        let lines = |count| net_card(&Net { ports: ports(count), ..Net::default() }).lines;
+    fn long_port_list_is_truncated() {
+        let ports = |count| (0..count).map(|_| GraphPort::default()).collect();
+        let lines = |count| net_card(&GraphNetwork { ports: ports(count), ..GraphNetwork::default() }).lines;
         assert_eq!(lines(LINES_MAX).len(), LINES_MAX);
         let many = lines(100);
-        assert_eq!((many.len(), many[LINES_SHOWN].0.as_str()), (LINES_SHOWN + 1, "and 92 more ports"));
+        assert_eq!(
+            (many.len(), many[TRUNCATED_LINES].0.as_str()),
+            (TRUNCATED_LINES + 1, "and 92 more ports")
+        );
     }
 }

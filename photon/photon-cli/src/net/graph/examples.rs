@@ -1,14 +1,14 @@
-//! A small site, for tests.
+//! A small network topology for tests.
 
 use prismnet_proto::v1::{
     Binding, DroppedPackets, FixedIp, FloatingIp, Machine, Network, Port, Router, RouterInterface, Subnet,
 };
 
-use super::picture::{Lists, Picture};
+use super::picture::{ResourceLists, Topology};
 
-/// The networks `shop` and `db` behind the router `edge`, which leads to `office`; another router at `db`, and a network for itself. What is for
-/// everybody, and unused, is not in the picture.
-pub(super) fn picture() -> Picture {
+/// Returns a topology in which router `edge` connects `shop` and `db` to the external network `office`. A
+/// second router is attached to `db`, and `alone` is isolated. The shared network `unused` is filtered out.
+pub(super) fn example_topology() -> Topology {
     let network = |name: &str| Network {
         id: format!("{name}-id"),
         name: name.to_owned(),
@@ -24,7 +24,7 @@ pub(super) fn picture() -> Picture {
         cidr: cidr.to_owned(),
         ..Subnet::default()
     };
-    let off = Port { admin_state_up: false, ..port("<b>&", "shop", "10.0.1.6") };
+    let disabled_port = Port { admin_state_up: false, ..port("<b>&", "shop", "10.0.1.6") };
     let binding = Some(Binding { machine: "host-1".to_owned(), place: None });
     let gateway =
         Port { device_owner: "network:router_interface".to_owned(), ..port("", "shop", "10.0.1.1") };
@@ -33,19 +33,19 @@ pub(super) fn picture() -> Picture {
         external_address: "203.0.113.9".to_owned(),
         ..router("edge", &["10.0.1.0/24", "10.0.2.0/24"])
     };
-    let float = FloatingIp {
+    let floating_ip = FloatingIp {
         address: "203.0.113.10".to_owned(),
         external_network_id: "office-id".to_owned(),
         port_id: "web-1-id".to_owned(),
         ..FloatingIp::default()
     };
     let dropped = |reason: &str, count| DroppedPackets { reason: reason.to_owned(), count };
-    let machine = |name: &str, dropped_packets| Machine {
+    let node = |name: &str, dropped_packets| Machine {
         name: name.to_owned(),
         dropped_packets,
         ..Machine::default()
     };
-    Picture::from(Lists {
+    Topology::from(ResourceLists {
         networks: vec![network("shop"), unused, network("db"), office, network("alone")],
         subnets: vec![
             subnet("shop", "10.0.1.0/24"),
@@ -53,16 +53,16 @@ pub(super) fn picture() -> Picture {
             subnet("alone", "10.0.3.0/24"),
             subnet("office", "203.0.113.0/24"),
         ],
-        wanted: ["shop-id", "db-id", "alone-id"].map(str::to_owned).into(),
+        requested_network_ids: ["shop-id", "db-id", "alone-id"].map(str::to_owned).into(),
         ports: vec![
             Port { binding, ..port("web-1", "shop", "10.0.1.5") },
-            off,
+            disabled_port,
             port("db-1", "db", "10.0.2.5"),
             gateway,
         ],
         routers: vec![router("inner", &["10.0.2.0/24"]), edge],
-        floating_ips: vec![float],
-        machines: vec![machine("host-1", vec![dropped("refused_in", 7)]), machine("host-2", Vec::new())],
+        floating_ips: vec![floating_ip],
+        nodes: vec![node("host-1", vec![dropped("refused_in", 7)]), node("host-2", Vec::new())],
     })
 }
 

@@ -1,31 +1,32 @@
-//! The picture as a tree, for a terminal.
+//! Renders the topology as a text tree for a terminal.
 
-use super::{cards::Card, text::plain};
+use super::{cards::Card, text::sanitize};
 
-/// One line for each thing, without a last line end.
+/// Renders one line per resource, without a trailing newline.
 pub(super) fn draw(cards: &[Card]) -> String {
     let lines = cards.iter().flat_map(|card| {
-        let own = (card.depth, line(&card.title, &card.note));
-        let inner = card.lines.iter().map(|(name, said)| (card.depth + 1, line(name, said)));
-        [own].into_iter().chain(inner)
+        let title = (card.depth, line(&card.title, &card.note));
+        let children = card.lines.iter().map(|(name, detail)| (card.depth + 1, line(name, detail)));
+        [title].into_iter().chain(children)
     });
     let lines: Vec<(usize, String)> = lines.collect();
-    let branches = (0..lines.len()).map(|place| format!("{}{}", branch(&lines, place), lines[place].1));
+    let branches =
+        (0..lines.len()).map(|index| format!("{}{}", branch_prefix(&lines, index), lines[index].1));
     branches.collect::<Vec<_>>().join("\n")
 }
 
-fn line(name: &str, said: &str) -> String {
-    plain(format!("{name}  {said}").trim_end())
+fn line(name: &str, detail: &str) -> String {
+    sanitize(format!("{name}  {detail}").trim_end())
 }
 
-/// What leads to a line from those that it is within.
-fn branch(lines: &[(usize, String)], place: usize) -> String {
-    let depth = lines[place].0;
-    let goes_on = |level: usize| {
-        let next = lines[place + 1..].iter().find(|(other, _)| *other <= level);
+/// Returns the box-drawing prefix that connects a line to its ancestors.
+fn branch_prefix(lines: &[(usize, String)], index: usize) -> String {
+    let depth = lines[index].0;
+    let has_next_sibling = |level: usize| {
+        let next = lines[index + 1..].iter().find(|(other, _)| *other <= level);
         next.is_some_and(|(other, _)| *other == level)
     };
-    let part = |level| match (level == depth, goes_on(level)) {
+    let part = |level| match (level == depth, has_next_sibling(level)) {
         (true, true) => "├─ ",
         (true, false) => "└─ ",
         (false, true) => "│  ",
@@ -39,10 +40,10 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use crate::net::graph::{cards::Cards, examples::picture};
+    use crate::net::graph::{cards::Cards, examples::example_topology};
 
     #[test]
-    fn tree_has_everything_once() {
+    fn tree_lists_each_resource_once() {
         expect![[r#"
             outside
             └─ office  203.0.113.0/24, external, lan VLAN 7
@@ -57,11 +58,11 @@ mod tests {
             alone  10.0.3.0/24
             dropped packets  by machine
             └─ host-1  refused_in 7"#]]
-        .assert_eq(&draw(&Cards::from(&picture()).cards));
+        .assert_eq(&draw(&Cards::from(&example_topology()).cards));
     }
 
     #[test]
-    fn names_do_nothing_to_the_terminal() {
+    fn control_characters_are_replaced() {
         let card = Card { title: "a\u{1b}[2Jb\n".to_owned(), ..Card::default() };
         assert_eq!(draw(&[card]), "a\u{fffd}[2Jb");
     }

@@ -1,4 +1,4 @@
-//! A port in tables, and as JSON with the API's own names.
+//! Table and JSON output for ports. The JSON uses the API's field names.
 
 use photon_runtime::output::Row;
 use prismnet_proto::v1::{AllowedAddress, Binding, FixedIp, NamespacePlace, Port, TapPlace, binding::Place};
@@ -6,13 +6,13 @@ use serde::Serialize;
 
 use crate::{
     net::names::Names,
-    service::{called, change::state},
+    service::{change::state, name_or_id},
 };
 
-/// Where `ip netns` has network namespaces.
-const NAMESPACES: &str = "/run/netns/";
-/// What the owners of ports begin with that belong to routers and floating IPs.
-pub(in crate::net) const OF_NETWORKS: &str = "network:";
+/// The directory in which `ip netns` keeps network namespaces.
+const NETNS_DIR: &str = "/run/netns/";
+/// The `device_owner` prefix of ports that belong to routers and floating IPs.
+pub(in crate::net) const NETWORK_OWNER_PREFIX: &str = "network:";
 
 #[derive(Debug, Serialize)]
 struct FixedIpRow {
@@ -21,12 +21,12 @@ struct FixedIpRow {
 }
 
 #[derive(Debug, Serialize)]
-struct AllowedRow {
+struct AllowedAddressRow {
     address: String,
     mac_address: String,
 }
 
-/// Where a port is plugged in.
+/// The node and the namespace or TAP device that a port is attached to.
 #[derive(Debug, Serialize)]
 struct BindingRow {
     machine: String,
@@ -49,7 +49,7 @@ struct TapRow {
 }
 
 impl From<Binding> for BindingRow {
-    fn from(Binding { machine, place }: Binding) -> Self {
+    fn from(Binding { machine: node, place }: Binding) -> Self {
         let (namespace, tap) = match place {
             Some(Place::Namespace(NamespacePlace { path, interface })) => {
                 (Some(NamespaceRow { path, interface }), None)
@@ -57,16 +57,16 @@ impl From<Binding> for BindingRow {
             Some(Place::Tap(TapPlace { device, user })) => (None, Some(TapRow { device, user })),
             None => (None, None),
         };
-        Self { machine, namespace, tap }
+        Self { machine: node, namespace, tap }
     }
 }
 
 impl BindingRow {
-    /// Such as `web (eth0) on host-1`.
-    fn words(&self) -> String {
+    /// Formats the binding for a table, e.g. `web (eth0) on host-1`.
+    fn describe(&self) -> String {
         let place = match (&self.namespace, &self.tap) {
             (Some(NamespaceRow { path, interface }), _) => {
-                format!("{} ({interface})", path.strip_prefix(NAMESPACES).unwrap_or(path))
+                format!("{} ({interface})", path.strip_prefix(NETNS_DIR).unwrap_or(path))
             }
             (None, Some(TapRow { device, .. })) => device.clone(),
             (None, None) => String::new(),
@@ -75,13 +75,13 @@ impl BindingRow {
     }
 }
 
-/// A port, as the API has it.
+/// Output row for a port.
 #[derive(Debug, Serialize)]
 pub(in crate::net) struct PortRow {
     id: String,
     project_id: String,
     network_id: String,
-    /// What the network is called, for people.
+    /// The network's name, for table output.
     #[serde(skip)]
     network: String,
     name: String,
@@ -90,10 +90,10 @@ pub(in crate::net) struct PortRow {
     mac_address: String,
     fixed_ips: Vec<FixedIpRow>,
     security_group_ids: Vec<String>,
-    /// What the groups are called, for people.
+    /// The security groups' names, for table output.
     #[serde(skip)]
     groups: String,
-    allowed_addresses: Vec<AllowedRow>,
+    allowed_addresses: Vec<AllowedAddressRow>,
     port_security_enabled: bool,
     device_id: String,
     device_owner: String,
@@ -109,11 +109,13 @@ pub(in crate::net) struct PortRow {
 impl PortRow {
     pub(in crate::net) fn new(port: Port, networks: &Names, groups: &Names) -> Self {
         let fixed_ip = |FixedIp { subnet_id, address }: FixedIp| FixedIpRow { subnet_id, address };
-        let allowed =
-            |AllowedAddress { address, mac_address }: AllowedAddress| AllowedRow { address, mac_address };
+        let allowed_address = |AllowedAddress { address, mac_address }: AllowedAddress| AllowedAddressRow {
+            address,
+            mac_address,
+        };
         Self {
-            network: networks.of(&port.network_id),
-            groups: groups.all(&port.security_group_ids),
+            network: networks.name_or_id(&port.network_id),
+            groups: groups.join_names(&port.security_group_ids),
             id: port.id,
             project_id: port.project_id,
             network_id: port.network_id,
@@ -123,7 +125,7 @@ impl PortRow {
             mac_address: port.mac_address,
             fixed_ips: port.fixed_ips.into_iter().map(fixed_ip).collect(),
             security_group_ids: port.security_group_ids,
-            allowed_addresses: port.allowed_addresses.into_iter().map(allowed).collect(),
+            allowed_addresses: port.allowed_addresses.into_iter().map(allowed_address).collect(),
             port_security_enabled: port.port_security_enabled,
             device_id: port.device_id,
             device_owner: port.device_owner,
@@ -137,24 +139,24 @@ impl PortRow {
         }
     }
 
-    pub(in crate::net) fn called(&self) -> String {
-        called(&self.name, &self.id)
+    pub(in crate::net) fn display_name(&self) -> String {
+        name_or_id(&self.name, &self.id)
     }
 
-    /// Its addresses, in words.
+    /// Returns the fixed IPs, separated by commas.
     pub(in crate::net) fn addresses(&self) -> String {
         let addresses = self.fixed_ips.iter().map(|fixed_ip| fixed_ip.address.as_str());
         addresses.collect::<Vec<_>>().join(", ")
     }
 
-    /// Whether it waits for somebody to be given to.
-    pub(in crate::net) fn is_idle(&self) -> bool {
-        self.binding.is_none() && !self.is_of_networks()
+    /// Whether this is a user port that is not attached.
+    pub(in crate::net) fn is_detached(&self) -> bool {
+        self.binding.is_none() && !self.is_network_owned()
     }
 
-    /// Whether it belongs to a router or a floating IP. Nobody can have it.
-    pub(in crate::net) fn is_of_networks(&self) -> bool {
-        self.device_owner.starts_with(OF_NETWORKS)
+    /// Whether the port belongs to a router or a floating IP. Such ports cannot be attached.
+    pub(in crate::net) fn is_network_owned(&self) -> bool {
+        self.device_owner.starts_with(NETWORK_OWNER_PREFIX)
     }
 }
 
@@ -164,12 +166,12 @@ impl Row for PortRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            self.called(),
+            self.display_name(),
             self.network.clone(),
             self.addresses(),
             self.mac_address.clone(),
             self.groups.clone(),
-            self.binding.as_ref().map(BindingRow::words).unwrap_or_default(),
+            self.binding.as_ref().map(BindingRow::describe).unwrap_or_default(),
             state(self.admin_state_up),
         ]
     }
@@ -180,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn port_says_where_it_is_plugged_in() {
+    fn row_shows_binding() {
         let place = NamespacePlace { path: "/run/netns/web".to_owned(), interface: "eth0".to_owned() };
         let binding = Binding { machine: "host-1".to_owned(), place: Some(Place::Namespace(place)) };
         let port = Port {

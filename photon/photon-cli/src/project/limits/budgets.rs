@@ -6,7 +6,7 @@ use fiberlb_proto::v1 as fiberlb;
 use flashdns_proto::v1 as flashdns;
 use lightningstor_proto::v1 as lightningstor;
 
-use super::Shown;
+use super::ProjectUsage;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, if_supported},
     context::Context,
@@ -25,7 +25,8 @@ pub(super) struct Budgets {
     /// Maximum total size of those record sets, e.g. 16M.
     #[arg(long, value_name = "SIZE", group = "limits", value_parser = parse_size)]
     dns_bytes: Option<u64>,
-    /// Maximum number of storage records (buckets, versions, delete markers, uploads and parts), or `default`.
+    /// Maximum number of storage records (buckets, versions, delete markers, uploads and parts), or
+    /// `default`.
     #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| default_or(text, str::parse))]
     storage_records: Option<u64>,
     /// Maximum total size of those records, which include objects up to 8 KiB, e.g. 20G, or `default`.
@@ -51,7 +52,7 @@ pub(super) struct Budgets {
     acme_orders: Option<u64>,
 }
 
-/// In LightningSTOR's API, the largest number restores the default.
+/// Parses a number or `default`. In LightningSTOR's API, `u64::MAX` restores the default.
 fn default_or<E>(text: &str, parse: fn(&str) -> Result<u64, E>) -> Result<u64, E> {
     if text.eq_ignore_ascii_case("default") { Ok(u64::MAX) } else { parse(text) }
 }
@@ -60,7 +61,7 @@ impl Budgets {
     /// Sends the given budgets to their services.
     pub(super) async fn set(&self, project: &str, context: &Context, timeout_s: u64) -> Result<()> {
         if self.dns_zones.or(self.dns_record_sets).or(self.dns_bytes).is_some() {
-            let dns = FlashDns::of(context, timeout_s)?;
+            let dns = FlashDns::from_context(context, timeout_s)?;
             let request = flashdns::SetQuotaRequest {
                 project: project.to_owned(),
                 zones_max: self.dns_zones,
@@ -69,14 +70,10 @@ impl Budgets {
             };
             dns.project_zones().set_quota(dns.request(request)).await?;
         }
-        if self
-            .storage_records
-            .or(self.storage_metadata)
-            .or(self.retention_days)
-            .or(self.s3_requests)
-            .is_some()
-        {
-            let storage = LightningStor::of(context, timeout_s)?;
+        let storage_budgets =
+            [self.storage_records, self.storage_metadata, self.retention_days, self.s3_requests];
+        if storage_budgets.iter().any(Option::is_some) {
+            let storage = LightningStor::from_context(context, timeout_s)?;
             let request = lightningstor::SetBudgetRequest {
                 project: project.to_owned(),
                 records_max: self.storage_records,
@@ -87,7 +84,7 @@ impl Budgets {
             storage.budgets().set_budget(storage.request(request)).await?;
         }
         if self.lb_connections.or(self.host_names).or(self.lb_addresses).or(self.acme_orders).is_some() {
-            let balancing = FiberLb::of(context, timeout_s)?;
+            let lb = FiberLb::from_context(context, timeout_s)?;
             let request = fiberlb::SetBudgetsRequest {
                 project: project.to_owned(),
                 connections_max: self.lb_connections,
@@ -95,13 +92,13 @@ impl Budgets {
                 addresses_max: self.lb_addresses,
                 acme_orders_max: self.acme_orders,
             };
-            balancing.sharing().set_budgets(balancing.request(request)).await?;
+            lb.sharing().set_budgets(lb.request(request)).await?;
         }
         Ok(())
     }
 }
 
-impl Shown {
+impl ProjectUsage {
     pub(super) async fn add_dns_budgets(&mut self, dns: &FlashDns, project: &str) -> Result<()> {
         let request = dns.request(flashdns::GetQuotaRequest { project: project.to_owned() });
         if let Some(quota) = if_supported(dns.project_zones().get_quota(request).await)? {
@@ -124,9 +121,9 @@ impl Shown {
         Ok(())
     }
 
-    pub(super) async fn add_balancing_budgets(&mut self, balancing: &FiberLb, project: &str) -> Result<()> {
-        let request = balancing.request(fiberlb::GetBudgetsRequest { project: project.to_owned() });
-        if let Some(budgets) = if_supported(balancing.sharing().get_budgets(request).await)? {
+    pub(super) async fn add_lb_budgets(&mut self, lb: &FiberLb, project: &str) -> Result<()> {
+        let request = lb.request(fiberlb::GetBudgetsRequest { project: project.to_owned() });
+        if let Some(budgets) = if_supported(lb.sharing().get_budgets(request).await)? {
             self.push("lb connections", None, budgets.connections_max);
             self.push("lb addresses", Some(budgets.addresses), budgets.addresses_max);
             self.push("host names", Some(budgets.host_names), Some(budgets.host_names_max));

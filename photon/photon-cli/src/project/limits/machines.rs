@@ -7,7 +7,7 @@ use plasmavmc_proto::v1::Project;
 
 use crate::vm::parse::{self, GIB, MIB};
 
-/// What is counted, as it is called there and here.
+/// The API name and display label of each quota.
 const KINDS: [(&str, &str); 12] = [
     ("instances", "instances"),
     ("cpus", "CPUs"),
@@ -25,7 +25,7 @@ const KINDS: [(&str, &str); 12] = [
 
 /// PlasmaVMC quotas.
 #[derive(Debug, Args)]
-pub(super) struct OfMachines {
+pub(super) struct ComputeQuotas {
     /// Maximum number of instances.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     instances: Option<u64>,
@@ -64,11 +64,11 @@ pub(super) struct OfMachines {
     backup_space: Option<u64>,
 }
 
-impl OfMachines {
-    /// What was given, as the API has it.
+impl ComputeQuotas {
+    /// Returns the limits given on the command line, with the API's names and units.
     pub(super) fn limits(&self) -> HashMap<String, u64> {
         let gib = |bytes: u64| bytes.div_ceil(GIB);
-        let given = [
+        let values = [
             self.instances,
             self.cpus,
             self.memory.map(u64::from),
@@ -82,16 +82,17 @@ impl OfMachines {
             self.templates,
             self.backup_space.map(|bytes| bytes.div_ceil(MIB)),
         ];
-        let limits = KINDS.iter().zip(given);
+        let limits = KINDS.iter().zip(values);
         limits.filter_map(|((resource, _), limit)| Some(((*resource).to_owned(), limit?))).collect()
     }
 }
 
-/// What a project has of each kind, and may have. What newer versions count besides is left out.
-pub(super) fn stocks(project: &Project) -> Vec<(&'static str, u64, u64)> {
-    let known = |resource: &str| KINDS.iter().find(|(known, _)| *known == resource).map(|(_, kind)| *kind);
-    let stocks = project.stocks.iter();
-    stocks.filter_map(|stock| Some((known(&stock.resource)?, stock.used, stock.limit))).collect()
+/// Returns the label, usage and limit of each quota. Skips unknown quotas reported by newer servers.
+pub(super) fn quota_usage(project: &Project) -> Vec<(&'static str, u64, u64)> {
+    let label_for =
+        |resource: &str| KINDS.iter().find(|(name, _)| *name == resource).map(|(_, label)| *label);
+    let quotas = project.stocks.iter();
+    quotas.filter_map(|quota| Some((label_for(&quota.resource)?, quota.used, quota.limit))).collect()
 }
 
 #[cfg(test)]
@@ -103,23 +104,23 @@ mod tests {
 
     #[derive(Debug, Parser)]
     #[command(group = ArgGroup::new("limits").multiple(true))]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
-        machines: OfMachines,
+        quotas: ComputeQuotas,
     }
 
     #[test]
-    fn sizes_are_limited_in_the_units_of_the_api() {
-        let typed = Typed::parse_from(["limit", "--memory", "64G", "--volume-space", "10T", "--cpus", "32"]);
+    fn sizes_convert_to_api_units() {
+        let cli = TestCli::parse_from(["limit", "--memory", "64G", "--volume-space", "10T", "--cpus", "32"]);
         let expected = [("memory_mib", 65_536), ("volume_gib", 10_240), ("cpus", 32)];
         let expected = expected.map(|(resource, limit)| (resource.to_owned(), limit));
-        assert_eq!(typed.machines.limits(), HashMap::from(expected));
+        assert_eq!(cli.quotas.limits(), HashMap::from(expected));
     }
 
     #[test]
-    fn what_newer_versions_count_is_left_out() {
-        let stock = |resource: &str| Stock { resource: resource.to_owned(), used: 2, limit: 50 };
-        let project = Project { stocks: vec![stock("memory_mib"), stock("kittens")], ..Project::default() };
-        assert_eq!(stocks(&project), [("memory MiB", 2, 50)]);
+    fn unknown_quotas_are_skipped() {
+        let quota = |resource: &str| Stock { resource: resource.to_owned(), used: 2, limit: 50 };
+        let project = Project { stocks: vec![quota("memory_mib"), quota("kittens")], ..Project::default() };
+        assert_eq!(quota_usage(&project), [("memory MiB", 2, 50)]);
     }
 }

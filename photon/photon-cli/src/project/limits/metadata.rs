@@ -9,7 +9,7 @@ use photon_records::MetadataKind;
 use plasmavmc_proto::v1 as plasmavmc;
 use prismnet_proto::v1 as prismnet;
 
-use super::{Shown, unlimited_or};
+use super::{ProjectUsage, unlimited_or};
 use crate::{
     connect::{FiberLb, PlasmaVmc, PrismNet},
     context::Context,
@@ -30,15 +30,15 @@ pub(super) struct MetadataLimits {
 impl MetadataLimits {
     /// Sends the given limits to each of the three services that the context has.
     pub(super) async fn set(&self, project: &str, context: &Context, timeout_s: u64) -> Result<()> {
-        let given =
+        let values =
             [(MetadataKind::Records, self.metadata_records), (MetadataKind::Bytes, self.metadata_bytes)];
         let limits: HashMap<_, _> =
-            given.into_iter().filter_map(|(kind, limit)| Some((kind.name().to_owned(), limit?))).collect();
+            values.into_iter().filter_map(|(kind, limit)| Some((kind.name().to_owned(), limit?))).collect();
         if limits.is_empty() {
             return Ok(());
         }
         if context.prismnet_endpoint.is_some() {
-            let networks = PrismNet::of(context, timeout_s)?;
+            let networks = PrismNet::from_context(context, timeout_s)?;
             let limits =
                 limits.clone().into_iter().map(|(resource, limit)| prismnet::Limit { resource, limit });
             let request =
@@ -46,27 +46,27 @@ impl MetadataLimits {
             networks.projects().limit_project(networks.request(request)).await?;
         }
         if context.plasmavmc_endpoint.is_some() {
-            let computing = PlasmaVmc::of(context, timeout_s)?;
+            let compute = PlasmaVmc::from_context(context, timeout_s)?;
             let request = plasmavmc::LimitProjectRequest { project: project.to_owned(), limits };
-            computing.projects().limit_project(computing.request(request)).await?;
+            compute.projects().limit_project(compute.request(request)).await?;
         }
         // A context with none of the three gets the error for a missing FiberLB.
         let has_others = context.prismnet_endpoint.is_some() || context.plasmavmc_endpoint.is_some();
         if context.fiberlb_endpoint.is_some() || !has_others {
-            let balancing = FiberLb::of(context, timeout_s)?;
+            let lb = FiberLb::from_context(context, timeout_s)?;
             let request = fiberlb::LimitProjectRequest {
                 project: project.to_owned(),
                 metadata_records_max: self.metadata_records,
                 metadata_bytes_max: self.metadata_bytes,
                 ..Default::default()
             };
-            balancing.projects().limit_project(balancing.request(request)).await?;
+            lb.projects().limit_project(lb.request(request)).await?;
         }
         Ok(())
     }
 }
 
-impl Shown {
+impl ProjectUsage {
     /// Adds a service's quota if it is a metadata budget.
     pub(super) fn add_metadata(&mut self, service: &str, resource: &str, used: u64, limit: u64) {
         if MetadataKind::from_name(resource).is_some() {

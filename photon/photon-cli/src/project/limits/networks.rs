@@ -3,7 +3,7 @@
 use clap::Args;
 use prismnet_proto::v1::{Limit, Project, Quota};
 
-/// What PrismNET counts, as it is called there and here.
+/// The API name and display label of each quota.
 const KINDS: [(&str, &str); 16] = [
     ("network", "networks"),
     ("subnet", "subnets"),
@@ -25,7 +25,7 @@ const KINDS: [(&str, &str); 16] = [
 
 /// PrismNET quotas.
 #[derive(Debug, Args)]
-pub(super) struct OfNetworks {
+pub(super) struct NetworkQuotas {
     /// Maximum number of networks.
     #[arg(long, value_name = "NUMBER", group = "limits")]
     networks: Option<u64>,
@@ -76,10 +76,10 @@ pub(super) struct OfNetworks {
     external_addresses: Option<u64>,
 }
 
-impl OfNetworks {
-    /// What was given, in the order of [`KINDS`].
+impl NetworkQuotas {
+    /// Returns the limits given on the command line, in the order of [`KINDS`].
     pub(super) fn limits(&self) -> Vec<Limit> {
-        let given = [
+        let values = [
             self.networks,
             self.subnets,
             self.ports,
@@ -97,18 +97,18 @@ impl OfNetworks {
             self.port_bandwidth_mbps,
             self.external_addresses,
         ];
-        let limits = KINDS.iter().zip(given).filter_map(|((resource, _), limit)| {
+        let limits = KINDS.iter().zip(values).filter_map(|((resource, _), limit)| {
             Some(Limit { resource: (*resource).to_owned(), limit: limit? })
         });
         limits.collect()
     }
 }
 
-/// What a project has of each kind, and may have. What newer versions count besides is left out.
-pub(super) fn stocks(project: &Project) -> Vec<(&'static str, u64, u64)> {
-    let stock = |quota: &Quota| {
-        let known = KINDS.iter().find(|(resource, _)| *resource == quota.resource);
-        known.map(|(_, kind)| (*kind, quota.used, quota.limit))
+/// Returns the label, usage and limit of each quota. Skips unknown quotas reported by newer servers.
+pub(super) fn quota_usage(project: &Project) -> Vec<(&'static str, u64, u64)> {
+    let usage = |quota: &Quota| {
+        let entry = KINDS.iter().find(|(resource, _)| *resource == quota.resource);
+        entry.map(|(_, label)| (*label, quota.used, quota.limit))
     };
-    project.quotas.iter().chain(&project.budgets).filter_map(stock).collect()
+    project.quotas.iter().chain(&project.budgets).filter_map(usage).collect()
 }

@@ -6,7 +6,7 @@ use photon_runtime::output::Row;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Something that is not as it should be.
+/// A table row: a problem, its location and the suggested fix.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     place: String,
@@ -22,44 +22,44 @@ impl Row for Finding {
     }
 }
 
-/// What is wrong, in the words of one sentence; nothing if all is well.
-pub(super) fn wrong(findings: &Findings) -> Vec<String> {
-    let silent = findings.disks.iter().filter(|disk| !disk.error.is_empty()).count() as u64;
-    let mut wrong = Vec::new();
+/// Returns one short phrase per kind of problem, for the summary line. Empty if the storage is healthy.
+pub(super) fn summarize_problems(findings: &Findings) -> Vec<String> {
+    let unreachable_disks = findings.disks.iter().filter(|disk| !disk.error.is_empty()).count() as u64;
+    let mut problems = Vec::new();
     if findings.unreadable_objects > 0 {
-        wrong.push(format!("{} cannot be read", HumanCount(findings.unreadable_objects)));
+        problems.push(format!("{} cannot be read", HumanCount(findings.unreadable_objects)));
     }
     if findings.weakened_objects > 0 {
         let count = HumanCount(findings.weakened_objects);
-        wrong.push(format!("{count} with reduced redundancy"));
+        problems.push(format!("{count} with reduced redundancy"));
     }
-    let warned = findings.disks.iter().filter(|disk| !disk.warnings.is_empty()).count() as u64;
-    if warned > 0 {
-        wrong.push(counted(warned, "disk is full or damaged", "disks are full or damaged"));
+    let disks_with_warnings = findings.disks.iter().filter(|disk| !disk.warnings.is_empty()).count() as u64;
+    if disks_with_warnings > 0 {
+        problems.push(pluralize(disks_with_warnings, "disk is full or damaged", "disks are full or damaged"));
     }
-    if silent > 0 {
-        wrong.push(counted(silent, "disk is unreachable", "disks are unreachable"));
+    if unreachable_disks > 0 {
+        problems.push(pluralize(unreachable_disks, "disk is unreachable", "disks are unreachable"));
     }
     if findings.left_over_data > 0 {
-        wrong.push(counted(findings.left_over_data, "data item is orphaned", "data items are orphaned"));
+        problems.push(pluralize(findings.left_over_data, "data item is orphaned", "data items are orphaned"));
     }
-    wrong
+    problems
 }
 
-fn counted(count: u64, one: &str, many: &str) -> String {
-    format!("{} {}", HumanCount(count), if count == 1 { one } else { many })
+fn pluralize(count: u64, singular: &str, plural: &str) -> String {
+    format!("{} {}", HumanCount(count), if count == 1 { singular } else { plural })
 }
 
-/// What is not as it should be, each with what to do about it.
+/// Returns a row for each finding, with its suggested fix.
 pub(super) fn rows(findings: &Findings) -> Vec<Finding> {
     let mut rows: Vec<_> = findings.unreadable.iter().map(|object| unreadable(name(object))).collect();
-    let others = findings.unreadable_objects.saturating_sub(findings.unreadable.len() as u64);
-    if others > 0 {
-        rows.push(unreadable(counted(others, "other object", "other objects")));
+    let unlisted_count = findings.unreadable_objects.saturating_sub(findings.unreadable.len() as u64);
+    if unlisted_count > 0 {
+        rows.push(unreadable(pluralize(unlisted_count, "other object", "other objects")));
     }
-    rows.extend(findings.disks.iter().flat_map(of_disk));
+    rows.extend(findings.disks.iter().flat_map(disk_rows));
     if findings.weakened_objects > 0 && findings.disks.iter().all(|disk| disk.lacking_objects == 0) {
-        let objects = counted(findings.weakened_objects, "object", "objects");
+        let objects = pluralize(findings.weakened_objects, "object", "objects");
         rows.push(finding(
             "all disks",
             format!("keep {objects} on too few nodes or disks"),
@@ -67,26 +67,26 @@ pub(super) fn rows(findings: &Findings) -> Vec<Finding> {
         ));
     }
     if findings.left_over_data > 0 {
-        let data = counted(findings.left_over_data, "data item", "data items");
-        let found = format!("{data} without a record, {}", HumanBytes(findings.left_over_bytes));
-        rows.push(finding("all disks", found, "recover or discard them: photon storage orphan list"));
+        let data = pluralize(findings.left_over_data, "data item", "data items");
+        let problem = format!("{data} without a record, {}", HumanBytes(findings.left_over_bytes));
+        rows.push(finding("all disks", problem, "recover or discard them: photon storage orphan list"));
     }
     if findings.old_uploads > 0 {
-        let uploads = counted(findings.old_uploads, "multipart upload", "multipart uploads");
-        let found =
+        let uploads = pluralize(findings.old_uploads, "multipart upload", "multipart uploads");
+        let problem =
             format!("{uploads}, started more than a day ago, {}", HumanBytes(findings.old_upload_bytes));
-        rows.push(finding("uploads", found, "abort them, or have a lifecycle rule do it"));
+        rows.push(finding("uploads", problem, "abort them, or have a lifecycle rule do it"));
     }
     rows
 }
 
-fn finding(place: impl Into<String>, found: impl Into<String>, advice: impl Into<String>) -> Finding {
-    Finding { place: place.into(), found: found.into(), advice: advice.into() }
+fn finding(location: impl Into<String>, problem: impl Into<String>, advice: impl Into<String>) -> Finding {
+    Finding { place: location.into(), found: problem.into(), advice: advice.into() }
 }
 
-fn unreadable(place: String) -> Finding {
+fn unreadable(location: String) -> Finding {
     let advice = "bring back any unreachable disks; after a restore, see: photon storage orphan list";
-    finding(place, "cannot be read: too few shards or replicas are available", advice)
+    finding(location, "cannot be read: too few shards or replicas are available", advice)
 }
 
 fn name(object: &UnreadableObject) -> String {
@@ -98,34 +98,35 @@ fn name(object: &UnreadableObject) -> String {
     }
 }
 
-/// What is wrong with a disk.
-fn of_disk(disk: &DiskFindings) -> Vec<Finding> {
+/// Returns the rows for one disk.
+fn disk_rows(disk: &DiskFindings) -> Vec<Finding> {
     let DiskFindings { id, address, error, lacking_objects, damaged_blocks, warnings } = disk;
-    let (place, mut findings) = (format!("disk {id} at {address}"), Vec::new());
+    let location = format!("disk {id} at {address}");
+    let mut findings = Vec::new();
     if !error.is_empty() {
         let advice = format!("start its process; if it is permanently lost: photon storage disk remove {id}");
-        findings.push(finding(&place, format!("is unreachable: {error}"), advice));
+        findings.push(finding(&location, format!("is unreachable: {error}"), advice));
     } else if *lacking_objects > 0 {
-        let found = format!("is missing data of {}", counted(*lacking_objects, "object", "objects"));
+        let problem = format!("is missing data of {}", pluralize(*lacking_objects, "object", "objects"));
         findings.push(finding(
-            &place,
-            found,
+            &location,
+            problem,
             "it is repaired from other disks within an hour, if it has free space",
         ));
     }
     for warning in warnings {
-        let (found, advice) = warning.split_once("; ").unwrap_or((warning, ""));
-        findings.push(finding(&place, found, advice));
+        let (problem, advice) = warning.split_once("; ").unwrap_or((warning, ""));
+        findings.push(finding(&location, problem, advice));
     }
     if *damaged_blocks > 0 {
-        let found = counted(*damaged_blocks, "block was damaged", "blocks were damaged");
-        findings.push(finding(&place, found, "replace the disk if there are more next time"));
+        let problem = pluralize(*damaged_blocks, "block was damaged", "blocks were damaged");
+        findings.push(finding(&location, problem, "replace the disk if there are more next time"));
     }
     findings
 }
 
-/// The same facts for programs.
-pub(super) fn fields(examined: &ExamineResponse, findings: &Findings) -> Value {
+/// Returns the findings as JSON.
+pub(super) fn to_json(response: &ExamineResponse, findings: &Findings) -> Value {
     let unreadable = findings.unreadable.iter().map(|object| {
         let UnreadableObject { bucket, key, version, upload_id } = object;
         json!({ "bucket": bucket, "key": key, "version": version, "upload_id": upload_id })
@@ -138,8 +139,8 @@ pub(super) fn fields(examined: &ExamineResponse, findings: &Findings) -> Value {
         })
     });
     json!({
-        "objects": examined.objects,
-        "bytes": examined.bytes,
+        "objects": response.objects,
+        "bytes": response.bytes,
         "unreadable_objects": findings.unreadable_objects,
         "unreadable": unreadable.collect::<Vec<_>>(),
         "weakened_objects": findings.weakened_objects,
@@ -156,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_are_told_in_rows_and_in_one_sentence() {
+    fn findings_render_as_rows_and_summary() {
         let object = |version: &str| UnreadableObject {
             bucket: "backups".to_owned(),
             key: "a/b".to_owned(),
@@ -180,10 +181,10 @@ mod tests {
             left_over_bytes: 2 << 20,
             ..Findings::default()
         };
-        let wrong = wrong(&findings).join(", ");
-        let words = "1,234 cannot be read, 2 with reduced redundancy, 1 disk is unreachable, \
+        let problems = summarize_problems(&findings).join(", ");
+        let expected = "1,234 cannot be read, 2 with reduced redundancy, 1 disk is unreachable, \
                      1 data item is orphaned";
-        assert_eq!(wrong, words);
+        assert_eq!(problems, expected);
         let rows: Vec<_> =
             rows(&findings).into_iter().map(|row| format!("{}: {}", row.place, row.found)).collect();
         let lost = "cannot be read: too few shards or replicas are available";
@@ -201,8 +202,8 @@ mod tests {
     }
 
     #[test]
-    fn old_uploads_are_shown_and_are_nothing_wrong() {
+    fn old_uploads_are_listed_but_not_problems() {
         let findings = Findings { old_uploads: 1, ..Findings::default() };
-        assert_eq!((rows(&findings).len(), wrong(&findings).len()), (1, 0));
+        assert_eq!((rows(&findings).len(), summarize_problems(&findings).len()), (1, 0));
     }
 }

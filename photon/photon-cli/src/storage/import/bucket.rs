@@ -1,10 +1,10 @@
-//! One bucket on its way from one S3 to the other.
+//! Imports one bucket from the source S3 service.
 
 use std::{cell::Cell, collections::HashMap};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, StatusCode};
-use lightningstor_client::{At, Listed, Pages, S3, S3Error, copy};
+use lightningstor_client::{Listed, ObjectRef, Pages, S3, S3Error, copy};
 
 use super::{
     BucketRow,
@@ -14,13 +14,13 @@ use super::{
 use crate::storage::progress::Progress;
 
 /// Larger objects are copied with a multipart upload.
-const WHOLE_BYTES_MAX: u64 = 64 << 20;
-const KEYS_AT_ONCE: usize = 16;
-/// So many failures are told, and the others counted.
-const TOLD_MAX: u64 = 20;
+const SINGLE_PUT_BYTES_MAX: u64 = 64 << 20;
+const KEY_CONCURRENCY: usize = 16;
+/// Maximum number of failures to print per bucket. Further ones are only counted.
+const PRINTED_FAILURES_MAX: u64 = 20;
 
-/// A bucket that is being copied.
-struct Copying<'a> {
+/// The state and counters of one bucket's import.
+struct BucketImport<'a> {
     bucket: &'a str,
     from: &'a S3,
     to: &'a S3,
@@ -29,25 +29,26 @@ struct Copying<'a> {
     copied: Cell<u64>,
     unchanged: Cell<u64>,
     failed: Cell<u64>,
-    /// Objects that are there without their tags.
+    /// Objects that were copied without their tags.
     untagged: Cell<u64>,
-    told: Cell<u64>,
+    reported_failures: Cell<u64>,
 }
 
-/// How far the source's list was read.
-struct Reading<'a> {
+/// The position in the source's listing.
+struct ListCursor<'a> {
     keys: Keys<'a>,
     /// The last key so far.
     last: String,
 }
 
-/// A key, and what is there of it already.
-type Work = (Key, Vec<Listed>);
+/// A source key and its existing versions at the destination.
+type CopyTask = (Key, Vec<Listed>);
 
-/// Copies a bucket. What goes wrong is told, and the row says whether everything is there.
+/// Copies a bucket. Failures are printed as they occur, and the returned row shows whether the copy is
+/// complete.
 pub(super) async fn import(bucket: &str, from: &S3, to: &S3, progress: &Progress) -> BucketRow {
-    let bytes = progress.bytes();
-    let mut copying = Copying {
+    let bytes_before = progress.bytes();
+    let mut state = BucketImport {
         bucket,
         from,
         to,
@@ -57,24 +58,24 @@ pub(super) async fn import(bucket: &str, from: &S3, to: &S3, progress: &Progress
         unchanged: Cell::new(0),
         failed: Cell::new(0),
         untagged: Cell::new(0),
-        told: Cell::new(0),
+        reported_failures: Cell::new(0),
     };
-    let done = copying.run().await;
-    if let Err(error) = &done {
-        progress.tell(&format!("{bucket} is not complete: {error}"));
+    let result = state.run().await;
+    if let Err(error) = &result {
+        progress.print_line(&format!("{bucket} is not complete: {error}"));
     }
-    let Copying { copied, unchanged, failed, untagged, .. } = copying;
+    let BucketImport { copied, unchanged, failed, untagged, .. } = state;
     if untagged.get() > 0 {
-        let words = "objects, because the access key may not read them";
-        progress.tell(&format!("{bucket}: could not copy the tags of {} {words}", untagged.get()));
+        let message = "objects, because the access key may not read them";
+        progress.print_line(&format!("{bucket}: could not copy the tags of {} {message}", untagged.get()));
     }
     BucketRow {
         bucket: bucket.to_owned(),
         copied: copied.get(),
         unchanged: unchanged.get(),
         failed: failed.get(),
-        copied_bytes: progress.bytes() - bytes,
-        complete: done.is_ok() && failed.get() == 0,
+        copied_bytes: progress.bytes() - bytes_before,
+        complete: result.is_ok() && failed.get() == 0,
     }
 }
 
@@ -82,13 +83,13 @@ fn add(cell: &Cell<u64>, count: usize) {
     cell.set(cell.get() + count as u64);
 }
 
-impl<'a> Copying<'a> {
+impl<'a> BucketImport<'a> {
     async fn run(&mut self) -> Result<(), S3Error> {
         let versioning = match self.from.versioning(self.bucket).await {
             Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
-                let words =
+                let message =
                     "copying only current versions, because the access key cannot read the versioning status";
-                self.progress.tell(&format!("{}: {words}: {error}", self.bucket));
+                self.progress.print_line(&format!("{}: {message}: {error}", self.bucket));
                 None
             }
             versioning => versioning?,
@@ -99,7 +100,7 @@ impl<'a> Copying<'a> {
             self.to.set_versioning(self.bucket, "Enabled").await?;
         }
         self.copy_keys().await?;
-        // Only now: without versions, one would have replaced the other.
+        // Suspend versioning only after the copy, or each version would overwrite the previous one.
         if let Some(status) = versioning.filter(|status| status != "Enabled") {
             self.to.set_versioning(self.bucket, &status).await?;
         }
@@ -108,131 +109,149 @@ impl<'a> Copying<'a> {
 
     async fn copy_keys(&self) -> Result<(), S3Error> {
         let keys = Keys::new(Pages::new(self.from, self.bucket, "", self.has_versions));
-        let pages = stream::try_unfold(Reading { keys, last: String::new() }, |reading| self.read(reading));
-        let work = pages.map_ok(|page| stream::iter(page).map(Ok::<_, S3Error>)).try_flatten();
-        work.try_for_each_concurrent(KEYS_AT_ONCE, |work| self.copy_key(work)).await
+        let pages =
+            stream::try_unfold(ListCursor { keys, last: String::new() }, |cursor| self.next_tasks(cursor));
+        let tasks = pages.map_ok(|page| stream::iter(page).map(Ok::<_, S3Error>)).try_flatten();
+        tasks.try_for_each_concurrent(KEY_CONCURRENCY, |task| self.copy_key(task)).await
     }
 
-    /// The next keys of the source, with what is there of them.
-    async fn read(&self, mut reading: Reading<'a>) -> Result<Option<(Vec<Work>, Reading<'a>)>, S3Error> {
-        let Some(keys) = reading.keys.next().await? else { return Ok(None) };
-        let mut there = self.find(&keys, &reading.last).await?;
+    /// Reads the next page of source keys and pairs each with its versions at the destination.
+    async fn next_tasks(
+        &self,
+        mut cursor: ListCursor<'a>,
+    ) -> Result<Option<(Vec<CopyTask>, ListCursor<'a>)>, S3Error> {
+        let Some(keys) = cursor.keys.next().await? else { return Ok(None) };
+        let mut existing = self.list_existing(&keys, &cursor.last).await?;
         if let Some(key) = keys.last() {
-            reading.last.clone_from(&key.name);
+            cursor.last.clone_from(&key.name);
         }
-        let work = |key: Key| {
-            let there = there.remove(&key.name).unwrap_or_default();
-            (key, there)
+        let to_task = |key: Key| {
+            let existing = existing.remove(&key.name).unwrap_or_default();
+            (key, existing)
         };
-        Ok(Some((keys.into_iter().map(work).collect(), reading)))
+        Ok(Some((keys.into_iter().map(to_task).collect(), cursor)))
     }
 
-    /// What the own cloud has of some keys, all of which are behind `last`.
-    async fn find(&self, keys: &[Key], last: &str) -> Result<HashMap<String, Vec<Listed>>, S3Error> {
+    /// Lists the destination's versions of `keys`. `last` is the final key of the previous page.
+    async fn list_existing(&self, keys: &[Key], last: &str) -> Result<HashMap<String, Vec<Listed>>, S3Error> {
         let names = || keys.iter().map(|key| key.name.as_str());
-        let mut there = HashMap::new();
-        let Some((from, to)) = names().min().zip(names().max()) else { return Ok(there) };
-        // A source that lists its keys in another order costs time, but nothing is missed.
-        let behind = if last < from { last } else { "" };
-        let mut listed =
-            Keys::in_order(Pages::new(self.to, self.bucket, "", self.has_versions).behind(behind));
-        while let Some(page) = listed.next().await? {
-            let is_enough = page.last().is_some_and(|key| key.name.as_str() >= to);
-            there.extend(page.into_iter().map(|key| (key.name, key.versions)));
-            if is_enough {
+        let mut existing = HashMap::new();
+        let Some((min_key, max_key)) = names().min().zip(names().max()) else { return Ok(existing) };
+        // If the source lists keys in a different order, start from the beginning. That is slower but misses
+        // nothing.
+        let start_after = if last < min_key { last } else { "" };
+        let mut listing =
+            Keys::in_order(Pages::new(self.to, self.bucket, "", self.has_versions).start_after(start_after));
+        while let Some(page) = listing.next().await? {
+            let is_past_last_key = page.last().is_some_and(|key| key.name.as_str() >= max_key);
+            existing.extend(page.into_iter().map(|key| (key.name, key.versions)));
+            if is_past_last_key {
                 break;
             }
         }
-        Ok(there)
+        Ok(existing)
     }
 
-    /// Copies what is missing of a key. A failure that is the key's own is told and passed over. One of a server ends the whole.
-    async fn copy_key(&self, (mut key, there): Work) -> Result<(), S3Error> {
+    /// Copies the missing versions of a key. A failure specific to this key is reported and skipped. An
+    /// unavailable server aborts the bucket's import.
+    async fn copy_key(&self, (mut key, existing): CopyTask) -> Result<(), S3Error> {
         for version in &mut key.versions {
-            let at = At { version: version.version.as_deref(), ..At::new(self.bucket, &key.name) };
-            let is_sealed = plan::is_doubtful(version, &there)
+            let at =
+                ObjectRef { version: version.version.as_deref(), ..ObjectRef::new(self.bucket, &key.name) };
+            let is_encrypted = plan::differs_only_by_etag(version, &existing)
                 && self.from.head(at).await.is_ok_and(|(headers, _)| copy::md5(&headers).is_none());
-            if is_sealed {
+            if is_encrypted {
                 version.etag.clear();
             }
         }
-        let missing = plan::missing(&key.versions, &there);
+        let missing = plan::missing(&key.versions, &existing);
         add(&self.unchanged, key.versions.len() - missing.len());
         if let Some(current) = key.versions.last().filter(|current| missing.is_empty() && !current.is_marker)
         {
             self.update_tags(current).await;
         }
-        for (done, version) in missing.iter().enumerate() {
+        for (copied_count, version) in missing.iter().enumerate() {
             match self.copy_version(version).await {
                 Ok(()) => add(&self.copied, 1),
                 Err(error) => {
-                    if error.is_passing() {
-                        self.are_there().await?;
+                    if error.is_retryable() {
+                        self.check_both_reachable().await?;
                     }
-                    self.tell(&key.name, &error);
-                    // The versions behind it would take its place.
-                    add(&self.failed, missing.len() - done);
+                    self.report_failure(&key.name, &error);
+                    // Skip the newer versions too, since copying them would break the version order.
+                    add(&self.failed, missing.len() - copied_count);
                     break;
                 }
             }
         }
-        self.progress.note(format!("{} copied, {} unchanged", self.copied.get(), self.unchanged.get()));
+        self.progress.set_message(format!(
+            "{} copied, {} unchanged",
+            self.copied.get(),
+            self.unchanged.get()
+        ));
         Ok(())
     }
 
-    /// Tags change without a new version.
+    /// Copies the tags of an otherwise unchanged object, because tags can change without a new version.
     async fn update_tags(&self, current: &Listed) {
-        let at = At::new(self.bucket, &current.key);
-        match self.to.copy_tags(at, self.from, At { version: current.version.as_deref(), ..at }).await {
+        let at = ObjectRef::new(self.bucket, &current.key);
+        match self.to.copy_tags(at, self.from, ObjectRef { version: current.version.as_deref(), ..at }).await
+        {
             Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => add(&self.untagged, 1),
-            Err(error) if !error.is_unknown() && !error.is_missing() => {
-                self.tell(&current.key, &error);
+            Err(error) if !error.is_unsupported() && !error.is_missing() => {
+                self.report_failure(&current.key, &error);
                 add(&self.failed, 1);
             }
             _ => {}
         }
     }
 
-    /// Whether both sides answer, whatever they say. Then what does not pass is about one key: its data cannot be read.
-    async fn are_there(&self) -> Result<(), S3Error> {
+    /// Checks that both servers respond, even if with a permanent error. If they do, a transient error was
+    /// specific to one key, whose data is unreadable.
+    async fn check_both_reachable(&self) -> Result<(), S3Error> {
         for side in [self.from, self.to] {
             match side.versioning(self.bucket).await {
-                Err(error) if error.is_passing() => return Err(error),
+                Err(error) if error.is_retryable() => return Err(error),
                 _ => {}
             }
         }
         Ok(())
     }
 
-    async fn copy_version(&self, listed: &Listed) -> Result<(), S3Error> {
-        let at = At::new(self.bucket, &listed.key);
-        if listed.is_marker {
+    async fn copy_version(&self, entry: &Listed) -> Result<(), S3Error> {
+        let at = ObjectRef::new(self.bucket, &entry.key);
+        if entry.is_marker {
             return self.to.delete(at).await;
         }
-        let source = (self.from, At { version: listed.version.as_deref(), ..at });
-        let (mut origin, meter) = (HeaderMap::new(), self.progress.meter());
+        let source = (self.from, ObjectRef { version: entry.version.as_deref(), ..at });
+        let mut origin_headers = HeaderMap::new();
+        let meter = self.progress.meter();
         for (name, value) in
-            [(copy::SOURCE_MODIFIED, Some(&listed.modified)), (copy::SOURCE_VERSION, listed.version.as_ref())]
+            [(copy::SOURCE_MODIFIED, Some(&entry.modified)), (copy::SOURCE_VERSION, entry.version.as_ref())]
         {
             if let Some(value) = value.filter(|value| !value.is_empty()).and_then(|value| value.parse().ok())
             {
-                origin.insert(name, value);
+                origin_headers.insert(name, value);
             }
         }
-        if listed.bytes <= WHOLE_BYTES_MAX && !listed.etag.contains('-') {
-            return copy::whole(&source, self.to, at, &origin, &meter).await;
+        if entry.bytes <= SINGLE_PUT_BYTES_MAX && !entry.etag.contains('-') {
+            return copy::whole(&source, self.to, at, &origin_headers, &meter).await;
         }
-        let has_all_tags = copy::by_parts(&source, self.to, at, &origin, &meter).await?;
+        let has_all_tags = copy::by_parts(&source, self.to, at, &origin_headers, &meter).await?;
         add(&self.untagged, usize::from(!has_all_tags));
         Ok(())
     }
 
-    fn tell(&self, key: &str, error: &S3Error) {
-        match self.told.get() {
-            0..TOLD_MAX => self.progress.tell(&format!("{}/{key:?} was not copied: {error}", self.bucket)),
-            TOLD_MAX => self.progress.tell(&format!("{}: more objects were not copied", self.bucket)),
+    fn report_failure(&self, key: &str, error: &S3Error) {
+        match self.reported_failures.get() {
+            0..PRINTED_FAILURES_MAX => {
+                self.progress.print_line(&format!("{}/{key:?} was not copied: {error}", self.bucket))
+            }
+            PRINTED_FAILURES_MAX => {
+                self.progress.print_line(&format!("{}: more objects were not copied", self.bucket))
+            }
             _ => {}
         }
-        add(&self.told, 1);
+        add(&self.reported_failures, 1);
     }
 }

@@ -2,56 +2,65 @@
 
 use lightningstor_client::{Listed, copy::is_md5};
 
-/// Characters of `2026-12-18T05:20:54`: not everybody tells time more exactly.
-const TO_SECONDS: usize = 19;
+/// The length of `2026-12-18T05:20:54`. Not all servers report sub-second precision.
+const TIMESTAMP_SECONDS_LEN: usize = 19;
 
-/// The versions that are to be copied: those behind the last that is there. Both lists begin with the oldest; an object without
-/// versions is its only one.
-pub(super) fn missing<'a>(wanted: &'a [Listed], there: &[Listed]) -> &'a [Listed] {
-    let is_current = wanted.last().zip(there.last()).is_some_and(|(wanted, newest)| {
-        // Without an MD5, another version of the same size looks like a copy, unless an older one has the very ETag.
-        let is_older = wanted.etag != newest.etag
-            && !wanted.etag.is_empty()
-            && there.iter().any(|older| older.etag == wanted.etag);
-        is_copy(wanted, newest) && !is_older
+/// Returns the source versions to copy: those after the last one that exists at the destination. Both lists
+/// are ordered oldest first. An unversioned object counts as a single version.
+pub(super) fn missing<'a>(source: &'a [Listed], existing: &[Listed]) -> &'a [Listed] {
+    let is_current = source.last().zip(existing.last()).is_some_and(|(source, newest)| {
+        // Without an MD5, another version of the same size looks like a copy, unless an older version has
+        // exactly this ETag.
+        let is_older = source.etag != newest.etag
+            && !source.etag.is_empty()
+            && existing.iter().any(|older| older.etag == source.etag);
+        is_copy(source, newest) && !is_older
     });
-    let mut there = there.iter();
-    // What is there may have more in between: somebody wrote it, or the source has forgotten it since.
-    let known = wanted.iter().take_while(|wanted| there.any(|there| is_copy(wanted, there))).count();
-    // The source may have deleted its newest version or marker since. Then the one before it is copied once more, to be current here too.
-    let known = if is_current { known } else { known.min(wanted.len().saturating_sub(1)) };
-    wanted.get(known..).unwrap_or_default()
+    let mut existing = existing.iter();
+    // The destination may have extra versions in between, which were written locally or have since been
+    // deleted at the source.
+    let copied_count =
+        source.iter().take_while(|source| existing.any(|existing| is_copy(source, existing))).count();
+    // The source may have deleted its newest version or marker since the last import. The previous one is
+    // then copied again to make it current at the destination too.
+    let copied_count =
+        if is_current { copied_count } else { copied_count.min(source.len().saturating_sub(1)) };
+    source.get(copied_count..).unwrap_or_default()
 }
 
-/// Whether something is a copy of what is wanted.
+/// Whether `existing` is a copy of `source`.
 ///
-/// Equal ETags are proof of equal data, and different ones of different data if both are an MD5. Otherwise, a copy is younger than
-/// what it is a copy of. An object that was written anew with the same data may have other headers; a version never has.
-fn is_copy(wanted: &Listed, there: &Listed) -> bool {
-    if wanted.is_marker || there.is_marker {
-        return wanted.is_marker && there.is_marker;
+/// Equal ETags prove equal data. Different ETags prove different data only if both are MD5 digests.
+/// Otherwise, a copy must be at least as new as its source. An unversioned object must be that new in any
+/// case, because it may have been rewritten with the same data and different headers; a version cannot
+/// change.
+fn is_copy(source: &Listed, existing: &Listed) -> bool {
+    if source.is_marker || existing.is_marker {
+        return source.is_marker && existing.is_marker;
     }
-    let is_younger = time(there) >= time(wanted);
-    let is_alike = match wanted.etag == there.etag {
-        true => is_younger || wanted.version.is_some(),
-        false => is_younger && !differ(wanted, there),
+    let is_newer = modified_seconds(existing) >= modified_seconds(source);
+    let is_match = match source.etag == existing.etag {
+        true => is_newer || source.version.is_some(),
+        false => is_newer && !md5_differs(source, existing),
     };
-    wanted.bytes == there.bytes && is_alike
+    source.bytes == existing.bytes && is_match
 }
 
-fn time(listed: &Listed) -> Option<&str> {
-    listed.modified.get(..TO_SECONDS)
+fn modified_seconds(listed: &Listed) -> Option<&str> {
+    listed.modified.get(..TIMESTAMP_SECONDS_LEN)
 }
 
-/// Whether the ETags say that the data is not the same.
-fn differ(one: &Listed, other: &Listed) -> bool {
-    one.etag != other.etag && is_md5(&one.etag) && is_md5(&other.etag)
+/// Whether both ETags are MD5 digests and differ.
+fn md5_differs(a: &Listed, b: &Listed) -> bool {
+    a.etag != b.etag && is_md5(&a.etag) && is_md5(&b.etag)
 }
 
-/// Whether nothing but its ETag says that something is not there. Of encrypted objects, that says nothing about the data.
-pub(super) fn is_doubtful(wanted: &Listed, there: &[Listed]) -> bool {
-    let mut alike = there.iter().filter(|there| !there.is_marker && there.bytes == wanted.bytes).peekable();
-    !wanted.is_marker && alike.peek().is_some() && alike.all(|there| differ(wanted, there))
+/// Whether the ETag is the only evidence that `source` has not been copied. An encrypted object's ETag looks
+/// like an MD5 but is unrelated to its data.
+pub(super) fn differs_only_by_etag(source: &Listed, existing: &[Listed]) -> bool {
+    let mut same_size =
+        existing.iter().filter(|existing| !existing.is_marker && existing.bytes == source.bytes).peekable();
+    !source.is_marker && same_size.peek().is_some() && same_size.all(|existing| md5_differs(source, existing))
 }
 
 #[cfg(test)]
@@ -75,46 +84,50 @@ mod tests {
     }
 
     #[test]
-    fn object_is_copied_when_it_is_missing_or_different() {
-        let is_copied = |wanted: Listed, there: &[Listed]| !missing(&[wanted], there).is_empty();
+    fn missing_or_changed_object_is_copied() {
+        let is_copied = |source: Listed, existing: &[Listed]| !missing(&[source], existing).is_empty();
         assert!(is_copied(object(A, 1), &[]));
         assert!(!is_copied(object(A, 1), &[object(A, 2)]));
-        assert!(is_copied(object(A, 1), &[object(B, 2)]), "other data");
-        assert!(is_copied(object(A, 3), &[object(A, 2)]), "it was written anew, and may have other headers");
+        assert!(is_copied(object(A, 1), &[object(B, 2)]), "different data");
+        assert!(
+            is_copied(object(A, 3), &[object(A, 2)]),
+            "rewritten at the source, possibly with new headers"
+        );
         assert!(is_copied(object(A, 1), &[Listed { bytes: 2, ..object(A, 2) }]));
-        // In other parts than at the source.
+        // The copy has different part boundaries than the source.
         assert!(!is_copied(object("1-3", 1), &[object("2-2", 2)]));
         assert!(is_copied(object("1-3", 3), &[object("2-2", 2)]));
     }
 
     #[test]
-    fn versions_go_on_behind_those_that_are_there() {
-        let wanted = [version(A, 1), marker(2), version(B, 3), version(A, 4)];
-        let count = |there: &[Listed]| missing(&wanted, there).len();
+    fn copy_resumes_after_existing_versions() {
+        let source = [version(A, 1), marker(2), version(B, 3), version(A, 4)];
+        let count = |existing: &[Listed]| missing(&source, existing).len();
         assert_eq!(count(&[]), 4);
         assert_eq!(count(&[version(A, 11), marker(12)]), 2);
         assert_eq!(count(&[version(A, 11), marker(12), version(B, 13), version(A, 14)]), 0);
-        // The source has forgotten its oldest, and somebody has written here since.
+        // The source has deleted its oldest version, and the destination has a newer local write.
         assert_eq!(count(&[version(B, 10), version(A, 11), marker(12), version(B, 13), version(B, 14)]), 1);
-        // A copy is there for good, whatever the clocks say.
+        // A version with a matching ETag counts as copied regardless of timestamps.
         assert_eq!(count(&[version(A, 0), marker(0)]), 2);
     }
 
     #[test]
-    fn only_another_md5_is_doubtful() {
-        assert!(is_doubtful(&object(A, 1), &[object(B, 2)]));
-        assert!(!is_doubtful(&object(A, 1), &[]));
-        assert!(!is_doubtful(&object(A, 1), &[object(B, 2), object(A, 3)]));
-        assert!(!is_doubtful(&object(A, 1), &[object("1-3", 2)]));
-        assert!(!is_doubtful(&marker(1), &[marker(2)]));
+    fn etag_only_difference_requires_two_md5s() {
+        assert!(differs_only_by_etag(&object(A, 1), &[object(B, 2)]));
+        assert!(!differs_only_by_etag(&object(A, 1), &[]));
+        assert!(!differs_only_by_etag(&object(A, 1), &[object(B, 2), object(A, 3)]));
+        assert!(!differs_only_by_etag(&object(A, 1), &[object("1-3", 2)]));
+        assert!(!differs_only_by_etag(&marker(1), &[marker(2)]));
     }
 
     #[test]
-    fn version_that_is_current_again_at_the_source_is_copied_once_more() {
-        for (good, deleted) in [(A, version(B, 12)), (A, marker(12)), ("1-2", version("2-2", 12))] {
-            let (wanted, there) = ([version(good, 1)], [version(good, 11), deleted, version(good, 13)]);
-            assert_eq!(missing(&wanted, &there[..2]), wanted);
-            assert_eq!(missing(&wanted, &there), []);
+    fn version_current_again_is_recopied() {
+        for (etag, deleted) in [(A, version(B, 12)), (A, marker(12)), ("1-2", version("2-2", 12))] {
+            let source = [version(etag, 1)];
+            let existing = [version(etag, 11), deleted, version(etag, 13)];
+            assert_eq!(missing(&source, &existing[..2]), source);
+            assert_eq!(missing(&source, &existing), []);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! An object on its way into a file: in parts, several at once, each of which goes on where its answer broke off. In the end its
-//! checksum is compared, and only then is the file there.
+//! Downloads an object to a file in concurrent ranges, each of which resumes if its response is cut off. The
+//! file is renamed into place only after the checksum has been verified.
 
 use std::{
     ffi::OsString,
@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use crc_fast::{CrcAlgorithm, Digest};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lightningstor_client::{At, Crc, S3, S3Error, multipart::Content as _, patiently, text};
+use lightningstor_client::{Crc, ObjectRef, S3, S3Error, multipart::Content as _, text, with_retries};
 use tokio::{
     fs::File,
     io::{AsyncSeekExt as _, AsyncWriteExt as _},
@@ -23,96 +23,107 @@ use crate::storage::{
     upload::{Piece, part_bytes, ranges},
 };
 
-const PARTS_AT_ONCE: usize = 4;
+const PART_CONCURRENCY: usize = 4;
 
-/// An object as it was when it was found.
+/// An object's location and its metadata at the start of the download.
 struct Object<'a> {
     s3: &'a S3,
-    at: At<'a>,
+    at: ObjectRef<'a>,
     bytes: u64,
     etag: Option<String>,
-    /// Its checksum, if it has one that can be compared.
-    stated: Option<Crc>,
+    /// The checksum reported by the server, if it is of a kind that can be verified.
+    expected_crc: Option<Crc>,
 }
 
-/// A file that is not complete yet. It is deleted on drop, unless it is kept.
-struct Partial<'a> {
+/// The temporary file of a download. It is deleted on drop unless it has been persisted.
+struct PartialFile<'a> {
     path: PathBuf,
     to: &'a Path,
 }
 
-/// Fetches an object into a file.
-///
-/// # Errors
-/// When the file cannot be written, and what S3 says.
-pub(super) async fn into_file(s3: &S3, at: At<'_>, to: &Path, progress: &Progress) -> Result<()> {
-    let unwritten = || format!("{} cannot be written", to.display());
-    // Links are followed, and what is no file is written as it is.
-    let to = &to.canonicalize().unwrap_or_else(|_new| to.to_owned());
+/// Downloads an object to the path `to`.
+pub(super) async fn download_to_path(
+    s3: &S3,
+    at: ObjectRef<'_>,
+    to: &Path,
+    progress: &Progress,
+) -> Result<()> {
+    let write_error = || format!("{} cannot be written", to.display());
+    // Follow symlinks, and write directly to special files such as devices and pipes.
+    let to = &to.canonicalize().unwrap_or_else(|_not_found| to.to_owned());
     if to.exists() && !to.is_file() {
-        let opened = File::options().write(true).open(to).await;
-        return into_open(s3, at, opened.with_context(unwritten)?, progress).await;
+        let file = File::options().write(true).open(to).await;
+        return download_to_open_file(s3, at, file.with_context(write_error)?, progress).await;
     }
-    let object = Object::find(s3, at, progress).await?;
-    let partial = Partial::create(to).with_context(unwritten)?;
+    let object = Object::head(s3, at, progress).await?;
+    let partial = PartialFile::create(to).with_context(write_error)?;
     let parts = ranges(object.bytes, part_bytes(object.bytes));
-    let parts = stream::iter(parts).map(|range| object.part(range, &partial, progress));
-    let sums: Vec<_> = parts.buffered(PARTS_AT_ONCE).try_collect().await?;
-    object.compare(sums)?;
-    partial.keep().with_context(unwritten)
+    let parts = stream::iter(parts).map(|range| object.download_part(range, &partial, progress));
+    let checksums: Vec<_> = parts.buffered(PART_CONCURRENCY).try_collect().await?;
+    object.verify_checksum(checksums)?;
+    partial.persist().with_context(write_error)
 }
 
-/// Writes an object into what is open, from the beginning to the end.
-///
-/// # Errors
-/// As [`into_file`], when some of it may be written.
-pub(super) async fn into_open(s3: &S3, at: At<'_>, file: File, progress: &Progress) -> Result<()> {
-    let object = Object::find(s3, at, progress).await?;
-    let sum = object.write(0..object.bytes, file, progress).await?;
-    Ok(object.compare([sum])?)
+/// Writes an object sequentially to an open file. On failure, part of the data may already be written.
+pub(super) async fn download_to_open_file(
+    s3: &S3,
+    at: ObjectRef<'_>,
+    file: File,
+    progress: &Progress,
+) -> Result<()> {
+    let object = Object::head(s3, at, progress).await?;
+    let checksum = object.download_range(0..object.bytes, file, progress).await?;
+    Ok(object.verify_checksum([checksum])?)
 }
 
 impl<'a> Object<'a> {
-    async fn find(s3: &'a S3, at: At<'a>, progress: &Progress) -> Result<Self, S3Error> {
+    async fn head(s3: &'a S3, at: ObjectRef<'a>, progress: &Progress) -> Result<Self, S3Error> {
         let (headers, bytes) = s3.head(at).await?;
-        progress.expect(bytes);
+        progress.add_to_total(bytes);
         let etag = text(&headers, "etag").map(str::to_owned);
-        Ok(Self { s3, at, bytes, etag, stated: Crc::stated(&headers) })
+        Ok(Self { s3, at, bytes, etag, expected_crc: Crc::from_headers(&headers) })
     }
 
-    async fn part(
+    async fn download_part(
         &self,
         range: Range<u64>,
-        partial: &Partial<'_>,
+        partial: &PartialFile<'_>,
         progress: &Progress,
     ) -> Result<(u64, u64)> {
         let file = partial.open(range.start).await.context("the file cannot be written")?;
-        self.write(range, file, progress).await
+        self.download_range(range, file, progress).await
     }
 
-    /// Writes a range of the object. Gives its checksum and its length.
-    async fn write(&self, range: Range<u64>, mut file: File, progress: &Progress) -> Result<(u64, u64)> {
-        let algorithm = self.stated.map_or(CrcAlgorithm::Crc64Nvme, |stated| stated.algorithm);
-        let (mut crc, mut at) = (Digest::new(algorithm), range.start);
-        while at < range.end {
-            let (rest, begun) = (at..range.end, at);
+    /// Downloads a range of the object into `file`, and returns the range's checksum and length.
+    async fn download_range(
+        &self,
+        range: Range<u64>,
+        mut file: File,
+        progress: &Progress,
+    ) -> Result<(u64, u64)> {
+        let algorithm = self.expected_crc.map_or(CrcAlgorithm::Crc64Nvme, |expected| expected.algorithm);
+        let mut crc = Digest::new(algorithm);
+        let mut offset = range.start;
+        while offset < range.end {
+            let rest = offset..range.end;
+            let attempt_start = offset;
             let rest = Piece::Object { from: self.s3, at: self.at, etag: self.etag.as_deref(), range: rest };
-            let mut data = patiently(async || rest.open().await).await?;
-            let end = loop {
+            let mut data = with_retries(async || rest.open().await).await?;
+            let stream_error = loop {
                 match data.try_next().await {
-                    Ok(Some(piece)) => {
-                        crc.update(&piece);
-                        file.write_all(&piece).await?;
-                        at += piece.len() as u64;
-                        progress.add(piece.len() as u64);
+                    Ok(Some(chunk)) => {
+                        crc.update(&chunk);
+                        file.write_all(&chunk).await?;
+                        offset += chunk.len() as u64;
+                        progress.add(chunk.len() as u64);
                     }
                     Ok(None) => break io::ErrorKind::UnexpectedEof.into(),
                     Err(error) => break error,
                 }
             };
-            // As long as something comes, it is asked for the rest.
-            if at == begun {
-                return Err(S3Error::Broken(end).into());
+            // Keep requesting the remainder as long as each attempt makes progress.
+            if offset == attempt_start {
+                return Err(S3Error::Broken(stream_error).into());
             }
         }
         file.flush().await?;
@@ -120,14 +131,14 @@ impl<'a> Object<'a> {
     }
 
     /// Compares the checksums of the received parts with that of the object.
-    fn compare(&self, sums: impl IntoIterator<Item = (u64, u64)>) -> Result<(), S3Error> {
-        let is_same = self.stated.is_none_or(|stated| stated.is_of(sums));
+    fn verify_checksum(&self, checksums: impl IntoIterator<Item = (u64, u64)>) -> Result<(), S3Error> {
+        let is_same = self.expected_crc.is_none_or(|expected| expected.matches_parts(checksums));
         if is_same { Ok(()) } else { Err(S3Error::Changed) }
     }
 }
 
-impl<'a> Partial<'a> {
-    /// Makes a file beside the one that it is to become, and the folder for both.
+impl<'a> PartialFile<'a> {
+    /// Creates a temporary file next to `to`, and any missing parent directories.
     fn create(to: &'a Path) -> io::Result<Self> {
         let mut name = OsString::from(".");
         name.push(to.file_name().unwrap_or_default());
@@ -138,20 +149,20 @@ impl<'a> Partial<'a> {
         Ok(partial)
     }
 
-    async fn open(&self, at: u64) -> io::Result<File> {
+    async fn open(&self, offset: u64) -> io::Result<File> {
         let mut file = File::options().write(true).open(&self.path).await?;
-        file.seek(io::SeekFrom::Start(at)).await?;
+        file.seek(io::SeekFrom::Start(offset)).await?;
         Ok(file)
     }
 
-    fn keep(self) -> io::Result<()> {
+    fn persist(self) -> io::Result<()> {
         fs::rename(&self.path, self.to)
     }
 }
 
-impl Drop for Partial<'_> {
+impl Drop for PartialFile<'_> {
     fn drop(&mut self) {
-        // After it was renamed, it is not there.
+        // This fails harmlessly if the file has been renamed.
         drop(fs::remove_file(&self.path));
     }
 }
@@ -161,20 +172,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn file_is_there_when_it_is_complete_and_not_before() {
-        let folder = tempfile::tempdir().unwrap();
-        let to = folder.path().join("new/cat.jpg");
-        drop(Partial::create(&to).unwrap());
-        assert_eq!(fs::read_dir(folder.path().join("new")).unwrap().count(), 0);
-        let partial = Partial::create(&to).unwrap();
-        for (at, text) in [(2, "cd"), (0, "ab")] {
-            let mut file = partial.open(at).await.unwrap();
+    async fn file_appears_only_when_complete() {
+        let dir = tempfile::tempdir().unwrap();
+        let to = dir.path().join("new/cat.jpg");
+        drop(PartialFile::create(&to).unwrap());
+        assert_eq!(fs::read_dir(dir.path().join("new")).unwrap().count(), 0);
+        let partial = PartialFile::create(&to).unwrap();
+        for (offset, text) in [(2, "cd"), (0, "ab")] {
+            let mut file = partial.open(offset).await.unwrap();
             file.write_all(text.as_bytes()).await.unwrap();
             file.flush().await.unwrap();
         }
         assert!(!to.exists());
-        partial.keep().unwrap();
+        partial.persist().unwrap();
         assert_eq!(fs::read_to_string(&to).unwrap(), "abcd");
-        assert_eq!(fs::read_dir(folder.path().join("new")).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(dir.path().join("new")).unwrap().count(), 1);
     }
 }

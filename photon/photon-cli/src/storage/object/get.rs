@@ -1,4 +1,4 @@
-//! `photon storage object get`: objects become files.
+//! `photon storage object get`: downloads objects to files.
 
 use std::{
     io,
@@ -10,25 +10,25 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::HumanBytes;
-use lightningstor_client::{At, Listed, Pages, S3};
+use lightningstor_client::{Listed, ObjectRef, Pages, S3};
 use photon_runtime::operator::Misuse;
 use tokio::fs::File;
 
 use super::{
-    fetch::{into_file, into_open},
+    fetch::{download_to_open_file, download_to_path},
     names,
 };
 use crate::{
     connect::LightningStor,
     outcome::report,
-    storage::{failed, local_cloud::Cloud, progress::Progress},
+    storage::{local_cloud::Cloud, progress::Progress, with_s3_hint},
 };
 
-const OBJECTS_AT_ONCE: usize = 8;
-/// Stdout, as a file's name.
+const OBJECT_CONCURRENCY: usize = 8;
+/// The file name that stands for stdout.
 const STDOUT: &str = "-";
 
-/// An object, and where it goes.
+/// The source and destination of a download.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     /// Source object or, with --recursive, folder.
@@ -42,14 +42,11 @@ pub(crate) struct Get {
     recursive: bool,
 }
 
-/// Fetches objects.
-///
-/// # Errors
-/// When a file cannot be written or called so, and what S3 says.
+/// Downloads an object or, with `--recursive`, all objects under a prefix.
 pub(super) async fn run(get: Get, client: &LightningStor, context: Option<&str>) -> Result<()> {
     let Get { from, to, recursive } = &get;
     let (bucket, key) = names::parse(from)?;
-    if !recursive && names::is_folder(key) {
+    if !recursive && names::is_dir_prefix(key) {
         return Err(Misuse(format!(
             "{from} is not an object; to download everything under it, add --recursive"
         ))
@@ -59,60 +56,66 @@ pub(super) async fn run(get: Get, client: &LightningStor, context: Option<&str>)
     if is_stdout && *recursive {
         return Err(Misuse("cannot write multiple objects to stdout; specify a directory".to_owned()).into());
     }
-    // As `cp` has it: into a folder that is there, or else under this name.
-    let is_folder = to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/");
-    let to = if is_folder { names::path_of(names::last(bucket, key), to)? } else { to.clone() };
-    let (cloud, progress) = (Cloud::open_to_read(client, context).await?, Progress::new(Some(0)));
-    let (s3, at) = (&cloud.s3, At::new(bucket, key));
+    // Like `cp`: download into the destination if it is a directory, and otherwise use it as the file name.
+    let is_dir = to.is_dir() || to.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let to = if is_dir { names::local_path(names::base_name(bucket, key), to)? } else { to.clone() };
+    let cloud = Cloud::open_read_only(client, context).await?;
+    let progress = Progress::new(Some(0));
+    let s3 = &cloud.s3;
+    let at = ObjectRef::new(bucket, key);
     if is_stdout {
-        return cloud.during(progress.shown(print(s3, at, &progress))).await;
+        return cloud.run_with_cleanup(progress.display_during(print(s3, at, &progress))).await;
     }
     if *recursive {
-        cloud.during(progress.shown(fetch_all(s3, at, &to, &progress))).await?;
+        cloud.run_with_cleanup(progress.display_during(fetch_all(s3, at, &to, &progress))).await?;
     } else {
-        cloud.during(progress.shown(fetch(s3, at, &to, &progress))).await?;
+        cloud.run_with_cleanup(progress.display_during(fetch(s3, at, &to, &progress))).await?;
     }
     Ok(report(&format!("fetched {}, {}", to.display(), HumanBytes(progress.bytes())))?)
 }
 
-async fn fetch(s3: &S3, at: At<'_>, to: &Path, progress: &Progress) -> Result<()> {
-    into_file(s3, at, to, progress).await.map_err(|error| unfetched(error, at))
+async fn fetch(s3: &S3, at: ObjectRef<'_>, to: &Path, progress: &Progress) -> Result<()> {
+    download_to_path(s3, at, to, progress).await.map_err(|error| download_error(error, at))
 }
 
-fn unfetched(error: anyhow::Error, at: At<'_>) -> anyhow::Error {
-    failed(error, at.bucket, &format!("{}/{} was not fetched", at.bucket, at.key))
+fn download_error(error: anyhow::Error, at: ObjectRef<'_>) -> anyhow::Error {
+    with_s3_hint(error, at.bucket, &format!("{}/{} was not fetched", at.bucket, at.key))
 }
 
-async fn fetch_all(s3: &S3, at: At<'_>, to: &Path, progress: &Progress) -> Result<()> {
-    let (bucket, folder) = (at.bucket, names::folder(at.key));
-    let (mut pages, mut count) = (Pages::new(s3, bucket, &folder, false), 0);
-    while let Some(page) = pages.next().await.map_err(|error| unfetched(error.into(), at))? {
-        // Some tools make a folder by an object that is nothing but its name.
-        let objects = page.into_iter().filter(|listed| !(listed.bytes == 0 && listed.key.ends_with('/')));
-        let objects: Vec<_> = objects.map(|listed| placed(listed, &folder, to)).collect::<Result<_, _>>()?;
+async fn fetch_all(s3: &S3, at: ObjectRef<'_>, to: &Path, progress: &Progress) -> Result<()> {
+    let bucket = at.bucket;
+    let prefix = names::dir_prefix(at.key);
+    let mut pages = Pages::new(s3, bucket, &prefix, false);
+    let mut count = 0;
+    while let Some(page) = pages.next().await.map_err(|error| download_error(error.into(), at))? {
+        // Skip the empty objects that some tools create as directory markers.
+        let objects = page.into_iter().filter(|entry| !(entry.bytes == 0 && entry.key.ends_with('/')));
+        let objects: Vec<_> =
+            objects.map(|entry| key_and_path(entry, &prefix, to)).collect::<Result<_, _>>()?;
         count += objects.len();
-        let fetches = objects.iter().map(|(key, path)| fetch(s3, At::new(bucket, key), path, progress));
-        stream::iter(fetches).buffer_unordered(OBJECTS_AT_ONCE).try_collect::<()>().await?;
+        let fetches =
+            objects.iter().map(|(key, path)| fetch(s3, ObjectRef::new(bucket, key), path, progress));
+        stream::iter(fetches).buffer_unordered(OBJECT_CONCURRENCY).try_collect::<()>().await?;
     }
-    ensure!(count > 0, "there is nothing below {bucket}/{folder}; see photon storage object list {bucket}");
+    ensure!(count > 0, "there is nothing below {bucket}/{prefix}; see photon storage object list {bucket}");
     Ok(())
 }
 
-/// The key of an object, and where it goes.
-fn placed(listed: Listed, folder: &str, to: &Path) -> Result<(String, PathBuf), Misuse> {
-    let path = names::path_of(listed.key.strip_prefix(folder).unwrap_or(&listed.key), to)?;
-    Ok((listed.key, path))
+/// Returns an object's key and its local destination path.
+fn key_and_path(entry: Listed, prefix: &str, to: &Path) -> Result<(String, PathBuf), Misuse> {
+    let path = names::local_path(entry.key.strip_prefix(prefix).unwrap_or(&entry.key), to)?;
+    Ok((entry.key, path))
 }
 
-async fn print(s3: &S3, at: At<'_>, progress: &Progress) -> Result<()> {
+async fn print(s3: &S3, at: ObjectRef<'_>, progress: &Progress) -> Result<()> {
     let stdout = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
-    match into_open(s3, at, stdout, progress).await {
-        // A reader that has seen enough is no failure.
-        Err(error) if is_enough(&error) => Ok(()),
-        printed => printed.map_err(|error| unfetched(error, at)),
+    match download_to_open_file(s3, at, stdout, progress).await {
+        // A reader that closes the pipe early, such as `head`, is not an error.
+        Err(error) if is_broken_pipe(&error) => Ok(()),
+        result => result.map_err(|error| download_error(error, at)),
     }
 }
 
-fn is_enough(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }

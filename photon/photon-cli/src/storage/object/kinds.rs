@@ -4,7 +4,7 @@ use std::path::Path;
 
 use http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 
-const KINDS: [(&str, &str); 28] = [
+const CONTENT_TYPES: [(&str, &str); 28] = [
     ("avif", "image/avif"),
     ("css", "text/css"),
     ("csv", "text/csv"),
@@ -35,11 +35,15 @@ const KINDS: [(&str, &str); 28] = [
     ("zip", "application/zip"),
 ];
 
-/// The headers of an object of this name; none where nobody knows what it is.
+/// Returns the `Content-Type` header for `name`, or no headers if its extension is unknown.
 pub(super) fn headers(name: &str) -> HeaderMap {
-    let end = Path::new(name).extension().and_then(|end| end.to_str()).unwrap_or_default();
-    let kind = KINDS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(end));
-    kind.map(|(_, kind)| (CONTENT_TYPE, HeaderValue::from_static(kind))).into_iter().collect()
+    let extension = Path::new(name).extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+    let content_type =
+        CONTENT_TYPES.into_iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(extension));
+    content_type
+        .map(|(_, content_type)| (CONTENT_TYPE, HeaderValue::from_static(content_type)))
+        .into_iter()
+        .collect()
 }
 
 #[cfg(test)]
@@ -47,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kind_follows_from_the_end_of_a_name() {
+    fn content_type_follows_extension() {
         assert_eq!(headers("2026/cat.JPG")[CONTENT_TYPE], "image/jpeg");
         assert!(
             headers("2026/cat").is_empty() && headers(".png").is_empty() && headers("a.unknown").is_empty()

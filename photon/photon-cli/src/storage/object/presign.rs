@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use lightningstor_client::{Account, At, Trusted};
+use lightningstor_client::{Account, ObjectRef, Trusted};
 use lightningstor_proto::v1::CreateScopedAccessKeyRequest;
 use photon_runtime::{
     operator::Misuse,
@@ -12,8 +12,8 @@ use photon_runtime::{
 use super::names;
 use crate::{
     connect::LightningStor,
-    service::duration::span,
-    storage::{key::Created, open},
+    service::duration::parse_duration,
+    storage::{key::CreatedKey, open},
 };
 
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(crate) struct Presign {
 }
 
 fn parse_seconds(text: &str) -> Result<u32, &'static str> {
-    u32::try_from(span(text)?.as_secs())
+    u32::try_from(parse_duration(text)?.as_secs())
         .ok()
         .filter(|seconds| (1..=7 * 86_400).contains(seconds))
         .ok_or("expected 1s to 7d")
@@ -44,14 +44,15 @@ pub(super) async fn run(presign: Presign, client: &LightningStor, output: Output
         prefix: key.trim_end_matches('*').to_owned(),
         lifetime_s: presign.expires_in.into(),
     });
-    let created = client.access_keys().create_scoped_access_key(request).await;
-    let Created { endpoint, region, access_key, secret_key } =
-        created.context("could not create a key for the URL")?.into_inner().into();
+    let response = client.access_keys().create_scoped_access_key(request).await;
+    let CreatedKey { endpoint, region, access_key, secret_key } =
+        response.context("could not create a key for the URL")?.into_inner().into();
     let s3 =
         open(Account { endpoint, region, access_key, secret_key, session_token: None }, &Trusted::System)?;
-    let url = s3.presign(At::new(bucket, key), presign.expires_in)?;
-    Ok(line(&match output {
+    let url = s3.presign(ObjectRef::new(bucket, key), presign.expires_in)?;
+    let text = match output {
         Output::Table => url,
         Output::Json => serde_json::json!({ "url": url }).to_string(),
-    })?)
+    };
+    Ok(line(&text)?)
 }

@@ -1,4 +1,4 @@
-//! `photon vm backup target`: where backups of instances can go.
+//! `photon vm backup target`: manages the S3 destinations of instance backups.
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
@@ -11,11 +11,11 @@ use crate::{
     backup::location::{Location, S3Options},
     failure::Misuse,
     outcome::report,
-    vm::{Session, answer},
+    vm::{Session, check_response},
 };
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum TargetCommand {
     /// Add a target for all projects, or replace one. Operators only.
     #[command(alias = "create")]
     Add {
@@ -52,10 +52,10 @@ impl Row for TargetRow {
     }
 }
 
-pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
+pub(super) async fn run(command: TargetCommand, session: &Session) -> Result<()> {
     let mut backups = session.client.backups();
-    match verb {
-        Verb::Add { name, location, s3 } => {
+    match command {
+        TargetCommand::Add { name, location, s3 } => {
             let Location::Remote { bucket, key: prefix, .. } = Location::parse(&location, &s3)? else {
                 return Err(Misuse("expected s3://BUCKET/PATH".to_owned()).into());
             };
@@ -76,25 +76,27 @@ pub(super) async fn run(verb: Verb, session: &Session) -> Result<()> {
                 secret_key,
                 ca_pem,
             };
-            answer(backups.put_backup_target(session.request(target)).await, || {
-                format!("target {name} was not added")
-            })?;
+            let response = backups.put_backup_target(session.request(target)).await;
+            check_response(response, || format!("target {name} was not added"))?;
             Ok(report(&format!("added {name}"))?)
         }
-        Verb::List => {
-            let listed = backups.list_backup_targets(session.request(v1::ListBackupTargetsRequest {})).await;
+        TargetCommand::List => {
+            let response =
+                backups.list_backup_targets(session.request(v1::ListBackupTargetsRequest {})).await;
             let row = |v1::BackupTarget { name, endpoint, bucket, prefix, .. }| TargetRow {
                 name,
                 endpoint,
                 bucket,
                 prefix,
             };
-            let targets = answer(listed, || "the targets cannot be listed".to_owned())?.targets;
+            let targets = check_response(response, || "the targets cannot be listed".to_owned())?.targets;
             Ok(session.output.rows(&targets.into_iter().map(row).collect::<Vec<_>>())?)
         }
-        Verb::Delete { name } => {
+        TargetCommand::Delete { name } => {
             let request = session.request(v1::DeleteBackupTargetRequest { name: name.clone() });
-            answer(backups.delete_backup_target(request).await, || format!("target {name} was not deleted"))?;
+            check_response(backups.delete_backup_target(request).await, || {
+                format!("target {name} was not deleted")
+            })?;
             Ok(report(&format!("deleted {name}"))?)
         }
     }

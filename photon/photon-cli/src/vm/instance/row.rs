@@ -1,4 +1,4 @@
-//! An instance in tables, and as JSON with the API's own names.
+//! Table and JSON output for instances. The JSON uses the API's field names.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,19 @@ use plasmavmc_proto::v1::{AttachedVolume, Instance, NetworkInterface};
 use serde::Serialize;
 
 use crate::{
-    dns::display::utc,
-    service::{called, names::Names},
+    dns::display::format_utc,
+    service::{name_or_id, names::Names},
     vm::{
         backup::ScheduleRow,
         convert,
-        details::{Detail, facts, tags},
+        details::{Detail, detail_lines, tags},
         hardware::HardwareRow,
-        parse::{MIB, shown},
+        parse::{MIB, format_size},
     },
 };
 
 #[derive(Debug, Serialize)]
-struct AttachedRow {
+struct AttachedVolumeRow {
     volume_id: String,
     ends_with_instance: bool,
     size_bytes: u64,
@@ -34,7 +34,7 @@ struct InterfaceRow {
     ends_with_instance: bool,
 }
 
-/// An instance, as the API has it.
+/// Output row for an instance.
 #[derive(Debug, Serialize)]
 pub(in crate::vm) struct InstanceRow {
     id: String,
@@ -44,10 +44,10 @@ pub(in crate::vm) struct InstanceRow {
     cpus: u32,
     memory_mib: u32,
     image_id: String,
-    /// What the image is called, for people.
+    /// The image's name, for table output.
     #[serde(skip)]
     image: String,
-    volumes: Vec<AttachedRow>,
+    volumes: Vec<AttachedVolumeRow>,
     interfaces: Vec<InterfaceRow>,
     power: &'static str,
     state: &'static str,
@@ -75,7 +75,7 @@ pub(in crate::vm) struct InstanceRow {
     backup_schedule: Option<ScheduleRow>,
 }
 
-impl From<AttachedVolume> for AttachedRow {
+impl From<AttachedVolume> for AttachedVolumeRow {
     fn from(AttachedVolume { volume_id, ends_with_instance, size_bytes, .. }: AttachedVolume) -> Self {
         Self { volume_id, ends_with_instance, size_bytes }
     }
@@ -89,12 +89,12 @@ impl From<NetworkInterface> for InterfaceRow {
 }
 
 impl InstanceRow {
-    /// `images` says what images are called.
+    /// `images` maps image IDs to names.
     pub(in crate::vm) fn new(instance: Instance, images: &Names) -> Self {
         Self {
             power: instance.power().as_str_name().trim_start_matches("POWER_"),
             state: instance.state().as_str_name().trim_start_matches("STATE_"),
-            image: images.of(&instance.image_id),
+            image: images.name_or_id(&instance.image_id),
             id: instance.id,
             project_id: instance.project_id,
             name: instance.name,
@@ -102,7 +102,7 @@ impl InstanceRow {
             cpus: instance.cpus,
             memory_mib: instance.memory_mib,
             image_id: instance.image_id,
-            volumes: instance.volumes.into_iter().map(AttachedRow::from).collect(),
+            volumes: instance.volumes.into_iter().map(AttachedVolumeRow::from).collect(),
             interfaces: instance.interfaces.into_iter().map(InterfaceRow::from).collect(),
             reason: instance.reason,
             state_since_unix_ms: instance.state_since_unix_ms,
@@ -119,14 +119,14 @@ impl InstanceRow {
             recovers: instance.recovers,
             destination: instance.destination,
             hardware: instance.hardware.map(HardwareRow::from),
-            cdrom: images.of(&instance.cdrom_image_id),
+            cdrom: images.name_or_id(&instance.cdrom_image_id),
             cdrom_image_id: instance.cdrom_image_id,
             backup_schedule: instance.backup_schedule.map(ScheduleRow::from),
         }
     }
 
-    fn called(&self) -> String {
-        called(&self.name, &self.id)
+    fn display_name(&self) -> String {
+        name_or_id(&self.name, &self.id)
     }
 
     fn state(&self) -> String {
@@ -134,25 +134,26 @@ impl InstanceRow {
     }
 
     fn memory(&self) -> String {
-        shown(u64::from(self.memory_mib) * MIB)
+        format_size(u64::from(self.memory_mib) * MIB)
     }
 
-    /// Everything that people may want to know. `volumes` and `groups` say what these are called; `project` is as it was given.
-    pub(in crate::vm) fn facts(&self, volumes: &Names, groups: &Names, project: &str) -> Vec<Detail> {
-        let since = match self.state_since_unix_ms {
+    /// Returns the lines of the detail view. `volumes` and `groups` map IDs to names, and `project` is the
+    /// `--project` value for suggested commands.
+    pub(in crate::vm) fn details(&self, volumes: &Names, groups: &Names, project: &str) -> Vec<Detail> {
+        let state = match self.state_since_unix_ms {
             0 => self.state(),
-            since => format!("{} since {} (UTC)", self.state(), utc(since)),
+            since => format!("{} since {} (UTC)", self.state(), format_utc(since)),
         };
-        let next = match self.state {
-            "OFF" => convert::WORDS.command(project, &["start", &self.called()]),
-            "FAILED" => convert::WORDS.command(project, &["log", &self.called()]),
+        let hint = match self.state {
+            "OFF" => convert::TRANSLATION.command(project, &["start", &self.display_name()]),
+            "FAILED" => convert::TRANSLATION.command(project, &["log", &self.display_name()]),
             "UNKNOWN" => "photon vm machine list".to_owned(),
             _ => String::new(),
         };
-        let before = [
-            ("state", since),
+        let leading = [
+            ("state", state),
             ("why", self.reason.clone()),
-            ("next", next),
+            ("next", hint),
             ("machine", self.machine.clone()),
             ("goes to", self.destination.clone()),
             ("processors", self.cpus.to_string()),
@@ -162,27 +163,27 @@ impl InstanceRow {
             ("cd", self.cdrom.clone()),
             ("backups", self.backup_schedule.as_ref().map(ScheduleRow::summary).unwrap_or_default()),
         ];
-        let disks = self.volumes.iter().map(|volume| ("disk", volume.words(volumes)));
-        let interfaces = self.interfaces.iter().map(|interface| ("network", interface.words()));
-        let behind = [
-            ("group", groups.of(&self.group_id)),
+        let disks = self.volumes.iter().map(|volume| ("disk", volume.summary(volumes)));
+        let interfaces = self.interfaces.iter().map(|interface| ("network", interface.summary()));
+        let trailing = [
+            ("group", groups.name_or_id(&self.group_id)),
             ("tags", tags(&self.tags)),
             ("description", self.description.clone()),
             ("id", self.id.clone()),
         ];
-        facts(before.into_iter().chain(disks).chain(interfaces).chain(behind))
+        detail_lines(leading.into_iter().chain(disks).chain(interfaces).chain(trailing))
     }
 }
 
-impl AttachedRow {
-    fn words(&self, volumes: &Names) -> String {
-        let end = if self.ends_with_instance { ", deleted with the instance" } else { "" };
-        format!("{}, {}{end}", volumes.of(&self.volume_id), shown(self.size_bytes))
+impl AttachedVolumeRow {
+    fn summary(&self, volumes: &Names) -> String {
+        let suffix = if self.ends_with_instance { ", deleted with the instance" } else { "" };
+        format!("{}, {}{suffix}", volumes.name_or_id(&self.volume_id), format_size(self.size_bytes))
     }
 }
 
 impl InterfaceRow {
-    fn words(&self) -> String {
+    fn summary(&self) -> String {
         let addresses = self.addresses.join(", ");
         format!("{addresses} ({}), port {}", self.mac_address, self.port_id)
     }
@@ -195,7 +196,7 @@ impl Row for InstanceRow {
     fn cells(&self) -> Vec<String> {
         let addresses = self.interfaces.iter().flat_map(|interface| &interface.addresses);
         vec![
-            self.called(),
+            self.display_name(),
             self.state(),
             addresses.map(String::as_str).collect::<Vec<_>>().join(", "),
             self.cpus.to_string(),
@@ -250,12 +251,12 @@ mod tests {
     }
 
     fn lines(row: &InstanceRow) -> String {
-        let facts = row.facts(&names("v", "data"), &Names::default(), "shop");
-        facts.iter().map(|fact| fact.cells().join(" | ")).collect::<Vec<_>>().join("\n")
+        let details = row.details(&names("v", "data"), &Names::default(), "shop");
+        details.iter().map(|detail| detail.cells().join(" | ")).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn instance_is_a_row_with_its_addresses() {
+    fn row_shows_addresses() {
         let row = instance(State::Running, "");
         let cells = row.cells().join(" | ");
         assert_eq!(cells, "web | running | 10.0.0.5, fd00:1::5 | 2 | 2 GiB | debian | host-1 | ");
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn instance_that_does_not_run_says_why_and_what_to_type() {
+    fn details_show_reason_and_suggested_command() {
         expect_test::expect![[r#"
             state | failed since 2026-12-18 02:50:38 (UTC)
             why | the image is gone

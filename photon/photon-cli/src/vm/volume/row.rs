@@ -1,4 +1,4 @@
-//! A volume in tables, and as JSON with the API's own names.
+//! Table and JSON output for volumes.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use plasmavmc_proto::v1::Volume;
 use serde::Serialize;
 
 use crate::{
-    dns::display::utc,
-    service::{called, names::Names},
+    dns::display::format_utc,
+    service::{name_or_id, names::Names},
     vm::{
-        details::{Detail, facts, tags},
-        parse::shown,
+        details::{Detail, detail_lines, tags},
+        parse::format_size,
     },
 };
 
-/// A volume, as the API has it.
+/// Output row for a volume, with the API's field names.
 #[derive(Debug, Serialize)]
 pub(super) struct VolumeRow {
     id: String,
@@ -24,7 +24,7 @@ pub(super) struct VolumeRow {
     description: String,
     size_bytes: u64,
     image_id: String,
-    /// What the image and the instance are called, for people.
+    /// The image's name. Like `instance`, it is only shown in tables.
     #[serde(skip)]
     image: String,
     instance_id: String,
@@ -38,11 +38,11 @@ pub(super) struct VolumeRow {
 }
 
 impl VolumeRow {
-    /// `images` and `instances` say what these are called.
+    /// Builds a row, resolving IDs to names through `images` and `instances`.
     pub(super) fn new(volume: Volume, images: &Names, instances: &Names) -> Self {
         Self {
-            image: images.of(&volume.image_id),
-            instance: instances.of(&volume.instance_id),
+            image: images.name_or_id(&volume.image_id),
+            instance: instances.name_or_id(&volume.instance_id),
             id: volume.id,
             project_id: volume.project_id,
             name: volume.name,
@@ -58,26 +58,21 @@ impl VolumeRow {
         }
     }
 
-    /// Everything that people may want to know.
-    pub(super) fn facts(&self) -> Vec<Detail> {
-        facts([
-            ("volume", called(&self.name, &self.id)),
-            ("size", shown(self.size_bytes)),
+    /// Returns the fields that `photon vm volume show` prints.
+    pub(super) fn details(&self) -> Vec<Detail> {
+        let hex_id = self.id.replace('-', "");
+        let guest_path = hex_id.get(12..).map(|serial| format!("/dev/disk/by-id/virtio-{serial}"));
+        detail_lines([
+            ("volume", name_or_id(&self.name, &self.id)),
+            ("size", format_size(self.size_bytes)),
             ("instance", self.instance.clone()),
-            (
-                "in guests",
-                self.id
-                    .replace('-', "")
-                    .get(12..)
-                    .map(|serial| format!("/dev/disk/by-id/virtio-{serial}"))
-                    .unwrap_or_default(),
-            ),
+            ("in guests", guest_path.unwrap_or_default()),
             ("machine", self.machine.clone()),
             ("copy at", self.copies.join(", ")),
             ("image", self.image.clone()),
             ("tags", tags(&self.tags)),
             ("description", self.description.clone()),
-            ("created", format!("{} (UTC)", utc(self.created_unix_ms))),
+            ("created", format!("{} (UTC)", format_utc(self.created_unix_ms))),
             ("id", self.id.clone()),
         ])
     }
@@ -88,8 +83,8 @@ impl Row for VolumeRow {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            called(&self.name, &self.id),
-            shown(self.size_bytes),
+            name_or_id(&self.name, &self.id),
+            format_size(self.size_bytes),
             self.instance.clone(),
             self.machine.clone(),
             self.image.clone(),
@@ -102,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn volume_says_who_has_it() {
+    fn volume_row_shows_attached_instance() {
         let volume = Volume {
             name: "data".to_owned(),
             size_bytes: 100 << 30,
@@ -113,7 +108,7 @@ mod tests {
         let instances = [("i".to_owned(), "web".to_owned())].into_iter().collect();
         let row = VolumeRow::new(volume, &Names::default(), &instances);
         assert_eq!(row.cells(), ["data", "100 GiB", "web", "host-1", ""]);
-        let facts: Vec<_> = row.facts().iter().map(|fact| fact.cells().join(": ")).collect();
-        assert_eq!(facts[..3], ["volume: data", "size: 100 GiB", "instance: web"]);
+        let details: Vec<_> = row.details().iter().map(|detail| detail.cells().join(": ")).collect();
+        assert_eq!(details[..3], ["volume: data", "size: 100 GiB", "instance: web"]);
     }
 }
