@@ -11,11 +11,11 @@ use http::{
 use include_dir::{Dir, include_dir};
 use tonic::Status;
 
-use crate::{Shared, error::Result};
+use crate::{AppState, error::Result};
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/web");
 
-pub(crate) async fn serve(app: Shared, uri: Uri, headers: HeaderMap) -> Result {
+pub(crate) async fn serve(app: AppState, uri: Uri, headers: HeaderMap) -> Result {
     let path = match uri.path().trim_start_matches('/') {
         "" => "index.html",
         path => path,
@@ -27,10 +27,10 @@ pub(crate) async fn serve(app: Shared, uri: Uri, headers: HeaderMap) -> Result {
     };
     let content = content.ok_or_else(|| Status::not_found("no such file"))?;
     let etag = format!("\"{:x}\"", BuildHasherDefault::<DefaultHasher>::new().hash_one(&content));
-    let head = [(CONTENT_TYPE, media_type(path)), (CACHE_CONTROL, "no-cache"), (ETAG, &etag)];
+    let response_headers = [(CONTENT_TYPE, media_type(path)), (CACHE_CONTROL, "no-cache"), (ETAG, &etag)];
     Ok(match headers.get(IF_NONE_MATCH).is_some_and(|cached| *cached == etag) {
-        true => (StatusCode::NOT_MODIFIED, head).into_response(),
-        false => (head, content).into_response(),
+        true => (StatusCode::NOT_MODIFIED, response_headers).into_response(),
+        false => (response_headers, content).into_response(),
     })
 }
 

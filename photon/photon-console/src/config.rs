@@ -13,23 +13,25 @@ pub struct ConsoleConfig {
     pub listen: Option<SocketAddr>,
     /// Address for HTTPS.
     pub tls_listen: Option<SocketAddr>,
-    /// Certificate chain (PEM) shown to browsers. Default: `tls.cert`.
+    /// Certificate chain (PEM) presented to browsers. Default: `tls.cert`.
     pub cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// Private key (PEM) for `cert`.
     pub key: Option<PathBuf>,
-    /// The start of login links, such as `https://cloud.example.org:7280`. Default: the listening address.
+    /// Base URL of login links, such as `https://cloud.example.org:7280`. Default: the listening address.
     pub public_url: Option<String>,
-    /// This node's control APIs, by the name in their protobuf package. Other nodes are tried at the same ports.
+    /// This node's control APIs, by the name in their protobuf package. Other nodes are tried at the same
+    /// ports.
     pub apis: BTreeMap<String, SocketAddr>,
     /// For development: serve the pages from this directory instead of the binary.
     pub assets_dir: Option<PathBuf>,
 }
 
 impl ConsoleConfig {
-    /// Checks what the types do not.
+    /// Validates the section.
     ///
     /// # Errors
-    /// The first unacceptable value.
+    /// If `listen` is not a loopback address, only one of `cert` and `key` is set, or `public_url` is not
+    /// HTTPS.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if let Some(address) = self.listen.filter(|address| !address.ip().is_loopback()) {
             let accepted = "a loopback address; use console.tls_listen for others";
@@ -46,7 +48,7 @@ impl ConsoleConfig {
         }
     }
 
-    /// `listen`, unless the TLS socket covers it.
+    /// Returns `listen`, unless the TLS listener already binds that address.
     pub(crate) fn plain_address(&self) -> Option<SocketAddr> {
         self.listen.filter(|plain| {
             let covers =
@@ -56,9 +58,9 @@ impl ConsoleConfig {
     }
 
     pub(crate) fn url(&self) -> Option<String> {
-        let secure = self.tls_listen.map(|address| format!("https://{address}"));
-        let own = secure.or_else(|| Some(format!("http://{}", self.listen?)))?;
-        Some(self.public_url.as_deref().unwrap_or(&own).trim_end_matches('/').to_owned())
+        let https_url = self.tls_listen.map(|address| format!("https://{address}"));
+        let listen_url = https_url.or_else(|| Some(format!("http://{}", self.listen?)))?;
+        Some(self.public_url.as_deref().unwrap_or(&listen_url).trim_end_matches('/').to_owned())
     }
 }
 
@@ -68,8 +70,9 @@ mod tests {
 
     #[test]
     fn plain_http_is_for_loopback_only() {
-        let at = |address: &str| ConsoleConfig { listen: address.parse().ok(), ..ConsoleConfig::default() };
-        at("127.0.0.1:7280").validate().unwrap();
-        at("0.0.0.0:7280").validate().unwrap_err();
+        let config_with =
+            |address: &str| ConsoleConfig { listen: address.parse().ok(), ..ConsoleConfig::default() };
+        config_with("127.0.0.1:7280").validate().unwrap();
+        config_with("0.0.0.0:7280").validate().unwrap_err();
     }
 }

@@ -1,4 +1,4 @@
-//! Errors in the format of the JSON APIs, and the parsing of requests that can cause them.
+//! Errors in the JSON APIs' format, and request parsing helpers that return them.
 
 use std::time::Duration;
 
@@ -65,6 +65,6 @@ pub(crate) fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T> {
 }
 
 pub(crate) async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes> {
-    let read = timeout(READ_TIMEOUT, to_bytes(body, bytes_max)).await.map_err(invalid)?;
-    read.map_err(|error| invalid(format!("cannot read a body of at most {bytes_max} bytes: {error}")))
+    let result = timeout(READ_TIMEOUT, to_bytes(body, bytes_max)).await.map_err(invalid)?;
+    result.map_err(|error| invalid(format!("cannot read a body of at most {bytes_max} bytes: {error}")))
 }

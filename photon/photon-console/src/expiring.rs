@@ -1,4 +1,4 @@
-//! A bounded table of values behind random codes: sessions, login links and download links.
+//! A bounded table of expiring values keyed by random codes. Holds sessions, login links and download links.
 
 use std::{
     collections::HashMap,
@@ -33,7 +33,8 @@ impl<T: Clone> Expiring<T> {
 
     /// Returns the new entry's code.
     pub(crate) fn insert(&self, owner: &str, value: T) -> Result<String, Status> {
-        let (mut entries, now) = (self.lock(), Instant::now());
+        let mut entries = self.lock();
+        let now = Instant::now();
         entries.retain(|_, entry| entry.expires > now);
         let owned = entries.iter().filter(|(_, entry)| entry.owner == owner);
         if owned.clone().count() >= PER_OWNER_MAX
@@ -62,7 +63,7 @@ impl<T: Clone> Expiring<T> {
     }
 }
 
-/// Codes and values are secrets.
+/// Omits the entries, because codes and values are secrets.
 impl<T> fmt::Debug for Expiring<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Expiring").field("lifetime", &self.lifetime).finish_non_exhaustive()
@@ -78,16 +79,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn code_works_until_it_is_taken_or_expires() {
         let table = Expiring::new(Duration::from_secs(10));
-        let [taken, kept] = [1, 2].map(|value| table.insert("ada", value).unwrap());
-        assert_eq!([table.take(&taken), table.take(&taken), table.get(&kept)], [Some(1), None, Some(2)]);
+        let first_code = table.insert("ada", 1).unwrap();
+        let second_code = table.insert("ada", 2).unwrap();
+        assert_eq!(table.take(&first_code), Some(1));
+        assert_eq!(table.take(&first_code), None);
+        assert_eq!(table.get(&second_code), Some(2));
         advance(Duration::from_secs(10)).await;
-        assert_eq!([table.get(&kept), table.take(&kept)], [None, None]);
+        assert_eq!(table.get(&second_code), None);
+        assert_eq!(table.take(&second_code), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn owner_evicts_only_their_own_oldest_entry() {
         let table = Expiring::new(Duration::from_secs(10));
-        let [bob, ada] = ["bob", "ada"].map(|owner| table.insert(owner, ()).unwrap());
+        let bob = table.insert("bob", ()).unwrap();
+        let ada = table.insert("ada", ()).unwrap();
         advance(Duration::from_secs(1)).await;
         let newer: Vec<_> = (0..PER_OWNER_MAX).map(|_| table.insert("ada", ()).unwrap()).collect();
         assert_eq!([table.get(&bob), table.get(&ada)], [Some(()), None]);

@@ -6,7 +6,8 @@ use tonic::Status;
 
 use crate::error::Result;
 
-/// Handlers may set stricter values. The terminal library needs inline styles, and the VNC library `data:` images.
+/// Handlers may set stricter values. The terminal library needs inline styles, and the VNC library `data:`
+/// images.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -37,14 +38,14 @@ pub(crate) async fn same_origin(request: Request, next: Next) -> Result {
 /// Another port of the same host is another origin: S3 and load balancers serve tenants' pages there.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     let header = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let is_own = |origin: &str| {
+    let matches_host = |origin: &str| {
         origin
             .split_once("://")
             .zip(header("host"))
-            .is_some_and(|((_, from), to)| from.eq_ignore_ascii_case(to))
+            .is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host))
     };
     matches!(header("sec-fetch-site"), None | Some("same-origin" | "none"))
-        && header("origin").is_none_or(is_own)
+        && header("origin").is_none_or(matches_host)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::{
-    Shared,
+    AppState,
     error::{READ_TIMEOUT, Result, invalid, json_response, parse_query},
     session::Session,
 };
@@ -33,27 +33,29 @@ struct Upload {
     is_public: bool,
 }
 
-pub(crate) async fn upload(app: Shared, session: Session, uri: Uri, body: Body) -> Result {
+pub(crate) async fn upload(app: AppState, session: Session, uri: Uri, body: Body) -> Result {
     let Upload { project, name, sha256, is_public } = parse_query(&uri)?;
     let spec = ImageSpec { project, name, sha256, is_public, ..ImageSpec::default() };
     let mut client = ImagesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
-    let ((steps, queued), (sender, outcome)) = (mpsc::channel(QUEUED_CHUNKS_MAX), oneshot::channel());
+    let (steps, step_receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
+    let (sender, outcome) = oneshot::channel();
     let shutdown = app.tasks.shutdown();
     let feed = async move {
         let is_complete = tokio::select! {
             sent = send_body(spec, body, &steps) => sent.is_ok(),
-            _ = session.ended() => false,
+            _ = session.wait_for_end() => false,
             () = shutdown.cancelled() => false,
         };
-        // The end of the stream would commit half a raw image. An empty step makes the import fail.
+        // Closing the stream normally would commit a truncated raw image. An empty step fails the import
+        // instead.
         if !is_complete {
             send(&steps, None).await;
         }
     };
-    // A task, because this handler is dropped when the browser disconnects.
+    // Run the import in a task, because this handler is dropped when the browser disconnects.
     app.tasks.spawn("console image upload", async move {
-        let (imported, ()) = tokio::join!(client.import_image(ReceiverStream::new(queued)), feed);
-        drop(sender.send(imported));
+        let (result, ()) = tokio::join!(client.import_image(ReceiverStream::new(step_receiver)), feed);
+        drop(sender.send(result));
     });
     let image = outcome.await.map_err(|_closed| Status::unavailable("the console is shutting down"))??;
     Ok(json_response(&json!({ "id": image.into_inner().id })))
@@ -71,7 +73,8 @@ async fn send_body(spec: ImageSpec, body: Body, steps: &mpsc::Sender<ImportImage
     Ok(())
 }
 
-/// Discards the step after a refusal: a browser reads the response only once it has sent everything.
+/// Sends a step, or discards it if the import has failed. The body must still be drained, because a browser
+/// reads the response only after it has sent everything.
 async fn send(steps: &mpsc::Sender<ImportImageRequest>, step: Option<Step>) {
     steps.send(ImportImageRequest { step }).await.ok();
 }

@@ -1,9 +1,11 @@
 //! The web console's server: static pages, sessions, and a proxy to the public APIs. The pages are in `web/`.
 //!
 //! # Invariants
-//! - Every upstream call carries the user's own token and no client certificate, so the services decide all access.
+//! - Every upstream call carries the user's own token and no client certificate, so the services decide all
+//!   access.
 //! - The token is checked again on every request, and every second while a stream or WebSocket is open.
-//! - There are no cookies. Browsers send them to every port of a host, where tenants' load balancers listen too.
+//! - There are no cookies. Browsers send them to every port of a host, where tenants' load balancers listen
+//!   too.
 //! - Only embedded files are served as anything a browser would render. Objects are always attachments.
 //! - Uploads and downloads are streamed.
 
@@ -39,19 +41,19 @@ pub struct Console {
     sessions: Arc<Sessions>,
 }
 
-/// What all requests share.
+/// State shared by all requests.
 #[derive(Debug)]
 struct App {
     sessions: Arc<Sessions>,
     upstream: Upstream,
     downloads: Expiring<s3::Download>,
-    /// By project; `None` for operators.
+    /// Counts open terminals per project. Operators use the key `None`.
     terminals: Budget<Option<String>>,
     assets_dir: Option<PathBuf>,
     tasks: Tasks,
 }
 
-type Shared = axum::extract::State<Arc<App>>;
+type AppState = axum::extract::State<Arc<App>>;
 
 impl Console {
     /// Serves the console until the process shuts down. Returns `None` if it has no address.
@@ -85,10 +87,11 @@ impl Console {
         Ok(Some(Self { url, sessions }))
     }
 
-    /// A URL that starts one session with this token's rights. The code is in the fragment, which link previews do not send.
+    /// Returns a one-time URL that starts a session with this token's permissions. The code is in the
+    /// fragment, which link previews do not send.
     ///
     /// # Errors
-    /// When too many links are outstanding.
+    /// If the token is invalid or too many links are outstanding.
     pub fn login_link(&self, token: &str) -> Result<String, Status> {
         Ok(format!("{}/#/login?code={}", self.url, self.sessions.create_code(token)?))
     }

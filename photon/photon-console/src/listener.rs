@@ -1,4 +1,5 @@
-//! Accepts browsers' connections. Unlike the runtime's listener, it upgrades to WebSockets and can show any CA's certificate.
+//! Accepts browser connections. Unlike the runtime's listener, it supports WebSocket upgrades and
+//! certificates from any CA.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -41,16 +42,19 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
 /// The first byte of a TLS connection (RFC 8446 §5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
-/// The certificate's files, which are read again to pick up renewals.
+/// Paths of the certificate and key, which are reloaded periodically to pick up renewals.
 pub(crate) struct Identity {
     cert: PathBuf,
     key: PathBuf,
 }
 
 impl Identity {
-    pub(crate) fn new(console: &ConsoleConfig, own: &TlsConfig) -> Result<Self, StartError> {
-        let files =
-            console.cert.clone().zip(console.key.clone()).or_else(|| own.cert.clone().zip(own.key.clone()));
+    pub(crate) fn new(console: &ConsoleConfig, node_tls: &TlsConfig) -> Result<Self, StartError> {
+        let files = console
+            .cert
+            .clone()
+            .zip(console.key.clone())
+            .or_else(|| node_tls.cert.clone().zip(node_tls.key.clone()));
         let (cert, key) = files.ok_or_else(|| StartError::new("console.tls_listen needs a certificate"))?;
         Ok(Self { cert, key })
     }
@@ -63,7 +67,8 @@ impl Identity {
                 .with_no_client_auth()
                 .with_single_cert(chain, PrivateKeyDer::from_pem_file(&self.key)?)?)
         };
-        let (cert, key) = (self.cert.display(), self.key.display());
+        let cert = self.cert.display();
+        let key = self.key.display();
         let config =
             read().map_err(|error| StartError::new(format!("cannot use {cert} with {key}: {error}")))?;
         Ok(Arc::new(config).into())
@@ -82,18 +87,19 @@ pub(crate) async fn start(
         listener.map_err(|error| StartError::new(format!("cannot listen at {address}: {error}")))?;
     let shutdown = tasks.shutdown();
     tasks.spawn("console", async move {
-        let (mut connections, mut reload) = (JoinSet::new(), interval(RELOAD_INTERVAL));
+        let mut connections = JoinSet::new();
+        let mut reload = interval(RELOAD_INTERVAL);
         let clients = Budget::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
-                // The previous certificate stays while its files are half replaced.
+                // Keep the previous certificate if loading fails, e.g. while the files are being replaced.
                 _ = reload.tick() => tls = identity.as_ref().and_then(|files| files.load().ok()).or(tls),
                 Some(ended) = connections.join_next() => tracing::debug!(?ended, "console connection ended"),
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                     Ok((stream, peer)) => match clients.try_acquire_share(peer.ip(), CONNECTIONS_MAX) {
                         Some(permit) => {
-                            connections.spawn(connection(stream, tls.clone(), router.clone(), permit));
+                            connections.spawn(handle_connection(stream, tls.clone(), router.clone(), permit));
                         }
                         None => tracing::debug!(%peer, "too many console connections from one address"),
                     },
@@ -108,7 +114,7 @@ pub(crate) async fn start(
     Ok(())
 }
 
-async fn connection(
+async fn handle_connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
     router: Router,
@@ -116,9 +122,9 @@ async fn connection(
 ) -> Result<(), BoxError> {
     stream.set_nodelay(true)?;
     let Some(tls) = tls else { return serve(stream, router).await };
-    let mut first = [0];
-    timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await??;
-    match first {
+    let mut first_byte = [0];
+    timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first_byte)).await??;
+    match first_byte {
         [TLS_HANDSHAKE] => serve(timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??, router).await,
         _ => serve(stream, Router::new().fallback(redirect_to_https)).await,
     }

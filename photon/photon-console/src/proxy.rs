@@ -5,7 +5,7 @@ use http::{Uri, header::CONTENT_TYPE};
 use serde::Deserialize;
 
 use crate::{
-    Shared,
+    AppState,
     error::{Result, parse_query, read_body},
     session::Session,
 };
@@ -18,9 +18,10 @@ struct Target {
     node: Option<String>,
 }
 
-pub(crate) async fn call(app: Shared, session: Session, uri: Uri, body: Body) -> Result {
+pub(crate) async fn call(app: AppState, session: Session, uri: Uri, body: Body) -> Result {
     let Target { node } = parse_query(&uri)?;
-    let (rpc, body) = (uri.path().trim_start_matches("/api/"), read_body(body, REQUEST_BYTES_MAX).await?);
+    let rpc = uri.path().trim_start_matches("/api/");
+    let body = read_body(body, REQUEST_BYTES_MAX).await?;
     let (head, body) = app.upstream.call(&session.token, rpc, node.as_deref(), body).await?.into_parts();
-    Ok((head.status, [(CONTENT_TYPE, "application/json")], session.limit(body)).into_response())
+    Ok((head.status, [(CONTENT_TYPE, "application/json")], session.bind_body(body)).into_response())
 }

@@ -1,4 +1,4 @@
-//! Signs and forwards S3 requests. Like the CLI, it uses session credentials, which the user's token obtains.
+//! Signs and forwards S3 requests. Like the CLI, it uses session credentials obtained with the user's token.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,13 +20,14 @@ use tokio::{sync::oneshot, time::timeout};
 use tonic::Status;
 
 use crate::{
-    App, Shared,
+    App, AppState,
     error::{ApiError, Result, invalid, json_response, parse_query, read_body},
     session::Session,
 };
 
 pub(crate) const DOWNLOAD_LINK_LIFETIME: Duration = Duration::from_secs(60);
-/// A key that cannot be deleted, as after a crash or a revocation, expires. S3 checks it when a request begins.
+/// Limits the lifetime of a key that could not be deleted, e.g. after a crash or token revocation. S3 checks
+/// expiry at the start of a request.
 const KEY_LIFETIME_S: u32 = 300;
 const KEY_CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const KEY_RESPONSE_BYTES_MAX: usize = 64 << 10;
@@ -40,11 +41,12 @@ struct Target {
     project: String,
     /// `BUCKET` or `BUCKET/KEY`.
     path: String,
-    /// Percent-encoded already.
+    /// The query string, already percent-encoded.
     query: String,
 }
 
-/// What a one-time link fetches. A navigation cannot send the session's header.
+/// The target of a one-time download link. Links are needed because a browser navigation cannot send the
+/// session header.
 #[derive(Clone)]
 pub(crate) struct Download {
     session_id: String,
@@ -67,38 +69,39 @@ struct Credentials {
 struct TemporaryKey {
     app: Arc<App>,
     token: Secret,
-    created: Value,
+    response: Value,
 }
 
-pub(crate) async fn proxy(app: Shared, session: Session, request: Request) -> Result {
+pub(crate) async fn proxy(app: AppState, session: Session, request: Request) -> Result {
     let target = parse_query(request.uri())?;
     forward(&app, &session, &target, request).await
 }
 
-pub(crate) async fn create_download(app: Shared, session: Session, uri: Uri) -> Result {
+pub(crate) async fn create_download(app: AppState, session: Session, uri: Uri) -> Result {
     let download = Download { session_id: session.id, target: parse_query(&uri)? };
     let code = app.downloads.insert(session.token.expose(), download)?;
     Ok(json_response(&json!({ "url": format!("/downloads/{code}") })))
 }
 
-pub(crate) async fn download(app: Shared, Path(code): Path<String>) -> Result {
-    let found =
+pub(crate) async fn download(app: AppState, Path(code): Path<String>) -> Result {
+    let link =
         app.downloads.take(&code).ok_or_else(|| Status::not_found("this link was used or has expired"))?;
-    forward(&app, &app.sessions.admit(&found.session_id)?, &found.target, Request::new(Body::empty())).await
+    let session = app.sessions.admit(&link.session_id)?;
+    forward(&app, &session, &link.target, Request::new(Body::empty())).await
 }
 
 async fn forward(app: &Arc<App>, session: &Session, target: &Target, request: Request) -> Result {
     let credentials = Credentials::obtain(app, session, &target.project, request.method().is_safe()).await?;
-    let request = credentials
-        .sign(target, request.map(|body| if body.is_end_stream() { body } else { session.limit(body) }))?;
+    let request = request.map(|body| if body.is_end_stream() { body } else { session.bind_body(body) });
+    let request = credentials.sign(target, request)?;
     let (head, body) = app.upstream.send("lightningstor", request).await?.into_parts();
     let name = encode_value(target.path.rsplit('/').next().unwrap_or_default());
-    let inert = [
+    let attachment_headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (CONTENT_DISPOSITION, &format!("attachment; filename*=UTF-8''{name}")),
         (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
     ];
-    let mut response = (head.status, inert, session.limit(body)).into_response();
+    let mut response = (head.status, attachment_headers, session.bind_body(body)).into_response();
     for name in [CONTENT_LENGTH, ETAG] {
         response.headers_mut().extend(head.headers.get(&name).map(|value| (name.clone(), value.clone())));
     }
@@ -106,20 +109,22 @@ async fn forward(app: &Arc<App>, session: &Session, target: &Target, request: Re
 }
 
 impl TemporaryKey {
-    /// Runs as a task, so that the key is deleted even if the browser leaves during the call.
+    /// Creates the key in a task, so that it is deleted even if the browser disconnects during the call.
     async fn create(app: &Arc<App>, session: &Session, project: &str, is_read_only: bool) -> Result<Self> {
         let request = json!({ "project": project, "is_read_only": is_read_only, "comment": "web console, for one request" });
-        let (tasks, app, token) = (&app.tasks, Arc::clone(app), session.token.clone());
+        let tasks = &app.tasks;
+        let app = Arc::clone(app);
+        let token = session.token.clone();
         let (sender, key) = oneshot::channel();
         tasks.spawn("console key creation", async move {
-            let created = create_key(&app, &token, &request).await;
-            drop(sender.send(created.map(|created| Self { app, token, created })));
+            let response = create_key(&app, &token, &request).await;
+            drop(sender.send(response.map(|response| Self { app, token, response })));
         });
         key.await.map_err(|_closed| Status::unavailable("the console is shutting down"))?
     }
 
     fn field(&self, pointer: &str) -> &str {
-        self.created.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+        self.response.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 }
 
@@ -131,7 +136,7 @@ impl Credentials {
             // During a rolling upgrade, the service may not have sessions yet.
             Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
                 let key = TemporaryKey::create(app, session, project, is_read_only).await?;
-                let credentials = Self::deserialize(&key.created).map_err(invalid)?;
+                let credentials = Self::deserialize(&key.response).map_err(invalid)?;
                 Ok(Self { access_key: key.field("/key/id").to_owned(), _key: Some(key), ..credentials })
             }
             response => Self::deserialize(&response?).map_err(invalid),
@@ -173,7 +178,9 @@ impl Credentials {
 
 impl Drop for TemporaryKey {
     fn drop(&mut self) {
-        let (app, token, id) = (Arc::clone(&self.app), self.token.clone(), self.field("/key/id").to_owned());
+        let app = Arc::clone(&self.app);
+        let token = self.token.clone();
+        let id = self.field("/key/id").to_owned();
         self.app.tasks.spawn("console key deletion", async move {
             if let Err(error) = call(&app, &token, "AccessKeys/DeleteAccessKey", &json!({ "id": id })).await {
                 tracing::warn!(id, ?error, "cannot delete a temporary access key");
@@ -190,7 +197,7 @@ async fn create_key(app: &App, token: &Secret, request: &Value) -> Result<Value>
         Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
             call(app, token, "AccessKeys/CreateAccessKey", request).await
         }
-        created => created,
+        response => response,
     }
 }
 
@@ -200,6 +207,7 @@ async fn call(app: &App, token: &Secret, method: &str, request: &Value) -> Resul
         timeout(KEY_CALL_TIMEOUT, app.upstream.call(token, &rpc, None, request.to_string().into())).await;
     let (head, body) =
         response.map_err(|_elapsed| Status::unavailable("lightningstor does not answer"))??.into_parts();
-    let value = serde_json::from_slice(&read_body(body, KEY_RESPONSE_BYTES_MAX).await?).map_err(invalid)?;
+    let bytes = read_body(body, KEY_RESPONSE_BYTES_MAX).await?;
+    let value = serde_json::from_slice(&bytes).map_err(invalid)?;
     if head.status.is_success() { Ok(value) } else { Err(ApiError::Upstream(head.status, value)) }
 }

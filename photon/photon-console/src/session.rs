@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use crate::{
-    App, Shared,
+    App, AppState,
     error::{ApiError, Result, invalid, json_response, read_body},
     expiring::Expiring,
 };
@@ -84,22 +84,22 @@ impl Sessions {
 }
 
 impl Session {
-    /// `None` for operators.
+    /// Returns the caller's project, or `None` for operators.
     pub(crate) fn project(&self) -> Option<String> {
         self.principal.project().map(str::to_owned)
     }
 
     /// Returns after logout, expiry, or revocation of the token.
-    pub(crate) async fn ended(self) -> Status {
+    pub(crate) async fn wait_for_end(self) -> Status {
         while self.sessions.find(&self.id).is_ok() {
             sleep(RECHECK_INTERVAL).await;
         }
         session_ended()
     }
 
-    /// Cuts a body off when the session ends.
-    pub(crate) fn limit(&self, body: Body) -> Body {
-        Body::from_stream(body.into_data_stream().take_until(self.clone().ended()))
+    /// Wraps `body` so that it stops streaming when the session ends.
+    pub(crate) fn bind_body(&self, body: Body) -> Body {
+        Body::from_stream(body.into_data_stream().take_until(self.clone().wait_for_end()))
     }
 }
 
@@ -117,8 +117,9 @@ fn session_ended() -> Status {
     Status::unauthenticated("the session has ended")
 }
 
-pub(crate) async fn log_in(app: Shared, body: Body) -> Result {
-    let token = match serde_json::from_slice(&read_body(body, LOGIN_BYTES_MAX).await?).map_err(invalid)? {
+pub(crate) async fn log_in(app: AppState, body: Body) -> Result {
+    let bytes = read_body(body, LOGIN_BYTES_MAX).await?;
+    let token = match serde_json::from_slice(&bytes).map_err(invalid)? {
         Credential::Token(token) => Secret::new(token.trim()),
         Credential::Code(code) => app.sessions.codes.take(&code).ok_or_else(|| {
             Status::unauthenticated("this link was used or has expired; run `photon console` for a new one")
@@ -130,7 +131,8 @@ pub(crate) async fn log_in(app: Shared, body: Body) -> Result {
     Ok(json_response(&json!({ "id": id })))
 }
 
-/// Who is logged in, so that the pages can hide what the services would refuse.
+/// Returns the user's name, role and project, so that the pages can hide actions that the services would
+/// deny.
 pub(crate) async fn describe(session: Session) -> Result {
     let (name, role) = match &*session.principal {
         Principal::Operator { name, role: Role::Admin } => (name, "admin"),

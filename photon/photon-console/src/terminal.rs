@@ -26,7 +26,7 @@ use tokio_tungstenite::{
 use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
 
 use crate::{
-    Shared,
+    AppState,
     error::{Result, invalid, parse_query},
     session::Session,
 };
@@ -37,9 +37,10 @@ const QUEUED_MESSAGES_MAX: usize = 4;
 /// RFC 6455 §5.5.
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pings reveal a browser that is gone, and keep proxies from closing an idle connection.
+/// Pings detect a disconnected browser and keep proxies from closing an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
-/// The browser offers this and its session id as subprotocols, the only header that it can set.
+/// The browser sends this name and its session ID as subprotocols, because it cannot set any other WebSocket
+/// header.
 const PROTOCOL: &str = "photon";
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
@@ -53,18 +54,21 @@ struct Target {
     screen: bool,
 }
 
-pub(crate) async fn open(app: Shared, request: Request) -> Result {
-    let offered =
+pub(crate) async fn open(app: AppState, request: Request) -> Result {
+    let subprotocols =
         request.headers().get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok()?.split_once(','));
-    let session = app.sessions.find(offered.unwrap_or_default().1.trim())?;
+    let (_, session_id) = subprotocols.unwrap_or_default();
+    let session = app.sessions.find(session_id.trim())?;
     let key = request.headers().get(SEC_WEBSOCKET_KEY).ok_or_else(|| invalid("expected a WebSocket"))?;
-    let (accept, target) = (derive_accept_key(key.as_bytes()), parse_query(request.uri())?);
+    let accept = derive_accept_key(key.as_bytes());
+    let target = parse_query(request.uri())?;
     let permit = app.terminals.try_acquire_share(session.project(), CONNECTIONS_MAX).ok_or_else(|| {
         Status::resource_exhausted(format!(
             "the project uses its share of this node's {CONNECTIONS_MAX} consoles; close one"
         ))
     })?;
-    let (upgrade, shutdown) = (hyper::upgrade::on(request), app.tasks.shutdown());
+    let upgrade = hyper::upgrade::on(request);
+    let shutdown = app.tasks.shutdown();
     let client = ConsolesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
     app.tasks.spawn("console terminal", async move {
         if let Ok(upgraded) = upgrade.await {
@@ -81,15 +85,16 @@ pub(crate) async fn open(app: Shared, request: Request) -> Result {
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
-/// Errors go into the close frame, because a page cannot read a failed handshake.
+/// Serves one WebSocket. Errors are reported in the close frame, because a page cannot read the response to a
+/// failed handshake.
 async fn serve(upgraded: Upgraded, client: Client, target: Target, session: Session) {
     let limits = WebSocketConfig::default()
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX));
     let mut socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(limits)).await;
     let error = tokio::select! {
-        relayed = relay(&mut socket, client, target) => relayed.err(),
-        status = session.ended() => Some(status),
+        result = relay(&mut socket, client, target) => result.err(),
+        status = session.wait_for_end() => Some(status),
     };
     let reason = error.as_ref().map_or("", Status::message);
     let reason = reason[..reason.floor_char_boundary(CLOSE_REASON_BYTES_MAX)].into();
@@ -98,12 +103,13 @@ async fn serve(upgraded: Upgraded, client: Client, target: Target, session: Sess
 
 async fn relay(socket: &mut Socket, mut client: Client, target: Target) -> std::result::Result<(), Status> {
     let Target { project, instance, screen } = target;
-    let (input, queued) = mpsc::channel(QUEUED_MESSAGES_MAX);
+    let (input, input_receiver) = mpsc::channel(QUEUED_MESSAGES_MAX);
     let requests = tokio_stream::once(OpenConsoleRequest { project, instance, data: Vec::new() })
-        .chain(ReceiverStream::new(queued));
+        .chain(ReceiverStream::new(input_receiver));
     let output =
         if screen { client.open_screen(requests).await } else { client.open_console(requests).await };
-    let (mut output, (mut sink, mut source)) = (output?.into_inner(), socket.split());
+    let mut output = output?.into_inner();
+    let (mut sink, mut source) = socket.split();
     let to_guest = async {
         while let Some(Ok(message)) = source.next().await {
             if let Message::Binary(data) = message {
@@ -128,6 +134,6 @@ async fn relay(socket: &mut Socket, mut client: Client, target: Target) -> std::
     };
     tokio::select! {
         () = to_guest => Ok(()),
-        ended = to_browser => ended,
+        result = to_browser => result,
     }
 }

@@ -24,7 +24,7 @@ use photon_runtime::{
     ClientTls, Secret, StartError,
     client::BearerToken,
     errors::chain,
-    roster::{Listed, Roster},
+    roster::{Roster, RosterNode},
 };
 use rustls::{
     ClientConfig, RootCertStore,
@@ -40,10 +40,10 @@ use tonic::{Status, service::interceptor::InterceptedService, transport::Channel
 use crate::error::{Result, invalid};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a candidate is ahead of the next one (RFC 8305 §5).
-const HEAD_START: Duration = Duration::from_millis(250);
+/// Delay between connection attempts to successive candidates (RFC 8305 §5).
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const CANDIDATES_MAX: u32 = 8;
-const CHOICE_LIFETIME: Duration = Duration::from_secs(5);
+const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The API that only voters serve.
 const CLOUD: &str = "cloud";
@@ -54,11 +54,12 @@ pub(crate) struct Upstream {
     http: Client<HttpsConnector<HttpConnector>, Body>,
     apis: BTreeMap<String, SocketAddr>,
     roster: Option<PathBuf>,
-    chosen: Mutex<Choices>,
+    address_cache: Mutex<AddressCache>,
     ca_pem: Vec<u8>,
 }
 
-type Choices = BTreeMap<String, (SocketAddr, Instant)>;
+/// The address selected for each service, and when it was selected.
+type AddressCache = BTreeMap<String, (SocketAddr, Instant)>;
 
 impl Upstream {
     pub(crate) fn new(
@@ -82,14 +83,21 @@ impl Upstream {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(HttpsConnector::from((tcp, tls)));
-        Ok(Self { http, apis: apis.clone(), roster, chosen: Mutex::default(), ca_pem: ca_pem.to_owned() })
+        Ok(Self {
+            http,
+            apis: apis.clone(),
+            roster,
+            address_cache: Mutex::default(),
+            ca_pem: ca_pem.to_owned(),
+        })
     }
 
-    /// Makes a JSON call such as `photon.flashdns.v1.Zones/ListZones`, at the named node or at any. It is never retried.
+    /// Sends a JSON call such as `photon.flashdns.v1.Zones/ListZones` to `node`, or to any node if that is
+    /// `None`. Never retries.
     pub(crate) async fn call(&self, token: &Secret, rpc: &str, node: Option<&str>, body: Bytes) -> Result {
         let service = rpc.split('.').nth(1).unwrap_or_default();
         let address = match node {
-            Some(node) => self.at_node(service, node)?,
+            Some(node) => self.address_on_node(service, node)?,
             None => self.locate(service).await?,
         };
         let request = Request::post(format!("https://{address}/{rpc}"))
@@ -100,14 +108,14 @@ impl Upstream {
 
     pub(crate) async fn send(&self, service: &str, request: Request<Body>) -> Result<Response> {
         let response = self.http.request(request).await.map_err(|error| {
-            self.choices().remove(service);
+            self.lock_address_cache().remove(service);
             let outcome = if error.is_connect() { "" } else { "; a change may have been made" };
             Status::unavailable(format!("{service} does not answer: {}{outcome}", chain(&error)))
         })?;
         Ok(response.map(Body::new))
     }
 
-    /// A new gRPC connection, for one client-streaming call.
+    /// Opens a new gRPC connection for one client-streaming call.
     pub(crate) async fn channel(
         &self,
         token: &Secret,
@@ -120,49 +128,51 @@ impl Upstream {
         Ok(InterceptedService::new(endpoint.connect_lazy(), tls.bearer()))
     }
 
-    /// The first node that accepts a connection, this one preferred.
+    /// Returns the service's address on the first node that accepts a connection, preferring the local node.
     async fn locate(&self, service: &str) -> Result<SocketAddr> {
-        let own = self.own(service)?;
-        if let Some((address, _)) =
-            self.choices().get(service).filter(|(_, at)| at.elapsed() < CHOICE_LIFETIME)
+        let local = self.local_address(service)?;
+        if let Some((address, _)) = self
+            .lock_address_cache()
+            .get(service)
+            .filter(|(_, cached_at)| cached_at.elapsed() < ADDRESS_CACHE_TTL)
         {
             return Ok(*address);
         }
         let mut nodes = self.nodes();
         nodes.retain(|node| node.voter || service != CLOUD);
-        nodes.sort_by_key(|node| node.address != own.ip());
+        nodes.sort_by_key(|node| node.address != local.ip());
         let mut probes = FuturesUnordered::new();
         for (rank, node) in (0..CANDIDATES_MAX).zip(nodes) {
-            probes.push(probe(SocketAddr::new(node.address, own.port()), HEAD_START * rank));
+            probes.push(probe(SocketAddr::new(node.address, local.port()), CONNECTION_ATTEMPT_DELAY * rank));
         }
-        while let Some(found) = probes.next().await {
-            if let Some(address) = found {
-                self.choices().insert(service.to_owned(), (address, Instant::now()));
+        while let Some(probe_result) = probes.next().await {
+            if let Some(address) = probe_result {
+                self.lock_address_cache().insert(service.to_owned(), (address, Instant::now()));
                 return Ok(address);
             }
         }
-        Ok(own)
+        Ok(local)
     }
 
-    fn at_node(&self, service: &str, name: &str) -> Result<SocketAddr> {
+    fn address_on_node(&self, service: &str, name: &str) -> Result<SocketAddr> {
         let node = self.nodes().into_iter().find(|node| node.name == name);
         let node = node.ok_or_else(|| Status::not_found(format!("no node is called {name:?}")))?;
-        Ok(SocketAddr::new(node.address, self.own(service)?.port()))
+        Ok(SocketAddr::new(node.address, self.local_address(service)?.port()))
     }
 
-    fn own(&self, service: &str) -> Result<SocketAddr> {
+    fn local_address(&self, service: &str) -> Result<SocketAddr> {
         Ok(*self
             .apis
             .get(service)
             .ok_or_else(|| Status::not_found(format!("console.apis has no {service:?}")))?)
     }
 
-    fn nodes(&self) -> Vec<Listed> {
+    fn nodes(&self) -> Vec<RosterNode> {
         self.roster.as_deref().and_then(|file| Roster::read(file).ok()).unwrap_or_default().machines
     }
 
-    fn choices(&self) -> MutexGuard<'_, Choices> {
-        self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_address_cache(&self) -> MutexGuard<'_, AddressCache> {
+        self.address_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
