@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 use photon_join_proto::v1::{
     File, JoinRequest, JoinResponse, Key, RefreshRequest, RefreshResponse, joining_server::Joining,
 };
-use photon_projects::{EditError, JoinError, Machine, MachineKeys, Newcomer};
+use photon_projects::{EditError, JoinError, JoiningNode, Machine, MachineKeys};
 use photon_records::unix_ms;
 use photon_runtime::{
     errors::chain,
@@ -17,23 +17,23 @@ use tonic::{Request, Response, Status};
 use crate::{
     PROBED_PORTS, SERVICES,
     backends::{self, CHAINFIRE_SERVICES_FILE, SUPPORT_HEADER},
-    credentials::{CredentialError, CredentialStore, MACHINE_KEY, ROSTER, file, is_due},
-    records::{Records, roster},
-    worker::signed,
+    credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER, file, is_renewal_due},
+    records::{Records, build_roster},
+    worker::message_to_sign,
 };
 
-/// By more, clocks may not differ: certificates of one machine would not count at another one.
-const CLOCKS_DIFFER_MS_MAX: u64 = 5 * 60 * 1_000;
+/// Maximum clock skew between nodes. With more, one node's certificates would not be valid on another.
+const CLOCK_SKEW_MS_MAX: u64 = 5 * 60 * 1_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Where machines ask.
+/// Handles join and refresh requests from other nodes.
 #[derive(Debug)]
 pub(crate) struct Admission {
     pub(crate) records: Records,
-    pub(crate) papers: CredentialStore,
-    /// Of the certificates that are issued.
+    pub(crate) credential_store: CredentialStore,
+    /// Lifetime of issued certificates.
     pub(crate) lifetime: Duration,
-    /// A new node gets the metadata backends that the files in this directory name.
+    /// Directory of the service configuration files. A new node inherits their metadata backends.
     pub(crate) config_dir: PathBuf,
 }
 
@@ -41,96 +41,111 @@ pub(crate) struct Admission {
 impl Joining for Admission {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let supports_chainfire = request.metadata().contains_key(SUPPORT_HEADER);
-        let JoinRequest { secret, name, address, unix_ms: theirs_ms, keys, is_listening } =
+        let JoinRequest { secret, name, address, unix_ms: peer_ms, keys, is_listening } =
             request.into_inner();
-        check_clock(theirs_ms, unix_ms())?;
+        check_clock(peer_ms, unix_ms())?;
         let address: IpAddr = address
             .parse()
             .map_err(|_detail| Status::invalid_argument("the address is not an IP address"))?;
-        let newcomer = Newcomer { name, address, keys: named(&keys)? };
-        // Nobody is let in who cannot get what belongs to it.
-        let papers = || {
-            let own = self.papers.certify((&newcomer.name, address), &keys, self.lifetime)?;
-            Ok(([own, self.papers.shared()?].concat(), self.papers.for_voters()?))
+        let new_node = JoiningNode { name, address, keys: hash_keys(&keys)? };
+        // Prepare the credentials first, so that a node is never admitted without them.
+        let prepare_files = || {
+            let certificates =
+                self.credential_store.certify((&new_node.name, address), &keys, self.lifetime)?;
+            Ok((
+                [certificates, self.credential_store.shared_files()?].concat(),
+                self.credential_store.voter_files()?,
+            ))
         };
-        let (mut files, for_voters) = papers().map_err(|error| unprepared(&error))?;
-        let on_chainfire = backends::on_chainfire(&self.config_dir).map_err(|error| unprepared(&error))?;
+        let (mut files, voter_files) = prepare_files().map_err(|error| credential_error_status(&error))?;
+        let on_chainfire = backends::services_on_chainfire(&self.config_dir)
+            .map_err(|error| credential_error_status(&error))?;
         if !on_chainfire.is_empty() {
             if !supports_chainfire {
                 return Err(Status::failed_precondition(
                     "this cloud has services on ChainFire; upgrade `photon` on the new node first",
                 ));
             }
-            files.push(file(CHAINFIRE_SERVICES_FILE, backends::lines(&on_chainfire)));
+            files.push(file(CHAINFIRE_SERVICES_FILE, backends::format_service_list(&on_chainfire)));
         }
-        // Without a valid token, nobody makes this node connect anywhere.
+        // Probe only with a valid token, so that unauthenticated callers cannot make this node open
+        // connections.
         if is_listening
             && self
                 .records
                 .editor
                 .join_tokens()
                 .await
-                .is_ok_and(|valid| valid.contains_key(&sha256_hex(&secret)))
+                .is_ok_and(|tokens| tokens.contains_key(&sha256_hex(&secret)))
         {
             check_reachable(address).await?;
         }
-        let joined = self.records.editor.join(&sha256_hex(&secret), &newcomer).await;
-        let (machine, others) = joined.map_err(|error| refusal(&error))?;
-        tracing::info!(machine = machine.name, %address, voter = machine.voter, "a machine has joined");
-        files.push(file(ROSTER, roster(others.iter().chain([&machine])).text()));
-        if machine.voter {
-            files.extend(for_voters);
+        let result = self.records.editor.join(&sha256_hex(&secret), &new_node).await;
+        let (node, other_nodes) = result.map_err(|error| join_error_status(&error))?;
+        tracing::info!(machine = node.name, %address, voter = node.voter, "a machine has joined");
+        let new_roster = build_roster(other_nodes.iter().chain([&node]));
+        files.push(file(ROSTER, new_roster.text()));
+        if node.voter {
+            files.extend(voter_files);
         }
-        Ok(Response::new(JoinResponse { number: machine.number, voter: machine.voter, files }))
+        Ok(Response::new(JoinResponse { number: node.number, voter: node.voter, files }))
     }
 
     async fn refresh(&self, request: Request<RefreshRequest>) -> Result<Response<RefreshResponse>, Status> {
-        let RefreshRequest { keys, unix_ms: theirs_ms, signature } = request.into_inner();
-        check_clock(theirs_ms, unix_ms())?;
-        let shown = named(&keys)?;
-        let is_proven = |key: &Key| {
-            name_of(key) == MACHINE_KEY && is_proof(&key.public_key, &signed(theirs_ms), &signature)
+        let RefreshRequest { keys, unix_ms: peer_ms, signature } = request.into_inner();
+        check_clock(peer_ms, unix_ms())?;
+        let key_hashes = hash_keys(&keys)?;
+        let has_signed = |key: &Key| {
+            key_file_stem(key) == NODE_KEY && is_proof(&key.public_key, &message_to_sign(peer_ms), &signature)
         };
-        if !keys.iter().any(is_proven) {
+        if !keys.iter().any(has_signed) {
             return Err(Status::permission_denied("the request is not signed by the node's key"));
         }
-        let machines = self.records.machines().await;
-        let machines = machines.map_err(|error| Status::unavailable(chain(&error).to_string()))?;
-        let machine = machines.iter().find(|it| it.keys.get(MACHINE_KEY) == shown.get(MACHINE_KEY));
-        let machine = machine.ok_or_else(|| Status::permission_denied(crate::server::REMOVED))?;
-        let mut files = vec![file(ROSTER, roster(machines.iter()).text())];
-        files.extend(self.renewed(machine, &keys).map_err(|error| unprepared(&error))?);
+        let nodes = self.records.nodes().await;
+        let nodes = nodes.map_err(|error| Status::unavailable(chain(&error).to_string()))?;
+        let node = nodes.iter().find(|node| node.keys.get(NODE_KEY) == key_hashes.get(NODE_KEY));
+        let node = node.ok_or_else(|| Status::permission_denied(crate::server::NODE_REMOVED))?;
+        let mut files = vec![file(ROSTER, build_roster(nodes.iter()).text())];
+        files.extend(self.renew_credentials(node, &keys).map_err(|error| credential_error_status(&error))?);
         Ok(Response::new(RefreshResponse { files }))
     }
 }
 
 impl Admission {
-    /// Certificates for those of the keys that are due and that the machine's record names, and what a new voter needs.
-    fn renewed(&self, machine: &Machine, keys: &[Key]) -> Result<Vec<File>, CredentialError> {
-        let is_named = |key: &&Key| machine.keys.get(&name_of(key)) == Some(&sha256_hex(&key.public_key));
-        let due = keys.iter().filter(|key| is_due(key.expires_unix_s, unix_ms() / 1_000, self.lifetime));
-        let mut files =
-            self.papers.certify((&machine.name, machine.address), due.filter(is_named), self.lifetime)?;
-        if machine.voter {
-            files.extend(self.papers.for_voters()?);
+    /// Renews the certificates that are due, for keys registered in the node's record. Adds the voter files
+    /// if the node is a voter.
+    fn renew_credentials(&self, node: &Machine, keys: &[Key]) -> Result<Vec<File>, CredentialError> {
+        let is_registered =
+            |key: &&Key| node.keys.get(&key_file_stem(key)) == Some(&sha256_hex(&key.public_key));
+        let due_keys =
+            keys.iter().filter(|key| is_renewal_due(key.expires_unix_s, unix_ms() / 1_000, self.lifetime));
+        let mut files = self.credential_store.certify(
+            (&node.name, node.address),
+            due_keys.filter(is_registered),
+            self.lifetime,
+        )?;
+        if node.voter {
+            files.extend(self.credential_store.voter_files()?);
         }
         Ok(files)
     }
 }
 
-/// What the files of a key are called at its machine.
-fn name_of(key: &Key) -> String {
+/// Returns the file stem of a key and its certificate on their node.
+fn key_file_stem(key: &Key) -> String {
     format!("{}-1", key.service)
 }
 
-/// Keys as records have them. There is one for each service at most, so that nobody has many certificates made.
-fn named(keys: &[Key]) -> Result<MachineKeys, Status> {
-    let named: MachineKeys = keys.iter().map(|key| (name_of(key), sha256_hex(&key.public_key))).collect();
-    if named.len() < keys.len() || !named.contains_key(MACHINE_KEY) {
+/// Converts keys to the hashes stored in a node record. Allows one key per service, which limits the
+/// certificates issued per request.
+fn hash_keys(keys: &[Key]) -> Result<MachineKeys, Status> {
+    let hashes: MachineKeys =
+        keys.iter().map(|key| (key_file_stem(key), sha256_hex(&key.public_key))).collect();
+    if hashes.len() < keys.len() || !hashes.contains_key(NODE_KEY) {
         let services = SERVICES.join(", ");
         return Err(Status::invalid_argument(format!("keys: expected one each of {services}")));
     }
-    Ok(named)
+    Ok(hashes)
 }
 
 async fn check_reachable(address: IpAddr) -> Result<(), Status> {
@@ -144,19 +159,20 @@ async fn check_reachable(address: IpAddr) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses a machine whose clock is wrong, before anything else: nothing works there.
-fn check_clock(theirs_ms: u64, own_ms: u64) -> Result<(), Status> {
-    let apart_ms = theirs_ms.abs_diff(own_ms);
-    if apart_ms <= CLOCKS_DIFFER_MS_MAX {
+/// Rejects a node whose clock is too far off. Checked first, because nothing else would work on such a node.
+fn check_clock(peer_ms: u64, local_ms: u64) -> Result<(), Status> {
+    let skew_ms = peer_ms.abs_diff(local_ms);
+    if skew_ms <= CLOCK_SKEW_MS_MAX {
         return Ok(());
     }
-    let (minutes, side) = (apart_ms / 60_000, if theirs_ms > own_ms { "ahead of" } else { "behind" });
+    let minutes = skew_ms / 60_000;
+    let direction = if peer_ms > local_ms { "ahead of" } else { "behind" };
     Err(Status::failed_precondition(format!(
-        "the clock of this node is {minutes} minutes {side} the cloud's; set it, e.g. by `timedatectl set-ntp true`"
+        "the clock of this node is {minutes} minutes {direction} the cloud's; set it, e.g. by `timedatectl set-ntp true`"
     )))
 }
 
-fn unprepared(error: &CredentialError) -> Status {
+fn credential_error_status(error: &CredentialError) -> Status {
     match error {
         CredentialError::Unreadable { .. } => {
             Status::failed_precondition(format!("the cloud is not ready for new nodes: {}", chain(error)))
@@ -165,13 +181,13 @@ fn unprepared(error: &CredentialError) -> Status {
     }
 }
 
-fn refusal(error: &JoinError) -> Status {
-    let words = chain(error).to_string();
+fn join_error_status(error: &JoinError) -> Status {
+    let message = chain(error).to_string();
     match error {
-        JoinError::Unknown | JoinError::Used | JoinError::Expired => Status::permission_denied(words),
-        JoinError::Name(_) | JoinError::Address { .. } => Status::already_exists(words),
-        JoinError::Edit(EditError::Invalid { .. }) => Status::invalid_argument(words),
-        JoinError::Edit(_) => Status::unavailable(words),
+        JoinError::Unknown | JoinError::Used | JoinError::Expired => Status::permission_denied(message),
+        JoinError::Name(_) | JoinError::Address { .. } => Status::already_exists(message),
+        JoinError::Edit(EditError::Invalid { .. }) => Status::invalid_argument(message),
+        JoinError::Edit(_) => Status::unavailable(message),
     }
 }
 

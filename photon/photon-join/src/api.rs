@@ -1,4 +1,4 @@
-//! The control API for projects, tokens and nodes: who may call it, and how its changes are carried out.
+//! The control API for projects, tokens and nodes: authorization and helpers shared by its handlers.
 
 mod diagnosis;
 mod load;
@@ -40,16 +40,16 @@ type Reply<T> = Result<Response<T>, Status>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
-    /// `None`: this node is no voter.
+    /// `None` if this node is not a voter.
     records: Option<Records>,
-    /// The folder of credentials, inside the data folder.
+    /// The credential directory, inside the data directory.
     pki: PathBuf,
-    /// Knows the tokens file alone.
+    /// Accepts only the operator tokens in the tokens file.
     operators: Authenticator,
     commands: Arc<Semaphore>,
     config_dir: PathBuf,
     diagnosis: Arc<diagnosis::Cache>,
-    /// The error says why this node has none.
+    /// The web console, or the reason why it is not running.
     console: Result<Console, String>,
 }
 
@@ -84,8 +84,9 @@ impl Api {
         bearer_token(request).is_some_and(|token| self.operators.identify(token).is_ok())
     }
 
-    /// Admits those whom FlareDB would admit: a token of the cloud's own records must not mint others, nor get at the CA's key by a join.
-    fn admit<T>(&self, request: Request<T>, action: Action) -> Result<T, Status> {
+    /// Authorizes a request and returns its message. Like FlareDB, accepts only operator tokens: a token
+    /// stored in the cloud's records must not mint other tokens or obtain the CA key through a join.
+    fn authorize_operator<T>(&self, request: Request<T>, action: Action) -> Result<T, Status> {
         authorize(principal(&request)?, action, &Resource::Cluster)?;
         match self.is_operator(&request) {
             true => self.records().map(|_| request.into_inner()),
@@ -101,22 +102,25 @@ impl Api {
             .ok_or_else(|| Status::failed_precondition("this node is not a voter; ask one that is"))
     }
 
-    /// Runs on a thread of its own, as the editor's futures are not `Send`.
+    /// Runs `work` on a blocking thread, because the editor's futures are not `Send`.
     async fn edit<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(Editor) -> Result<T, EditError> + Send + 'static,
     ) -> Result<T, Status> {
         let editor = self.records()?.editor.clone();
-        let done = spawn_blocking(move || Handle::current().block_on(work(editor))).await;
-        done.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| status(&error))
+        let result = spawn_blocking(move || Handle::current().block_on(work(editor))).await;
+        result
+            .map_err(|error| Status::internal(error.to_string()))?
+            .map_err(|error| edit_error_status(&error))
     }
 
-    /// Runs `photon` for a change that spans several services. Returns its standard output and its remarks.
-    async fn photon(&self, arguments: &[&str]) -> Result<[String; 2], Status> {
-        let ran = self.run_photon(arguments).await?;
-        let [stdout, stderr] =
-            [ran.stdout, ran.stderr].map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned());
-        let code = match ran.status.code() {
+    /// Runs `photon` for a change that spans several services. Returns its stdout and stderr, or a status
+    /// derived from its exit code.
+    async fn run_photon_checked(&self, arguments: &[&str]) -> Result<[String; 2], Status> {
+        let output = self.run_photon(arguments).await?;
+        let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        let code = match output.status.code() {
             Some(0) => return Ok([stdout, stderr]),
             Some(3) => Code::NotFound,
             Some(4) => Code::FailedPrecondition,
@@ -133,21 +137,27 @@ impl Api {
             .map_err(|_full| Status::resource_exhausted(format!("{COMMANDS_MAX} such calls are running")))?;
         let mut command = Command::new(self.pki.with_file_name("bin/photon"));
         command.args(arguments).env_clear().env("PHOTON_CONFIG", self.pki.with_file_name(CONTEXT_FILE));
-        let ran = spawn_blocking(move || (command.output(), permit).0).await;
-        Ok(ran.map_err(|error| Status::internal(error.to_string()))??)
+        let output = spawn_blocking(move || {
+            let _permit = permit;
+            command.output()
+        })
+        .await;
+        Ok(output.map_err(|error| Status::internal(error.to_string()))??)
     }
 
-    async fn outcome(&self, verb: &[&str], subject: &str) -> Reply<Outcome> {
-        let printed = self.photon(&[verb, &["--", subject]].concat()).await?;
-        Ok(Response::new(Outcome { message: printed.join("\n").trim().to_owned() }))
+    async fn run_subcommand(&self, subcommand: &[&str], subject: &str) -> Reply<Outcome> {
+        let output = self.run_photon_checked(&[subcommand, &["--", subject]].concat()).await?;
+        Ok(Response::new(Outcome { message: output.join("\n").trim().to_owned() }))
     }
 }
 
 fn bearer_token<T>(request: &Request<T>) -> Option<&str> {
-    Some(request.metadata().get("authorization")?.to_str().ok()?.split_once(' ')?.1.trim())
+    let header = request.metadata().get("authorization")?.to_str().ok()?;
+    let (_scheme, token) = header.split_once(' ')?;
+    Some(token.trim())
 }
 
-fn status(error: &EditError) -> Status {
+fn edit_error_status(error: &EditError) -> Status {
     let code = match error {
         EditError::Invalid { .. } => Code::InvalidArgument,
         EditError::Taken { .. } => Code::AlreadyExists,

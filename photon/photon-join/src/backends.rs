@@ -1,7 +1,7 @@
-//! The metadata backends of a node's services, as their configuration files name them.
+//! Reads the metadata backends of a node's services from their configuration files.
 //!
-//! Each node learns from ChainFire that a migration is complete, so one that was down catches up by itself.
-//! This service may not write configuration files: it leaves a request for the node's supervisor.
+//! Each node polls ChainFire for completed migrations, so a node that was down catches up by itself. This
+//! service may not write configuration files, so it leaves a request for the node's supervisor.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -20,9 +20,11 @@ use tokio::time::sleep;
 
 use crate::{CredentialError, CredentialStore, JoinConfig};
 
-/// In the credential directory: the services that `photon up` configures for ChainFire, one per line.
+/// File in the credential directory that lists the services `photon up` configures for ChainFire, one per
+/// line.
 pub const CHAINFIRE_SERVICES_FILE: &str = "chainfire-services";
-/// In the credential directory: migrated services that are still configured for ChainFire, one per line.
+/// File in the credential directory that lists migrated services still configured for ChainFire, one per
+/// line.
 pub const MIGRATED_SERVICES_FILE: &str = "migrated-services";
 /// Sent by joining nodes that understand [`CHAINFIRE_SERVICES_FILE`].
 pub(crate) const SUPPORT_HEADER: &str = "photon-metadata-backends";
@@ -84,7 +86,7 @@ pub fn config_file(config_dir: &Path, service: &str) -> PathBuf {
 }
 
 /// The services that are configured for the cloud's own ChainFire.
-pub(crate) fn on_chainfire(config_dir: &Path) -> Result<Vec<Namespace>, CredentialError> {
+pub(crate) fn services_on_chainfire(config_dir: &Path) -> Result<Vec<Namespace>, CredentialError> {
     let mut services = Vec::new();
     for service in SERVICES {
         let settings = StoreSettings::read(config_dir, service.name)?;
@@ -95,7 +97,7 @@ pub(crate) fn on_chainfire(config_dir: &Path) -> Result<Vec<Namespace>, Credenti
     Ok(services)
 }
 
-pub(crate) fn lines(services: &[Namespace]) -> String {
+pub(crate) fn format_service_list(services: &[Namespace]) -> String {
     services.iter().flat_map(|service| [service.name, "\n"]).collect()
 }
 
@@ -126,7 +128,7 @@ impl MigrationWatcher {
 
     async fn poll(&mut self) -> Result<(), Cause> {
         let mut migrated = Vec::new();
-        for service in on_chainfire(&self.join.config_dir)? {
+        for service in services_on_chainfire(&self.join.config_dir)? {
             let client = match self.clients.entry(service.name) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
@@ -141,7 +143,7 @@ impl MigrationWatcher {
         }
         if !migrated.is_empty() {
             let dir = CredentialStore::new(&self.join.credentials);
-            dir.write(MIGRATED_SERVICES_FILE, lines(&migrated).as_bytes())?;
+            dir.write(MIGRATED_SERVICES_FILE, format_service_list(&migrated).as_bytes())?;
         }
         Ok(())
     }

@@ -11,47 +11,47 @@ use photon_console::ConsoleConfig;
 use photon_runtime::{AuthConfig, CommonRef, HasCommon, LogConfig, ServerConfig, TlsConfig};
 use serde::{Deserialize, Serialize};
 
-use crate::reached_at;
+use crate::join_service_address;
 
 /// The whole configuration of a `photon-join serve` process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Where operators ask how it is, and the bounds of a request.
+    /// Listen addresses and request limits.
     pub server: ServerConfig,
-    /// Its certificate, which new machines are shown.
+    /// The server certificate, which is also presented to joining nodes.
     pub tls: TlsConfig,
-    /// Whose tokens and certificates count.
+    /// The accepted tokens and client certificates.
     pub auth: AuthConfig,
-    /// What is logged, and how.
+    /// Log filter and format.
     pub log: LogConfig,
-    /// FlareDB, where the machines and join tokens are.
+    /// The FlareDB connection, for node and join token records.
     pub metadata: MetadataConfig,
-    /// Where machines are let in, and what they get.
+    /// Node admission and certificate settings.
     pub join: JoinConfig,
     /// The web console.
     pub console: ConsoleConfig,
 }
 
-/// `[join]`
+/// The `[join]` section.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct JoinConfig {
-    /// Address of the port for new machines.
+    /// Listen address for joining nodes.
     pub listen: SocketAddr,
-    /// What this machine is called. Empty: the cloud is for one machine, and lets none in.
+    /// This node's name. Empty in a single-node cloud that does not admit other nodes.
     pub name: String,
-    /// The folder with this machine's certificates and what machines share, as `photon up` keeps it.
+    /// The directory with this node's certificates and the shared secrets, as created by `photon up`.
     pub credentials: PathBuf,
     /// The directory with the configuration files of this node's services.
     pub config_dir: PathBuf,
-    /// How long the certificates count that this machine issues. They are renewed after two thirds of that.
+    /// Lifetime of the certificates that this node issues. They are renewed after two thirds of it.
     pub certificate_lifetime_s: u64,
 }
 
 impl Default for JoinConfig {
     fn default() -> Self {
-        let listen = reached_at(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let listen = join_service_address(IpAddr::V4(Ipv4Addr::LOCALHOST));
         Self {
             listen,
             name: String::new(),

@@ -18,23 +18,23 @@ use photon_runtime::{
     WholeFile,
     identity::IdentityError,
     pki::{Certified, PkiError},
-    roster::{Listed, Roster},
+    roster::{Roster, RosterNode},
 };
 
-pub(crate) use self::issue::is_due;
 pub use self::issue::is_host_name;
+pub(crate) use self::issue::is_renewal_due;
 
-/// Largest answer.
-pub(crate) const BYTES_MAX: usize = 4 << 20;
-/// The file by which processes know whose certificates count.
+/// Maximum size of a join or refresh response.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// File name of the roster, which lists the nodes and the keys that processes accept from them.
 pub const ROSTER: &str = "machines.toml";
-/// Who has it is a voter.
-const AUTHORITY_KEY: &str = "ca.key";
-const AUTHORITY: &str = "ca.crt";
-/// By the key of this name, the cloud knows a machine.
-pub(crate) const MACHINE_KEY: &str = "photon-join-1";
+/// The CA's private key. A node that has this file is a voter.
+const CA_KEY_FILE: &str = "ca.key";
+const CA_CERT_FILE: &str = "ca.crt";
+/// Name of the key that identifies a node to the cloud.
+pub(crate) const NODE_KEY: &str = "photon-join-1";
 
-/// Why papers cannot be had or kept.
+/// An error from reading, writing or issuing credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialError {
     /// A file cannot be read.
@@ -42,7 +42,7 @@ pub enum CredentialError {
     Unreadable {
         /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
@@ -51,59 +51,60 @@ pub enum CredentialError {
     Unwritable {
         /// The file.
         file: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// A file would be outside the folder.
+    /// A file name points outside the credential directory.
     #[error("the cloud has sent a file with the name {0:?}")]
     Name(String),
-    /// The machine asks for what it is not given.
+    /// A node requested a certificate for a service that is not in [`crate::SERVICES`].
     #[error("{0:?} is no service of a new node")]
     Service(String),
-    /// Its name cannot be in a certificate.
+    /// A name is not valid in a certificate identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A certificate cannot be made.
+    /// A certificate or key operation failed.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
-/// The folder where they are.
+/// The directory that holds a node's certificates, keys and shared secrets.
 #[derive(Debug, Clone)]
 pub struct CredentialStore(PathBuf);
 
 impl CredentialStore {
-    /// Those in this folder.
-    pub fn new(folder: impl Into<PathBuf>) -> Self {
-        Self(folder.into())
+    /// Returns a store for the credentials in `dir`.
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
+        Self(dir.into())
     }
 
-    /// The file of the CA's key. A machine that has it is a voter, or is to become one.
+    /// Returns the path of the CA's private key. A node that has this file is a voter or is about to become
+    /// one.
     pub fn authority_key(&self) -> PathBuf {
-        self.0.join(AUTHORITY_KEY)
+        self.0.join(CA_KEY_FILE)
     }
 
-    /// Writes down what the cloud has sent, each file whole or not at all.
+    /// Writes files received from the cloud, each one atomically.
     ///
     /// # Errors
-    /// When a name leads out of the folder, or a file cannot be written.
-    pub fn keep(&self, files: &[File]) -> Result<(), CredentialError> {
+    /// If a name points outside the directory, or a file cannot be written.
+    pub fn write_files(&self, files: &[File]) -> Result<(), CredentialError> {
         files.iter().try_for_each(|File { name, contents }| self.write(name, contents))
     }
 
-    /// What all voters have in common, and so what a cloud can be rebuilt with.
+    /// Returns the files that all voters share, which are needed to rebuild the cloud.
     ///
     /// # Errors
-    /// When this is no voter, or a file cannot be read.
+    /// If this node is not a voter, or a file cannot be read.
     pub fn cloud_keys(&self) -> Result<Vec<File>, CredentialError> {
-        Ok([self.shared()?, self.for_voters()?].concat())
+        Ok([self.shared_files()?, self.voter_files()?].concat())
     }
 
-    /// Who is in the cloud, as this machine has heard last; nobody before it has heard anything.
+    /// Returns the last roster that this node stored, or an empty one if it has none yet.
     ///
     /// # Errors
-    /// When the file is there, and cannot be used.
+    /// If the file exists but cannot be read or parsed.
     pub fn roster(&self) -> Result<Roster, CredentialError> {
         let file = self.0.join(ROSTER);
         if !file.exists() {
@@ -113,73 +114,79 @@ impl CredentialStore {
             .map_err(|error| CredentialError::Unreadable { file, source: io::Error::other(error) })
     }
 
-    /// Has the roster name all keys of this machine, so that its processes can call each other before any database answers.
+    /// Adds this node's keys to its roster, so that its processes can call each other before any database is
+    /// available.
     ///
     /// # Errors
-    /// When the folder cannot be read or written.
-    pub fn name_own_keys(&self, name: &str, address: IpAddr) -> Result<(), CredentialError> {
+    /// If the directory cannot be read or written.
+    pub fn add_own_keys_to_roster(&self, name: &str, address: IpAddr) -> Result<(), CredentialError> {
         let mut roster = self.roster()?;
-        if !roster.machines.iter().any(|machine| machine.name == name) {
-            let (name, voter) = (name.to_owned(), self.authority_key().exists());
-            roster.machines.push(Listed { name, address, voter, keys: [].into() });
+        if !roster.machines.iter().any(|node| node.name == name) {
+            let name = name.to_owned();
+            let voter = self.authority_key().exists();
+            roster.machines.push(RosterNode { name, address, voter, keys: [].into() });
         }
-        for own in roster.machines.iter_mut().filter(|machine| machine.name == name) {
-            own.address = address;
-            own.keys.extend(self.keys()?.into_values());
+        for entry in roster.machines.iter_mut().filter(|node| node.name == name) {
+            entry.address = address;
+            entry.keys.extend(self.keys()?.into_values());
         }
         self.write(ROSTER, roster.text().as_bytes())
     }
 
-    /// The keys of all certificates here, also of those that people have issued.
+    /// Returns the key hashes of the certificates in the directory, including manually issued ones.
     ///
     /// # Errors
-    /// When the folder cannot be read.
+    /// If the directory cannot be read.
     pub fn keys(&self) -> Result<MachineKeys, CredentialError> {
-        Ok(self.certificates()?.into_iter().map(|(name, it)| (name, it.key_sha256)).collect())
+        Ok(self
+            .certificates()?
+            .into_iter()
+            .map(|(name, certificate)| (name, certificate.key_sha256))
+            .collect())
     }
 
-    /// Every certificate but the CA's, by what its files are called. What only has the name of one is left out.
+    /// Returns every certificate except the CA's, with its file stem. Skips `.crt` files that do not parse.
     pub(crate) fn certificates(&self) -> Result<Vec<(String, Certified)>, CredentialError> {
         let unreadable = |source| CredentialError::Unreadable { file: self.0.clone(), source };
         let mut certificates = Vec::new();
         for entry in fs::read_dir(&self.0).map_err(unreadable)? {
             let file = entry.map_err(unreadable)?.file_name().to_string_lossy().into_owned();
-            if let Some(name) = file.strip_suffix(".crt").filter(|_| file != AUTHORITY)
-                && let Ok(certified) = Certified::of_pem(&self.text(&file)?)
+            if let Some(name) = file.strip_suffix(".crt").filter(|_| file != CA_CERT_FILE)
+                && let Ok(certificate) = Certified::of_pem(&self.read_text(&file)?)
             {
-                certificates.push((name.to_owned(), certified));
+                certificates.push((name.to_owned(), certificate));
             }
         }
         Ok(certificates)
     }
 
     pub(crate) fn authority_pem(&self) -> Result<String, CredentialError> {
-        self.text(AUTHORITY)
+        self.read_text(CA_CERT_FILE)
     }
 
-    pub(crate) fn text(&self, name: &str) -> Result<String, CredentialError> {
+    pub(crate) fn read_text(&self, name: &str) -> Result<String, CredentialError> {
         read(&self.0.join(name))
     }
 
-    /// Writes a file, unless it is so already.
+    /// Atomically writes a file, unless it already has these contents.
     pub(crate) fn write(&self, name: &str, contents: &[u8]) -> Result<(), CredentialError> {
-        if Path::new(name).file_name().is_none_or(|plain| plain != name) {
+        if Path::new(name).file_name().is_none_or(|base_name| base_name != name) {
             return Err(CredentialError::Name(name.to_owned()));
         }
         let file = self.0.join(name);
-        if fs::read(&file).is_ok_and(|found| found == contents) {
+        if fs::read(&file).is_ok_and(|current| current == contents) {
             return Ok(());
         }
-        let written = WholeFile::create(&file).and_then(|whole| {
-            let mut open = whole.file()?;
-            open.write_all(contents)?;
-            // These are no secrets, and processes of another user read them.
+        let result = WholeFile::create(&file).and_then(|atomic_file| {
+            let mut handle = atomic_file.file()?;
+            handle.write_all(contents)?;
+            // These files are not secret, and processes running as another user read them.
             if name == ROSTER || name.strip_suffix(".crt").is_some() {
-                open.set_permissions(Permissions::from_mode(0o644))?;
+                handle.set_permissions(Permissions::from_mode(0o644))?;
             }
-            whole.finish()
+            atomic_file.finish()
         });
-        written.map_err(|source| CredentialError::Unwritable { file, source })
+        result.map_err(|source| CredentialError::Unwritable { file, source })
     }
 }
 

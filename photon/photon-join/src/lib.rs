@@ -1,23 +1,27 @@
 //! Enrolls new nodes and keeps their credentials current.
 //!
-//! An operator creates a [`JoinToken`] and enters it on the new node. The node uses it to locate and authenticate the cloud, then presents
-//! its secret to [`PhotonJoin`], a service that runs where the CA's key is. The response has what the node needs to start: its id,
-//! certificates for keys that never leave it, and the shared secrets.
+//! An operator creates a [`JoinToken`] and enters it on the new node. The node uses it to locate and
+//! authenticate the cloud, then presents its secret to [`PhotonJoin`] on a node that holds the CA key. The
+//! response contains everything the node needs to start: its ID, certificates for keys that never leave it,
+//! and the shared secrets.
 //!
-//! The same service then maintains the node's [`CredentialStore`]: it renews certificates, and writes the roster that tells the other
-//! processes which certificates to accept. A voter uses the CA's key and FlareDB; any other node asks a voter.
+//! The same service then maintains the node's [`CredentialStore`]: it renews certificates, and writes the
+//! roster that lists the certificates the other processes accept. A voter uses the CA key and FlareDB for
+//! this; other nodes call a voter.
 //!
-//! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. In a cloud without an address, it does nothing else.
+//! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. In a
+//! single-node cloud without an address, it does nothing else.
 //!
 //! # Invariants
-//! - A voter needs nobody to renew its certificates, so a cloud starts after any pause.
-//! - A roster comes from a linearizable read, so a voter that is cut off or removed gives out none.
-//! - The secret is said to nobody who has not shown that the cloud's CA has signed his certificate.
-//! - Private keys of services never leave their machine.
-//! - A machine is let in by one commit. Whatever can fail is done before.
+//! - A voter renews its own certificates, so a cloud can start after any length of downtime.
+//! - A roster comes from a linearizable read, so a partitioned or removed voter cannot serve one.
+//! - The join secret is sent only to a server whose certificate is signed by the cloud's CA.
+//! - Private keys of services never leave their node.
+//! - A node is admitted by a single commit. All steps that can fail come before it.
 //!
-//! # What it refuses to do
-//! It starts nothing, and adds nobody to FlareDB or ChainFire: that is `photon up`'s, by their own commands.
+//! # Non-goals
+//! This crate starts no processes and adds no members to FlareDB or ChainFire. `photon up` does that, with
+//! their admin commands.
 
 mod admission;
 mod api;
@@ -34,7 +38,7 @@ mod worker;
 use std::net::{IpAddr, SocketAddr};
 
 pub use self::{
-    client::{JoinError, ask, is_removed},
+    client::{JoinError, is_removed, request_admission},
     config::{Config, JoinConfig},
     credentials::{CredentialError, CredentialStore, ROSTER, is_host_name},
     server::PhotonJoin,
@@ -43,27 +47,28 @@ pub use self::{
 pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
 pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
 
-// Released names.
+// Aliases for names from earlier releases.
 #[doc(hidden)]
-pub use self::{CredentialError as PapersError, CredentialStore as Papers, JoinError as AskError};
+pub use self::{CredentialError as PapersError, CredentialStore as Credential, JoinError as AskError};
 
-/// The port at which machines are let in.
+/// The port of the join service.
 pub const PORT: u16 = 7200;
 
-/// Where the cloud must reach a machine that joins: FlareDB, LightningSTOR and ChainFire.
+/// Ports that must be reachable on a joining node: those of FlareDB, LightningSTOR and ChainFire.
 pub const PROBED_PORTS: [u16; 3] = [7001, 7202, 7401];
 
-/// In a voter's data folder: its operator's context, and a file that each backup touches.
+/// File in a voter's data directory that holds the operator's CLI context.
 pub const CONTEXT_FILE: &str = "context.toml";
-/// See [`CONTEXT_FILE`].
+/// File in a voter's data directory that holds the time of the last backup.
 pub const LAST_BACKUP_FILE: &str = "last-backup";
 
-/// The services that a machine asks certificates for. Those of the stores' nodes it makes itself, if it becomes one.
+/// The services for which a joining node requests certificates. A node that becomes a voter issues its own
+/// FlareDB and ChainFire certificates.
 pub const SERVICES: [&str; 7] =
     ["chainfire-agent", "fiberlb", "flashdns", "lightningstor", "photon-join", "plasmavmc", "prismnet"];
 
-/// Where a machine at this address lets others in.
-pub fn reached_at(address: IpAddr) -> SocketAddr {
+/// Returns the join service's socket address on the node at `address`.
+pub fn join_service_address(address: IpAddr) -> SocketAddr {
     SocketAddr::new(address, PORT)
 }
 

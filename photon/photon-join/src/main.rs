@@ -1,4 +1,5 @@
-//! The service alone. People have it in `photon`, which is started by this name.
+//! Standalone binary of the join service. Installations use the multi-call `photon` binary under this name
+//! instead.
 
 use std::process::ExitCode;
 

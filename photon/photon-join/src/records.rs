@@ -1,46 +1,46 @@
-//! The machines of the cloud as FlareDB has them now. Asking costs one read while none changes.
+//! Cached access to the node records in FlareDB. A lookup costs one read while no record changes.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use metadata_store::Version;
 use photon_projects::{EditError, Editor, Machine};
-use photon_runtime::roster::{Listed, Roster};
+use photon_runtime::roster::{Roster, RosterNode};
 
-/// Reads the machines. Clones share what was read.
+/// Reads the node records. Clones share one cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Records {
     pub(crate) editor: Editor,
-    known: Arc<Mutex<Known>>,
+    cache: Arc<Mutex<NodeCache>>,
 }
 
-/// What was read last, and as of when at least.
-type Known = Option<(Version, Arc<[Machine]>)>;
+/// The cached node records, and a version that they are at least as new as.
+type NodeCache = Option<(Version, Arc<[Machine]>)>;
 
 impl Records {
     pub(crate) fn new(editor: Editor) -> Self {
-        Self { editor, known: Arc::default() }
+        Self { editor, cache: Arc::default() }
     }
 
-    /// All machines, with every change that was acknowledged before.
-    pub(crate) async fn machines(&self) -> Result<Arc<[Machine]>, EditError> {
+    /// Returns all nodes, reflecting every change acknowledged before the call.
+    pub(crate) async fn nodes(&self) -> Result<Arc<[Machine]>, EditError> {
         let version = self.editor.machines_version().await?;
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some((_, machines)) = known.filter(|(read, _)| *read == version) {
-            return Ok(machines);
+        let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some((_, nodes)) = cached.filter(|(cached_version, _)| *cached_version == version) {
+            return Ok(nodes);
         }
-        let machines: Arc<[Machine]> = self.editor.machines().await?.into();
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some((version, Arc::clone(&machines)));
-        Ok(machines)
+        let nodes: Arc<[Machine]> = self.editor.machines().await?.into();
+        *self.cache.lock().unwrap_or_else(PoisonError::into_inner) = Some((version, Arc::clone(&nodes)));
+        Ok(nodes)
     }
 }
 
-/// What processes know of these machines.
-pub(crate) fn roster<'a>(machines: impl IntoIterator<Item = &'a Machine>) -> Roster {
-    let listed = |Machine { name, address, voter, keys, .. }: &Machine| Listed {
+/// Builds the roster from node records.
+pub(crate) fn build_roster<'a>(nodes: impl IntoIterator<Item = &'a Machine>) -> Roster {
+    let to_entry = |Machine { name, address, voter, keys, .. }: &Machine| RosterNode {
         name: name.clone(),
         address: *address,
         voter: *voter,
         keys: keys.values().cloned().collect(),
     };
-    Roster { machines: machines.into_iter().map(listed).collect() }
+    Roster { machines: nodes.into_iter().map(to_entry).collect() }
 }

@@ -1,4 +1,4 @@
-//! The service that keeps a machine in the cloud, and on a voter lets others in.
+//! Startup of the `photon-join` service on voters and workers.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -15,15 +15,15 @@ use crate::{
     records::Records, voter, worker::Worker,
 };
 
-/// Largest question.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// A third of the shortest is enough to renew a certificate and have all processes take it.
+/// Allowed certificate lifetimes. A third of the minimum is enough to renew a certificate and for all
+/// processes to reload it.
 const LIFETIMES_S: RangeInclusive<u64> = 15..=365 * 24 * 3_600;
-/// What a machine is told that no record knows.
-pub(crate) const REMOVED: &str =
+/// Error message for a node that has no record. Workers match on part of this text.
+pub(crate) const NODE_REMOVED: &str =
     "this node was removed from the cloud; to have it back, join it again with a new token";
 
-/// Keeps a machine's certificates and roster, and lets machines in.
+/// The service that maintains a node's certificates and roster and, on a voter, admits new nodes.
 #[derive(Debug)]
 pub struct PhotonJoin;
 
@@ -45,49 +45,54 @@ impl Service for PhotonJoin {
         Ok(())
     }
 
-    /// All other processes of the machine may be waiting for this, and this one needs a certificate as well.
+    /// Renews certificates before startup. The node's other processes may be waiting for theirs, and this
+    /// process needs one too.
     async fn prepare(Config { join, .. }: &Config) -> Result<(), StartError> {
-        let papers = CredentialStore::new(&join.credentials);
-        match papers.authority_key().exists() {
+        let credential_store = CredentialStore::new(&join.credentials);
+        match credential_store.authority_key().exists() {
             true if join.name.is_empty() => {}
-            true => voter::renew(&papers, join.lifetime())?,
-            false => Worker::new(papers)?.until_certified().await?,
+            true => voter::renew(&credential_store, join.lifetime())?,
+            false => Worker::new(credential_store)?.wait_for_valid_certificates().await?,
         }
         Ok(())
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        let papers = CredentialStore::new(&config.join.credentials);
+        let credential_store = CredentialStore::new(&config.join.credentials);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
         let console = start_console(&config, Arc::clone(&projects), &context).await;
         let registry = config.metadata.registry.clone();
         let watcher = MigrationWatcher::new(config.join.clone(), registry, credentials(&context));
-        until_shutdown(&context, "migrations", watcher.run());
+        spawn_until_shutdown(&context, "migrations", watcher.run());
         let serve = |records| {
             let api = Api::new(records, &config.join, context.authenticator.clone(), console);
             Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
         };
-        if !papers.authority_key().exists() {
-            let asking = Worker::new(papers)?.keep(context.health.condition("roster"));
-            until_shutdown(&context, "roster", asking);
+        if !credential_store.authority_key().exists() {
+            let refresh_loop =
+                Worker::new(credential_store)?.refresh_periodically(context.health.condition("roster"));
+            spawn_until_shutdown(&context, "roster", refresh_loop);
             return Ok(serve(None));
         }
         let store = LazyStore::default();
         let records = Records::new(Editor::new(Arc::new(store.clone())));
-        let (started, join) = (serve(Some(records.clone())), config.join.clone());
+        let started = serve(Some(records.clone()));
+        let join = config.join.clone();
         voter::start(config, store, records.clone(), &context)?;
         if join.name.is_empty() {
             return Ok(started);
         }
-        let port = OpenPort::introduce("join.listen", join.listen, &context).await?;
-        let door = Admission { records, papers, lifetime: join.lifetime(), config_dir: join.config_dir };
-        let service = JoiningServer::new(door).max_decoding_message_size(REQUEST_BYTES_MAX);
-        let open = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
-        Ok(started.open(port, open))
+        let port = OpenPort::bind_with_ca_certificate("join.listen", join.listen, &context).await?;
+        let admission =
+            Admission { records, credential_store, lifetime: join.lifetime(), config_dir: join.config_dir };
+        let service = JoiningServer::new(admission).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let join_server = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
+        Ok(started.open(port, join_server))
     }
 }
 
-/// A failure is reported but not fatal: the node depends on this process for its certificates.
+/// Starts the web console. A failure is reported but not fatal, because the node depends on this process for
+/// its certificates.
 async fn start_console(
     config: &Config,
     projects: Arc<Projects>,
@@ -104,8 +109,8 @@ async fn start_console(
     }
 }
 
-/// Runs what never ends by itself, for as long as the process does.
-pub(crate) fn until_shutdown(
+/// Spawns a critical background task that runs until the process shuts down.
+pub(crate) fn spawn_until_shutdown(
     context: &Context,
     name: &'static str,
     task: impl Future<Output = ()> + Send + 'static,

@@ -1,4 +1,5 @@
-//! Join tokens: `pcj_`, and in base64 what a machine needs to find the cloud, to know it, and to be let in.
+//! Join tokens. A token is `pcj_` and the base64 encoding of these fields, which let a node locate,
+//! authenticate and join the cloud:
 //!
 //! ```text
 //! 1 byte    version: 1
@@ -6,7 +7,7 @@
 //! 16 bytes  secret
 //! 1 byte    number of addresses, 1 to 8; then each:
 //!             1 byte 4 or 6, the IP address, 2 bytes of port
-//! 4 bytes   CRC-32 of all that, which tells a mistyped token from one that is refused
+//! 4 bytes   CRC-32 of the above, to distinguish a mistyped token from a rejected one
 //! ```
 
 use std::{
@@ -16,61 +17,63 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use photon_runtime::Introduction;
+use photon_runtime::CaPin;
 
 const PREFIX: &str = "pcj_";
 const VERSION: u8 = 1;
 const ADDRESSES_MAX: usize = 8;
 
-/// What lets a machine in. Debug output hides it; [`JoinToken::expose`] shows it.
+/// A token that authorizes a node to join. `Debug` output is redacted; [`JoinToken::expose`] returns the
+/// text.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     addresses: Vec<SocketAddr>,
-    authority: Introduction,
+    authority: CaPin,
     secret: [u8; 16],
 }
 
-/// Why a text is no join token.
+/// An error from parsing a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JoinTokenError {
-    /// Something is missing, or a letter is wrong.
+    /// The token is truncated or mistyped.
     #[error(
         "it is not a join token, or a part of it is missing; `photon token create --join` prints a whole one"
     )]
     Malformed,
-    /// A newer version has made it.
+    /// The token uses a newer format version.
     #[error("it is of version {0}, and this program knows version {own}; install the version that the cloud has", own = VERSION)]
     Version(u8),
 }
 
 impl JoinToken {
-    /// A new token of the cloud whose CA's key is known, and which takes machines in at these addresses; of them, it has the first 8.
-    pub fn generate(authority: Introduction, addresses: &[SocketAddr]) -> Self {
+    /// Generates a token with a random secret for the cloud identified by `authority`. Only the first 8
+    /// addresses are included.
+    pub fn generate(authority: CaPin, addresses: &[SocketAddr]) -> Self {
         let addresses = addresses.iter().copied().take(ADDRESSES_MAX).collect();
         Self { addresses, authority, secret: rand::random() }
     }
 
-    /// Where machines are taken in; any address will do.
+    /// Returns the join service addresses. Any of them can be used.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// By what the cloud is known.
-    pub fn authority(&self) -> Introduction {
+    /// Returns the fingerprint of the CA's public key, which authenticates the cloud.
+    pub fn authority(&self) -> CaPin {
         self.authority
     }
 
-    /// What is said to the cloud, and to nobody else.
+    /// Returns the secret, which must be sent only to the authenticated cloud.
     pub fn secret(&self) -> &[u8] {
         &self.secret
     }
 
-    /// The token itself, as it is typed.
+    /// Returns the token in its text form, including the secret.
     pub fn expose(&self) -> String {
         let mut bytes = vec![VERSION];
         bytes.extend(self.authority.0);
         bytes.extend(self.secret);
-        // There are no more than 8.
+        // A token has at most 8 addresses, so the count fits.
         bytes.push(u8::try_from(self.addresses.len()).unwrap_or(u8::MAX));
         for address in &self.addresses {
             match address.ip() {
@@ -93,38 +96,39 @@ impl JoinToken {
 impl FromStr for JoinToken {
     type Err = JoinTokenError;
 
-    /// Reads a token, white space around it ignored.
+    /// Parses a token, ignoring surrounding whitespace.
     fn from_str(text: &str) -> Result<Self, JoinTokenError> {
         let encoded = text.trim().strip_prefix(PREFIX).ok_or(JoinTokenError::Malformed)?;
         let bytes = URL_SAFE_NO_PAD.decode(encoded).map_err(|_detail| JoinTokenError::Malformed)?;
-        let (content, sum) = bytes.split_last_chunk::<4>().ok_or(JoinTokenError::Malformed)?;
-        if crc32fast::hash(content).to_be_bytes() != *sum {
+        let (content, checksum) = bytes.split_last_chunk::<4>().ok_or(JoinTokenError::Malformed)?;
+        if crc32fast::hash(content).to_be_bytes() != *checksum {
             return Err(JoinTokenError::Malformed);
         }
         match content.split_first() {
-            Some((&VERSION, rest)) => read(rest).ok_or(JoinTokenError::Malformed),
+            Some((&VERSION, rest)) => decode_fields(rest).ok_or(JoinTokenError::Malformed),
             Some((&other, _)) => Err(JoinTokenError::Version(other)),
             None => Err(JoinTokenError::Malformed),
         }
     }
 }
 
-/// What is behind the version; none if it ends too early or too late.
-fn read(bytes: &[u8]) -> Option<JoinToken> {
+/// Decodes the fields after the version byte. Returns `None` if they are invalid, truncated or followed by
+/// extra bytes.
+fn decode_fields(bytes: &[u8]) -> Option<JoinToken> {
     let (authority, rest) = bytes.split_first_chunk::<32>()?;
     let (secret, rest) = rest.split_first_chunk::<16>()?;
     let (&count, mut rest) = rest.split_first()?;
     let mut addresses = Vec::new();
     for _ in 0..count {
-        let (address, behind) = read_address(rest)?;
+        let (address, tail) = decode_address(rest)?;
         addresses.push(address);
-        rest = behind;
+        rest = tail;
     }
-    let is_whole = rest.is_empty() && (1..=ADDRESSES_MAX).contains(&addresses.len());
-    is_whole.then_some(JoinToken { addresses, authority: Introduction(*authority), secret: *secret })
+    let is_valid = rest.is_empty() && (1..=ADDRESSES_MAX).contains(&addresses.len());
+    is_valid.then_some(JoinToken { addresses, authority: CaPin(*authority), secret: *secret })
 }
 
-fn read_address(bytes: &[u8]) -> Option<(SocketAddr, &[u8])> {
+fn decode_address(bytes: &[u8]) -> Option<(SocketAddr, &[u8])> {
     let (&family, rest) = bytes.split_first()?;
     let (ip, rest) = match family {
         4 => rest.split_first_chunk::<4>().map(|(ip, rest)| (IpAddr::from(*ip), rest))?,
@@ -150,48 +154,49 @@ mod tests {
 
     fn example() -> JoinToken {
         let addresses = vec!["10.0.0.1:7200".parse().unwrap(), "[fd00::2]:7200".parse().unwrap()];
-        JoinToken { addresses, authority: Introduction([1; 32]), secret: [2; 16] }
+        JoinToken { addresses, authority: CaPin([1; 32]), secret: [2; 16] }
     }
 
     #[test]
-    fn tokens_of_version_1_are_read_for_ever() {
-        let written = example().expose();
-        let begin = "pcj_AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIECgAAARwgBv0A";
-        assert!(written.starts_with(begin), "{written}");
-        assert_eq!(format!(" {written}\n").parse(), Ok(example()));
+    fn version_1_encoding_is_stable() {
+        let encoded = example().expose();
+        let expected_prefix =
+            "pcj_AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIECgAAARwgBv0A";
+        assert!(encoded.starts_with(expected_prefix), "{encoded}");
+        assert_eq!(format!(" {encoded}\n").parse(), Ok(example()));
     }
 
     #[test]
-    fn token_of_a_newer_version_is_told_from_a_wrong_one() {
+    fn newer_version_is_distinguished_from_malformed_token() {
         let mut bytes = vec![2, 7, 7];
         bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
         let newer = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
         assert_eq!(newer.parse::<JoinToken>(), Err(JoinTokenError::Version(2)));
-        let whole = example().expose();
-        for wrong in ["", "pcj_", "pct_AQEB", &whole[..40], &whole[4..]] {
-            assert_eq!(wrong.parse::<JoinToken>(), Err(JoinTokenError::Malformed), "{wrong}");
+        let valid = example().expose();
+        for malformed in ["", "pcj_", "pct_AQEB", &valid[..40], &valid[4..]] {
+            assert_eq!(malformed.parse::<JoinToken>(), Err(JoinTokenError::Malformed), "{malformed}");
         }
     }
 
     #[test]
-    fn token_is_shown_by_expose_and_nothing_else() {
+    fn token_is_redacted_in_debug_output_and_messages() {
         assert_eq!(format!("{:?}", example()), "JoinToken(pcj_<hidden>)");
         assert_eq!(hide(&example().expose()), "pcj_<hidden>");
     }
 
     proptest! {
         #[test]
-        fn token_is_read_back_and_any_other_text_is_refused(
+        fn token_round_trips_and_arbitrary_text_is_rejected(
             authority: [u8; 32],
             secret: [u8; 16],
             hosts in proptest::collection::vec((any::<IpAddr>(), any::<u16>()), 1..=8),
             text: String,
         ) {
             let addresses = hosts.into_iter().map(SocketAddr::from).collect();
-            let token = JoinToken { addresses, authority: Introduction(authority), secret };
+            let token = JoinToken { addresses, authority: CaPin(authority), secret };
             prop_assert_eq!(token.expose().parse(), Ok(token));
-            let is_read = format!("pcj_{text}").parse::<JoinToken>().is_ok();
-            prop_assert!(!is_read);
+            let parses = format!("pcj_{text}").parse::<JoinToken>().is_ok();
+            prop_assert!(!parses);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Renews credentials on a node without the CA's key. It polls a voter every second, and fails over to another.
+//! Renews credentials on a node without the CA's key. It polls a voter every second, and fails over to
+//! another.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -13,136 +14,144 @@ use tonic::transport::Channel;
 
 use crate::{
     SERVICES,
-    credentials::{BYTES_MAX, CredentialError, CredentialStore, MACHINE_KEY},
-    reached_at,
+    credentials::{CredentialError, CredentialStore, NODE_KEY, RESPONSE_BYTES_MAX},
+    join_service_address,
 };
 
-/// Between two questions.
-const ASK_EVERY: Duration = Duration::from_secs(1);
-/// After so long, the next voter is asked.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
-/// A certificate with less time left would not last through the start of a process.
-const START_S: u64 = 3;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// How long to wait for a voter before trying the next one.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Minimum remaining validity for a certificate to last through process startup.
+const STARTUP_MARGIN_S: u64 = 3;
 
-/// Why the papers are not known to be the newest.
+/// An error from refreshing the credentials.
 #[derive(Debug, thiserror::Error)]
-enum Stale {
+enum RefreshError {
     #[error(transparent)]
-    Papers(#[from] CredentialError),
+    Credential(#[from] CredentialError),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("{voter}: {words}")]
-    Voter { voter: IpAddr, words: String },
+    #[error("{voter}: {message}")]
+    Voter { voter: IpAddr, message: String },
     #[error("the roster names no voter")]
-    Nobody,
+    NoVoters,
 }
 
-/// Asks for a machine.
+/// Fetches a worker node's certificates and roster from the voters.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    papers: CredentialStore,
+    credential_store: CredentialStore,
     tls: ClientTls,
-    /// Who has answered last.
+    /// The voter that responded last, and the channel to it.
     voter: Option<(IpAddr, Channel)>,
 }
 
-/// What a machine signs to prove who it is.
-pub(crate) fn signed(unix_ms: u64) -> Vec<u8> {
+/// Returns the message that a node signs to authenticate a refresh request.
+pub(crate) fn message_to_sign(unix_ms: u64) -> Vec<u8> {
     format!("photon-join refresh {unix_ms}").into_bytes()
 }
 
 impl Worker {
-    pub(crate) fn new(papers: CredentialStore) -> Result<Self, CredentialError> {
-        let tls = ClientTls { ca_pem: Some(papers.authority_pem()?.into_bytes()), ..ClientTls::default() };
-        Ok(Self { papers, tls, voter: None })
+    pub(crate) fn new(credential_store: CredentialStore) -> Result<Self, CredentialError> {
+        let tls = ClientTls {
+            ca_pem: Some(credential_store.authority_pem()?.into_bytes()),
+            ..ClientTls::default()
+        };
+        Ok(Self { credential_store, tls, voter: None })
     }
 
-    /// Asks for as long as a certificate has expired. Voters may start much later than this machine.
-    pub(crate) async fn until_certified(mut self) -> Result<(), CredentialError> {
-        let mut told = String::new();
-        while self.keys()?.iter().any(|key| key.expires_unix_s < unix_ms() / 1_000 + START_S) {
-            let why = self.refresh().await.err().map(|error| chain(&error).to_string());
-            if let Some(why) = why.filter(|why| *why != told) {
+    /// Refreshes until all certificates are valid. Has no timeout, because the voters may start much later
+    /// than this node.
+    pub(crate) async fn wait_for_valid_certificates(mut self) -> Result<(), CredentialError> {
+        let mut last_logged = String::new();
+        while self.keys()?.iter().any(|key| key.expires_unix_s < unix_ms() / 1_000 + STARTUP_MARGIN_S) {
+            let reason = self.refresh().await.err().map(|error| chain(&error).to_string());
+            if let Some(reason) = reason.filter(|reason| *reason != last_logged) {
                 tracing::warn!(
-                    error = why,
+                    error = reason,
                     "the certificates have expired, and no voter has renewed them yet"
                 );
-                told = why;
+                last_logged = reason;
             }
-            sleep(ASK_EVERY).await;
+            sleep(REFRESH_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Whether one of these voters says that the machine was removed.
+    /// Returns true if one of `voters` reports that this node was removed.
     pub(crate) async fn is_removed(&self, voters: &[SocketAddr]) -> bool {
         for voter in voters {
-            let (Ok(endpoint), Ok(request)) =
-                (self.tls.endpoint(&format!("https://{voter}")), self.request())
-            else {
-                continue;
-            };
-            match self.ask(endpoint.connect_lazy(), request).await {
+            let Ok(endpoint) = self.tls.endpoint(&format!("https://{voter}")) else { continue };
+            let Ok(request) = self.request() else { continue };
+            match self.send_refresh(endpoint.connect_lazy(), request).await {
                 Ok(_) => return false,
-                Err(words) if words.contains("was removed from the cloud") => return true,
+                Err(message) if message.contains("was removed from the cloud") => return true,
                 Err(_) => {}
             }
         }
         false
     }
 
-    /// Asks for ever.
-    pub(crate) async fn keep(mut self, condition: Condition) {
+    /// Refreshes the credentials in an endless loop and reports each result to `condition`.
+    pub(crate) async fn refresh_periodically(mut self, condition: Condition) {
         condition.not_ready("no voter was asked yet");
         loop {
             match self.refresh().await {
                 Ok(()) => condition.ok(),
                 Err(error) => condition.not_ready(chain(&error).to_string()),
             }
-            sleep(ASK_EVERY).await;
+            sleep(REFRESH_INTERVAL).await;
         }
     }
 
-    /// Asks the voters in turn, beginning with who has answered last, and writes down the first answer.
-    async fn refresh(&mut self) -> Result<(), Stale> {
+    /// Tries each voter, starting with the one that responded last, and stores the files of the first
+    /// successful response.
+    async fn refresh(&mut self) -> Result<(), RefreshError> {
         let last = self.voter.take();
-        let mut voters: Vec<IpAddr> = self.papers.roster()?.voters().collect();
+        let mut voters: Vec<IpAddr> = self.credential_store.roster()?.voters().collect();
         voters.sort_by_key(|voter| last.as_ref().is_none_or(|(last, _)| last != voter));
-        let mut failed = Stale::Nobody;
+        let mut last_error = RefreshError::NoVoters;
         for voter in voters {
             let channel = match last.as_ref().filter(|(last, _)| *last == voter) {
                 Some((_, channel)) => channel.clone(),
-                None => self.tls.endpoint(&format!("https://{}", reached_at(voter)))?.connect_lazy(),
+                None => {
+                    self.tls.endpoint(&format!("https://{}", join_service_address(voter)))?.connect_lazy()
+                }
             };
-            match self.ask(channel.clone(), self.request()?).await {
+            match self.send_refresh(channel.clone(), self.request()?).await {
                 Ok(files) => {
                     self.voter = Some((voter, channel));
-                    return Ok(self.papers.keep(&files)?);
+                    return Ok(self.credential_store.write_files(&files)?);
                 }
-                Err(words) => failed = Stale::Voter { voter, words },
+                Err(message) => last_error = RefreshError::Voter { voter, message },
             }
         }
-        Err(failed)
+        Err(last_error)
     }
 
-    async fn ask(&self, channel: Channel, request: RefreshRequest) -> Result<Vec<File>, String> {
-        let mut client = JoiningClient::new(channel).max_decoding_message_size(BYTES_MAX);
-        let answer = timeout(ANSWER_WITHIN, client.refresh(request)).await;
-        let answer = answer.map_err(|_late| "it does not answer".to_owned())?;
-        Ok(answer.map_err(|status| self.tls.explain(&status))?.into_inner().files)
+    async fn send_refresh(&self, channel: Channel, request: RefreshRequest) -> Result<Vec<File>, String> {
+        let mut client = JoiningClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let response = timeout(REFRESH_TIMEOUT, client.refresh(request)).await;
+        let response = response.map_err(|_elapsed| "it does not answer".to_owned())?;
+        Ok(response.map_err(|status| self.tls.explain(&status))?.into_inner().files)
     }
 
     fn request(&self) -> Result<RefreshRequest, CredentialError> {
         let unix_ms = unix_ms();
-        let signature = prove(&self.papers.text(&format!("{MACHINE_KEY}.key"))?, &signed(unix_ms))?;
+        let private_key = self.credential_store.read_text(&format!("{NODE_KEY}.key"))?;
+        let signature = prove(&private_key, &message_to_sign(unix_ms))?;
         Ok(RefreshRequest { keys: self.keys()?, unix_ms, signature: signature.into() })
     }
 
-    /// The keys that this machine has joined with.
+    /// Returns the public keys that this node joined with, and when their certificates expire.
     fn keys(&self) -> Result<Vec<Key>, CredentialError> {
-        let keys = self.papers.certificates()?.into_iter().filter_map(|(name, it)| {
+        let keys = self.credential_store.certificates()?.into_iter().filter_map(|(name, certificate)| {
             let service = name.strip_suffix("-1").filter(|service| SERVICES.contains(service))?.to_owned();
-            Some(Key { service, public_key: it.public_key.into(), expires_unix_s: it.expires_unix_s })
+            Some(Key {
+                service,
+                public_key: certificate.public_key.into(),
+                expires_unix_s: certificate.expires_unix_s,
+            })
         });
         Ok(keys.collect())
     }

@@ -1,9 +1,9 @@
-//! Who gets certificates, and who gets the key of the CA.
+//! Tests which nodes receive certificates and the CA key.
 
 use std::sync::Arc;
 
 use metadata_store::EmbeddedStore;
-use photon_projects::{Editor, NAMESPACE, Ticket};
+use photon_projects::{Editor, JoinTokenSpec, NAMESPACE};
 use photon_runtime::pki::{self, Validity};
 use tempfile::TempDir;
 use tonic::Code;
@@ -12,105 +12,122 @@ use super::*;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-async fn door() -> (TempDir, Admission) {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(&folder.path().join("store"), NAMESPACE, HOUR).await.unwrap();
-    let papers = CredentialStore::new(folder.path());
+async fn test_admission() -> (TempDir, Admission) {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(&dir.path().join("store"), NAMESPACE, HOUR).await.unwrap();
+    let credential_store = CredentialStore::new(dir.path());
     let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
-    let plain = ["images-key.json", "sealing.toml", "tokens.toml", "gossip.key", "admin.token", "cluster"];
-    let files = plain.map(|name| file(name, "photon".to_owned()));
-    papers.keep(&[&files[..], &[file("ca.crt", ca.cert_pem), file("ca.key", ca.key_pem)]].concat()).unwrap();
-    let config_dir = folder.path().to_owned();
+    let file_names =
+        ["images-key.json", "sealing.toml", "tokens.toml", "gossip.key", "admin.token", "cluster"];
+    let files = file_names.map(|name| file(name, "photon".to_owned()));
+    credential_store
+        .write_files(&[&files[..], &[file("ca.crt", ca.cert_pem), file("ca.key", ca.key_pem)]].concat())
+        .unwrap();
+    let config_dir = dir.path().to_owned();
     (
-        folder,
-        Admission { records: Records::new(Editor::new(Arc::new(store))), papers, lifetime: HOUR, config_dir },
+        dir,
+        Admission {
+            records: Records::new(Editor::new(Arc::new(store))),
+            credential_store,
+            lifetime: HOUR,
+            config_dir,
+        },
     )
 }
 
-fn key(service: &str, private: &str) -> Key {
+fn key(service: &str, private_key: &str) -> Key {
     Key {
         service: service.to_owned(),
-        public_key: pki::public_key(private).unwrap().into(),
+        public_key: pki::public_key(private_key).unwrap().into(),
         expires_unix_s: 0,
     }
 }
 
-/// Lets a machine in; returns its private key.
-async fn join(door: &Admission, number: u8, voter: bool) -> String {
-    let (private, secret) = (pki::create_key().unwrap(), vec![number]);
-    let ticket = Ticket { uses: 1, lifetime: HOUR, voter };
-    door.records.editor.create_join_token(&sha256_hex(&secret), ticket).await.unwrap();
+/// Joins a node and returns its private key.
+async fn join(admission: &Admission, number: u8, voter: bool) -> String {
+    let private_key = pki::create_key().unwrap();
+    let secret = vec![number];
+    let ticket = JoinTokenSpec { uses: 1, lifetime: HOUR, voter };
+    admission.records.editor.create_join_token(&sha256_hex(&secret), ticket).await.unwrap();
     let request = JoinRequest {
         is_listening: false,
         secret: secret.into(),
         name: format!("m{number}"),
         address: format!("10.0.0.{number}"),
         unix_ms: unix_ms(),
-        keys: vec![key("photon-join", &private)],
+        keys: vec![key("photon-join", &private_key)],
     };
-    door.join(Request::new(request)).await.unwrap();
-    private
+    admission.join(Request::new(request)).await.unwrap();
+    private_key
 }
 
-/// The names of the files that are sent for these keys.
-async fn refresh(door: &Admission, keys: Vec<Key>, signer: &str) -> Result<Vec<String>, Code> {
+/// Sends a refresh request signed with `signer` and returns the names of the files in the response.
+async fn refresh(admission: &Admission, keys: Vec<Key>, signer: &str) -> Result<Vec<String>, Code> {
     let now_ms = unix_ms();
-    let signature = pki::prove(signer, &signed(now_ms)).unwrap().into();
-    let answer = door.refresh(Request::new(RefreshRequest { keys, unix_ms: now_ms, signature })).await;
-    Ok(answer.map_err(|status| status.code())?.into_inner().files.into_iter().map(|file| file.name).collect())
+    let signature = pki::prove(signer, &message_to_sign(now_ms)).unwrap().into();
+    let response = admission.refresh(Request::new(RefreshRequest { keys, unix_ms: now_ms, signature })).await;
+    let files = response.map_err(|status| status.code())?.into_inner().files;
+    Ok(files.into_iter().map(|file| file.name).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_certificate_is_renewed_for_who_has_the_registered_key_until_the_machine_is_removed() {
-    let (_folder, door) = door().await;
-    let (own, other) = (join(&door, 1, false).await, pki::create_key().unwrap());
-    let expired = || vec![key("photon-join", &own)];
-    assert_eq!(refresh(&door, expired(), &own).await.unwrap(), [ROSTER, "photon-join-1.crt"]);
-    let fresh = Key { expires_unix_s: unix_ms() / 1_000 + 3_000, ..key("photon-join", &own) };
-    let unregistered = vec![fresh, key("flashdns", &other)];
-    assert_eq!(refresh(&door, unregistered, &own).await.unwrap(), [ROSTER]);
-    assert_eq!(refresh(&door, expired(), &other).await, Err(Code::PermissionDenied));
-    assert_eq!(refresh(&door, vec![key("photon-join", &other)], &other).await, Err(Code::PermissionDenied));
-    let twice = vec![key("photon-join", &other), key("photon-join", &own)];
-    assert_eq!(refresh(&door, twice, &other).await, Err(Code::InvalidArgument));
-    door.records.editor.remove_machine("m1", None).await.unwrap();
-    assert_eq!(refresh(&door, expired(), &own).await, Err(Code::PermissionDenied));
+async fn renewal_requires_registered_key_of_current_member() {
+    let (_dir, admission) = test_admission().await;
+    let node_key = join(&admission, 1, false).await;
+    let other_key = pki::create_key().unwrap();
+    let expired = || vec![key("photon-join", &node_key)];
+    assert_eq!(refresh(&admission, expired(), &node_key).await.unwrap(), [ROSTER, "photon-join-1.crt"]);
+    let fresh = Key { expires_unix_s: unix_ms() / 1_000 + 3_000, ..key("photon-join", &node_key) };
+    let unregistered = vec![fresh, key("flashdns", &other_key)];
+    assert_eq!(refresh(&admission, unregistered, &node_key).await.unwrap(), [ROSTER]);
+    assert_eq!(refresh(&admission, expired(), &other_key).await, Err(Code::PermissionDenied));
+    assert_eq!(
+        refresh(&admission, vec![key("photon-join", &other_key)], &other_key).await,
+        Err(Code::PermissionDenied)
+    );
+    let duplicate_keys = vec![key("photon-join", &other_key), key("photon-join", &node_key)];
+    assert_eq!(refresh(&admission, duplicate_keys, &other_key).await, Err(Code::InvalidArgument));
+    admission.records.editor.remove_machine("m1", None).await.unwrap();
+    assert_eq!(refresh(&admission, expired(), &node_key).await, Err(Code::PermissionDenied));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machine_that_stands_by_gets_the_key_of_the_ca_when_it_is_promoted_and_not_before() {
-    let (_folder, door) = door().await;
-    let mut last = String::new();
+async fn standby_node_gets_ca_key_only_after_promotion() {
+    let (_dir, admission) = test_admission().await;
+    let mut standby_key = String::new();
     for number in 1..=4 {
-        last = join(&door, number, true).await;
+        standby_key = join(&admission, number, true).await;
     }
     let gets_key = async || {
-        refresh(&door, vec![key("photon-join", &last)], &last).await.unwrap().contains(&"ca.key".to_owned())
+        refresh(&admission, vec![key("photon-join", &standby_key)], &standby_key)
+            .await
+            .unwrap()
+            .contains(&"ca.key".to_owned())
     };
     assert!(!gets_key().await);
-    door.records.editor.remove_machine("m1", Some(4)).await.unwrap();
+    admission.records.editor.remove_machine("m1", Some(4)).await.unwrap();
     assert!(gets_key().await);
 }
 
 #[test]
-fn machine_whose_clock_is_a_day_off_is_told_so() {
+fn large_clock_skew_is_rejected() {
     const DAY_MS: u64 = 86_400_000;
     let now_ms = 1_800_000_000_000;
     assert!(check_clock(now_ms + 60_000, now_ms).is_ok() && check_clock(now_ms - 60_000, now_ms).is_ok());
-    for (theirs_ms, side) in [(now_ms + DAY_MS, "ahead of"), (now_ms - DAY_MS, "behind")] {
-        let refused = check_clock(theirs_ms, now_ms).unwrap_err();
-        let words = format!("the clock of this node is 1440 minutes {side} the cloud's");
-        assert!(refused.message().starts_with(&words), "{refused}");
+    for (peer_ms, direction) in [(now_ms + DAY_MS, "ahead of"), (now_ms - DAY_MS, "behind")] {
+        let status = check_clock(peer_ms, now_ms).unwrap_err();
+        let expected = format!("the clock of this node is 1440 minutes {direction} the cloud's");
+        assert!(status.message().starts_with(&expected), "{status}");
     }
 }
 
 #[tokio::test]
-async fn new_node_inherits_chainfire_unless_it_is_too_old() {
-    let (dir, door) = door().await;
+async fn new_node_inherits_chainfire_backend_if_supported() {
+    let (dir, admission) = test_admission().await;
     let config = "metadata = { backend = 'chainfire', endpoints = ['own'] }\nregistry.endpoints = ['own']";
     std::fs::write(dir.path().join("flashdns.toml"), config).unwrap();
-    let ticket = Ticket { uses: 1, lifetime: HOUR, voter: true };
-    door.records.editor.create_join_token(&sha256_hex(b"secret"), ticket).await.unwrap();
+    let ticket = JoinTokenSpec { uses: 1, lifetime: HOUR, voter: true };
+    admission.records.editor.create_join_token(&sha256_hex(b"secret"), ticket).await.unwrap();
     let mut request = Request::new(JoinRequest {
         secret: "secret".into(),
         name: "m1".to_owned(),
@@ -120,10 +137,10 @@ async fn new_node_inherits_chainfire_unless_it_is_too_old() {
         is_listening: false,
     });
 
-    let refusal = door.join(Request::new(request.get_ref().clone())).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::FailedPrecondition);
+    let status = admission.join(Request::new(request.get_ref().clone())).await.unwrap_err();
+    assert_eq!(status.code(), Code::FailedPrecondition);
 
     request.metadata_mut().insert(SUPPORT_HEADER, 1.into());
-    let files = door.join(request).await.unwrap().into_inner().files;
+    let files = admission.join(request).await.unwrap().into_inner().files;
     assert!(files.contains(&file(CHAINFIRE_SERVICES_FILE, "flashdns\n".to_owned())));
 }

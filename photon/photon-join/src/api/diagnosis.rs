@@ -1,4 +1,4 @@
-//! `Nodes.Diagnose`. It runs the operator's read-only commands, so that their rules exist once.
+//! `Nodes.Diagnose`. Runs the CLI's read-only commands, so that their checks are implemented only once.
 
 use std::{
     fs,
@@ -18,24 +18,27 @@ const SERVICES: [&str; 5] = ["fiberlb", "flashdns", "lightningstor", "plasmavmc"
 pub(super) type Cache = Mutex<Option<(Instant, Diagnosis)>>;
 
 impl Api {
-    /// Concurrent callers share one run.
+    /// Returns a recent diagnosis. Concurrent callers share one run.
     pub(super) async fn cached_diagnosis(&self) -> Result<Diagnosis, Status> {
         let mut cache = self.diagnosis.lock().await;
-        if let Some((_, diagnosis)) = cache.as_ref().filter(|(at, _)| at.elapsed() < CACHE_LIFETIME) {
+        if let Some((_, diagnosis)) =
+            cache.as_ref().filter(|(cached_at, _)| cached_at.elapsed() < CACHE_LIFETIME)
+        {
             return Ok(diagnosis.clone());
         }
         let (processes, findings, backends) =
             tokio::join!(self.rows(&["status"]), self.rows(&["doctor"]), self.backends());
         let diagnosis = Diagnosis {
-            processes: processes?.iter().map(process).collect(),
-            findings: findings?.iter().map(finding).collect(),
+            processes: processes?.iter().map(process_from_row).collect(),
+            findings: findings?.iter().map(finding_from_row).collect(),
             backends,
         };
         *cache = Some((Instant::now(), diagnosis.clone()));
         Ok(diagnosis)
     }
 
-    /// Ignores the exit code: these commands print their rows and then fail if the cloud is unhealthy.
+    /// Runs a command and parses its JSON rows. Ignores the exit code, because these commands print their
+    /// rows and then fail if the cloud is unhealthy.
     async fn rows(&self, command: &[&str]) -> Result<Vec<Value>, Status> {
         let output = self.run_photon(&[&["--output=json", "--timeout-s=3"], command].concat()).await?;
         serde_json::from_slice(&output.stdout)
@@ -47,7 +50,7 @@ impl Api {
         for service in SERVICES {
             let Some(backend) = self.configured_backend(service) else { continue };
             let migration = match backend.as_str() {
-                // An unreachable store is among the findings.
+                // Ignore errors: the findings already report an unreachable store.
                 "chainfire" => self.rows(&["migrate", "status", service]).await.unwrap_or_default().pop(),
                 _ => None,
             };
@@ -55,7 +58,7 @@ impl Api {
             backends.push(MetadataBackend {
                 service: service.to_owned(),
                 backend,
-                migration_phase: text(&row, "phase"),
+                migration_phase: string_field(&row, "phase"),
                 is_paused: row["paused"] == true,
                 source_records: row["source_records"].as_u64().unwrap_or_default(),
                 target_records: row["target_records"].as_u64().unwrap_or_default(),
@@ -65,34 +68,34 @@ impl Api {
     }
 
     fn configured_backend(&self, service: &str) -> Option<String> {
-        let config: toml::Table =
-            fs::read_to_string(self.config_dir.join(format!("{service}.toml"))).ok()?.parse().ok()?;
+        let contents = fs::read_to_string(self.config_dir.join(format!("{service}.toml"))).ok()?;
+        let config: toml::Table = contents.parse().ok()?;
         Some(config.get("metadata")?.get("backend")?.as_str()?.to_owned())
     }
 }
 
-fn process(row: &Value) -> Process {
+fn process_from_row(row: &Value) -> Process {
     Process {
-        name: text(row, "process"),
-        node: text(row, "node"),
-        endpoint: text(row, "endpoint"),
-        role: text(row, "role"),
-        health: text(row, "health"),
-        version: text(row, "version"),
-        reason: text(row, "why"),
+        name: string_field(row, "process"),
+        node: string_field(row, "node"),
+        endpoint: string_field(row, "endpoint"),
+        role: string_field(row, "role"),
+        health: string_field(row, "health"),
+        version: string_field(row, "version"),
+        reason: string_field(row, "why"),
     }
 }
 
-fn finding(row: &Value) -> Finding {
+fn finding_from_row(row: &Value) -> Finding {
     Finding {
-        level: text(row, "level"),
-        check: text(row, "check"),
-        subject: text(row, "subject"),
-        found: text(row, "found"),
-        fix: text(row, "fix"),
+        level: string_field(row, "level"),
+        check: string_field(row, "check"),
+        subject: string_field(row, "subject"),
+        found: string_field(row, "found"),
+        fix: string_field(row, "fix"),
     }
 }
 
-fn text(row: &Value, field: &str) -> String {
+fn string_field(row: &Value, field: &str) -> String {
     row[field].as_str().unwrap_or_default().to_owned()
 }

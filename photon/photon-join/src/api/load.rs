@@ -4,10 +4,10 @@ use std::fs;
 
 use photon_join_proto::cloud::Inspection;
 
-/// Fills only the CPU and memory fields. What cannot be read stays 0.
+/// Fills only the CPU and memory fields. Unreadable values are 0.
 pub(super) fn read() -> Inspection {
-    let [stat, meminfo] =
-        ["/proc/stat", "/proc/meminfo"].map(|file| fs::read_to_string(file).unwrap_or_default());
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     parse(&stat, &meminfo)
 }
 

@@ -8,14 +8,14 @@ use photon_records::unix_ms;
 use photon_runtime::{Action, Resource, authorize, errors::chain, pki::Certified, principal};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply, load, status};
+use super::{Api, Reply, edit_error_status, load};
 use crate::{CredentialError, CredentialStore, LAST_BACKUP_FILE};
 
 #[tonic::async_trait]
 impl Nodes for Api {
     async fn list_nodes(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListNodesResponse> {
-        let machines = self.records()?.machines().await.map_err(|error| status(&error))?;
-        let wire = |Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }| cloud::Node {
+        let records = self.records()?.nodes().await.map_err(|error| edit_error_status(&error))?;
+        let to_proto = |Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }| cloud::Node {
             number,
             name,
             address: address.to_string(),
@@ -23,16 +23,16 @@ impl Nodes for Api {
             may_vote,
             joined_unix_ms,
         };
-        let nodes = machines.iter().cloned().map(wire).collect();
+        let nodes = records.iter().cloned().map(to_proto).collect();
         Ok(Response::new(cloud::ListNodesResponse { nodes, is_operator: self.is_operator(&request) }))
     }
 
     async fn inspect_node(&self, request: Request<cloud::Empty>) -> Reply<cloud::Inspection> {
         authorize(principal(&request)?, Action::Read, &Resource::Cluster)?;
         let disk = rustix::fs::statvfs(&self.pki).map_err(io::Error::from)?;
-        let first = first_to_expire(&CredentialStore::new(&self.pki));
+        let earliest = first_to_expire(&CredentialStore::new(&self.pki));
         let (certificate_expires_unix_s, certificate) =
-            first.map_err(|error| Status::internal(chain(&error).to_string()))?;
+            earliest.map_err(|error| Status::internal(chain(&error).to_string()))?;
         let backup = fs::read_to_string(self.pki.with_file_name(LAST_BACKUP_FILE)).unwrap_or_default();
         Ok(Response::new(cloud::Inspection {
             unix_ms: unix_ms(),
@@ -52,34 +52,41 @@ impl Nodes for Api {
     }
 
     async fn drain_node(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
-        self.switch("drain", request).await
+        self.toggle_node_mode("drain", request).await
     }
 
     async fn set_maintenance(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
-        self.switch("maintenance", request).await
+        self.toggle_node_mode("maintenance", request).await
     }
 
     async fn promote_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
-        let node = self.admit(request, Action::Admin)?.node;
-        self.outcome(&["node", "promote"], &node).await
+        let node = self.authorize_operator(request, Action::Admin)?.node;
+        self.run_subcommand(&["node", "promote"], &node).await
     }
 
     async fn remove_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
-        let node = self.admit(request, Action::Admin)?.node;
-        self.outcome(&["node", "remove", "--yes"], &node).await
+        let node = self.authorize_operator(request, Action::Admin)?.node;
+        self.run_subcommand(&["node", "remove", "--yes"], &node).await
     }
 }
 
 impl Api {
-    async fn switch(&self, verb: &str, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
-        let cloud::SwitchNodeRequest { node, cancel } = self.admit(request, Action::Admin)?;
-        let words: Vec<_> = ["node", verb].into_iter().chain(cancel.then_some("--cancel")).collect();
-        self.outcome(&words, &node).await
+    async fn toggle_node_mode(
+        &self,
+        subcommand: &str,
+        request: Request<cloud::SwitchNodeRequest>,
+    ) -> Reply<cloud::Outcome> {
+        let cloud::SwitchNodeRequest { node, cancel } = self.authorize_operator(request, Action::Admin)?;
+        let args: Vec<_> = ["node", subcommand].into_iter().chain(cancel.then_some("--cancel")).collect();
+        self.run_subcommand(&args, &node).await
     }
 }
 
-fn first_to_expire(papers: &CredentialStore) -> Result<(u64, String), CredentialError> {
-    let authority = ("ca".to_owned(), Certified::of_pem(&papers.authority_pem()?)?);
-    let all = papers.certificates()?.into_iter().chain([authority]);
-    Ok(all.map(|(name, it)| (it.expires_unix_s, format!("{name}.crt"))).min().unwrap_or_default())
+fn first_to_expire(credential_store: &CredentialStore) -> Result<(u64, String), CredentialError> {
+    let authority = ("ca".to_owned(), Certified::of_pem(&credential_store.authority_pem()?)?);
+    let certificates = credential_store.certificates()?.into_iter().chain([authority]);
+    Ok(certificates
+        .map(|(name, certificate)| (certificate.expires_unix_s, format!("{name}.crt")))
+        .min()
+        .unwrap_or_default())
 }

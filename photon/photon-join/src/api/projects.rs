@@ -10,29 +10,32 @@ use super::{Api, Reply};
 #[tonic::async_trait]
 impl Projects for Api {
     async fn create_project(&self, request: Request<cloud::CreateProjectRequest>) -> Reply<cloud::Project> {
-        let name = self.admit(request, Action::Admin)?.name;
-        Ok(Response::new(wire(self.edit(async move |editor| editor.create_project(&name).await).await?)))
+        let name = self.authorize_operator(request, Action::Admin)?.name;
+        let project = self.edit(async move |editor| editor.create_project(&name).await).await?;
+        Ok(Response::new(to_proto(project)))
     }
 
     async fn list_projects(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListProjectsResponse> {
-        self.admit(request, Action::Read)?;
+        self.authorize_operator(request, Action::Read)?;
         let projects = self.edit(async |editor| editor.projects().await).await?;
-        Ok(Response::new(cloud::ListProjectsResponse { projects: projects.into_iter().map(wire).collect() }))
+        Ok(Response::new(cloud::ListProjectsResponse {
+            projects: projects.into_iter().map(to_proto).collect(),
+        }))
     }
 
     async fn rename_project(&self, request: Request<cloud::RenameProjectRequest>) -> Reply<cloud::Project> {
-        let cloud::RenameProjectRequest { project, name } = self.admit(request, Action::Admin)?;
-        Ok(Response::new(wire(
-            self.edit(async move |editor| editor.rename_project(&project, &name).await).await?,
-        )))
+        let cloud::RenameProjectRequest { project, name } =
+            self.authorize_operator(request, Action::Admin)?;
+        let project = self.edit(async move |editor| editor.rename_project(&project, &name).await).await?;
+        Ok(Response::new(to_proto(project)))
     }
 
     async fn delete_project(&self, request: Request<cloud::DeleteProjectRequest>) -> Reply<cloud::Outcome> {
-        let project = self.admit(request, Action::Admin)?.project;
-        self.outcome(&["project", "delete", "--yes"], &project).await
+        let project = self.authorize_operator(request, Action::Admin)?.project;
+        self.run_subcommand(&["project", "delete", "--yes"], &project).await
     }
 }
 
-fn wire(Project { id, name, account }: Project) -> cloud::Project {
+fn to_proto(Project { id, name, account }: Project) -> cloud::Project {
     cloud::Project { id, name, account }
 }

@@ -1,4 +1,5 @@
-//! Issues certificates with the CA's key, for this voter and other nodes, and assembles the files for new nodes.
+//! Issues certificates with the CA's key, for this voter and other nodes, and assembles the files for new
+//! nodes.
 
 use std::{collections::BTreeSet, fs, net::IpAddr, time::Duration};
 
@@ -9,24 +10,26 @@ use photon_runtime::{
     pki::{self, Issued, Leaf, Validity},
 };
 
-use super::{AUTHORITY, AUTHORITY_KEY, CredentialError, CredentialStore, file, read};
+use super::{CA_CERT_FILE, CA_KEY_FILE, CredentialError, CredentialStore, file, read};
 use crate::SERVICES;
 
-/// What every machine has.
-pub(super) const SHARED: [&str; 5] = [AUTHORITY, "cluster", "images-key.json", "sealing.toml", "tokens.toml"];
-/// What a voter has besides. The last one makes it one.
-pub(super) const VOTERS: [&str; 2] = ["admin.token", AUTHORITY_KEY];
-/// Under this name, a node finds the key that it begins to gossip with.
+/// Files that every node has.
+pub(super) const SHARED_FILES: [&str; 5] =
+    [CA_CERT_FILE, "cluster", "images-key.json", "sealing.toml", "tokens.toml"];
+/// Additional files of a voter. The CA key is last, because its presence makes the node a voter.
+pub(super) const VOTER_FILES: [&str; 2] = ["admin.token", CA_KEY_FILE];
+/// File with a node's initial gossip key.
 pub(super) const GOSSIP_KEY: &str = "gossip.key";
-/// Further names and addresses that all certificates are for, one a line.
+/// File with extra subject alternative names (SANs) for all certificates, one per line.
 const TLS_SAN: &str = "tls-san";
-/// Whose certificates a voter has besides those of [`SERVICES`]: its nodes', and its operator's.
-const OF_VOTERS: [&str; 3] = ["chainfire", "flaredb", "photon"];
-/// By so much, a certificate may seem to last longer than it should, because another clock has made it.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(10 * 60);
+/// Certificates that a voter has in addition to [`SERVICES`]: for its database members and its operator.
+const VOTER_SERVICES: [&str; 3] = ["chainfire", "flaredb", "photon"];
+/// How far a certificate's remaining validity may exceed the configured lifetime because the issuer's clock
+/// is ahead.
+const CLOCK_SKEW_TOLERANCE: Duration = Duration::from_secs(10 * 60);
 
 impl CredentialStore {
-    /// Certificates for keys of a machine of this name at this address.
+    /// Issues a certificate for each key of the node with this name and address.
     pub(crate) fn certify<'a>(
         &self,
         (name, address): (&str, IpAddr),
@@ -38,23 +41,27 @@ impl CredentialStore {
                 return Err(CredentialError::Service(service.clone()));
             }
             let mut leaf = Leaf {
-                identity: Identity::new(self.text("cluster")?.trim(), service, name)?,
+                identity: Identity::new(self.read_text("cluster")?.trim(), service, name)?,
                 dns_names: vec!["localhost".to_owned()],
                 addresses: vec![address, [127, 0, 0, 1].into()],
                 validity: Validity::lasting(lifetime),
             };
-            self.add_names(&mut leaf, name, address);
-            Ok(file(&format!("{service}-1.crt"), pki::certify(&self.authority()?, &leaf, public_key)?))
+            self.add_missing_sans(&mut leaf, name, address);
+            let cert_pem = pki::certify(&self.authority()?, &leaf, public_key)?;
+            Ok(file(&format!("{service}-1.crt"), cert_pem))
         };
         keys.into_iter().map(certificate).collect()
     }
 
-    /// Renews those of the cloud's own certificates here that are due; returns what they are called. What people have issued is theirs to renew.
+    /// Renews the local service certificates that are due and returns their names. Manually issued
+    /// certificates are not renewed.
     pub(crate) fn renew_own(&self, lifetime: Duration) -> Result<Vec<String>, CredentialError> {
         let mut renewed = Vec::new();
         for (name, old) in self.certificates()? {
-            let due = is_due(old.expires_unix_s, unix_ms() / 1_000, lifetime);
-            if let Some(leaf) = old.again(Validity::lasting(lifetime)).filter(|leaf| due && is_ours(leaf)) {
+            let due = is_renewal_due(old.expires_unix_s, unix_ms() / 1_000, lifetime);
+            if let Some(leaf) =
+                old.renewal_leaf(Validity::lasting(lifetime)).filter(|leaf| due && is_managed(leaf))
+            {
                 let new = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
                 self.write(&format!("{name}.crt"), new.as_bytes())?;
                 renewed.push(name);
@@ -63,101 +70,106 @@ impl CredentialStore {
         Ok(renewed)
     }
 
-    /// Remembers further names and addresses for all certificates that are issued here.
+    /// Stores extra subject alternative names for all certificates that this node issues.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// If the directory cannot be written.
     pub fn add_tls_sans(&self, names: &[String]) -> Result<(), CredentialError> {
-        let known = self.text(TLS_SAN).unwrap_or_default();
-        let all: BTreeSet<_> = known.lines().chain(names.iter().map(String::as_str)).collect();
-        self.write(TLS_SAN, all.into_iter().flat_map(|name| [name, "\n"]).collect::<String>().as_bytes())
+        let existing = self.read_text(TLS_SAN).unwrap_or_default();
+        let sans: BTreeSet<_> = existing.lines().chain(names.iter().map(String::as_str)).collect();
+        let contents: String = sans.into_iter().flat_map(|name| [name, "\n"]).collect();
+        self.write(TLS_SAN, contents.as_bytes())
     }
 
-    /// On a voter, issues those certificates again that lack its name, its address or a further name. Keys and ends stay.
+    /// On a voter, reissues the certificates that lack the node's name, its address or an extra SAN. Keys and
+    /// expiry times are unchanged.
     ///
     /// # Errors
-    /// When the folder cannot be read or written.
+    /// If the directory cannot be read or written.
     pub fn complete_names(&self, node: &str, address: IpAddr) -> Result<(), CredentialError> {
         for (name, old) in self.certificates()?.into_iter().filter(|_| self.authority_key().exists()) {
-            let left = Duration::from_secs(old.expires_unix_s.saturating_sub(unix_ms() / 1_000));
-            if let Some(mut leaf) = old.again(Validity::lasting(left)).filter(is_ours)
-                && self.add_names(&mut leaf, node, address)
+            let remaining = Duration::from_secs(old.expires_unix_s.saturating_sub(unix_ms() / 1_000));
+            if let Some(mut leaf) = old.renewal_leaf(Validity::lasting(remaining)).filter(is_managed)
+                && self.add_missing_sans(&mut leaf, node, address)
             {
-                self.write(
-                    &format!("{name}.crt"),
-                    pki::certify(&self.authority()?, &leaf, &old.public_key)?.as_bytes(),
-                )?;
+                let cert_pem = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
+                self.write(&format!("{name}.crt"), cert_pem.as_bytes())?;
             }
         }
         Ok(())
     }
 
-    /// Returns whether one was missing. A node chooses its own name, so only a single label is certified.
-    fn add_names(&self, leaf: &mut Leaf, node: &str, address: IpAddr) -> bool {
-        let (further, address) = (self.text(TLS_SAN).unwrap_or_default(), address.to_string());
-        let before = leaf.addresses.len() + leaf.dns_names.len();
-        for name in
-            further.lines().chain([address.as_str()]).chain(Some(node).filter(|node| !node.contains('.')))
-        {
+    /// Adds the node's name, its address and the extra SANs to `leaf`. Returns true if any was missing. A
+    /// node chooses its own name, so the name is included only if it is a single label.
+    fn add_missing_sans(&self, leaf: &mut Leaf, node: &str, address: IpAddr) -> bool {
+        let extra_sans = self.read_text(TLS_SAN).unwrap_or_default();
+        let address = address.to_string();
+        let initial_count = leaf.addresses.len() + leaf.dns_names.len();
+        let node_label = Some(node).filter(|node| !node.contains('.'));
+        for name in extra_sans.lines().chain([address.as_str()]).chain(node_label) {
             match name.parse() {
                 Ok(address) if !leaf.addresses.contains(&address) => leaf.addresses.push(address),
-                Err(_) if is_host_name(name) && !leaf.dns_names.iter().any(|known| known == name) => {
+                Err(_) if is_host_name(name) && !leaf.dns_names.iter().any(|existing| existing == name) => {
                     leaf.dns_names.push(name.to_owned())
                 }
                 _ => {}
             }
         }
-        leaf.addresses.len() + leaf.dns_names.len() > before
+        leaf.addresses.len() + leaf.dns_names.len() > initial_count
     }
 
-    /// What every new machine gets.
-    pub(crate) fn shared(&self) -> Result<Vec<File>, CredentialError> {
-        let mut files = self.files(&SHARED)?;
+    /// Returns the files that every new node receives.
+    pub(crate) fn shared_files(&self) -> Result<Vec<File>, CredentialError> {
+        let mut files = self.files(&SHARED_FILES)?;
         files.push(file(GOSSIP_KEY, self.gossip_keys()?));
-        files.extend(self.text(TLS_SAN).ok().map(|names| file(TLS_SAN, names)));
+        files.extend(self.read_text(TLS_SAN).ok().map(|names| file(TLS_SAN, names)));
         Ok(files)
     }
 
-    /// What only voters get.
-    pub(crate) fn for_voters(&self) -> Result<Vec<File>, CredentialError> {
-        self.files(&VOTERS)
+    /// Returns the files that only voters receive.
+    pub(crate) fn voter_files(&self) -> Result<Vec<File>, CredentialError> {
+        self.files(&VOTER_FILES)
     }
 
     fn files(&self, names: &[&str]) -> Result<Vec<File>, CredentialError> {
-        names.iter().map(|name| Ok(file(name, self.text(name)?))).collect()
+        names.iter().map(|name| Ok(file(name, self.read_text(name)?))).collect()
     }
 
     fn authority(&self) -> Result<Issued, CredentialError> {
-        Ok(Issued { cert_pem: self.authority_pem()?, key_pem: self.text(AUTHORITY_KEY)? })
+        Ok(Issued { cert_pem: self.authority_pem()?, key_pem: self.read_text(CA_KEY_FILE)? })
     }
 
-    /// The keys that this machine's node of ChainFire has now, or else those that it begins with.
+    /// Returns the current gossip keys of the local ChainFire member, falling back to the initial key.
     fn gossip_keys(&self) -> Result<String, CredentialError> {
-        let kept = fs::read_dir(self.0.join("gossip")).into_iter().flatten().flatten();
-        match kept.map(|entry| entry.path()).find(|file| file.extension().is_some_and(|end| end == "keys")) {
+        let entries = fs::read_dir(self.0.join("gossip")).into_iter().flatten().flatten();
+        match entries
+            .map(|entry| entry.path())
+            .find(|file| file.extension().is_some_and(|extension| extension == "keys"))
+        {
             Some(file) => read(&file),
-            None => self.text(GOSSIP_KEY),
+            None => self.read_text(GOSSIP_KEY),
         }
     }
 }
 
-fn is_ours(leaf: &Leaf) -> bool {
-    SERVICES.iter().chain(&OF_VOTERS).any(|it| *it == leaf.identity.service)
+fn is_managed(leaf: &Leaf) -> bool {
+    SERVICES.iter().chain(&VOTER_SERVICES).any(|service| *service == leaf.identity.service)
 }
 
-/// Whether a text can be a DNS name in a certificate.
+/// Returns true if `text` is valid as a DNS name in a certificate.
 pub fn is_host_name(text: &str) -> bool {
     let is_label = |label: &str| {
-        let is_plain = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-        is_plain && (1..=63).contains(&label.len()) && label.trim_matches('-') == label
+        let has_valid_chars = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        has_valid_chars && (1..=63).contains(&label.len()) && label.trim_matches('-') == label
     };
     let is_numeric =
         text.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     text.len() <= 253 && !is_numeric && text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label)
 }
 
-/// Whether a certificate is renewed now: two thirds of its time are over, or it was made for longer than certificates count here.
-pub(crate) fn is_due(expires_unix_s: u64, now_s: u64, lifetime: Duration) -> bool {
-    let left = Duration::from_secs(expires_unix_s.saturating_sub(now_s));
-    left <= lifetime / 3 || left > lifetime + CLOCKS_DIFFER
+/// Returns true if less than a third of `lifetime` remains, or if the certificate is valid for longer than
+/// `lifetime` allows.
+pub(crate) fn is_renewal_due(expires_unix_s: u64, now_s: u64, lifetime: Duration) -> bool {
+    let remaining = Duration::from_secs(expires_unix_s.saturating_sub(now_s));
+    remaining <= lifetime / 3 || remaining > lifetime + CLOCK_SKEW_TOLERANCE
 }
