@@ -1,4 +1,4 @@
-//! The address and the names by which a node is reached. A cloud of one node can gain or change its address.
+//! Configures a node's address and names. A single-node cloud can add or change its address later.
 
 use std::{
     fs,
@@ -10,19 +10,19 @@ use photon_runtime::output::remark;
 
 use crate::{
     Options, backends, deployment,
-    files::{PLAIN, read, write},
-    machine::{Machine, Part, called, checked, is_alone},
+    files::{PUBLIC_MODE, read, write},
+    machine::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
     paths::Paths,
     plan::{self, plan},
     preflight, readiness, recovery,
 };
 
-/// What the node of a cloud without an address is called. Its instances and ports have this name in their records.
+/// Node name in a cloud without an address. Its instance and port records refer to this name.
 const SOLE_NODE: &str = "node-1";
-/// Holds the new address until a change is complete.
-const PENDING: &str = "new-address";
+/// File that holds the new address until an address change is complete.
+const PENDING_ADDRESS_FILE: &str = "new-address";
 
-pub(crate) fn tls_san(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_tls_san(text: &str) -> Result<String, &'static str> {
     let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
     let is_valid = name.parse::<IpAddr>().is_ok() || photon_join::is_host_name(&name);
     is_valid
@@ -30,25 +30,28 @@ pub(crate) fn tls_san(text: &str) -> Result<String, &'static str> {
         .ok_or("expected an IP address, or a host name in ASCII without a port, such as cloud.example.org")
 }
 
-/// Checks what `photon up` is told about this node, and only then writes it down.
-pub(crate) fn choose(place: &Paths, options: &Options) -> Result<()> {
-    let (kept, name) = (Machine::read(place)?, options.name.as_deref());
-    let pending = read(&place.data.join(PENDING))?.and_then(|address| address.parse().ok());
-    let address =
-        options.address.or(pending).map(checked).transpose()?.or_else(|| Some(kept.as_ref()?.address));
+/// Validates the `--address`, `--name` and `--tls-san` options, then persists them.
+pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
+    let stored = LocalNode::read(paths)?;
+    let name = options.name.as_deref();
+    let pending = read(&paths.data.join(PENDING_ADDRESS_FILE))?.and_then(|address| address.parse().ok());
+    let requested_address = options.address.or(pending).map(validate_address).transpose()?;
+    let address = requested_address.or_else(|| Some(stored.as_ref()?.address));
     ensure!(name.is_none() || address.is_some(), "--name is for a node that others reach; add --address");
-    let is_worker = kept.as_ref().is_some_and(|kept| kept.part == Part::Worker);
+    let is_worker = stored.as_ref().is_some_and(|stored| stored.part == NodeRole::Worker);
     ensure!(
         options.tls_san.is_empty() || !is_worker,
         "this node gets its certificates from the voters; give --tls-san there"
     );
-    if kept.is_none() && !is_alone(place) {
-        let node =
-            address.map(|address| called(name).map(|name| Machine::first(name, address))).transpose()?;
-        preflight::check(place, node.as_ref(), options)?;
-        node.iter().try_for_each(|node| node.write(place))?;
+    if stored.is_none() && !is_initialized(paths) {
+        let node = address
+            .map(|address| resolve_node_name(name).map(|name| LocalNode::first(name, address)))
+            .transpose()?;
+        preflight::check(paths, node.as_ref(), options)?;
+        node.iter().try_for_each(|node| node.write(paths))?;
     } else if let Some(address) = address {
-        let old = kept.unwrap_or_else(|| Machine::first(SOLE_NODE.to_owned(), Ipv4Addr::LOCALHOST.into()));
+        let old =
+            stored.unwrap_or_else(|| LocalNode::first(SOLE_NODE.to_owned(), Ipv4Addr::LOCALHOST.into()));
         ensure!(
             name.is_none_or(|name| name == old.name),
             "this node is {} in its cloud, and stays so; leave out --name",
@@ -56,44 +59,46 @@ pub(crate) fn choose(place: &Paths, options: &Options) -> Result<()> {
         );
         preflight::bind(&[SocketAddr::new(address, 0)])?;
         if address != old.address || pending.is_some() {
-            change(place, &Machine { address, ..old })?;
+            change_address(paths, &LocalNode { address, ..old })?;
         }
     }
     if !options.tls_san.is_empty() {
-        fs::create_dir_all(place.pki())?;
-        place.papers().add_tls_sans(&options.tls_san)?;
+        fs::create_dir_all(paths.pki())?;
+        paths.credential_store().add_tls_sans(&options.tls_san)?;
     }
     Ok(())
 }
 
-/// Certificates, the roster and the configuration follow at this start, and each service corrects its own records.
-fn change(place: &Paths, node: &Machine) -> Result<()> {
+/// Changes the address of a single-node cloud. The rest of startup updates the certificates, roster and
+/// configuration, and each service updates its own records.
+fn change_address(paths: &Paths, node: &LocalNode) -> Result<()> {
     ensure!(
-        place.papers().roster()?.machines.len() <= 1,
+        paths.credential_store().roster()?.machines.len() <= 1,
         "other nodes know {0} at its old address; type `photon node remove {0}` at a voter, and join it again with the new one",
         node.name
     );
     ensure!(
-        plan::kept(&place.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
+        plan::read_node_count(&paths.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
         "a cloud of --nodes is for this node alone; back it up, and type: photon restore --rebuild --address {}",
         node.address
     );
-    let (_lock, old) = (deployment::lock(&place.data)?, plan(place, None)?);
+    let _lock = deployment::lock(&paths.data)?;
+    let old_layout = plan(paths, None)?;
     ensure!(
-        !old.databases.iter().any(|store| readiness::is_listening(store.admin_port)),
+        !old_layout.databases.iter().any(|store| readiness::is_listening(store.admin_port)),
         "stop the cloud before you change its address: photon down"
     );
-    let new = node.layout(old);
-    preflight::bind(
-        &new.listens().into_iter().filter(|socket| socket.ip() == node.address).collect::<Vec<_>>(),
-    )?;
-    let pending = place.data.join(PENDING);
-    write(&pending, &node.address.to_string(), PLAIN)?;
-    recovery::force_new_clusters(&new)?;
-    backends::accept_new_address(&new)?;
-    node.write(place)?;
+    let new_layout = node.layout(old_layout);
+    let sockets: Vec<_> =
+        new_layout.listen_addresses().into_iter().filter(|socket| socket.ip() == node.address).collect();
+    preflight::bind(&sockets)?;
+    let pending = paths.data.join(PENDING_ADDRESS_FILE);
+    write(&pending, &node.address.to_string(), PUBLIC_MODE)?;
+    recovery::force_new_clusters(&new_layout)?;
+    backends::accept_new_address(&new_layout)?;
+    node.write(paths)?;
     fs::remove_file(pending)?;
-    fs::File::open(&place.data)?.sync_all()?;
+    fs::File::open(&paths.data)?.sync_all()?;
     remark(&format!("this node is now {} at {}", node.name, node.address));
     Ok(())
 }

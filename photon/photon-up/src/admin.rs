@@ -1,4 +1,4 @@
-//! Runs the operator's commands against the cloud of a folder, whatever context the user has chosen.
+//! Runs admin commands against the cloud in a data directory, regardless of the user's current context.
 
 mod chainfire;
 
@@ -16,7 +16,7 @@ use photon_runtime::output::remark;
 
 use crate::{
     binaries::{Binaries, Servers},
-    files::private_folder,
+    files::create_private_dir,
     layout::{Database, Layout},
     paths::Paths,
     plan::plan,
@@ -27,83 +27,83 @@ use crate::{
 /// How long FlareDB may take to open its data.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A private folder for one backup or restore, inside the cloud's own. It is removed when this is dropped.
+/// A private temporary directory for one backup or restore, inside the data directory. Removed on drop.
 #[derive(Debug)]
 pub struct Workspace {
-    pub(crate) place: Paths,
+    pub(crate) paths: Paths,
     pub(crate) servers: Servers,
     binaries: Binaries,
     _lock: fs::File,
 }
 
-/// The operator of a cloud.
+/// Runs commands against a cloud with operator credentials.
 #[derive(Debug)]
 pub struct Admin {
-    /// The cloud.
+    /// The cloud's layout.
     pub layout: Layout,
     binaries: Binaries,
     context: PathBuf,
-    /// Database nodes that run only for this operator.
+    /// Database processes started by this handle. They stop when it is dropped.
     databases: Vec<Process>,
 }
 
 impl Workspace {
-    const FOLDER: &str = "backup.tmp";
+    const DIR_NAME: &str = "backup.tmp";
 
-    /// Waits until no other backup or restore runs in the cloud's folder.
+    /// Creates the workspace, first waiting for any other backup or restore in the data directory to finish.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// If the data directory cannot be written.
     pub fn open(data: Option<&Path>, servers: Servers) -> Result<Self> {
-        let place = Paths::find(data)?;
-        let lock = fs::create_dir_all(&place.data).and_then(|()| fs::File::open(&place.data));
-        let lock = lock.with_context(|| format!("{} cannot be opened", place.data.display()))?;
+        let paths = Paths::find(data)?;
+        let lock = fs::create_dir_all(&paths.data).and_then(|()| fs::File::open(&paths.data));
+        let lock = lock.with_context(|| format!("{} cannot be opened", paths.data.display()))?;
         if lock.try_lock().is_err() {
             remark("waiting for another backup or restore to end");
             lock.lock()?;
         }
-        let folder = place.data.join(Self::FOLDER);
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?;
+        let dir = paths.data.join(Self::DIR_NAME);
+        if dir.exists() {
+            fs::remove_dir_all(&dir)?;
         }
-        private_folder(&folder)?;
+        create_private_dir(&dir)?;
         Ok(Self {
-            binaries: Binaries::link(&folder, &env::current_exe()?, servers)?,
-            place,
+            binaries: Binaries::link(&dir, &env::current_exe()?, servers)?,
+            paths,
             servers,
             _lock: lock,
         })
     }
 
-    /// The cloud's data folder.
+    /// Returns the cloud's data directory.
     pub fn data(&self) -> &Path {
-        &self.place.data
+        &self.paths.data
     }
 
-    /// A place for a temporary file or folder.
+    /// Returns the path for a temporary file or directory.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.place.data.join(Self::FOLDER).join(name)
+        self.paths.data.join(Self::DIR_NAME).join(name)
     }
 
-    /// Whether the folder belongs to a node of some cloud.
+    /// Returns true if the data directory already belongs to a cloud.
     pub fn has_cloud(&self) -> bool {
-        self.place.pki().join("ca.crt").exists()
+        self.paths.pki().join("ca.crt").exists()
     }
 
-    /// The operator of the cloud in the folder.
+    /// Returns an admin handle for the cloud in the data directory.
     ///
     /// # Errors
-    /// When this is no voter.
+    /// If this node is not a voter.
     pub fn admin(&self) -> Result<Admin> {
         ensure!(
-            self.place.papers().authority_key().exists(),
+            self.paths.credential_store().authority_key().exists(),
             "{} holds no voter of a cloud; run this on a voter, as the user of `photon up` and with the same --data",
             self.data().display()
         );
-        self.admin_of(plan(&self.place, None)?, "context.toml")
+        self.admin_for_layout(plan(&self.paths, None)?, "context.toml")
     }
 
-    fn admin_of(&self, layout: Layout, context: &str) -> Result<Admin> {
+    fn admin_for_layout(&self, layout: Layout, context: &str) -> Result<Admin> {
         let admin = Admin {
             layout,
             binaries: self.binaries.clone(),
@@ -114,10 +114,10 @@ impl Workspace {
         Ok(admin)
     }
 
-    /// Starts an empty FlareDB on loopback, which no service knows.
+    /// Starts an empty temporary FlareDB on loopback. No service connects to it.
     ///
     /// # Errors
-    /// When it does not start.
+    /// If FlareDB does not start.
     pub fn scratch(&self) -> Result<Admin> {
         let listeners =
             [TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?];
@@ -131,7 +131,7 @@ impl Workspace {
             self.binaries.run("photon", &command)?;
         }
         layout.write_configs()?;
-        let admin = self.admin_of(layout, "scratch.toml")?;
+        let admin = self.admin_for_layout(layout, "scratch.toml")?;
         drop(listeners);
         admin.with_database(&["--set", "storage.memory_bytes=67108864"])
     }
@@ -146,27 +146,21 @@ impl Drop for Workspace {
 }
 
 impl Admin {
-    /// Runs `photon`, `flaredb` or `chainfire`, and returns what it has printed.
+    /// Runs `photon`, `flaredb` or `chainfire` and returns its stdout.
     ///
     /// # Errors
-    /// What it has said, if it fails.
+    /// If the program fails. The error contains its stderr.
     pub fn run<A: AsRef<std::ffi::OsStr>>(&self, program: &str, arguments: &[A]) -> Result<String> {
         let mut command = Command::new(self.binaries.path(program));
         self.binaries.output(program, command.args(arguments).env_clear().env("PHOTON_CONFIG", &self.context))
     }
 
-    /// Runs `snapshot save` or `snapshot restore` of a store.
-    ///
-    /// # Errors
-    /// As [`Admin::run`].
-    pub fn snapshot(&self, store: &str, verb: &str, file: &Path) -> Result<()> {
-        self.run(store, &["--timeout-s", "60", "snapshot", verb, &file.to_string_lossy()]).map(drop)
+    /// Runs `snapshot save` or `snapshot restore` for `store`, which is `flaredb` or `chainfire`.
+    pub fn snapshot(&self, store: &str, action: &str, file: &Path) -> Result<()> {
+        self.run(store, &["--timeout-s", "60", "snapshot", action, &file.to_string_lossy()]).map(drop)
     }
 
-    /// Replaces everything in FlareDB by a snapshot.
-    ///
-    /// # Errors
-    /// As [`Admin::run`]. The database may be empty then.
+    /// Replaces the contents of FlareDB with a snapshot. A failure may leave the database empty.
     pub fn replace_records(&self, snapshot: &Path) -> Result<()> {
         self.delete_records()?;
         self.snapshot("flaredb", "restore", snapshot)
@@ -174,20 +168,20 @@ impl Admin {
 
     /// Deletes everything in FlareDB, so that it accepts a snapshot.
     pub fn delete_records(&self) -> Result<()> {
-        let listed = self.run("flaredb", &["--output", "json", "namespace", "list"])?;
-        for namespace in serde_json::from_str::<Vec<serde_json::Value>>(&listed)? {
+        let listing = self.run("flaredb", &["--output", "json", "namespace", "list"])?;
+        for namespace in serde_json::from_str::<Vec<serde_json::Value>>(&listing)? {
             let name = namespace["name"].as_str().context("a namespace has no name")?;
             self.run("flaredb", &["--timeout-s", "60", "namespace", "delete", "--yes", "--", name])?;
         }
         Ok(())
     }
 
-    /// Whether this node's FlareDB runs, ready or not.
+    /// Returns true if this node's FlareDB is running, even if it is not ready.
     pub fn is_running(&self) -> bool {
         self.layout.databases.iter().any(|node| readiness::is_listening(node.admin_port))
     }
 
-    /// Starts this node's FlareDB alone, until the operator is dropped.
+    /// Starts only this node's FlareDB, which runs until this handle is dropped.
     pub(crate) fn with_database(mut self, options: &[&str]) -> Result<Self> {
         let mut processes = self.layout.processes().into_iter();
         let mut node =
@@ -196,13 +190,13 @@ impl Admin {
         let mut process =
             Process::start(&self.binaries.path("flaredb").to_string_lossy(), &node.arguments, &node.log)?;
         let started = Instant::now();
-        // A new cluster takes snapshots of the newest format only once it has switched to that.
-        let label = self.layout.data_folders(&node.name).0.join("identity.json");
-        while !fs::read_to_string(&label).is_ok_and(|label| label.contains("format"))
+        // A new cluster accepts snapshots in the newest format only after it has upgraded to that format.
+        let identity_file = self.layout.data_dirs(&node.name).0.join("identity.json");
+        while !fs::read_to_string(&identity_file).is_ok_and(|identity| identity.contains("format"))
             || self.run("flaredb", &["namespace", "list"]).is_err()
         {
             let is_starting = process.ended()?.is_none() && started.elapsed() < START_TIMEOUT;
-            ensure!(is_starting, "FlareDB did not start. Last log lines:\n{}", process.last_words());
+            ensure!(is_starting, "FlareDB did not start. Last log lines:\n{}", process.log_tail());
             sleep(Duration::from_millis(100));
         }
         self.databases.push(process);

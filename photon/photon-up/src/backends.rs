@@ -19,7 +19,7 @@ use photon_runtime::output::remark;
 use toml_edit::{Array, DocumentMut, Item, value};
 
 use crate::{
-    files::{PLAIN, read, write},
+    files::{PUBLIC_MODE, read, write},
     layout::Layout,
     paths::Paths,
 };
@@ -41,20 +41,20 @@ pub enum Cluster {
 pub struct Backends(Paths);
 
 impl Backends {
-    /// Those of a layout.
+    /// Returns the backend settings of the node that `layout` describes.
     pub fn of(layout: &Layout) -> Self {
         Self(Paths { data: layout.folder.clone(), configs: layout.config_folder.clone() })
     }
 
-    pub(crate) fn at(place: &Paths) -> Self {
-        Self(place.clone())
+    pub(crate) fn from_paths(paths: &Paths) -> Self {
+        Self(paths.clone())
     }
 
     /// Finds the node that has this file, such as the CA certificate, in its credential directory.
     pub fn beside(credential: &Path) -> Option<Self> {
         let data = credential.parent()?.parent()?;
-        let places = [Paths::find(Some(data)).ok(), Paths::find(None).ok()];
-        places.into_iter().flatten().find(|place| place.data == data && place.configs.is_dir()).map(Self)
+        let candidates = [Paths::find(Some(data)).ok(), Paths::find(None).ok()];
+        candidates.into_iter().flatten().find(|paths| paths.data == data && paths.configs.is_dir()).map(Self)
     }
 
     /// A service's current settings, if it has a configuration file.
@@ -92,7 +92,7 @@ impl Backends {
     pub fn choose(&self, cluster: Cluster) -> Result<()> {
         if self.is_new() {
             fs::create_dir_all(self.0.pki())?;
-            SERVICES.iter().try_for_each(|service| self.remember(service.name, cluster))?;
+            SERVICES.iter().try_for_each(|service| self.record_backend(service.name, cluster))?;
         }
         Ok(())
     }
@@ -101,16 +101,16 @@ impl Backends {
     pub fn set(&self, service: &str, cluster: Cluster) -> Result<()> {
         let lock = File::open(&self.0.configs)?;
         lock.lock()?;
-        self.remember(service, cluster)?;
-        // The merge base changes too, or the next start would take this for the operator's edit.
+        self.record_backend(service, cluster)?;
+        // Update the merge base too, or the next start would treat this change as an operator's edit.
         for dir in [&self.0.data.join("written"), &self.0.configs] {
             let file = config_file(dir, service);
             let Some(text) = read(&file)? else { continue };
             let text =
                 with_backend(&text, cluster).with_context(|| format!("cannot edit {}", file.display()))?;
-            let before = fs::metadata(&file)?;
-            write(&file, &text, before.mode())?;
-            chown(&file, Some(before.uid()), Some(before.gid()))?;
+            let old_metadata = fs::metadata(&file)?;
+            write(&file, &text, old_metadata.mode())?;
+            chown(&file, Some(old_metadata.uid()), Some(old_metadata.gid()))?;
         }
         Ok(())
     }
@@ -121,12 +121,12 @@ impl Backends {
         Ok(text.lines().map(str::to_owned).collect())
     }
 
-    /// The file by which `photon-join` reports completed migrations.
+    /// Returns the file in which `photon-join` reports completed migrations.
     pub(crate) fn request_file(&self) -> PathBuf {
         self.0.pki().join(MIGRATED_SERVICES_FILE)
     }
 
-    /// Removes and returns the request. `photon-join` repeats it for as long as it applies.
+    /// Reads and deletes the request file. `photon-join` rewrites it for as long as the request applies.
     pub(crate) fn take_request(&self) -> Result<String> {
         let Some(request) = read(&self.request_file())? else { return Ok(String::new()) };
         fs::remove_file(self.request_file())?;
@@ -155,7 +155,8 @@ impl Backends {
         Ok(())
     }
 
-    /// A first start that failed before it wrote any configuration does not count.
+    /// Returns true if the cloud has not been set up yet, including after a first start that failed before
+    /// writing any configuration.
     fn is_new(&self) -> bool {
         let has_config = SERVICES.iter().any(|service| config_file(&self.0.configs, service.name).exists());
         let has_keys = self.0.pki().join("ca.crt").exists();
@@ -167,7 +168,7 @@ impl Backends {
         self.0.pki().join(CHAINFIRE_SERVICES_FILE)
     }
 
-    fn remember(&self, service: &str, cluster: Cluster) -> Result<()> {
+    fn record_backend(&self, service: &str, cluster: Cluster) -> Result<()> {
         let mut services = self.chainfire_services()?;
         let is_listed = services.iter().any(|name| name == service);
         match cluster {
@@ -175,25 +176,25 @@ impl Backends {
             Cluster::Flaredb if is_listed => services.retain(|name| name != service),
             _ => return Ok(()),
         }
-        write(&self.list_file(), &services.join("\n"), PLAIN)
+        write(&self.list_file(), &services.join("\n"), PUBLIC_MODE)
     }
 }
 
-/// Tells the services that the cloud's databases have a new address. One without resources would otherwise
-/// wait for the old address, to check that it left no records there.
+/// Marks the databases' address change as expected. Otherwise a service without resources would wait for the
+/// old address, to check that it left no records there.
 pub(crate) fn accept_new_address(layout: &Layout) -> Result<()> {
     for service in SERVICES {
         let metadata = |dir: &Path| Some(StoreSettings::read(dir, service.name).ok()??.metadata);
         let is_generated = metadata(&layout.config_folder) == metadata(&layout.folder.join("written"));
-        let (data_dir, _) = layout.data_folders(service.name);
+        let (data_dir, _) = layout.data_dirs(service.name);
         if is_generated && data_dir.exists() {
-            write(&data_dir.join(ACCEPT_EMPTY_FILE), "", PLAIN)?;
+            write(&data_dir.join(ACCEPT_EMPTY_FILE), "", PUBLIC_MODE)?;
         }
     }
     Ok(())
 }
 
-/// Returns a configuration file with another backend, and with its other settings and comments.
+/// Returns the configuration `text` with its backend changed, preserving other settings and comments.
 fn with_backend(text: &str, cluster: Cluster) -> Result<String> {
     let settings = StoreSettings::parse(text)?;
     ensure!(!settings.chainfire_urls().is_empty(), "it has no registry.endpoints");

@@ -1,4 +1,4 @@
-//! The programs of the cloud, each by its name in one folder, whatever file they are in.
+//! The cloud's `bin` directory, which has a symlink for each program.
 
 use std::{
     env,
@@ -25,27 +25,25 @@ pub(crate) const NAMES: [&str; 10] = [
     "prismnet",
 ];
 
-/// Where the servers are that a `photon` starts.
+/// Where `photon` finds the server programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Servers {
-    /// In its own file, which is each of them under that one's name.
+    /// Built into `photon`, a multi-call binary that selects the server by its invocation name.
     Within,
-    /// Beside it, each in a file of its own.
+    /// Separate executables in the same directory as `photon`.
     Beside,
 }
 
-/// A folder with a link for each program.
+/// A directory with a symlink for each program.
 #[derive(Clone, Debug)]
 pub(crate) struct Binaries(PathBuf);
 
 impl Binaries {
-    /// Links to them from the folder `bin` of a cloud. `photon` is the file that they are in, or beside.
-    ///
-    /// # Errors
-    /// When one is not there, or the folder cannot be written.
-    pub(crate) fn link(cloud: &Path, photon: &Path, servers: Servers) -> Result<Self> {
-        let folder = cloud.join("bin");
-        fs::create_dir_all(&folder).with_context(|| format!("{} cannot be made", folder.display()))?;
+    /// Creates the symlinks in `data_dir/bin`. They point to the executable `photon` or to its siblings,
+    /// depending on `servers`.
+    pub(crate) fn link(data_dir: &Path, photon: &Path, servers: Servers) -> Result<Self> {
+        let dir = data_dir.join("bin");
+        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
         for name in NAMES {
             let file = match servers {
                 Servers::Within => photon.to_owned(),
@@ -56,56 +54,55 @@ impl Binaries {
                 "{} does not exist, and this `photon` was built without the servers",
                 file.display()
             );
-            replace(&folder.join(name), &file)?;
+            replace_symlink(&dir.join(name), &file)?;
         }
-        Ok(Self(folder))
+        Ok(Self(dir))
     }
 
-    /// Where a program is started.
+    /// Returns the path of a program's symlink.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    /// Runs a program to its end, and returns what it has printed.
-    ///
-    /// # Errors
-    /// When it does not end well, with what it has said.
+    /// Runs a program to completion and returns its stdout. If it fails, the error contains its stderr.
     pub(crate) fn run<A: AsRef<OsStr>>(&self, name: &str, arguments: &[A]) -> Result<String> {
         self.output(name, Command::new(self.path(name)).args(arguments))
     }
 
-    /// The same for a command that is ready to run.
+    /// Like [`Self::run`], for a prepared `Command`.
     pub(crate) fn output(&self, name: &str, command: &mut Command) -> Result<String> {
-        let ran = command.output();
-        let ran = ran.with_context(|| format!("{} cannot be started", self.path(name).display()))?;
-        if !ran.status.success() {
-            bail!("{}", String::from_utf8_lossy(&ran.stderr).trim().trim_start_matches("error: "));
+        let output = command.output();
+        let output = output.with_context(|| format!("{} cannot be started", self.path(name).display()))?;
+        if !output.status.success() {
+            bail!("{}", String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: "));
         }
-        Ok(String::from_utf8_lossy(&ran.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// What people type to start `photon`: its name, if their shell finds the same file by it.
-    pub(crate) fn photon(&self) -> PathBuf {
-        let own = self.path("photon");
+    /// Returns the command to show in hints: `photon` if `PATH` resolves it to this binary, otherwise the
+    /// full path.
+    pub(crate) fn cli_command(&self) -> PathBuf {
+        let link = self.path("photon");
         let path = env::var_os("PATH").unwrap_or_default();
-        let found = env::split_paths(&path).map(|folder| folder.join("photon")).find(|file| file.is_file());
-        let is_own = found.is_some_and(|found| fs::canonicalize(found).ok() == fs::canonicalize(&own).ok());
-        if is_own { "photon".into() } else { own }
+        let on_path = env::split_paths(&path).map(|dir| dir.join("photon")).find(|file| file.is_file());
+        let is_same_file =
+            on_path.is_some_and(|on_path| fs::canonicalize(on_path).ok() == fs::canonicalize(&link).ok());
+        if is_same_file { "photon".into() } else { link }
     }
 }
 
-/// Makes a link, in place of what has had its name. At any time there is one or the other.
-fn replace(link: &Path, file: &Path) -> Result<()> {
-    if fs::read_link(link).is_ok_and(|there| there == file) {
+/// Atomically creates or replaces a symlink.
+fn replace_symlink(link: &Path, file: &Path) -> Result<()> {
+    if fs::read_link(link).is_ok_and(|target| target == file) {
         return Ok(());
     }
-    let new = link.with_extension("new");
-    let forgotten = match fs::remove_file(&new) {
+    let temp_link = link.with_extension("new");
+    let cleanup = match fs::remove_file(&temp_link) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     };
-    let linked = forgotten.and_then(|()| symlink(file, &new)).and_then(|()| fs::rename(&new, link));
-    linked.with_context(|| format!("{} cannot be made", link.display()))
+    let result = cleanup.and_then(|()| symlink(file, &temp_link)).and_then(|()| fs::rename(&temp_link, link));
+    result.with_context(|| format!("{} cannot be made", link.display()))
 }
 
 #[cfg(test)]
@@ -113,15 +110,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_file_is_every_program_and_others_are_found_beside_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let photon = folder.path().join("photon");
+    fn links_point_to_multi_call_binary_or_siblings() {
+        let dir = tempfile::tempdir().unwrap();
+        let photon = dir.path().join("photon");
         fs::write(&photon, "").unwrap();
-        let link = |servers| Binaries::link(folder.path(), &photon, servers);
+        let link = |servers| Binaries::link(dir.path(), &photon, servers);
         let target = |binaries: &Binaries| fs::read_link(binaries.path("flaredb")).unwrap();
         assert_eq!(target(&link(Servers::Within).unwrap()), photon);
         assert!(link(Servers::Beside).unwrap_err().to_string().contains("without the servers"));
-        NAMES.iter().for_each(|name| fs::write(folder.path().join(name), "").unwrap());
-        assert_eq!(target(&link(Servers::Beside).unwrap()), folder.path().join("flaredb"));
+        NAMES.iter().for_each(|name| fs::write(dir.path().join(name), "").unwrap());
+        assert_eq!(target(&link(Servers::Beside).unwrap()), dir.path().join("flaredb"));
     }
 }

@@ -1,4 +1,5 @@
-//! Prepares a deployment before its processes start: folders, program links, credentials, configuration and the CLI context.
+//! Prepares a deployment before its processes start: directories, program links, credentials, configuration
+//! and the CLI context.
 
 use std::{
     fs::{self, File},
@@ -12,46 +13,45 @@ use photon_runtime::output::remark;
 
 use crate::{
     binaries::{Binaries, Servers},
-    files::{Configs, PLAIN, SECRET, private_folder},
-    layout::{AGENT, Layout},
+    files::{ConfigWriter, PUBLIC_MODE, SECRET_MODE, create_private_dir},
+    layout::{AGENT_ID, Layout},
     membership,
     paths::Paths,
     plan::plan,
 };
 
-/// The context in which `photon` works with the cloud of this machine.
+/// Name of the CLI context for the local cloud.
 const CONTEXT: &str = "local";
 
-/// A cloud whose files are there. No other command prepares or runs it at the same time.
+/// A node whose files have been prepared. Holds a lock, so that no other command prepares or runs it
+/// concurrently.
 #[derive(Debug)]
 pub(crate) struct Deployment {
     pub(crate) layout: Layout,
     pub(crate) binaries: Binaries,
-    place: Paths,
-    configs: Configs,
+    paths: Paths,
+    configs: ConfigWriter,
     _lock: File,
 }
 
 impl Deployment {
-    /// Makes what is missing. `photon` is the file that the servers are in, or beside.
-    ///
-    /// # Errors
-    /// When the folders cannot be written, or hold something else.
+    /// Creates any missing files and directories. `photon` is the path of the main executable.
     pub(crate) fn prepare(
-        place: &Paths,
+        paths: &Paths,
         nodes: Option<u16>,
         photon: &Path,
         servers: Servers,
     ) -> Result<Self> {
-        let cannot = || format!("{} cannot be made; --data chooses another folder", place.data.display());
-        fs::create_dir_all(&place.data).with_context(cannot)?;
-        let lock = lock(&place.data)?;
-        let binaries = Binaries::link(&place.data, photon, servers)?;
-        let configs = Configs::of(&place.data, &place.configs);
-        let layout = laid_out(place, nodes, &binaries)?;
-        let site = Self { layout, binaries, place: place.clone(), configs, _lock: lock };
-        site.furnish()?;
-        Ok(site)
+        let error_context =
+            || format!("{} cannot be made; --data chooses another folder", paths.data.display());
+        fs::create_dir_all(&paths.data).with_context(error_context)?;
+        let lock = lock(&paths.data)?;
+        let binaries = Binaries::link(&paths.data, photon, servers)?;
+        let configs = ConfigWriter::new(&paths.data, &paths.configs);
+        let layout = register_and_plan(paths, nodes, &binaries)?;
+        let deployment = Self { layout, binaries, paths: paths.clone(), configs, _lock: lock };
+        deployment.generate_files()?;
+        Ok(deployment)
     }
 
     /// Whether this node was completely set up by an earlier start.
@@ -59,34 +59,29 @@ impl Deployment {
         self.layout.config("plasmavmc").exists()
     }
 
-    /// Whether the cloud wants this machine to be a voter, and its processes are still those of a worker.
+    /// Returns true if this node has been promoted to voter but still has a worker's layout.
     pub(crate) fn is_promoted(&self) -> bool {
-        self.layout.agent.is_some() && self.place.papers().authority_key().exists()
+        self.layout.agent.is_some() && self.paths.credential_store().authority_key().exists()
     }
 
-    /// Makes the files anew, for the part that this machine has now.
-    ///
-    /// # Errors
-    /// As [`Deployment::prepare`]; the layout is the old one then.
-    pub(crate) fn renew(&mut self) -> Result<()> {
-        let new = laid_out(&self.place, None, &self.binaries)?;
+    /// Recomputes the layout and regenerates the files for the node's current role. Keeps the old layout on
+    /// failure.
+    pub(crate) fn regenerate(&mut self) -> Result<()> {
+        let new = register_and_plan(&self.paths, None, &self.binaries)?;
         let old = mem::replace(&mut self.layout, new);
-        self.furnish().inspect_err(|_error| self.layout = old)
+        self.generate_files().inspect_err(|_error| self.layout = old)
     }
 
-    fn furnish(&self) -> Result<()> {
+    fn generate_files(&self) -> Result<()> {
         for arguments in self.layout.credential_commands() {
             self.binaries.run("photon", &arguments)?;
         }
         if let Some(name) = &self.layout.machine {
-            self.place.papers().name_own_keys(name, self.layout.address)?;
+            self.paths.credential_store().add_own_keys_to_roster(name, self.layout.address)?;
         }
+        let node_name = self.layout.machine.as_deref().unwrap_or_default();
         // A full disk must not keep the node from starting.
-        if let Err(error) = self
-            .place
-            .papers()
-            .complete_names(self.layout.machine.as_deref().unwrap_or_default(), self.layout.address)
-        {
+        if let Err(error) = self.paths.credential_store().complete_names(node_name, self.layout.address) {
             remark(&format!(
                 "the certificates did not get their new names: {:#}",
                 anyhow::Error::from(error)
@@ -96,49 +91,45 @@ impl Deployment {
             remark(&format!("{error:#}"));
         }
         self.layout.make_folders().context("a folder of the configuration cannot be made")?;
-        private_folder(&self.layout.logs())?;
+        create_private_dir(&self.layout.logs())?;
         for process in self.layout.processes() {
-            // A broken disk is for its service to report.
-            if let Err(error) = private_folder(&self.layout.folder.join(process.name)) {
+            // Continue: the service reports a failed disk itself.
+            if let Err(error) = create_private_dir(&self.layout.folder.join(process.name)) {
                 remark(&format!("{error:#}"));
             }
         }
-        self.make_gossip_keys()?;
-        self.write(self.layout.configs(), PLAIN)?;
-        // Of a machine that was only let in, nobody is an operator.
+        self.create_gossip_keys()?;
+        self.write(self.layout.configs(), PUBLIC_MODE)?;
+        // Workers have no admin token, so they get no CLI context.
         if self.layout.admin_token().exists() {
             self.binaries.run("photon", &self.layout.context_command(CONTEXT))?;
-            let mut for_api = Command::new(self.binaries.path("photon"));
-            for_api
+            let mut set_api_context = Command::new(self.binaries.path("photon"));
+            set_api_context
                 .args(self.layout.context_command(CONTEXT))
-                .env("PHOTON_CONFIG", self.place.data.join(photon_join::CONTEXT_FILE));
-            if let Err(error) = self.binaries.output("photon", &mut for_api) {
+                .env("PHOTON_CONFIG", self.paths.data.join(photon_join::CONTEXT_FILE));
+            if let Err(error) = self.binaries.output("photon", &mut set_api_context) {
                 remark(&format!("{error:#}"));
             }
         }
         Ok(())
     }
 
-    /// Has a new node of FlareDB, which runs, get the data and a vote.
-    ///
-    /// # Errors
-    /// When the others do not take it.
+    /// Adds the running local FlareDB node to the cluster and promotes it to voter, if it is new.
     pub(crate) fn add_database(&self) -> Result<()> {
-        membership::add_database(&self.place, &self.binaries)
+        membership::add_database(&self.paths, &self.binaries)
     }
 
-    /// Prepares PlasmaVMC's processes, which have their images in LightningSTOR. That has to be ready.
-    ///
-    /// # Errors
-    /// When it gives no key, or a file cannot be written.
-    pub(crate) fn prepare_hosts(&self) -> Result<()> {
-        let photon = |words: &[&str]| self.binaries.run("photon", &[&["--context", CONTEXT], words].concat());
-        // Nodes that join, and clouds that were restored or have run before, have that key.
+    /// Creates PlasmaVMC's image store key and configuration. LightningSTOR, which stores the images, must be
+    /// ready.
+    pub(crate) fn prepare_plasmavmc(&self) -> Result<()> {
+        let photon = |args: &[&str]| self.binaries.run("photon", &[&["--context", CONTEXT], args].concat());
+        // Enable default networks only in a new cloud. The key already exists after a join, a restore or an
+        // earlier start.
         if !self.layout.images_key().exists() && !self.layout.joins {
             photon(&["net", "defaults", "--networks", "true"])?;
         }
         self.layout.make_images_key(photon)?;
-        self.write(self.layout.host_configs()?, SECRET)
+        self.write(self.layout.host_configs()?, SECRET_MODE)
     }
 
     fn write(&self, files: Vec<(PathBuf, String)>, mode: u32) -> Result<()> {
@@ -150,41 +141,45 @@ impl Deployment {
         Ok(())
     }
 
-    /// Nodes that are there already go on with their own, which may have been changed.
-    fn make_gossip_keys(&self) -> Result<()> {
-        let first = self.layout.gossip_key();
-        if !first.exists() {
-            let file = first.display().to_string();
+    /// Creates the missing gossip key files. Existing ones are left alone, because their keys may have been
+    /// rotated.
+    fn create_gossip_keys(&self) -> Result<()> {
+        let initial_key = self.layout.gossip_key();
+        if !initial_key.exists() {
+            let file = initial_key.display().to_string();
             self.binaries.run("chainfire", &["gossip", "keys", "generate", "--out", &file])?;
         }
-        for node in self.layout.gossips() {
-            let own = self.layout.gossip_keys(node);
-            // Where earlier versions have kept them.
-            let earlier = self.layout.pki().join(format!("gossip-{node}.keys"));
-            // A machine that becomes a voter goes on with those of its agent.
-            let agents = self.layout.gossip_keys(AGENT);
-            let keys = [&earlier, &agents].into_iter().find(|file| file.exists()).unwrap_or(&first);
-            if !own.exists() {
-                fs::copy(keys, &own).with_context(|| format!("{} cannot be written", own.display()))?;
+        for node in self.layout.gossip_ids() {
+            let node_keys = self.layout.gossip_keys(node);
+            // The location used by earlier versions.
+            let legacy_keys = self.layout.pki().join(format!("gossip-{node}.keys"));
+            // A promoted worker keeps its agent's keys.
+            let agent_keys = self.layout.gossip_keys(AGENT_ID);
+            let keys =
+                [&legacy_keys, &agent_keys].into_iter().find(|file| file.exists()).unwrap_or(&initial_key);
+            if !node_keys.exists() {
+                fs::copy(keys, &node_keys)
+                    .with_context(|| format!("{} cannot be written", node_keys.display()))?;
             }
         }
         Ok(())
     }
 }
 
-/// What runs here. A new voter needs its number in ChainFire for that.
-fn laid_out(place: &Paths, nodes: Option<u16>, binaries: &Binaries) -> Result<Layout> {
-    membership::register(place, binaries)?;
-    plan(place, nodes)
+/// Computes this node's layout. A new voter is first registered with ChainFire, because the layout needs its
+/// member ID.
+fn register_and_plan(paths: &Paths, nodes: Option<u16>, binaries: &Binaries) -> Result<Layout> {
+    membership::register(paths, binaries)?;
+    plan(paths, nodes)
 }
 
-/// One cloud at a time in one folder.
-pub(crate) fn lock(folder: &Path) -> Result<File> {
-    let lock = File::create(folder.join("lock"))?;
+/// Locks the data directory against a second `photon up`.
+pub(crate) fn lock(dir: &Path) -> Result<File> {
+    let lock = File::create(dir.join("lock"))?;
     ensure!(
         lock.try_lock().is_ok(),
         "another `photon up` runs in {}; end it with Ctrl-C, or choose another folder with --data",
-        folder.display()
+        dir.display()
     );
     Ok(lock)
 }

@@ -1,8 +1,7 @@
-//! Exit history.
+//! Crash history of this node's processes. The supervisor or the systemd hooks record it, and `photon status`
+//! reads it.
 //!
-//! How often the processes of this machine have ended by themselves, and why: noted by whoever starts them again, read by `photon status`.
-//!
-//! Each process has a small file in the cloud's folder. How long a process stays down follows from it.
+//! Each process has a small file in the data directory, which also determines its restart backoff.
 
 use std::{
     fs, io,
@@ -13,79 +12,80 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::files::{PLAIN, write};
+use crate::files::{PUBLIC_MODE, write};
 
-// Released names.
+// Alias for a name from earlier releases.
 #[doc(hidden)]
 pub use self::ExitHistory as Ends;
 
-/// How long a process stays down that has ended once, and at most. Each further end doubles it.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
-/// A process that has run for so long after its last end was well in between.
-const WELL_AFTER_S: u64 = 120;
+/// Initial and maximum restart delay. Each consecutive crash doubles the delay.
+const BACKOFF_BOUNDS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// The backoff resets if this much time passes between two crashes.
+const BACKOFF_RESET_S: u64 = 120;
 
-/// How a process has ended since somebody started it.
+/// The unexpected exits of a process since the operator started it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitHistory {
-    /// Where people reach the process.
+    /// The process's API endpoint.
     pub endpoint: String,
-    /// How often it has ended by itself.
+    /// Total number of crashes.
     pub times: u32,
-    /// How often without having been well in between.
+    /// Number of crashes since the backoff was last reset.
     in_a_row: u32,
-    /// When it has ended last, in seconds since 1970.
+    /// Time of the last crash, in Unix seconds.
     at_s: u64,
-    /// Why.
+    /// Reason for the last crash.
     pub why: String,
 }
 
 impl ExitHistory {
-    /// Those of a process that has not ended yet.
-    pub(crate) fn none(endpoint: &str) -> Self {
+    /// Returns an empty history.
+    pub(crate) fn new(endpoint: &str) -> Self {
         Self { endpoint: endpoint.to_owned(), ..Self::default() }
     }
 
-    /// Notes one more.
-    pub(crate) fn add(&mut self, now_s: u64, why: String) {
-        let was_well = now_s.saturating_sub(self.at_s) >= WELL_AFTER_S;
-        self.in_a_row = if was_well { 1 } else { self.in_a_row.saturating_add(1) };
+    /// Records a crash.
+    pub(crate) fn record_crash(&mut self, now_s: u64, reason: String) {
+        let was_stable = now_s.saturating_sub(self.at_s) >= BACKOFF_RESET_S;
+        self.in_a_row = if was_stable { 1 } else { self.in_a_row.saturating_add(1) };
         self.times = self.times.saturating_add(1);
-        (self.at_s, self.why) = (now_s, why);
+        self.at_s = now_s;
+        self.why = reason;
     }
 
-    /// How long the process stays down after its last end.
-    pub(crate) fn pause(&self) -> Duration {
+    /// Returns the restart delay after the last crash.
+    pub(crate) fn backoff(&self) -> Duration {
         match self.in_a_row {
             0 => Duration::ZERO,
-            times => PAUSES.0.saturating_mul(1 << (times - 1).min(16)).min(PAUSES.1),
+            times => BACKOFF_BOUNDS.0.saturating_mul(1 << (times - 1).min(16)).min(BACKOFF_BOUNDS.1),
         }
     }
 
-    /// How much of that is left. A clock that was set back makes it no longer.
-    pub(crate) fn pause_left(&self, now_s: u64) -> Duration {
-        self.pause().saturating_sub(Duration::from_secs(now_s.saturating_sub(self.at_s)))
+    /// Returns the rest of the restart delay. Never exceeds the full delay, even if the clock was set back.
+    pub(crate) fn remaining_backoff(&self, now_s: u64) -> Duration {
+        self.backoff().saturating_sub(Duration::from_secs(now_s.saturating_sub(self.at_s)))
     }
 
-    /// What people are told.
-    pub fn words(&self) -> String {
+    /// Returns a one-line summary for `photon status`.
+    pub fn summary(&self) -> String {
         let times = if self.times == 1 { "once".to_owned() } else { format!("{} times", self.times) };
-        let ago = ago(now_s().saturating_sub(self.at_s));
-        format!("crashed {times}, last {ago} ago: {}", self.why)
+        let age = format_age(now_s().saturating_sub(self.at_s));
+        format!("crashed {times}, last {age} ago: {}", self.why)
     }
 }
 
-/// Seconds since 1970.
+/// Returns the Unix time in seconds.
 pub(crate) fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Milliseconds since 1970.
+/// Returns the Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn ago(seconds: u64) -> String {
+fn format_age(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),
@@ -94,45 +94,46 @@ fn ago(seconds: u64) -> String {
     }
 }
 
-/// The folder of all such files of a cloud.
-pub(crate) fn folder(cloud: &Path) -> PathBuf {
-    cloud.join("ends")
+/// Returns the directory of the history files.
+pub(crate) fn history_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join("ends")
 }
 
-/// That of one process.
-pub(crate) fn file(cloud: &Path, process: &str) -> PathBuf {
-    folder(cloud).join(format!("{process}.json"))
+/// Returns the path of a process's history file.
+pub(crate) fn history_file(data_dir: &Path, process: &str) -> PathBuf {
+    history_dir(data_dir).join(format!("{process}.json"))
 }
 
-/// Reads one file; none is there as long as the process has not ended.
+/// Reads a history file. Returns `None` if it is unreadable or missing, as it is until the first crash.
 pub(crate) fn read(file: &Path) -> Option<ExitHistory> {
     serde_json::from_str(&fs::read_to_string(file).ok()?).ok()
 }
 
-/// Writes one file, whole or not at all.
-///
-/// # Errors
-/// When its folder takes no files.
-pub(crate) fn note(file: &Path, ends: &ExitHistory) -> Result<()> {
-    let unfinished = file.with_extension("new");
-    write(&unfinished, &serde_json::to_string(ends)?, PLAIN)?;
-    fs::rename(&unfinished, file).with_context(|| format!("{} cannot be written", file.display()))
+/// Atomically writes a history file.
+pub(crate) fn save(file: &Path, history: &ExitHistory) -> Result<()> {
+    let temp_file = file.with_extension("new");
+    write(&temp_file, &serde_json::to_string(history)?, PUBLIC_MODE)?;
+    fs::rename(&temp_file, file).with_context(|| format!("{} cannot be written", file.display()))
 }
 
-/// Forgets all.
-pub(crate) fn forget(cloud: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder(cloud)) {
+/// Deletes all histories.
+pub(crate) fn clear(data_dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(history_dir(data_dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(folder(cloud)),
+        _ => fs::create_dir_all(history_dir(data_dir)),
     }
 }
 
-/// Those of all processes of a cloud of this machine that have ended. The cloud is found by its CA's certificate, which is in its folder; of a
-/// cloud elsewhere, nothing is known.
-pub fn of_cloud(ca: &Path) -> Vec<ExitHistory> {
-    let cloud = ca.parent().and_then(Path::parent);
-    let files = cloud.and_then(|cloud| fs::read_dir(folder(cloud)).ok()).into_iter().flatten().flatten();
-    files.filter_map(|file| read(&file.path())).filter(|ends| ends.times > 0).collect()
+/// Returns the histories of the local processes that have crashed. The data directory is derived from `ca`,
+/// the path of the CA certificate, so the result is empty for a remote cloud.
+pub fn read_local_histories(ca: &Path) -> Vec<ExitHistory> {
+    let data_dir = ca.parent().and_then(Path::parent);
+    let files = data_dir
+        .and_then(|data_dir| fs::read_dir(history_dir(data_dir)).ok())
+        .into_iter()
+        .flatten()
+        .flatten();
+    files.filter_map(|file| read(&file.path())).filter(|history| history.times > 0).collect()
 }
 
 #[cfg(test)]
@@ -140,42 +141,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_until_the_process_was_well_for_a_while() {
-        let mut ends = ExitHistory::none("https://127.0.0.1:7001");
-        assert_eq!(ends.pause(), Duration::ZERO);
+    fn backoff_doubles_and_resets_after_stable_run() {
+        let mut history = ExitHistory::new("https://127.0.0.1:7001");
+        assert_eq!(history.backoff(), Duration::ZERO);
         let mut now_s = 1_000_000;
-        for pause_ms in [250, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000] {
-            ends.add(now_s, "signal: 9 (SIGKILL)".to_owned());
-            assert_eq!(ends.pause(), Duration::from_millis(pause_ms));
+        for backoff_ms in [250, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000] {
+            history.record_crash(now_s, "signal: 9 (SIGKILL)".to_owned());
+            assert_eq!(history.backoff(), Duration::from_millis(backoff_ms));
             now_s += 10;
         }
-        assert_eq!(ends.pause_left(now_s), Duration::from_secs(20));
-        assert_eq!(ends.pause_left(now_s + 60), Duration::ZERO);
-        ends.add(now_s + WELL_AFTER_S, "exit status: 1".to_owned());
-        assert_eq!((ends.times, ends.pause()), (10, PAUSES.0));
+        assert_eq!(history.remaining_backoff(now_s), Duration::from_secs(20));
+        assert_eq!(history.remaining_backoff(now_s + 60), Duration::ZERO);
+        history.record_crash(now_s + BACKOFF_RESET_S, "exit status: 1".to_owned());
+        assert_eq!((history.times, history.backoff()), (10, BACKOFF_BOUNDS.0));
     }
 
     #[test]
-    fn status_finds_them_by_the_certificate_of_the_ca() {
-        let cloud = tempfile::tempdir().unwrap();
-        forget(cloud.path()).unwrap();
-        let (ca, file) = (cloud.path().join("pki/ca.crt"), file(cloud.path(), "flaredb-1"));
-        assert!(of_cloud(&ca).is_empty() && of_cloud(Path::new("ca.crt")).is_empty());
-        let mut ends = ExitHistory::none("https://127.0.0.1:7001");
-        ends.add(now_s(), "exit status: 1".to_owned());
-        note(&file, &ends).unwrap();
-        assert_eq!(of_cloud(&ca), [ends.clone()]);
-        assert!(ends.words().starts_with("crashed once, last "), "{}", ends.words());
-        forget(cloud.path()).unwrap();
-        assert!(of_cloud(&ca).is_empty());
+    fn histories_are_found_from_ca_path() {
+        let data_dir = tempfile::tempdir().unwrap();
+        clear(data_dir.path()).unwrap();
+        let ca = data_dir.path().join("pki/ca.crt");
+        let file = history_file(data_dir.path(), "flaredb-1");
+        assert!(read_local_histories(&ca).is_empty() && read_local_histories(Path::new("ca.crt")).is_empty());
+        let mut history = ExitHistory::new("https://127.0.0.1:7001");
+        history.record_crash(now_s(), "exit status: 1".to_owned());
+        save(&file, &history).unwrap();
+        assert_eq!(read_local_histories(&ca), [history.clone()]);
+        assert!(history.summary().starts_with("crashed once, last "), "{}", history.summary());
+        clear(data_dir.path()).unwrap();
+        assert!(read_local_histories(&ca).is_empty());
     }
 
     #[test]
-    fn time_that_has_passed_is_told_roughly() {
-        for (seconds, words) in
+    fn age_is_formatted_in_coarse_units() {
+        for (seconds, expected) in
             [(0, "0 s"), (119, "119 s"), (120, "2 min"), (7_200, "2 h"), (200_000, "2 days")]
         {
-            assert_eq!(ago(seconds), words);
+            assert_eq!(format_age(seconds), expected);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Configuration files that `photon up` writes and people change.
+//! Writes generated configuration files while preserving the operator's edits.
 //!
-//! What was written last is kept beside the data. A file that differs from it has been changed by somebody. It keeps these changes and its comments, while
-//! the other settings follow what `photon up` wants.
+//! The last generated version of each file is stored in the data directory as a merge base. A file that
+//! differs from it has been edited. Its edits and comments are kept, and its other settings are updated.
 
 mod merge;
 
@@ -17,78 +17,77 @@ use photon_runtime::WholeFile;
 
 use self::merge::merge;
 
-/// Only the owner reads the file.
-pub(crate) const SECRET: u32 = 0o600;
-/// Everybody reads it.
-pub(crate) const PLAIN: u32 = 0o644;
+/// File mode: readable only by the owner.
+pub(crate) const SECRET_MODE: u32 = 0o600;
+/// File mode: world-readable.
+pub(crate) const PUBLIC_MODE: u32 = 0o644;
 
-/// What becomes of a file that is there.
+/// The state of a configuration file on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    /// It is written anew.
-    Written,
-    /// Somebody has changed it.
-    Changed,
-    /// Somebody else has made it.
+enum FileState {
+    /// Missing or unedited, so it can be overwritten.
+    Unedited,
+    /// Edited since `photon up` wrote it.
+    Edited,
+    /// Not created by `photon up`.
     Foreign,
 }
 
-/// Where configuration files are, and what was written there last.
+/// Writes configuration files and tracks their merge bases.
 #[derive(Debug)]
-pub(crate) struct Configs {
-    /// Copies of what was written.
-    kept: PathBuf,
-    /// The folder is the cloud's own, where nobody else writes files.
-    is_own: bool,
+pub(crate) struct ConfigWriter {
+    /// Directory with the last generated version of each file.
+    base_dir: PathBuf,
+    /// True if the configuration is inside the data directory, where only `photon up` creates files.
+    owns_config_dir: bool,
 }
 
-impl Configs {
-    /// Those of a cloud with this folder, below which its configuration is or is not.
-    pub(crate) fn of(cloud: &Path, configs: &Path) -> Self {
-        Self { kept: cloud.join("written"), is_own: configs.starts_with(cloud) }
+impl ConfigWriter {
+    pub(crate) fn new(data_dir: &Path, config_dir: &Path) -> Self {
+        Self { base_dir: data_dir.join("written"), owns_config_dir: config_dir.starts_with(data_dir) }
     }
 
-    /// Writes a file, but for the settings that somebody has changed; false: there are such.
-    ///
-    /// # Errors
-    /// When it is somebody else's, or cannot be written.
+    /// Writes a generated file, preserving edited settings. Returns false if the file has edits. Fails if
+    /// `photon up` did not create the existing file.
     pub(crate) fn put(&self, file: &Path, text: &str, mode: u32) -> Result<bool> {
         let name = file.file_name().context("a configuration file has no name")?;
-        let kept = self.kept.join(name);
-        let (found, base) = (read(file)?, read(&kept)?);
-        let verdict = judge(found.as_deref(), base.as_deref(), text, self.is_own);
+        let base_file = self.base_dir.join(name);
+        let current = read(file)?;
+        let base = read(&base_file)?;
+        let state = classify(current.as_deref(), base.as_deref(), text, self.owns_config_dir);
         ensure!(
-            verdict != Verdict::Foreign,
+            state != FileState::Foreign,
             "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
             file.display()
         );
-        if verdict == Verdict::Written {
-            fs::create_dir_all(&self.kept).with_context(|| cannot_write(&self.kept))?;
+        if state == FileState::Unedited {
+            fs::create_dir_all(&self.base_dir).with_context(|| cannot_write(&self.base_dir))?;
             // In this order, an interruption does not look like an edit.
             write(file, text, mode)?;
-            write(&kept, text, SECRET)?;
-        } else if let Some(merged) =
-            found.zip(base.filter(|base| base != text)).and_then(|(edited, base)| merge(&edited, &base, text))
+            write(&base_file, text, SECRET_MODE)?;
+        } else if let Some(edited) = current
+            && let Some(base) = base.filter(|base| base != text)
+            && let Some(merged) = merge(&edited, &base, text)
         {
-            let before = fs::metadata(file)?;
-            write(file, &merged, before.mode())?;
-            chown(file, Some(before.uid()), Some(before.gid()))?;
-            write(&kept, text, SECRET)?;
+            let old_metadata = fs::metadata(file)?;
+            write(file, &merged, old_metadata.mode())?;
+            chown(file, Some(old_metadata.uid()), Some(old_metadata.gid()))?;
+            write(&base_file, text, SECRET_MODE)?;
         }
-        Ok(verdict == Verdict::Written)
+        Ok(state == FileState::Unedited)
     }
 }
 
-/// Pure: by what is there, what was written last, and what is to be there.
-fn judge(found: Option<&str>, kept: Option<&str>, wanted: &str, is_own: bool) -> Verdict {
-    match (found, kept) {
-        (None, _) => Verdict::Written,
-        (Some(found), _) if found == wanted => Verdict::Written,
-        (Some(found), Some(kept)) if found == kept => Verdict::Written,
-        (Some(_), Some(_)) => Verdict::Changed,
-        // Earlier versions have kept no copies.
-        (Some(_), None) if is_own => Verdict::Written,
-        (Some(_), None) => Verdict::Foreign,
+/// Classifies a file from its current, last generated and desired contents.
+fn classify(current: Option<&str>, base: Option<&str>, desired: &str, owns_config_dir: bool) -> FileState {
+    match (current, base) {
+        (None, _) => FileState::Unedited,
+        (Some(current), _) if current == desired => FileState::Unedited,
+        (Some(current), Some(base)) if current == base => FileState::Unedited,
+        (Some(_), Some(_)) => FileState::Edited,
+        // Earlier versions did not store merge bases.
+        (Some(_), None) if owns_config_dir => FileState::Unedited,
+        (Some(_), None) => FileState::Foreign,
     }
 }
 
@@ -100,26 +99,27 @@ pub(crate) fn read(file: &Path) -> Result<Option<String>> {
     }
 }
 
-/// Replaces a file whole and durably, or not at all. One that is right already is left alone, so a full disk does not matter.
+/// Replaces a file atomically and durably. Skips the write if the contents are unchanged, so that this case
+/// works on a full disk.
 pub(crate) fn write(file: &Path, text: &str, mode: u32) -> Result<()> {
     let permissions = Permissions::from_mode(mode);
-    if fs::read(file).is_ok_and(|found| found == text.as_bytes()) {
+    if fs::read(file).is_ok_and(|current| current == text.as_bytes()) {
         return fs::set_permissions(file, permissions).with_context(|| cannot_write(file));
     }
     let target = fs::canonicalize(file).unwrap_or_else(|_missing| file.to_owned());
-    let written = WholeFile::create(&target).and_then(|whole| {
-        whole.file()?.write_all(text.as_bytes())?;
-        whole.file()?.set_permissions(permissions)?;
-        whole.finish()
+    let result = WholeFile::create(&target).and_then(|atomic_file| {
+        atomic_file.file()?.write_all(text.as_bytes())?;
+        atomic_file.file()?.set_permissions(permissions)?;
+        atomic_file.finish()
     });
-    written.with_context(|| cannot_write(file))
+    result.with_context(|| cannot_write(file))
 }
 
-/// Makes a folder, or one that is there, its owner's alone.
-pub(crate) fn private_folder(folder: &Path) -> Result<()> {
-    let made =
-        fs::create_dir_all(folder).and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)));
-    made.with_context(|| cannot_write(folder))
+/// Creates a directory if needed and restricts it to its owner.
+pub(crate) fn create_private_dir(dir: &Path) -> Result<()> {
+    let result =
+        fs::create_dir_all(dir).and_then(|()| fs::set_permissions(dir, Permissions::from_mode(0o700)));
+    result.with_context(|| cannot_write(dir))
 }
 
 fn cannot_write(file: &Path) -> String {
@@ -131,34 +131,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_stays_only_if_somebody_has_changed_it() {
-        for (found, kept, is_own, verdict) in [
-            (None, None, false, Verdict::Written),
-            (None, Some("old"), false, Verdict::Written),
-            (Some("old"), Some("old"), false, Verdict::Written),
-            (Some("new"), Some("old"), false, Verdict::Written),
-            (Some("mine"), Some("old"), false, Verdict::Changed),
-            (Some("mine"), Some("old"), true, Verdict::Changed),
-            (Some("mine"), None, false, Verdict::Foreign),
-            (Some("old"), None, true, Verdict::Written),
+    fn classify_detects_edited_and_foreign_files() {
+        for (current, base, owns_config_dir, state) in [
+            (None, None, false, FileState::Unedited),
+            (None, Some("old"), false, FileState::Unedited),
+            (Some("old"), Some("old"), false, FileState::Unedited),
+            (Some("new"), Some("old"), false, FileState::Unedited),
+            (Some("mine"), Some("old"), false, FileState::Edited),
+            (Some("mine"), Some("old"), true, FileState::Edited),
+            (Some("mine"), None, false, FileState::Foreign),
+            (Some("old"), None, true, FileState::Unedited),
         ] {
-            assert_eq!(judge(found, kept, "new", is_own), verdict, "{found:?} {kept:?} {is_own}");
+            assert_eq!(
+                classify(current, base, "new", owns_config_dir),
+                state,
+                "{current:?} {base:?} {owns_config_dir}"
+            );
         }
     }
 
     #[test]
-    fn change_of_a_person_outlives_the_next_start_and_its_secret_is_nobody_elses() {
-        let folder = tempfile::tempdir().unwrap();
-        let (cloud, file) = (folder.path().join("data"), folder.path().join("flaredb-1.toml"));
-        let configs = Configs::of(&cloud, folder.path());
-        assert!(configs.put(&file, "a = 1\n", SECRET).unwrap());
-        assert!(configs.put(&file, "a = 2\n", SECRET).unwrap());
+    fn put_preserves_edits_and_rejects_foreign_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = dir.path().join("data");
+        let file = dir.path().join("flaredb-1.toml");
+        let configs = ConfigWriter::new(&data_dir, dir.path());
+        assert!(configs.put(&file, "a = 1\n", SECRET_MODE).unwrap());
+        assert!(configs.put(&file, "a = 2\n", SECRET_MODE).unwrap());
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&file, "a = 3\n").unwrap();
-        assert!(!configs.put(&file, "a = 4\n", SECRET).unwrap());
+        assert!(!configs.put(&file, "a = 4\n", SECRET_MODE).unwrap());
         assert_eq!(fs::read_to_string(&file).unwrap(), "a = 3\n");
-        let other = folder.path().join("flashdns.toml");
+        let other = dir.path().join("flashdns.toml");
         fs::write(&other, "b = 1\n").unwrap();
-        assert!(configs.put(&other, "b = 2\n", PLAIN).unwrap_err().to_string().contains("exists"));
+        assert!(configs.put(&other, "b = 2\n", PUBLIC_MODE).unwrap_err().to_string().contains("exists"));
     }
 }

@@ -1,4 +1,5 @@
-//! Shuts a node's guests down before the node stops. PlasmaVMC presses their power buttons, and its next process starts them again.
+//! Shuts down a node's guests before the node stops. PlasmaVMC sends them a power button event, and restarts
+//! them when it next starts.
 
 use std::{
     fs::{self, File},
@@ -10,20 +11,23 @@ use std::{
 use photon_runtime::output::remark;
 use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
 
-/// How long guests may take to switch themselves off.
+/// How long guests may take to shut down.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long PlasmaVMC may take to notice the request.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The request, as a file in PlasmaVMC's data folder, and the name that PlasmaVMC gives it.
-const REQUESTED: &str = "stop-guests";
-const NOTICED: &str = "stopping-guests";
+/// Creating this file in PlasmaVMC's data directory requests the shutdown. PlasmaVMC renames it to
+/// acknowledge.
+const REQUEST_FILE: &str = "stop-guests";
+const ACK_FILE: &str = "stopping-guests";
 
-/// Asks the guests of this data folder to switch themselves off, and kills those that have not when the time is up or `is_forced`.
+/// Requests a graceful shutdown of all guests. Kills those still running after the timeout, or once
+/// `is_forced` returns true.
 pub(crate) fn shut_down(data_dir: &Path, mut is_forced: impl FnMut() -> bool) {
-    let (request, started) = (data_dir.join(REQUESTED), Instant::now());
+    let request = data_dir.join(REQUEST_FILE);
+    let started = Instant::now();
     let is_requested = File::create(&request).is_ok();
-    // The others only boot to become templates.
+    // Guests without an instance record are only booting to become templates.
     let is_instance = |id: &Path| data_dir.join("instances").join(id).with_extension("json").exists();
     let running = || guards(data_dir).into_iter().filter(|(id, _)| is_instance(id)).count();
     if is_requested && running() > 0 {
@@ -39,7 +43,7 @@ pub(crate) fn shut_down(data_dir: &Path, mut is_forced: impl FnMut() -> bool) {
     power_off(data_dir);
 }
 
-/// How many guests run.
+/// Returns the number of running guests.
 pub(crate) fn count(data_dir: &Path) -> usize {
     guards(data_dir).len()
 }
@@ -55,14 +59,16 @@ pub(crate) fn power_off(data_dir: &Path) {
 
 /// Lets PlasmaVMC start its guests again.
 pub(crate) fn resume(data_dir: &Path) {
-    [REQUESTED, NOTICED].into_iter().for_each(|name| drop(fs::remove_file(data_dir.join(name))));
+    [REQUEST_FILE, ACK_FILE].into_iter().for_each(|name| drop(fs::remove_file(data_dir.join(name))));
 }
 
-/// Each running guest's id, and its parent process, which holds a lock in the guest's folder.
+/// Returns each running guest's ID and the PID of its guard, the parent process that holds a lock in the
+/// guest's directory.
 fn guards(data_dir: &Path) -> Vec<(PathBuf, Pid)> {
-    let guard = |folder: fs::DirEntry| {
-        let lock = File::open(folder.path().join("guard")).ok()?;
-        Some((folder.file_name().into(), fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??.pid?))
+    let guard = |entry: fs::DirEntry| {
+        let lock = File::open(entry.path().join("guard")).ok()?;
+        let holder = fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??;
+        Some((entry.file_name().into(), holder.pid?))
     };
     fs::read_dir(data_dir.join("guests")).into_iter().flatten().flatten().filter_map(guard).collect()
 }

@@ -1,6 +1,7 @@
-//! `photon up --install`: has systemd run the cloud.
+//! `photon up --install`: runs the cloud under systemd.
 //!
-//! Each process gets a unit of its own name, and all are parts of `photon.target`. Most run as the user `photon`, who owns what they write.
+//! Each process gets a unit named after it, and all units are part of `photon.target`. Most run as the user
+//! `photon`, which owns their data directories.
 
 use std::{
     fs::{self, Permissions},
@@ -22,244 +23,245 @@ use crate::{
     binaries::Servers,
     deployment::Deployment,
     exits,
-    files::{PLAIN, private_folder, write},
+    files::{PUBLIC_MODE, create_private_dir, write},
     layout::{Layout, Process},
     paths::Paths,
     screen,
-    starting::Wait,
-    units::{self, BACKUPS, GUESTS, MIGRATIONS, PROMOTION, TARGET, USER},
+    starting::ReadinessWait,
+    units::{self, BACKUP_TIMER, GUESTS_UNIT, MIGRATION_UNIT, PROMOTION_UNIT, TARGET, USER},
 };
 
-/// Where an administrator's units are.
-const UNITS: &str = "/etc/systemd/system";
-/// It is there where systemd runs the machine (sd_booted(3)).
-const BOOTED: &str = "/run/systemd/system";
-/// Where this program goes if it is at a place that units do not see.
-const PROGRAM: &str = "/usr/local/bin/photon";
-/// Folders that units do not see, or that are emptied.
-const HIDDEN: [&str; 5] = ["/home", "/root", "/run", "/tmp", "/var/tmp"];
-/// What is the operator's alone in the folder of credentials. By the last one, a new voter asks for the first two.
-const OPERATORS: [&str; 5] =
+const UNIT_DIR: &str = "/etc/systemd/system";
+/// Exists if the host was booted with systemd (sd_booted(3)).
+const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
+/// This executable is copied here if units cannot access its current location.
+const INSTALL_PATH: &str = "/usr/local/bin/photon";
+/// Directories that are hidden from units or cleared by the system.
+const HIDDEN_DIRS: [&str; 5] = ["/home", "/root", "/run", "/tmp", "/var/tmp"];
+/// Credential files that only root may read. The last one is included because a new voter uses it to fetch
+/// the first two.
+const ROOT_ONLY_FILES: [&str; 5] =
     ["admin.token", "ca.key", "images-key.json", "photon-admin.key", "photon-join-1.key"];
 
-/// Sets everything up, starts it, and shows where it is.
-///
-/// # Errors
-/// When this is not root, or systemd does not run this machine, or a process does not become ready.
+/// Installs and starts the units, waits until the processes are ready, and prints the endpoints. Requires
+/// root and systemd.
 pub(crate) fn run(
-    place: &Paths,
+    paths: &Paths,
     nodes: Option<u16>,
     photon: &Path,
     servers: Servers,
     signals: &Receiver<Signal>,
 ) -> Result<()> {
     let started = Instant::now();
-    check(place, servers)?;
-    let site = Deployment::prepare(place, nodes, &for_units(photon)?, servers)?;
-    make_user()?;
-    let processes = site.layout.processes();
-    give(&site.layout, &processes)?;
+    check(paths, servers)?;
+    let deployment = Deployment::prepare(paths, nodes, &install_executable(photon)?, servers)?;
+    create_service_user()?;
+    let processes = deployment.layout.processes();
+    set_ownership(&deployment.layout, &processes)?;
     for process in &processes {
-        let text = units::of_cloud(process, &site.layout, &site.binaries);
-        write(&unit_file(&process.name), &text, PLAIN)?;
+        let text = units::process_unit(process, &deployment.layout, &deployment.binaries);
+        write(&unit_file(&process.name), &text, PUBLIC_MODE)?;
     }
-    write(&Path::new(UNITS).join(TARGET), units::target(), PLAIN)?;
-    let maintenance = units::maintenance(place, &site.layout, &site.binaries);
-    for (name, text) in maintenance.into_iter().chain(units::migrations(place, &site.binaries)) {
-        write(&Path::new(UNITS).join(name), &text, PLAIN)?;
+    write(&Path::new(UNIT_DIR).join(TARGET), units::target(), PUBLIC_MODE)?;
+    let maintenance = units::maintenance(paths, &deployment.layout, &deployment.binaries);
+    for (name, text) in maintenance.into_iter().chain(units::migrations(paths, &deployment.binaries)) {
+        write(&Path::new(UNIT_DIR).join(name), &text, PUBLIC_MODE)?;
     }
-    let is_worker = site.layout.agent.is_some();
+    let is_worker = deployment.layout.agent.is_some();
     if is_worker {
-        for (name, text) in units::promotion(place, &site.binaries) {
-            write(&Path::new(UNITS).join(name), &text, PLAIN)?;
+        for (name, text) in units::promotion(paths, &deployment.binaries) {
+            write(&Path::new(UNIT_DIR).join(name), &text, PUBLIC_MODE)?;
         }
     } else {
-        // The agent has the ports of ChainFire's node.
-        [PROMOTION, "chainfire-agent.service"].into_iter().try_for_each(retire)?;
+        // Remove the worker's units: the agent uses the same ports as a ChainFire member.
+        [PROMOTION_UNIT, "chainfire-agent.service"].into_iter().try_for_each(remove_unit)?;
     }
-    // A node that has joined again has stores with other numbers.
+    // A node that has rejoined has new member IDs, so its old database units are obsolete.
     let is_obsolete = |unit: &&String| {
         let is_store = unit.starts_with("flaredb-") || unit.starts_with("chainfire-");
         is_store && !processes.iter().any(|process| **unit == format!("{}.service", process.name))
     };
-    installed_units().iter().filter(is_obsolete).try_for_each(|unit| retire(unit))?;
+    installed_units().iter().filter(is_obsolete).try_for_each(|unit| remove_unit(unit))?;
     run_command("systemctl", &["daemon-reload"])?;
-    let (first, last) = processes.split_at(processes.len() - site.layout.hosts.len());
-    let has_run = site.has_run();
-    if !start(first, has_run, || site.add_database(), signals)? {
+    let (initial, deferred) = processes.split_at(processes.len() - deployment.layout.hosts.len());
+    let has_run = deployment.has_run();
+    if !start(initial, has_run, || deployment.add_database(), signals)? {
         return Ok(());
     }
-    site.prepare_hosts()?;
-    if !start(last, has_run, || Ok(()), signals)? {
+    deployment.prepare_plasmavmc()?;
+    if !start(deferred, has_run, || Ok(()), signals)? {
         return Ok(());
     }
-    run_command("systemctl", &["enable", "--quiet", "--now", TARGET, GUESTS, BACKUPS, MIGRATIONS])?;
+    run_command(
+        "systemctl",
+        &["enable", "--quiet", "--now", TARGET, GUESTS_UNIT, BACKUP_TIMER, MIGRATION_UNIT],
+    )?;
     if is_worker {
-        run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION])?;
+        run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION_UNIT])?;
     }
     Ok(screen::show(
-        &site,
+        &deployment,
         started.elapsed(),
         "`photon down` stops everything, and `photon logs` shows the logs.",
     )?)
 }
 
-/// Refuses to run a cloud beside systemd, which has it already.
-///
-/// # Errors
-/// When there are units for it.
-pub(crate) fn refuse_second(place: &Paths) -> Result<()> {
+/// Fails if systemd already manages the cloud in this data directory.
+pub(crate) fn ensure_not_installed(paths: &Paths) -> Result<()> {
     ensure!(
-        !is_installed(place),
+        !is_installed(paths),
         "systemd runs the cloud in {}: `systemctl start {TARGET}` starts it, and `photon status` shows it",
-        place.data.display()
+        paths.data.display()
     );
     Ok(())
 }
 
-/// Whether systemd runs the cloud in this place.
-pub(crate) fn is_installed(place: &Paths) -> bool {
-    is_of(&fs::read_to_string(unit_file("flashdns")).unwrap_or_default(), place)
+/// Returns true if systemd manages the cloud in this data directory.
+pub(crate) fn is_installed(paths: &Paths) -> bool {
+    unit_uses_data_dir(&fs::read_to_string(unit_file("flashdns")).unwrap_or_default(), paths)
 }
 
 /// The names of all units that `--install` has written.
 pub(crate) fn installed_units() -> Vec<String> {
-    let is_ours = |text: String| {
+    let is_photon_unit = |text: String| {
         text.contains("/bin/photon unit ended ") || text.starts_with("[Unit]\nDescription=PhotonCloud, ")
     };
-    let files = fs::read_dir(UNITS).into_iter().flatten().flatten();
+    let files = fs::read_dir(UNIT_DIR).into_iter().flatten().flatten();
     files
-        .filter(|file| fs::read_to_string(file.path()).is_ok_and(is_ours))
+        .filter(|file| fs::read_to_string(file.path()).is_ok_and(is_photon_unit))
         .filter_map(|file| file.file_name().into_string().ok())
         .collect()
 }
 
-/// Whether a unit is of the cloud in this place.
-fn is_of(unit: &str, place: &Paths) -> bool {
-    let bin = place.data.join("bin/flashdns").display().to_string();
+/// Returns true if the text of the FlashDNS unit refers to this data directory.
+fn unit_uses_data_dir(unit: &str, paths: &Paths) -> bool {
+    let bin = paths.data.join("bin/flashdns").display().to_string();
     unit.lines().any(|line| line.strip_prefix("ExecStart=").is_some_and(|command| command.starts_with(&bin)))
 }
 
-/// Finds out whether systemd can run a cloud in this place.
-///
-/// # Errors
-/// When it cannot.
-pub(crate) fn check(place: &Paths, servers: Servers) -> Result<()> {
+/// Checks the prerequisites of `--install`.
+pub(crate) fn check(paths: &Paths, servers: Servers) -> Result<()> {
     ensure!(geteuid().is_root(), "--install needs root: sudo photon up --install");
     ensure!(
-        Path::new(BOOTED).exists(),
+        Path::new(SYSTEMD_RUNTIME_DIR).exists(),
         "systemd does not run this node; without --install, the cloud runs until you press Ctrl-C"
     );
     ensure!(servers == Servers::Within, "--install needs a `photon` that has the servers in it");
-    check_folder(&place.data)
+    check_data_dir(&paths.data)
 }
 
-/// A unit is a text in which some characters mean something.
-fn check_folder(folder: &Path) -> Result<()> {
-    let shown = folder.display().to_string();
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
+/// Rejects a data directory that units cannot access, or whose path has characters that are special in unit
+/// files.
+fn check_data_dir(dir: &Path) -> Result<()> {
+    let path = dir.display().to_string();
+    let is_safe = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
     ensure!(
-        shown.chars().all(is_plain),
-        "{shown} cannot be in a unit; choose a folder of letters, digits, '.', '_' and '-'"
+        path.chars().all(is_safe),
+        "{path} cannot be in a unit; choose a folder of letters, digits, '.', '_' and '-'"
     );
-    if let Some(hidden) = HIDDEN.iter().find(|hidden| folder.starts_with(hidden)) {
+    if let Some(hidden) = HIDDEN_DIRS.iter().find(|hidden| dir.starts_with(hidden)) {
         bail!("units do not keep data below {hidden}; choose another folder with --data, or leave it out");
     }
     Ok(())
 }
 
-/// This program where units find it: it is copied if it is somewhere in a person's folder.
-fn for_units(photon: &Path) -> Result<PathBuf> {
-    if !HIDDEN.iter().any(|hidden| photon.starts_with(hidden)) {
+/// Returns a path to the executable that units can access, copying it out of a home or temporary directory if
+/// needed.
+fn install_executable(photon: &Path) -> Result<PathBuf> {
+    if !HIDDEN_DIRS.iter().any(|hidden| photon.starts_with(hidden)) {
         return Ok(photon.to_owned());
     }
-    let new = Path::new(PROGRAM).with_extension("new");
-    let copied = fs::copy(photon, &new)
-        .and_then(|_bytes| fs::set_permissions(&new, Permissions::from_mode(0o755)))
-        .and_then(|()| fs::rename(&new, PROGRAM));
-    copied.with_context(|| format!("{PROGRAM} cannot be written"))?;
-    Ok(PROGRAM.into())
+    let temp_file = Path::new(INSTALL_PATH).with_extension("new");
+    let result = fs::copy(photon, &temp_file)
+        .and_then(|_bytes| fs::set_permissions(&temp_file, Permissions::from_mode(0o755)))
+        .and_then(|()| fs::rename(&temp_file, INSTALL_PATH));
+    result.with_context(|| format!("{INSTALL_PATH} cannot be written"))?;
+    Ok(INSTALL_PATH.into())
 }
 
-fn make_user() -> Result<()> {
+fn create_service_user() -> Result<()> {
     if User::from_name(USER)?.is_some() {
         return Ok(());
     }
-    let about = ["--system", "--user-group", "--no-create-home", "--home-dir", "/var/lib/photon"];
-    run_command("useradd", &[&about[..], &["--shell", "/usr/sbin/nologin", USER]].concat())
+    let options = ["--system", "--user-group", "--no-create-home", "--home-dir", "/var/lib/photon"];
+    run_command("useradd", &[&options[..], &["--shell", "/usr/sbin/nologin", USER]].concat())
 }
 
-/// Gives each process what it writes, and all of them the credentials that they read.
-fn give(layout: &Layout, processes: &[Process]) -> Result<()> {
+/// Sets ownership so that each process can write its data and read its credentials.
+fn set_ownership(layout: &Layout, processes: &[Process]) -> Result<()> {
     let user = User::from_name(USER)?.with_context(|| format!("there is no user {USER}"))?;
     let pki = layout.pki();
-    for folder in [&layout.folder, &layout.folder.join("bin"), &layout.config_folder] {
-        let_pass(folder)?;
+    for dir in [&layout.folder, &layout.folder.join("bin"), &layout.config_folder] {
+        allow_traversal(dir)?;
     }
     for process in processes {
-        let folder = layout.folder.join(&process.name);
-        fs::create_dir_all(&folder).with_context(|| format!("{} cannot be made", folder.display()))?;
-        if !units::is_root(process.binary) {
-            own(&folder, USER)?;
+        let dir = layout.folder.join(&process.name);
+        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+        if !units::needs_root(process.binary) {
+            chown_recursive(&dir, USER)?;
         }
-        for disk in layout.data_folders(&process.name).1.iter().filter(|disk| disk.exists()) {
-            // A broken disk is for its service to report.
+        for disk in layout.data_dirs(&process.name).1.iter().filter(|disk| disk.exists()) {
+            // Continue after an error: the service reports a failed disk itself.
             let extents = disk.join("extents");
-            if let Err(error) =
-                let_pass(disk).and_then(|()| private_folder(&extents)).and_then(|()| own(&extents, USER))
+            if let Err(error) = allow_traversal(disk)
+                .and_then(|()| create_private_dir(&extents))
+                .and_then(|()| chown_recursive(&extents, USER))
             {
                 photon_runtime::output::remark(&format!("{error:#}"));
             }
         }
     }
-    fs::create_dir_all(exits::folder(&layout.folder))?;
-    // They read what is there, and put nothing in its place.
+    fs::create_dir_all(exits::history_dir(&layout.folder))?;
+    // Services may read the credentials but not replace them.
     chown(&pki, Some(0), Some(user.gid.as_raw()))?;
     fs::set_permissions(&pki, Permissions::from_mode(0o750))?;
     for entry in fs::read_dir(&pki)? {
         let file = entry?;
-        let is_operators = OPERATORS.iter().any(|name| file.file_name() == *name);
-        own(&file.path(), if is_operators { "root" } else { USER })?;
+        let is_root_only = ROOT_ONLY_FILES.iter().any(|name| file.file_name() == *name);
+        chown_recursive(&file.path(), if is_root_only { "root" } else { USER })?;
     }
     Ok(())
 }
 
-/// Lets other users get at what is theirs in a folder, whatever the umask was when it was made.
-fn let_pass(folder: &Path) -> Result<()> {
-    let opened = fs::metadata(folder).and_then(|found| {
-        fs::set_permissions(folder, Permissions::from_mode(found.permissions().mode() | 0o055))
+/// Lets other users list and traverse a directory, regardless of the umask it was created with.
+fn allow_traversal(dir: &Path) -> Result<()> {
+    let result = fs::metadata(dir).and_then(|metadata| {
+        fs::set_permissions(dir, Permissions::from_mode(metadata.permissions().mode() | 0o055))
     });
-    opened.with_context(|| format!("{} cannot be opened to the user {USER}", folder.display()))
+    result.with_context(|| format!("{} cannot be opened to the user {USER}", dir.display()))
 }
 
-/// Gives somebody a file, or a folder with all that is in it.
-fn own(path: &Path, user: &str) -> Result<()> {
+fn chown_recursive(path: &Path, user: &str) -> Result<()> {
     let path = path.display().to_string();
     run_command("chown", &["--recursive", "--no-dereference", &format!("{user}:{user}"), &path])
 }
 
-/// Has systemd start processes, does what they need to be ready, and waits until they are; false when the person stopped it before.
+/// Enables and starts the processes' units, runs `prepare`, and waits until they are ready. Returns false if
+/// interrupted by a signal.
 fn start(
     processes: &[Process],
-    is_tolerant: bool,
+    tolerates_failures: bool,
     prepare: impl FnOnce() -> Result<()>,
     signals: &Receiver<Signal>,
 ) -> Result<bool> {
     let names: Vec<_> = processes.iter().map(|process| format!("{}.service", process.name)).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     run_command("systemctl", &[&["enable", "--quiet"], &names[..]].concat())?;
-    // Those that run get their new configuration.
+    // Use `restart`, so that running units load their new configuration.
     run_command("systemctl", &[&["restart"], &names[..]].concat())?;
     prepare()?;
-    // systemd goes on trying, whatever is said here.
-    let wait =
-        Wait { log: "`journalctl -u` with this name shows its log", is_for_others: false, is_tolerant };
+    // systemd keeps restarting the units even if this wait fails.
+    let wait = ReadinessWait {
+        log_hint: "`journalctl -u` with this name shows its log",
+        waits_for_peers: false,
+        tolerates_failures,
+    };
     wait.until_ready(processes, signals, || Ok(Vec::new()))
 }
 
-/// Stops and removes a unit, if it is there.
-pub(crate) fn retire(unit: &str) -> Result<()> {
-    let file = Path::new(UNITS).join(unit);
+/// Stops and removes a unit, if it exists.
+pub(crate) fn remove_unit(unit: &str) -> Result<()> {
+    let file = Path::new(UNIT_DIR).join(unit);
     if !file.exists() {
         return Ok(());
     }
@@ -268,17 +270,17 @@ pub(crate) fn retire(unit: &str) -> Result<()> {
 }
 
 fn unit_file(process: &str) -> PathBuf {
-    Path::new(UNITS).join(format!("{process}.service"))
+    Path::new(UNIT_DIR).join(format!("{process}.service"))
 }
 
-pub(crate) fn run_command(program: &str, words: &[&str]) -> Result<()> {
-    let ran = Command::new(program).args(words).output();
-    let ran = match ran {
+pub(crate) fn run_command(program: &str, args: &[&str]) -> Result<()> {
+    let output = Command::new(program).args(args).output();
+    let output = match output {
         Err(error) if error.kind() == io::ErrorKind::NotFound => bail!("{program} is not installed"),
-        ran => ran.with_context(|| format!("{program} cannot be started"))?,
+        output => output.with_context(|| format!("{program} cannot be started"))?,
     };
-    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
-    ensure!(ran.status.success(), "{program} {} failed: {}", words.join(" "), said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{program} {} failed: {}", args.join(" "), stderr.trim());
     Ok(())
 }
 
@@ -287,8 +289,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_is_one_that_units_see_and_can_name() {
-        for (folder, is_fine) in [
+    fn data_dir_must_be_usable_in_units() {
+        for (dir, is_valid) in [
             ("/var/lib/photon", true),
             ("/srv/photon-2", true),
             ("/home/ada/photon", false),
@@ -296,16 +298,19 @@ mod tests {
             ("/srv/my photon", false),
             ("/srv/100%", false),
         ] {
-            assert_eq!(check_folder(Path::new(folder)).is_ok(), is_fine, "{folder}");
+            assert_eq!(check_data_dir(Path::new(dir)).is_ok(), is_valid, "{dir}");
         }
     }
 
     #[test]
-    fn cloud_that_systemd_runs_is_known_by_its_units() {
-        let place = |data: &str| Paths { data: data.into(), configs: "/etc/photon".into() };
+    fn unit_is_matched_to_its_data_dir() {
+        let paths = |data: &str| Paths { data: data.into(), configs: "/etc/photon".into() };
         let unit =
             "[Service]\nExecStart=/var/lib/photon/bin/flashdns serve --config /etc/photon/flashdns.toml\n";
-        assert!(is_of(unit, &place("/var/lib/photon")));
-        assert!(!is_of(unit, &place("/srv/photon")) && !is_of("", &place("/var/lib/photon")));
+        assert!(unit_uses_data_dir(unit, &paths("/var/lib/photon")));
+        assert!(
+            !unit_uses_data_dir(unit, &paths("/srv/photon"))
+                && !unit_uses_data_dir("", &paths("/var/lib/photon"))
+        );
     }
 }

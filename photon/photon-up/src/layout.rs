@@ -1,7 +1,7 @@
-//! A node's layout: folders, ports, configuration files and processes.
+//! A node's layout: directories, ports, configuration files and processes.
 //!
-//! It writes files only in [`Layout::write_configs`] and [`Layout::prepare_hosts`]; starting and watching processes is its callers' work: `photon up` for
-//! people, `photon-e2e` for tests.
+//! Methods such as [`Layout::write_configs`] and [`Layout::prepare_hosts`] write the files. Starting and
+//! supervising the processes is left to the callers: `photon up` and the `photon-e2e` tests.
 
 mod balancers;
 mod configs;
@@ -32,45 +32,46 @@ pub use self::{
     stores::{Agent, Database, Member},
 };
 
-// Released names.
+// Alias for a name from earlier releases.
 #[doc(hidden)]
 pub use self::JoinService as Door;
 
-pub(crate) use self::stores::AGENT;
+pub(crate) use self::stores::AGENT_ID;
 
 /// Name of the cloud in certificates.
 pub const CLUSTER: &str = "photon";
 
-/// A cloud on one machine.
+/// The processes, ports and files of a cloud on one node.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    /// Everything that the cloud keeps is below it.
+    /// The data directory, which holds all persistent state.
     pub folder: PathBuf,
-    /// Where its configuration files are.
+    /// The directory of the configuration files.
     pub config_folder: PathBuf,
-    /// Where its processes are reached.
+    /// The address that the processes listen on.
     pub address: IpAddr,
-    /// What this machine is called, if the cloud has several.
+    /// This node's name, or `None` in a standalone cloud without a roster.
     pub machine: Option<String>,
-    /// Addresses of the other machines that hold the data of FlareDB and ChainFire.
+    /// Addresses of the other voters, which replicate FlareDB and ChainFire.
     pub voters: Vec<IpAddr>,
-    /// The nodes of this machine join those of the others, and begin no clusters.
+    /// True if the local database nodes join existing clusters instead of bootstrapping new ones.
     pub joins: bool,
-    /// S3, EC2, Neutron and Octavia are also served at its address, by TLS.
+    /// True if S3, EC2, Neutron and Octavia are also served over TLS at `address`.
     pub is_public: bool,
-    /// Keeps this machine in a cloud of several, and on a voter lets others in.
+    /// The `photon-join` service, which maintains this node's credentials and, on a voter, admits new nodes.
     pub door: Option<JoinService>,
     /// Port of the web console, which `photon-join` serves.
     pub console_port: Option<u16>,
-    /// Gossips for a machine without a node of ChainFire.
+    /// The gossip agent, on a node without a ChainFire member.
     pub agent: Option<Agent>,
     /// ChainFire's nodes.
     pub members: Vec<Member>,
     /// FlareDB's nodes; empty when FlashDNS keeps its zones elsewhere.
     pub databases: Vec<Database>,
-    /// Client ports of the cluster that speaks etcd's API and keeps FlashDNS's zones; empty when there is none.
+    /// Client ports of an etcd-compatible cluster to use as the metadata backend. Empty for the default
+    /// backend.
     pub key_ports: Vec<u16>,
-    /// FlashDNS, unless it is left out.
+    /// The FlashDNS process, if enabled.
     pub dns: Option<Dns>,
     /// LightningSTOR's processes.
     pub storage: Vec<Storage>,
@@ -80,33 +81,33 @@ pub struct Layout {
     pub nets: Vec<Net>,
     /// PlasmaVMC's processes.
     pub hosts: Vec<Host>,
-    /// Services that get a certificate besides the two above.
+    /// Additional services to issue certificates for.
     pub services: Vec<String>,
 }
 
 /// A process of the cloud, ready to be started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// `flaredb-1`, `flashdns`.
+    /// Process name, such as `flaredb-1` or `flashdns`.
     pub name: String,
     /// Name of the binary.
     pub binary: &'static str,
-    /// Its arguments.
+    /// Command-line arguments.
     pub arguments: Vec<String>,
-    /// Where its output goes.
+    /// Path of the log file.
     pub log: PathBuf,
-    /// `/readyz` is answered here.
+    /// Port that serves `/readyz`.
     pub admin_port: u16,
-    /// What people connect to.
+    /// URL that clients connect to.
     pub endpoint: String,
 }
 
 impl Layout {
-    /// A cloud without any process, with all its files in one folder.
-    pub fn empty(folder: &Path) -> Self {
+    /// Returns a layout with no processes and all files under `dir`.
+    pub fn empty(dir: &Path) -> Self {
         Self {
-            folder: folder.to_owned(),
-            config_folder: folder.join("config"),
+            folder: dir.to_owned(),
+            config_folder: dir.join("config"),
             address: Ipv4Addr::LOCALHOST.into(),
             machine: None,
             voters: Vec::new(),
@@ -127,7 +128,7 @@ impl Layout {
         }
     }
 
-    /// Folder of certificates and tokens.
+    /// The directory of certificates and tokens.
     pub fn pki(&self) -> PathBuf {
         self.folder.join("pki")
     }
@@ -137,7 +138,7 @@ impl Layout {
         self.pki().join("ca.crt")
     }
 
-    /// The file that names the machines of the cloud, if it has several.
+    /// The roster file, which lists the nodes of a multi-node cloud.
     pub fn roster(&self) -> PathBuf {
         self.pki().join(photon_join::ROSTER)
     }
@@ -149,31 +150,31 @@ impl Layout {
 
     /// Certificate and key of a process.
     pub fn certificate(&self, service: &str, node: &str) -> (PathBuf, PathBuf) {
-        let file = |ending| self.pki().join(format!("{service}-{node}.{ending}"));
+        let file = |extension| self.pki().join(format!("{service}-{node}.{extension}"));
         (file("crt"), file("key"))
     }
 
-    /// The key by which ChainFire's nodes begin to gossip.
+    /// The file with ChainFire's initial gossip key.
     pub fn gossip_key(&self) -> PathBuf {
         self.pki().join("gossip.key")
     }
 
-    /// The folder of the keys that ChainFire's nodes keep themselves.
+    /// The directory of the gossip key files that ChainFire nodes maintain.
     pub fn gossip(&self) -> PathBuf {
         self.pki().join("gossip")
     }
 
-    /// The file in which a ChainFire node keeps its own keys of gossip, which that one begins.
+    /// A ChainFire node's own gossip key file, initially a copy of [`Self::gossip_key`].
     pub fn gossip_keys(&self, node: u64) -> PathBuf {
         self.gossip().join(format!("{node}.keys"))
     }
 
-    /// The keys that stored secrets are sealed under.
+    /// The file with the keys that encrypt stored secrets.
     pub fn sealing_keys(&self) -> PathBuf {
         self.pki().join("sealing.toml")
     }
 
-    /// Where processes write what they log.
+    /// The log directory.
     pub fn logs(&self) -> PathBuf {
         self.folder.join("logs")
     }
@@ -183,16 +184,16 @@ impl Layout {
         self.config_folder.join(format!("{process}.toml"))
     }
 
-    /// Client URLs of ChainFire's nodes, those of this machine first.
+    /// Client URLs of the ChainFire nodes, local ones first.
     pub fn member_urls(&self) -> Vec<String> {
-        let own = self.members.iter().map(|node| self.endpoint(node.client_port));
-        own.chain(self.voters.iter().map(|voter| url(*voter, stores::CLIENT_PORT))).collect()
+        let local = self.members.iter().map(|node| self.endpoint(node.client_port));
+        local.chain(self.voters.iter().map(|voter| url(*voter, stores::CLIENT_PORT))).collect()
     }
 
-    /// gRPC endpoints of FlareDB's nodes, those of this machine first.
+    /// gRPC endpoints of the FlareDB nodes, local ones first.
     pub fn database_endpoints(&self) -> Vec<String> {
-        let own = self.databases.iter().map(|node| self.endpoint(node.port));
-        own.chain(self.voters.iter().map(|voter| url(*voter, stores::DATABASE_PORT))).collect()
+        let local = self.databases.iter().map(|node| self.endpoint(node.port));
+        local.chain(self.voters.iter().map(|voter| url(*voter, stores::DATABASE_PORT))).collect()
     }
 
     /// FlashDNS's gRPC endpoint.
@@ -221,21 +222,24 @@ impl Layout {
         let hosts = self.hosts.iter();
         let hosts = hosts.map(|node| self.process(node.name(), "plasmavmc", node.admin_port, node.port));
         let agent = self.agent.iter().map(|agent| self.agent_process(*agent));
-        let door = self.door.iter();
-        let door = door
-            .map(|door| self.process("photon-join".to_owned(), "photon-join", door.admin_port, door.port));
-        let first = members.chain(agent).chain(databases).chain(door).chain(dns).chain(storage);
+        let join_service = self.door.iter();
+        let join_service = join_service.map(|join_service| {
+            self.process("photon-join".to_owned(), "photon-join", join_service.admin_port, join_service.port)
+        });
+        let first = members.chain(agent).chain(databases).chain(join_service).chain(dns).chain(storage);
         first.chain(balancers).chain(nets).chain(hosts).collect()
     }
 
     fn process(&self, name: String, binary: &'static str, admin_port: u16, port: u16) -> Process {
-        let arguments = ["serve".to_owned(), "--config".to_owned(), path(&self.config(&name))].to_vec();
+        let arguments =
+            ["serve".to_owned(), "--config".to_owned(), path_string(&self.config(&name))].to_vec();
         let log = self.logs().join(format!("{name}.log"));
         Process { name, binary, arguments, log, admin_port, endpoint: self.endpoint(port) }
     }
 
-    /// What gossip and the registry call the machine of a node; where there is one machine, as if each had its own.
-    fn machine_of(&self, node: u64) -> String {
+    /// Returns the node name used in gossip and the registry. In a standalone cloud, each ID gets its own
+    /// name, as if on a separate node.
+    fn node_name(&self, node: u64) -> String {
         self.machine.clone().unwrap_or_else(|| format!("node-{node}"))
     }
 
@@ -244,26 +248,26 @@ impl Layout {
     }
 }
 
-/// Where there is one process of a service, it needs no number.
-fn numbered(service: &str, id: u64) -> String {
+/// Returns a process name: `service` for ID 1, otherwise `service-ID`.
+fn process_name(service: &str, id: u64) -> String {
     if id == 1 { service.to_owned() } else { format!("{service}-{id}") }
 }
 
-/// Texts without quotes in them, as a TOML array.
-fn list(texts: impl Iterator<Item = String>) -> String {
-    let texts: Vec<_> = texts.map(|text| format!("\"{text}\"")).collect();
-    format!("[{}]", texts.join(", "))
+/// Formats strings as a TOML array. They must not contain quotes.
+fn toml_array(items: impl Iterator<Item = String>) -> String {
+    let items: Vec<_> = items.map(|text| format!("\"{text}\"")).collect();
+    format!("[{}]", items.join(", "))
 }
 
 fn url(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
 }
 
-fn path(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
 /// A path as a TOML string.
-fn quoted(path: &Path) -> String {
+fn toml_path(path: &Path) -> String {
     toml::Value::String(path.display().to_string()).to_string()
 }

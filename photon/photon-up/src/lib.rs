@@ -1,13 +1,14 @@
-//! `photon up`: the whole cloud on this machine, or this machine's part of one, from nothing to a table of endpoints.
+//! `photon up`: sets up and runs a single-node cloud, or this node's part of a multi-node cloud.
 //!
-//! [`layout`] says what a cloud is made of, [`run`] makes that and keeps it running: by itself, in front of a person, or by systemd. The
-//! processes are children of this one and end with it, after the guests were shut down; those that systemd runs stay. What
-//! stays in any case is the folder of the cloud, and the next `up` goes on with it.
+//! [`layout`] describes a node's processes and files. [`run`] creates them and keeps the processes running,
+//! in the foreground or under systemd. In the foreground, the servers are child processes, which stop with
+//! this one after the guests have shut down. Under systemd, they outlive this process. Either way the data
+//! directory persists, and the next `photon up` reuses it.
 //!
 //! # Invariants
-//! - The servers are the same programs as anywhere else, each with a configuration file that people can read and change. Nothing is known
-//!   here that they are not told by it.
-//! - What a person has written is never overwritten.
+//! - The servers are the same programs as in a manual deployment. They get all their settings from ordinary
+//!   configuration files that the operator can read and edit.
+//! - The operator's edits are never overwritten.
 
 mod address;
 pub mod admin;
@@ -55,11 +56,11 @@ use crate::{
     backends::{Backends, Cluster},
     deployment::Deployment,
     paths::Paths,
-    starting::Wait,
+    starting::ReadinessWait,
     supervisor::Supervisor,
 };
 
-// Released names.
+// Alias for a name from earlier releases.
 #[doc(hidden)]
 pub use self::exits as ends;
 
@@ -69,13 +70,16 @@ pub struct Options {
     /// Number of FlareDB and ChainFire nodes. Set when the cloud is created; later starts keep it.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: Option<u16>,
-    /// Where the five services keep their records. Set when the cloud is created; `photon migrate all` changes it. Default: flaredb.
+    /// Where the five services keep their records. Set when the cloud is created; `photon migrate all`
+    /// changes it. Default: flaredb.
     #[arg(long, value_name = "BACKEND", value_enum, conflicts_with = "join")]
     metadata: Option<Cluster>,
-    /// Directory for all data and configuration. Default: /var/lib/photon and /etc/photon for root, otherwise ~/.local/share/photon.
+    /// Directory for all data and configuration. Default: /var/lib/photon and /etc/photon for root, otherwise
+    /// ~/.local/share/photon.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Address advertised to joining nodes and clients. While the cloud has one node, a later start may add or change it.
+    /// Address advertised to joining nodes and clients. While the cloud has one node, a later start may add
+    /// or change it.
     #[arg(long, value_name = "IP", conflicts_with = "nodes")]
     address: Option<IpAddr>,
     /// Join a cloud with the value printed by `photon token create --join`.
@@ -90,10 +94,12 @@ pub struct Options {
     /// Node name in a multi-node cloud. Default: the host name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Additional host name or IP address for the certificates of this voter and of nodes that join through it. Persists across restarts.
-    #[arg(long, value_name = "NAME", value_parser = address::tls_san, value_delimiter = ',', conflicts_with = "join")]
+    /// Additional host name or IP address for the certificates of this voter and of nodes that join through
+    /// it. Persists across restarts.
+    #[arg(long, value_name = "NAME", value_parser = address::parse_tls_san, value_delimiter = ',', conflicts_with = "join")]
     tls_san: Vec<String>,
-    /// Override the port for console, dns, s3, ec2, neutron or octavia, e.g. dns=53. Persists across restarts.
+    /// Override the port for console, dns, s3, ec2, neutron or octavia, e.g. dns=53. Persists across
+    /// restarts.
     #[arg(long = "port", value_name = "API=PORT", value_parser = ports::parse, value_delimiter = ',')]
     ports: Vec<(ports::Api, u16)>,
     /// Run the cloud under systemd, now and at every boot.
@@ -101,92 +107,105 @@ pub struct Options {
     install: bool,
 }
 
-/// Starts the cloud, shows where everything is, and keeps it running until Ctrl-C. With `--install`, systemd does the latter.
+/// Starts the cloud, prints its endpoints, and supervises it until Ctrl-C. With `--install`, systemd
+/// supervises it instead.
 ///
 /// # Errors
-/// When anything of that fails; the message says what, with the last words of the process that did not start.
+/// If setup fails or a process does not start. In the latter case, the message includes the process's last
+/// log lines.
 pub fn run(options: &Options, servers: Servers) -> Result<()> {
-    // From here on there is something to end.
-    let (signals, started) = (signals::listen()?, Instant::now());
-    let place = Paths::find(options.data.as_deref())?;
-    recovery::ensure_finished(&place)?;
+    // Handle signals from here on, so that anything started below is shut down.
+    let signals = signals::listen()?;
+    let started = Instant::now();
+    let paths = Paths::find(options.data.as_deref())?;
+    recovery::ensure_finished(&paths)?;
     let photon = env::current_exe().context("cannot determine the path of this program")?;
     if options.install {
-        // Before this machine joins anything.
-        install::check(&place, servers)?;
+        // Check before this node joins a cloud.
+        install::check(&paths, servers)?;
         // The services run as another user. Secrets get their modes explicitly.
         umask(Mode::S_IWGRP | Mode::S_IWOTH);
     } else {
-        install::refuse_second(&place)?;
+        install::ensure_not_installed(&paths)?;
     }
-    let backends = Backends::at(&place);
+    let backends = Backends::from_paths(&paths);
     if let Some(cluster) = options.metadata {
         backends.check(cluster)?;
     }
     match &options.join {
-        Some(token) => joining::join(&place, token, options)?,
-        None => address::choose(&place, options)?,
+        Some(token) => joining::join(&paths, token, options)?,
+        None => address::configure(&paths, options)?,
     }
-    ports::remember(&place, &options.ports)?;
+    ports::save(&paths, &options.ports)?;
     if let Some(cluster) = options.metadata {
         backends.choose(cluster)?;
     }
     // The records may have been copied elsewhere while the node was stopped.
     backends.take_request()?;
     if options.install {
-        return install::run(&place, options.nodes, &photon, servers, &signals);
+        return install::run(&paths, options.nodes, &photon, servers, &signals);
     }
-    let mut site = Deployment::prepare(&place, options.nodes, &photon, servers)?;
-    let _supervisor = stop::announce(&place);
-    logs::start_rotation(site.layout.logs())?;
-    let mut supervisor = Supervisor::new(&site.layout, &site.binaries)?;
-    let outcome = start(&site, &mut supervisor, &signals).and_then(|is_ready| {
+    let mut deployment = Deployment::prepare(&paths, options.nodes, &photon, servers)?;
+    let _supervisor = stop::lock_supervisor_file(&paths);
+    logs::start_rotation(deployment.layout.logs())?;
+    let mut supervisor = Supervisor::new(&deployment.layout, &deployment.binaries)?;
+    let outcome = start(&deployment, &mut supervisor, &signals).and_then(|is_ready| {
         if !is_ready {
             return Ok(());
         }
-        screen::show(&site, started.elapsed(), "Ctrl-C stops everything.")?;
-        schedule::start(&place, &site)?;
+        screen::show(&deployment, started.elapsed(), "Ctrl-C stops everything.")?;
+        schedule::start(&paths, &deployment)?;
         backends.follow_migrations()?;
-        promotion::watch(&mut site, &mut supervisor, &signals)
+        promotion::watch(&mut deployment, &mut supervisor, &signals)
     });
     if signals::keeps_guests() {
-        let ended = supervisor.end_for_restart();
-        return outcome.and(ended);
+        let shutdown_result = supervisor.shut_down_for_restart();
+        return outcome.and(shutdown_result);
     }
-    let (instances, _) = site.layout.data_folders("plasmavmc");
-    guests::shut_down(&instances, || signals.try_recv() == Ok(Signal::SIGINT));
-    let ended = supervisor.end();
-    // One may have been starting.
-    guests::power_off(&instances);
-    // Why it stopped matters more than how.
+    let (plasmavmc_dir, _) = deployment.layout.data_dirs("plasmavmc");
+    guests::shut_down(&plasmavmc_dir, || signals.try_recv() == Ok(Signal::SIGINT));
+    let shutdown_result = supervisor.shut_down();
+    // A guest may have been starting during the shutdown.
+    guests::power_off(&plasmavmc_dir);
+    // The error that caused the shutdown takes precedence over shutdown errors.
     outcome?;
-    ended
+    shutdown_result
 }
 
-/// Starts all processes, those last that need a word with others, and says whether they are ready; false when the person stopped it before.
-fn start(site: &Deployment, supervisor: &mut Supervisor, signals: &Receiver<Signal>) -> Result<bool> {
-    let processes = site.layout.processes();
-    // Guests with `--recovers` only outlive a short absence of PlasmaVMC, so it waits for the others only when it needs its key.
-    let is_restart = site.has_run() && site.layout.images_key().exists();
+/// Starts all processes and waits until they are ready. On first start, PlasmaVMC comes last because its
+/// setup calls the other services. Returns false if interrupted by a signal.
+fn start(deployment: &Deployment, supervisor: &mut Supervisor, signals: &Receiver<Signal>) -> Result<bool> {
+    let processes = deployment.layout.processes();
+    // Guests with `--recovers` survive only a short PlasmaVMC outage, so delay PlasmaVMC only if its image
+    // store key must be created first.
+    let is_restart = deployment.has_run() && deployment.layout.images_key().exists();
     if is_restart {
-        site.prepare_hosts()?;
+        deployment.prepare_plasmavmc()?;
     }
-    let (first, last) =
-        processes.split_at(processes.len() - if is_restart { 0 } else { site.layout.hosts.len() });
-    first.iter().try_for_each(|process| supervisor.add(process))?;
-    site.add_database()?;
-    let log = format!("its log is in {}", site.layout.logs().display());
-    let wait = Wait { log: &log, is_for_others: !site.layout.voters.is_empty(), is_tolerant: site.has_run() };
-    let crashed = |supervisor: &mut Supervisor| {
-        if wait.is_tolerant { supervisor.crashed() } else { supervisor.all_run().map(|()| Vec::new()) }
+    let deferred_count = if is_restart { 0 } else { deployment.layout.hosts.len() };
+    let (initial, deferred) = processes.split_at(processes.len() - deferred_count);
+    initial.iter().try_for_each(|process| supervisor.add(process))?;
+    deployment.add_database()?;
+    let log_hint = format!("its log is in {}", deployment.layout.logs().display());
+    let wait = ReadinessWait {
+        log_hint: &log_hint,
+        waits_for_peers: !deployment.layout.voters.is_empty(),
+        tolerates_failures: deployment.has_run(),
     };
-    if !wait.until_ready(first, signals, || crashed(supervisor))? {
+    let check_crashes = |supervisor: &mut Supervisor| {
+        if wait.tolerates_failures {
+            supervisor.restart_crashed()
+        } else {
+            supervisor.ensure_all_running().map(|()| Vec::new())
+        }
+    };
+    if !wait.until_ready(initial, signals, || check_crashes(supervisor))? {
         return Ok(false);
     }
     if is_restart {
         return Ok(true);
     }
-    site.prepare_hosts()?;
-    last.iter().try_for_each(|process| supervisor.add(process))?;
-    wait.until_ready(last, signals, || crashed(supervisor))
+    deployment.prepare_plasmavmc()?;
+    deferred.iter().try_for_each(|process| supervisor.add(process))?;
+    wait.until_ready(deferred, signals, || check_crashes(supervisor))
 }

@@ -1,4 +1,4 @@
-//! `photon logs`, and the rotation of a foreground node's logs. Under systemd, the journal has them.
+//! `photon logs`, and log rotation for a foreground node. Under systemd, logs go to the journal.
 
 use std::{
     fs::{self, File},
@@ -19,7 +19,7 @@ const BYTES_MAX: u64 = 16 << 20;
 const GENERATIONS: u8 = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which logs are shown.
+/// Arguments of `photon logs`.
 #[derive(Debug, Args)]
 pub struct Logs {
     /// Service name, e.g. flashdns. Default: all services on this node.
@@ -40,61 +40,63 @@ impl Logs {
     /// Replaces this process with `journalctl` or `tail`.
     ///
     /// # Errors
-    /// When there is no such log.
+    /// If no log matches the service name, or the program cannot be started.
     pub fn run(&self) -> Result<()> {
-        let place = Paths::find(self.data.as_deref())?;
-        let (is_installed, folder) = (install::is_installed(&place), place.data.join("logs"));
-        let all = match is_installed {
+        let paths = Paths::find(self.data.as_deref())?;
+        let is_installed = install::is_installed(&paths);
+        let dir = paths.data.join("logs");
+        let available = match is_installed {
             true => install::installed_units(),
-            false => names(&folder).with_context(|| {
-                format!("{} cannot be read; use the user and the --data of `photon up`", folder.display())
+            false => log_file_names(&dir).with_context(|| {
+                format!("{} cannot be read; use the user and the --data of `photon up`", dir.display())
             })?,
         };
-        let wanted: Vec<_> =
-            all.iter().filter(|name| name.starts_with(&self.service.to_ascii_lowercase())).collect();
+        let selected: Vec<_> =
+            available.iter().filter(|name| name.starts_with(&self.service.to_ascii_lowercase())).collect();
         ensure!(
-            !wanted.is_empty(),
+            !selected.is_empty(),
             "there is no log of {:?}; this node has: {}",
             self.service,
-            all.join(", ")
+            available.join(", ")
         );
         let mut command = Command::new(if is_installed { "journalctl" } else { "tail" });
         command.args(["-n", &self.lines.to_string()]).args(self.follow.then_some("-f"));
         match is_installed {
-            true => command.args(wanted.iter().map(|unit| format!("--unit={unit}"))),
-            false => command.current_dir(folder).args(wanted),
+            true => command.args(selected.iter().map(|unit| format!("--unit={unit}"))),
+            false => command.current_dir(dir).args(selected),
         };
         Err(command.exec()).with_context(|| format!("{} cannot be started", command.get_program().display()))
     }
 }
 
-fn names(folder: &Path) -> io::Result<Vec<String>> {
-    let names = fs::read_dir(folder)?.flatten().filter_map(|file| file.file_name().into_string().ok());
+fn log_file_names(dir: &Path) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(dir)?.flatten().filter_map(|file| file.file_name().into_string().ok());
     let mut names: Vec<_> = names.filter(|name| name.ends_with(".log")).collect();
     names.sort();
     Ok(names)
 }
 
-pub(crate) fn start_rotation(folder: PathBuf) -> io::Result<()> {
+pub(crate) fn start_rotation(dir: PathBuf) -> io::Result<()> {
     let watch = move || loop {
-        // A log that cannot be rotated now is tried again.
-        names(&folder).iter().flatten().for_each(|name| drop(rotate(&folder.join(name), BYTES_MAX)));
+        // Ignore errors: the next pass retries.
+        log_file_names(&dir).iter().flatten().for_each(|name| drop(rotate(&dir.join(name), BYTES_MAX)));
         thread::sleep(POLL_INTERVAL);
     };
     thread::Builder::new().name("logs".to_owned()).spawn(watch).map(drop)
 }
 
-/// Copies and truncates, as the process keeps its file open. It is truncated even if a full disk takes no copy.
+/// Rotates a log by copying and truncating it, because the process keeps the file open. Truncates even if the
+/// copy fails on a full disk.
 fn rotate(log: &Path, bytes_max: u64) -> io::Result<()> {
     if fs::metadata(log)?.len() <= bytes_max {
         return Ok(());
     }
-    let older = |generation: u8| log.with_extension(format!("log.{generation}"));
-    for generation in (1..GENERATIONS).rev().filter(|generation| older(*generation).exists()) {
-        fs::rename(older(generation), older(generation + 1))?;
+    let rotated_path = |generation: u8| log.with_extension(format!("log.{generation}"));
+    for generation in (1..GENERATIONS).rev().filter(|generation| rotated_path(*generation).exists()) {
+        fs::rename(rotated_path(generation), rotated_path(generation + 1))?;
     }
-    let copied = fs::copy(log, older(1));
-    File::create(log).and(copied).map(drop)
+    let copy_result = fs::copy(log, rotated_path(1));
+    File::create(log).and(copy_result).map(drop)
 }
 
 #[cfg(test)]
@@ -104,15 +106,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writer_keeps_its_file_and_three_generations_stay() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("a.log");
+    fn rotation_keeps_open_file_and_three_generations() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("a.log");
         let mut writer = File::options().create(true).append(true).open(&log).unwrap();
         for text in ["11", "22", "33", "44", "5"] {
             writer.write_all(text.as_bytes()).unwrap();
             rotate(&log, 1).unwrap();
         }
-        let read = |ending| fs::read_to_string(log.with_extension(ending)).unwrap_or_default();
+        let read = |extension| fs::read_to_string(log.with_extension(extension)).unwrap_or_default();
         assert_eq!(["log", "log.1", "log.2", "log.3", "log.4"].map(read), ["5", "44", "33", "22", ""]);
     }
 }

@@ -8,104 +8,101 @@ use photon_runtime::{Identity, machine::host};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    files::{PLAIN, write},
+    files::{PUBLIC_MODE, write},
     layout::{Agent, CLUSTER, Layout},
     paths::Paths,
 };
 
-/// A machine among others.
+/// This node's identity and role, stored in `machine.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Machine {
-    /// What it is called.
+pub(crate) struct LocalNode {
     pub(crate) name: String,
-    /// Where the others reach it.
+    /// The address advertised to other nodes.
     pub(crate) address: IpAddr,
-    /// From 1, and only its own.
+    /// Unique node number, starting at 1.
     pub(crate) number: u64,
-    pub(crate) part: Part,
-    /// S3 and the like are served at its address. Nodes of the second release do not do that.
+    pub(crate) part: NodeRole,
+    /// True if S3 and the other compatibility APIs are served at `address`. False for nodes set up by the
+    /// second release.
     #[serde(default)]
     pub(crate) is_public: bool,
-    /// Addresses of the others that hold the data of FlareDB and ChainFire, as the roster has them.
+    /// Addresses of the other voters, from the roster.
     #[serde(skip)]
     pub(crate) voters: Vec<IpAddr>,
 }
 
-/// What it does for the others.
+/// A node's role in the cloud.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Part {
-    /// The cloud has begun here.
+pub(crate) enum NodeRole {
+    /// The voter that bootstrapped the cloud.
     First,
-    /// It holds the data of FlareDB and ChainFire as well.
+    /// A voter that joined later. It replicates FlareDB and ChainFire.
     Voter {
-        /// Its number in ChainFire, once it has one.
+        /// The ChainFire member ID, once assigned.
         member: Option<u64>,
-        /// FlareDB has taken it.
+        /// True once the node has been added to the FlareDB cluster.
         is_added: bool,
     },
-    /// It runs services.
+    /// A node that runs the services but no databases.
     Worker,
 }
 
-impl Part {
-    /// A voter whose nodes no cluster knows yet.
+impl NodeRole {
+    /// A voter that has not been added to either cluster yet.
     pub(crate) const NEW_VOTER: Self = Self::Voter { member: None, is_added: false };
 }
 
-impl Machine {
-    /// The one on which a cloud begins.
+impl LocalNode {
+    /// Returns the node that bootstraps a cloud.
     pub(crate) fn first(name: String, address: IpAddr) -> Self {
-        Self { name, address, number: 1, part: Part::First, is_public: true, voters: Vec::new() }
+        Self { name, address, number: 1, part: NodeRole::First, is_public: true, voters: Vec::new() }
     }
 
-    /// What was written down; none where the cloud has one machine.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
-    pub(crate) fn read(place: &Paths) -> Result<Option<Self>> {
-        let file = file(place);
+    /// Reads `machine.json`. Returns `None` in a standalone cloud, which has no such file.
+    pub(crate) fn read(paths: &Paths) -> Result<Option<Self>> {
+        let file = node_file(paths);
         match fs::read_to_string(&file) {
             Ok(text) => {
-                let machine = serde_json::from_str::<Self>(&text);
-                let machine = machine.with_context(|| format!("{} is damaged", file.display()))?;
-                Ok(Some(machine.by(&place.papers())?))
+                let node = serde_json::from_str::<Self>(&text);
+                let node = node.with_context(|| format!("{} is damaged", file.display()))?;
+                Ok(Some(node.with_current_membership(&paths.credential_store())?))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error).with_context(|| format!("{} cannot be read", file.display())),
         }
     }
 
-    /// The same, with what the cloud has said since.
-    fn by(self, papers: &CredentialStore) -> Result<Self> {
-        let voters = papers.roster()?.voters().filter(|voter| *voter != self.address).collect();
-        let is_promoted = self.part == Part::Worker && papers.authority_key().exists();
-        Ok(Self { voters, part: if is_promoted { Part::NEW_VOTER } else { self.part }, ..self })
+    /// Fills in the current voters from the roster, and promotes a worker that has received the CA key.
+    fn with_current_membership(self, credential_store: &CredentialStore) -> Result<Self> {
+        let voters = credential_store.roster()?.voters().filter(|voter| *voter != self.address).collect();
+        let is_promoted = self.part == NodeRole::Worker && credential_store.authority_key().exists();
+        Ok(Self { voters, part: if is_promoted { NodeRole::NEW_VOTER } else { self.part }, ..self })
     }
 
-    /// Writes it down, whole or not at all.
-    ///
-    /// # Errors
-    /// When the folder cannot be written.
-    pub(crate) fn write(&self, place: &Paths) -> Result<()> {
-        let file = file(place);
-        fs::create_dir_all(&place.data).with_context(|| {
-            format!("{} cannot be made; --data chooses another folder", place.data.display())
+    /// Writes `machine.json` atomically.
+    pub(crate) fn write(&self, paths: &Paths) -> Result<()> {
+        let file = node_file(paths);
+        fs::create_dir_all(&paths.data).with_context(|| {
+            format!("{} cannot be made; --data chooses another folder", paths.data.display())
         })?;
-        write(&file, &serde_json::to_string_pretty(self)?, PLAIN)
+        write(&file, &serde_json::to_string_pretty(self)?, PUBLIC_MODE)
     }
 
-    /// Its part of the cloud, made of what it would run alone.
-    pub(crate) fn layout(&self, alone: Layout) -> Layout {
-        let (address, machine, voters) = (self.address, Some(self.name.clone()), self.voters.clone());
-        let mut layout = Layout { address, machine, voters, joins: self.part != Part::First, ..alone };
+    /// Adapts a standalone layout to this node's address and role.
+    pub(crate) fn layout(&self, standalone: Layout) -> Layout {
+        let address = self.address;
+        let name = Some(self.name.clone());
+        let voters = self.voters.clone();
+        let mut layout =
+            Layout { address, machine: name, voters, joins: self.part != NodeRole::First, ..standalone };
         match self.part {
-            Part::First => {}
-            Part::Voter { member, .. } => {
+            NodeRole::First => {}
+            NodeRole::Voter { member, .. } => {
                 layout.databases.iter_mut().for_each(|node| node.id = self.number);
                 layout.members.iter_mut().for_each(|node| node.id = member.unwrap_or_default());
             }
-            Part::Worker => {
+            NodeRole::Worker => {
                 layout.databases.clear();
                 layout.members.clear();
                 layout.agent = Some(Agent { port: 7401, admin_port: 7501, gossip_port: 7601 });
@@ -116,20 +113,18 @@ impl Machine {
     }
 }
 
-fn file(place: &Paths) -> PathBuf {
-    place.data.join("machine.json")
+fn node_file(paths: &Paths) -> PathBuf {
+    paths.data.join("machine.json")
 }
 
-/// Whether a folder has a cloud of one machine.
-pub(crate) fn is_alone(place: &Paths) -> bool {
-    place.data.join("nodes").exists()
+/// Returns true if `photon up` has initialized this data directory. Without `machine.json`, it holds a
+/// standalone cloud.
+pub(crate) fn is_initialized(paths: &Paths) -> bool {
+    paths.data.join("nodes").exists()
 }
 
-/// An address by which others can reach a machine.
-///
-/// # Errors
-/// When it is none.
-pub(crate) fn checked(address: IpAddr) -> Result<IpAddr> {
+/// Rejects an address at which other nodes could not reach this one.
+pub(crate) fn validate_address(address: IpAddr) -> Result<IpAddr> {
     ensure!(
         !address.is_loopback() && !address.is_unspecified() && !address.is_multicast(),
         "other nodes do not reach this one at {address}; give its address in their network with --address"
@@ -137,11 +132,8 @@ pub(crate) fn checked(address: IpAddr) -> Result<IpAddr> {
     Ok(address)
 }
 
-/// What a machine is called: as its operator says, or as its host is.
-///
-/// # Errors
-/// When that cannot be its name.
-pub(crate) fn called(name: Option<&str>) -> Result<String> {
+/// Returns `name`, or the host name by default, after checking that it is a valid node name.
+pub(crate) fn resolve_node_name(name: Option<&str>) -> Result<String> {
     let name =
         name.map(str::to_owned).or_else(host).context("this host has no name; give one with --name")?;
     ensure!(
@@ -156,13 +148,14 @@ mod tests {
     use super::*;
     use crate::plan;
 
-    fn place(folder: &tempfile::TempDir) -> Paths {
-        Paths { data: folder.path().join("data"), configs: folder.path().join("data/config") }
+    fn test_paths(dir: &tempfile::TempDir) -> Paths {
+        Paths { data: dir.path().join("data"), configs: dir.path().join("data/config") }
     }
 
-    fn machine(part: Part) -> Machine {
-        let (address, voters) = ([10, 0, 0, 4].into(), vec![[10, 0, 0, 1].into()]);
-        Machine { name: "m4".to_owned(), address, number: 4, part, is_public: true, voters }
+    fn test_node(role: NodeRole) -> LocalNode {
+        let address = [10, 0, 0, 4].into();
+        let voters = vec![[10, 0, 0, 1].into()];
+        LocalNode { name: "m4".to_owned(), address, number: 4, part: role, is_public: true, voters }
     }
 
     fn config(layout: &Layout, process: &str) -> toml::Table {
@@ -172,10 +165,10 @@ mod tests {
     }
 
     #[test]
-    fn voter_joins_the_nodes_of_the_others_and_lets_machines_in() {
-        let folder = tempfile::tempdir().unwrap();
-        let alone = plan::layout(&place(&folder), 1, true, true);
-        let layout = machine(Part::Voter { member: Some(77), is_added: false }).layout(alone);
+    fn voter_layout_joins_clusters_and_serves_join_api() {
+        let dir = tempfile::tempdir().unwrap();
+        let standalone = plan::layout(&test_paths(&dir), 1, true, true);
+        let layout = test_node(NodeRole::Voter { member: Some(77), is_added: false }).layout(standalone);
         let database = config(&layout, "flaredb-4");
         assert_eq!(database["node"]["endpoint"].as_str(), Some("https://10.0.0.4:7001"));
         assert_eq!(database["cluster"]["initial_members"].as_array().map(Vec::len), Some(0));
@@ -186,25 +179,25 @@ mod tests {
     }
 
     #[test]
-    fn machine_knows_the_voters_of_today_and_is_one_when_it_has_the_key_of_the_ca() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = place(&folder);
-        machine(Part::Worker).write(&place).unwrap();
-        fs::create_dir(place.pki()).unwrap();
-        let listed = |number| {
+    fn read_applies_roster_and_detects_promotion() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = test_paths(&dir);
+        test_node(NodeRole::Worker).write(&paths).unwrap();
+        fs::create_dir(paths.pki()).unwrap();
+        let roster_entry = |number| {
             format!("[[machine]]\nname = 'm{number}'\naddress = '10.0.0.{number}'\nvoter = true\nkeys = []\n")
         };
-        fs::write(place.pki().join(photon_join::ROSTER), [2, 4].map(listed).concat()).unwrap();
-        let read = || Machine::read(&place).unwrap().unwrap();
-        assert_eq!((read().voters, read().part), (vec![[10, 0, 0, 2].into()], Part::Worker));
-        fs::write(place.papers().authority_key(), "").unwrap();
-        assert_eq!(read().part, Part::NEW_VOTER);
+        fs::write(paths.pki().join(photon_join::ROSTER), [2, 4].map(roster_entry).concat()).unwrap();
+        let read = || LocalNode::read(&paths).unwrap().unwrap();
+        assert_eq!((read().voters, read().part), (vec![[10, 0, 0, 2].into()], NodeRole::Worker));
+        fs::write(paths.credential_store().authority_key(), "").unwrap();
+        assert_eq!(read().part, NodeRole::NEW_VOTER);
     }
 
     #[test]
-    fn worker_runs_services_alone_and_has_its_records_elsewhere() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = machine(Part::Worker).layout(plan::layout(&place(&folder), 1, true, true));
+    fn worker_layout_uses_remote_databases() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = test_node(NodeRole::Worker).layout(plan::layout(&test_paths(&dir), 1, true, true));
         let names: Vec<_> = layout.processes().into_iter().map(|process| process.name).collect();
         let services = [
             "chainfire-agent",

@@ -1,7 +1,7 @@
-//! Adds a machine's nodes to the clusters of FlareDB and ChainFire, by the commands that operators have for it.
+//! Adds a new voter to the FlareDB and ChainFire clusters, using their admin commands.
 //!
-//! ChainFire gives a node its number before it starts; FlareDB takes one that runs. How far it is, is written down, so that the next start goes
-//! on where this one was interrupted.
+//! ChainFire assigns a member ID before the member starts, whereas FlareDB adds a node that is already
+//! running. Each step is persisted, so the next start resumes an interrupted join.
 
 use std::{
     net::IpAddr,
@@ -16,70 +16,72 @@ use serde_json::Value;
 
 use crate::{
     binaries::Binaries,
-    machine::{Machine, Part},
+    machine::{LocalNode, NodeRole},
     paths::Paths,
     signals,
 };
 
-/// Ports of the nodes, the same on every machine.
-const CLIENTS: u16 = 2379;
-const PEERS: u16 = 7401;
-const DATABASE: u16 = 7001;
-/// How long a new node may take to answer.
-const ANSWER_WITHIN_S: &str = "60";
+/// These ports are the same on every voter.
+const CHAINFIRE_CLIENT_PORT: u16 = 2379;
+const CHAINFIRE_PEER_PORT: u16 = 7401;
+const FLAREDB_PORT: u16 = 7001;
+/// How long `flaredb member add` waits for the new node.
+const MEMBER_ADD_TIMEOUT_S: &str = "60";
 const JOIN_TIMEOUT: Duration = Duration::from_secs(90);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Gets a new voter its number in ChainFire.
-///
-/// # Errors
-/// When ChainFire does not answer, or refuses it.
-pub(crate) fn register(place: &Paths, binaries: &Binaries) -> Result<()> {
-    let Some(mut machine) = Machine::read(place)? else { return Ok(()) };
-    let Part::Voter { member: None, is_added } = machine.part else { return Ok(()) };
-    let chainfire = |words: &[&str]| {
-        let who = credentials(place);
-        binaries.run("chainfire", &command(&machine.voters, CLIENTS, &who, words))
+/// Adds a new voter to ChainFire and stores its member ID.
+pub(crate) fn register(paths: &Paths, binaries: &Binaries) -> Result<()> {
+    let Some(mut node) = LocalNode::read(paths)? else { return Ok(()) };
+    let NodeRole::Voter { member: None, is_added } = node.part else { return Ok(()) };
+    let chainfire = |args: &[&str]| {
+        let auth_flags = credential_flags(paths);
+        binaries.run("chainfire", &admin_args(&node.voters, CHAINFIRE_CLIENT_PORT, &auth_flags, args))
     };
-    let own = url(machine.address, PEERS);
-    // An earlier start may have been interrupted before it has written the number down.
-    let member = patiently(|| match known(&chainfire(&["--output", "json", "member", "list"])?, &own) {
-        Some(member) => Ok(member),
-        None => number(&chainfire(&["member", "add", &own])?),
+    let peer_url = url(node.address, CHAINFIRE_PEER_PORT);
+    // Look for an existing member first: an earlier start may have been interrupted before storing the ID.
+    let member = with_retries(|| {
+        let members = chainfire(&["--output", "json", "member", "list"])?;
+        match find_member_id(&members, &peer_url) {
+            Some(member) => Ok(member),
+            None => parse_member_id(&chainfire(&["member", "add", &peer_url])?),
+        }
     })?;
-    machine.part = Part::Voter { member: Some(member), is_added };
-    machine.write(place)
+    node.part = NodeRole::Voter { member: Some(member), is_added };
+    node.write(paths)
 }
 
-/// Has FlareDB take the node of a new voter, which runs.
-///
-/// # Errors
-/// When the node does not answer, or the others refuse it.
-pub(crate) fn add_database(place: &Paths, binaries: &Binaries) -> Result<()> {
-    let Some(mut machine) = Machine::read(place)? else { return Ok(()) };
-    let Part::Voter { member, is_added: false } = machine.part else { return Ok(()) };
+/// Adds a new voter's running FlareDB node to the cluster.
+pub(crate) fn add_database(paths: &Paths, binaries: &Binaries) -> Result<()> {
+    let Some(mut node) = LocalNode::read(paths)? else { return Ok(()) };
+    let NodeRole::Voter { member, is_added: false } = node.part else { return Ok(()) };
     remark("this node gets the data of FlareDB");
-    let (number, own) = (machine.number.to_string(), url(machine.address, DATABASE));
-    let words = ["--timeout-s", ANSWER_WITHIN_S, "member", "add", &number, &own];
-    patiently(|| binaries.run("flaredb", &command(&machine.voters, DATABASE, &credentials(place), &words)))?;
-    machine.part = Part::Voter { member, is_added: true };
-    machine.write(place)
+    let number = node.number.to_string();
+    let peer_url = url(node.address, FLAREDB_PORT);
+    let args = ["--timeout-s", MEMBER_ADD_TIMEOUT_S, "member", "add", &number, &peer_url];
+    let command_line = admin_args(&node.voters, FLAREDB_PORT, &credential_flags(paths), &args);
+    with_retries(|| binaries.run("flaredb", &command_line))?;
+    node.part = NodeRole::Voter { member, is_added: true };
+    node.write(paths)
 }
 
-/// A cluster takes one new member at a time, and others may be joining.
-fn patiently<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
+/// Retries until the timeout or a signal, because a cluster adds one member at a time and other nodes may be
+/// joining.
+fn with_retries<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
     let started = Instant::now();
     loop {
         match attempt() {
-            Err(_) if started.elapsed() < JOIN_TIMEOUT && !signals::has_come() => sleep(RETRY_PAUSE),
-            done => return done.context("this node is not a voter yet; `photon up` continues from here"),
+            Err(_) if started.elapsed() < JOIN_TIMEOUT && !signals::is_shutdown_requested() => {
+                sleep(RETRY_INTERVAL)
+            }
+            result => return result.context("this node is not a voter yet; `photon up` continues from here"),
         }
     }
 }
 
-/// Who calls: the operator of the cloud, from a process of this machine.
-fn credentials(place: &Paths) -> Vec<(&'static str, PathBuf)> {
-    let file = |name| place.pki().join(name);
+/// Returns the authentication flags: the operator's token and this node's agent certificate.
+fn credential_flags(paths: &Paths) -> Vec<(&'static str, PathBuf)> {
+    let file = |name| paths.pki().join(name);
     vec![
         ("--ca", file("ca.crt")),
         ("--cert", file("chainfire-agent-1.crt")),
@@ -88,14 +90,14 @@ fn credentials(place: &Paths) -> Vec<(&'static str, PathBuf)> {
     ]
 }
 
-/// A command to the nodes of other machines.
-fn command(others: &[IpAddr], port: u16, who: &[(&str, PathBuf)], words: &[&str]) -> Vec<String> {
-    let urls: Vec<_> = others.iter().map(|other| url(*other, port)).collect();
+/// Builds the arguments for an admin command against the other voters.
+fn admin_args(voters: &[IpAddr], port: u16, auth_flags: &[(&str, PathBuf)], args: &[&str]) -> Vec<String> {
+    let urls: Vec<_> = voters.iter().map(|voter| url(*voter, port)).collect();
     let mut command = vec!["--endpoints".to_owned(), urls.join(",")];
-    for (option, file) in who {
+    for (option, file) in auth_flags {
         command.extend([(*option).to_owned(), file.display().to_string()]);
     }
-    command.extend(words.iter().map(|&word| word.to_owned()));
+    command.extend(args.iter().map(|&arg| arg.to_owned()));
     command
 }
 
@@ -103,20 +105,20 @@ fn url(address: IpAddr, port: u16) -> String {
     format!("https://{}", std::net::SocketAddr::new(address, port))
 }
 
-/// The number of the member that has this URL, by what `chainfire member list` has printed.
-fn known(printed: &str, url: &str) -> Option<u64> {
-    let rows: Vec<Value> = serde_json::from_str(printed).ok()?;
-    let is_own = |row: &&Value| {
-        row["raft"]["peer_urls"].as_array().is_some_and(|urls| urls.iter().any(|known| known == url))
+/// Finds the ID of the member with this peer URL in the output of `chainfire member list`.
+fn find_member_id(output: &str, url: &str) -> Option<u64> {
+    let rows: Vec<Value> = serde_json::from_str(output).ok()?;
+    let has_url = |row: &&Value| {
+        row["raft"]["peer_urls"].as_array().is_some_and(|urls| urls.iter().any(|peer_url| peer_url == url))
     };
-    rows.iter().find(is_own)?["raft"]["id"].as_u64()
+    rows.iter().find(has_url)?["raft"]["id"].as_u64()
 }
 
-/// The number that `chainfire member add` has printed.
-fn number(printed: &str) -> Result<u64> {
-    let digits = printed.trim().trim_start_matches("0x");
+/// Parses the member ID printed by `chainfire member add`.
+fn parse_member_id(output: &str) -> Result<u64> {
+    let digits = output.trim().trim_start_matches("0x");
     u64::from_str_radix(digits, 16)
-        .with_context(|| format!("ChainFire has answered {printed:?}, and no number"))
+        .with_context(|| format!("ChainFire has answered {output:?}, and no number"))
 }
 
 #[cfg(test)]
@@ -124,19 +126,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_is_known_by_its_url_and_its_number_is_read_as_it_is_printed() {
-        let printed = r#"[{"name": "m1", "raft": {"id": 1, "peer_urls": ["https://10.0.0.1:7401"]}}, {"name": "m9", "raft": null},
+    fn member_id_is_parsed_from_list_and_add_output() {
+        let output = r#"[{"name": "m1", "raft": {"id": 1, "peer_urls": ["https://10.0.0.1:7401"]}}, {"name": "m9", "raft": null},
             {"name": "", "raft": {"id": 77, "peer_urls": ["https://10.0.0.2:7401"]}}]"#;
-        assert_eq!(known(printed, "https://10.0.0.2:7401"), Some(77));
-        assert_eq!(known(printed, "https://10.0.0.3:7401"), None);
-        assert_eq!(number("0x4d\n").unwrap(), 77);
-        assert!(number("").is_err());
+        assert_eq!(find_member_id(output, "https://10.0.0.2:7401"), Some(77));
+        assert_eq!(find_member_id(output, "https://10.0.0.3:7401"), None);
+        assert_eq!(parse_member_id("0x4d\n").unwrap(), 77);
+        assert!(parse_member_id("").is_err());
     }
 
     #[test]
-    fn others_are_asked_as_an_operator_asks() {
-        let who = [("--ca", PathBuf::from("ca.crt"))];
-        let command = command(&[[10, 0, 0, 1].into()], 7001, &who, &["member", "list"]);
+    fn admin_args_include_endpoints_and_credentials() {
+        let auth_flags = [("--ca", PathBuf::from("ca.crt"))];
+        let command = admin_args(&[[10, 0, 0, 1].into()], 7001, &auth_flags, &["member", "list"]);
         assert_eq!(command, ["--endpoints", "https://10.0.0.1:7001", "--ca", "ca.crt", "member", "list"]);
     }
 }

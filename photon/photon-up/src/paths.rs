@@ -9,51 +9,47 @@ use anyhow::{Context as _, Result};
 use nix::unistd::geteuid;
 use photon_join::CredentialStore;
 
-/// The folders of a cloud.
+/// A node's data and configuration directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Paths {
-    /// Its data and credentials.
+    /// The directory for data and credentials.
     pub(crate) data: PathBuf,
-    /// Its configuration files.
+    /// The directory for configuration files.
     pub(crate) configs: PathBuf,
 }
 
 impl Paths {
-    /// The folder of its certificates and tokens.
+    /// Returns the directory of certificates and tokens.
     pub(crate) fn pki(&self) -> PathBuf {
         self.data.join("pki")
     }
 
-    /// The arguments by which `photon` finds this place.
+    /// Returns the `--data` arguments, if any, that make `photon` use these paths.
     pub(crate) fn arguments(&self) -> Vec<String> {
-        let is_in_one_folder = self.configs.starts_with(&self.data);
-        if is_in_one_folder { vec!["--data".to_owned(), self.data.display().to_string()] } else { Vec::new() }
+        let is_single_dir = self.configs.starts_with(&self.data);
+        if is_single_dir { vec!["--data".to_owned(), self.data.display().to_string()] } else { Vec::new() }
     }
 
-    /// What is in that folder.
-    pub(crate) fn papers(&self) -> CredentialStore {
+    pub(crate) fn credential_store(&self) -> CredentialStore {
         CredentialStore::new(self.pki())
     }
 
-    /// The folder that was asked for, or else the one that a cloud of this user has.
-    ///
-    /// # Errors
-    /// When nothing says where that is.
-    pub(crate) fn find(asked: Option<&Path>) -> Result<Self> {
-        let asked = asked.map(std::path::absolute).transpose().context("--data is no path")?;
+    /// Returns the paths for the `requested` data directory, or the current user's defaults.
+    pub(crate) fn find(requested: Option<&Path>) -> Result<Self> {
+        let requested = requested.map(std::path::absolute).transpose().context("--data is no path")?;
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let own = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
-        let place = choose(asked, geteuid().is_root(), own);
-        place.context("HOME is not set; give the cloud's data folder with --data")
+        let data_home = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
+        let paths = select_paths(requested, geteuid().is_root(), data_home);
+        paths.context("HOME is not set; give the cloud's data folder with --data")
     }
 }
 
-/// Pure: `own` is where programs of this user keep their data.
-fn choose(asked: Option<PathBuf>, is_root: bool, own: Option<PathBuf>) -> Option<Paths> {
-    match asked {
+/// Selects the paths. `data_home` is the user's XDG data directory.
+fn select_paths(requested: Option<PathBuf>, is_root: bool, data_home: Option<PathBuf>) -> Option<Paths> {
+    match requested {
         None if is_root => Some(Paths { data: "/var/lib/photon".into(), configs: "/etc/photon".into() }),
-        asked => {
-            let data = asked.or_else(|| Some(own?.join("photon")))?;
+        requested => {
+            let data = requested.or_else(|| Some(data_home?.join("photon")))?;
             Some(Paths { configs: data.join("config"), data })
         }
     }
@@ -64,9 +60,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cloud_of_the_machine_is_where_daemons_are_and_any_other_is_in_one_folder() {
+    fn paths_depend_on_user_and_data_flag() {
         let home = || Some(PathBuf::from("/home/ada/.local/share"));
-        for (asked, is_root, own, expected) in [
+        for (requested, is_root, data_home, expected) in [
             (None, true, home(), Some(("/var/lib/photon", "/etc/photon"))),
             (
                 None,
@@ -80,7 +76,11 @@ mod tests {
         ] {
             let expected =
                 expected.map(|(data, configs)| Paths { data: data.into(), configs: configs.into() });
-            assert_eq!(choose(asked.map(PathBuf::from), is_root, own), expected, "{asked:?} {is_root}");
+            assert_eq!(
+                select_paths(requested.map(PathBuf::from), is_root, data_home),
+                expected,
+                "{requested:?} {is_root}"
+            );
         }
     }
 }

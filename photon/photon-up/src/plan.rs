@@ -7,45 +7,44 @@ use nix::unistd::geteuid;
 
 use crate::{
     backends::Backends,
-    files::{PLAIN, write},
+    files::{PUBLIC_MODE, write},
     layout::{Balancer, Database, Dns, FIRST_USER, Host, JoinService, Layout, Member, Net, QEMU, Storage},
-    machine::Machine,
+    machine::LocalNode,
     paths::Paths,
 };
 
-/// The cloud that a folder holds or shall hold.
-///
-/// # Errors
-/// When it holds one with another number of nodes than wanted.
-pub(crate) fn plan(place: &Paths, wanted: Option<u16>) -> Result<Layout> {
-    let file = place.data.join("nodes");
-    let kept = kept(&file)?;
-    if let (Some(kept), Some(wanted)) = (kept, wanted) {
+/// Returns the layout of the new or existing cloud in the data directory. Fails if `requested` differs from
+/// its stored node count.
+pub(crate) fn plan(paths: &Paths, requested: Option<u16>) -> Result<Layout> {
+    let file = paths.data.join("nodes");
+    let stored = read_node_count(&file)?;
+    if let (Some(stored), Some(requested)) = (stored, requested) {
         ensure!(
-            kept == wanted,
-            "{} holds a cloud of {kept} nodes, --nodes asks for {wanted}; leave it out to go on with the cloud that is \
+            stored == requested,
+            "{} holds a cloud of {stored} nodes, --nodes asks for {requested}; leave it out to go on with the cloud that is \
              there, or choose another folder with --data",
-            place.data.display()
+            paths.data.display()
         );
     }
-    Backends::at(place).chainfire_services()?;
-    let nodes = kept.or(wanted).unwrap_or(1);
-    write(&file, &format!("{nodes}\n"), PLAIN)?;
-    // Interfaces and programs in the kernel are root's.
+    Backends::from_paths(paths).chainfire_services()?;
+    let nodes = stored.or(requested).unwrap_or(1);
+    write(&file, &format!("{nodes}\n"), PUBLIC_MODE)?;
+    // Network interfaces and eBPF programs require root.
     let is_root = geteuid().is_root();
-    let alone = crate::ports::apply(place, &[], layout(place, nodes, is_root, is_root && on_path(QEMU)))?;
-    Ok(match Machine::read(place)? {
-        Some(machine) => machine.layout(alone),
-        None => alone,
+    let defaults = layout(paths, nodes, is_root, is_root && on_path(QEMU));
+    let standalone = crate::ports::apply(paths, &[], defaults)?;
+    Ok(match LocalNode::read(paths)? {
+        Some(node) => node.layout(standalone),
+        None => standalone,
     })
 }
 
-pub(crate) fn kept(file: &Path) -> Result<Option<u16>> {
+pub(crate) fn read_node_count(file: &Path) -> Result<Option<u16>> {
     match fs::read_to_string(file) {
-        // Earlier releases left it empty when the disk was full.
+        // Earlier releases left the file empty when the disk was full. Count the data directories instead.
         Ok(text) if text.is_empty() => {
-            let folders = (1..).take_while(|node| file.with_file_name(format!("flaredb-{node}")).exists());
-            Ok(folders.last())
+            let node_ids = (1..).take_while(|node| file.with_file_name(format!("flaredb-{node}")).exists());
+            Ok(node_ids.last())
         }
         Ok(text) => {
             Ok(Some(text.trim().parse::<u16>().with_context(|| format!("{} is damaged", file.display()))?))
@@ -55,14 +54,13 @@ pub(crate) fn kept(file: &Path) -> Result<Option<u16>> {
     }
 }
 
-/// Whether a program of this name can be started.
+/// Returns true if `program` is found in `PATH`.
 fn on_path(program: &str) -> bool {
-    env::var_os("PATH")
-        .is_some_and(|path| env::split_paths(&path).any(|folder| folder.join(program).is_file()))
+    env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|dir| dir.join(program).is_file()))
 }
 
-/// Every service of a cloud with so many nodes of its stores. Ports are plugged in and machines run where that can be.
-pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machines: bool) -> Layout {
+/// Returns the default standalone layout: one process per service and `nodes` replicas of each store.
+pub(crate) fn layout(paths: &Paths, nodes: u16, attaches_ports: bool, runs_instances: bool) -> Layout {
     let databases = (1..=nodes)
         .map(|number| Database { id: u64::from(number), port: 7000 + number, admin_port: 7100 + number })
         .collect();
@@ -71,7 +69,7 @@ pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machin
             id: u64::from(number),
             port: 7400 + number,
             admin_port: 7500 + number,
-            // The first one is where etcd's clients look by themselves.
+            // The first member gets etcd's default client port, 2379.
             client_port: 2279 + 100 * number,
             gossip_port: 7600 + number,
         })
@@ -81,11 +79,11 @@ pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machin
         port: 7205,
         admin_port: 7305,
         ec2_port: 8773,
-        has_machine: runs_machines,
+        has_machine: runs_instances,
         first_user: FIRST_USER,
     };
     Layout {
-        config_folder: place.configs.clone(),
+        config_folder: paths.configs.clone(),
         members,
         databases,
         dns: Some(Dns { port: 7201, admin_port: 7301, dns_port: 5300, workers: 0 }),
@@ -96,12 +94,12 @@ pub(crate) fn layout(place: &Paths, nodes: u16, is_plugged_in: bool, runs_machin
             port: 7204,
             admin_port: 7304,
             neutron_port: 9696,
-            has_machine: is_plugged_in,
+            has_machine: attaches_ports,
         }],
         hosts: vec![host],
         door: Some(JoinService::USUAL),
         console_port: Some(7280),
-        ..Layout::empty(&place.data)
+        ..Layout::empty(&paths.data)
     }
 }
 
@@ -110,20 +108,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cloud_keeps_the_number_of_its_nodes() {
-        let folder = tempfile::tempdir().unwrap();
-        let place = Paths { data: folder.path().to_owned(), configs: folder.path().join("config") };
-        let nodes = |wanted| plan(&place, wanted).map(|layout| layout.databases.len());
+    fn node_count_persists_and_cannot_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().to_owned(), configs: dir.path().join("config") };
+        let nodes = |requested| plan(&paths, requested).map(|layout| layout.databases.len());
         assert_eq!(nodes(Some(3)).unwrap(), 3);
         assert_eq!(nodes(None).unwrap(), 3);
         assert!(nodes(Some(1)).unwrap_err().to_string().contains("a cloud of 3 nodes"));
     }
 
     #[test]
-    fn count_that_a_full_disk_has_emptied_is_taken_from_the_data_folders() {
-        let folder = tempfile::tempdir().unwrap();
-        (1..=3).for_each(|node| fs::create_dir(folder.path().join(format!("flaredb-{node}"))).unwrap());
-        fs::write(folder.path().join("nodes"), "").unwrap();
-        assert_eq!(kept(&folder.path().join("nodes")).unwrap(), Some(3));
+    fn empty_node_count_is_recovered_from_data_dirs() {
+        let dir = tempfile::tempdir().unwrap();
+        (1..=3).for_each(|node| fs::create_dir(dir.path().join(format!("flaredb-{node}"))).unwrap());
+        fs::write(dir.path().join("nodes"), "").unwrap();
+        assert_eq!(read_node_count(&dir.path().join("nodes")).unwrap(), Some(3));
     }
 }

@@ -1,4 +1,5 @@
-//! Ports of the APIs for other clients than `photon`, as `--port` chooses them. Services that call each other there follow.
+//! `--port` overrides for the console, DNS and the compatibility APIs. Services that call these APIs are
+//! configured to match.
 
 use std::{collections::BTreeMap, fs};
 
@@ -7,7 +8,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    files::{PLAIN, read, write},
+    files::{PUBLIC_MODE, read, write},
     layout::Layout,
     paths::Paths,
 };
@@ -34,27 +35,27 @@ pub(crate) fn parse(text: &str) -> Result<(Api, u16), &'static str> {
     }
 }
 
-fn chosen(place: &Paths, given: &[(Api, u16)]) -> Result<BTreeMap<Api, u16>> {
-    let file = place.data.join(FILE);
-    let kept = serde_json::from_str::<BTreeMap<_, _>>(read(&file)?.as_deref().unwrap_or("{}"));
-    Ok(kept
-        .with_context(|| format!("{} is damaged", file.display()))?
-        .into_iter()
-        .chain(given.iter().copied())
-        .collect())
+fn merged_overrides(paths: &Paths, overrides: &[(Api, u16)]) -> Result<BTreeMap<Api, u16>> {
+    let file = paths.data.join(FILE);
+    let json = read(&file)?;
+    let stored = serde_json::from_str::<BTreeMap<Api, u16>>(json.as_deref().unwrap_or("{}"));
+    let mut ports = stored.with_context(|| format!("{} is damaged", file.display()))?;
+    ports.extend(overrides.iter().copied());
+    Ok(ports)
 }
 
-pub(crate) fn remember(place: &Paths, given: &[(Api, u16)]) -> Result<()> {
-    if given.is_empty() {
+pub(crate) fn save(paths: &Paths, overrides: &[(Api, u16)]) -> Result<()> {
+    if overrides.is_empty() {
         return Ok(());
     }
-    fs::create_dir_all(&place.data)?;
-    write(&place.data.join(FILE), &serde_json::to_string(&chosen(place, given)?)?, PLAIN)
+    fs::create_dir_all(&paths.data)?;
+    let json = serde_json::to_string(&merged_overrides(paths, overrides)?)?;
+    write(&paths.data.join(FILE), &json, PUBLIC_MODE)
 }
 
-/// A layout with the ports that were remembered, and those that are `given` now.
-pub(crate) fn apply(place: &Paths, given: &[(Api, u16)], mut layout: Layout) -> Result<Layout> {
-    for (api, port) in chosen(place, given)? {
+/// Applies the stored port overrides, then `overrides`, to `layout`.
+pub(crate) fn apply(paths: &Paths, overrides: &[(Api, u16)], mut layout: Layout) -> Result<Layout> {
+    for (api, port) in merged_overrides(paths, overrides)? {
         match api {
             Api::Console => layout.console_port = Some(port),
             Api::Dns => layout.dns.iter_mut().for_each(|dns| dns.dns_port = port),

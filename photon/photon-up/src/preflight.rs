@@ -9,21 +9,21 @@ use anyhow::{Context as _, Result, bail, ensure};
 use photon_runtime::output::remark;
 
 use crate::{
-    Options, exits::now_s, files::read, layout::Layout, machine::Machine, paths::Paths, plan, ports,
+    Options, exits::now_s, files::read, layout::Layout, machine::LocalNode, paths::Paths, plan, ports,
 };
 
-/// Checks the ports and the configuration folder of a new node.
-pub(crate) fn check(place: &Paths, node: Option<&Machine>, options: &Options) -> Result<()> {
-    let mut layout =
-        ports::apply(place, &options.ports, plan::layout(place, options.nodes.unwrap_or(1), true, true))?;
+/// Checks the ports and the configuration directory of a new node.
+pub(crate) fn check(paths: &Paths, node: Option<&LocalNode>, options: &Options) -> Result<()> {
+    let defaults = plan::layout(paths, options.nodes.unwrap_or(1), true, true);
+    let mut layout = ports::apply(paths, &options.ports, defaults)?;
     if let Some(node) = node {
         layout = node.layout(layout);
     }
-    bind(&layout.listens())?;
-    if place.configs.starts_with(&place.data) { Ok(()) } else { clear_leftovers(place, &layout) }
+    bind(&layout.listen_addresses())?;
+    if paths.configs.starts_with(&paths.data) { Ok(()) } else { clear_leftovers(paths, &layout) }
 }
 
-/// Listens where the processes will.
+/// Binds each address to check that it is available, and returns the listeners.
 pub(crate) fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>> {
     let bind = |address: &SocketAddr| match TcpListener::bind(address) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
@@ -34,21 +34,23 @@ pub(crate) fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>> {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
             bail!("{} is not an address of this node; give the right one with --address", address.ip())
         }
-        bound => bound.with_context(|| format!("cannot listen on {address}")),
+        result => result.with_context(|| format!("cannot listen on {address}")),
     };
     addresses.iter().map(bind).collect()
 }
 
-/// Renames the configuration of a node whose data folder was deleted. Anybody else's is an error.
-fn clear_leftovers(place: &Paths, layout: &Layout) -> Result<()> {
-    let own = layout.ca().display().to_string();
+/// Renames configuration files left by a node whose data directory was deleted. Fails if an unrelated file
+/// has a name that is needed.
+fn clear_leftovers(paths: &Paths, layout: &Layout) -> Result<()> {
+    let ca_path = layout.ca().display().to_string();
     let mut leftovers = Vec::new();
-    let files = fs::read_dir(&place.configs).into_iter().flatten().flatten().map(|entry| entry.path());
-    for file in files.filter(|file| file.extension().is_some_and(|ending| ending == "toml")) {
+    let files = fs::read_dir(&paths.configs).into_iter().flatten().flatten().map(|entry| entry.path());
+    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "toml")) {
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
         let is_needed = layout.processes().iter().any(|process| process.name == name);
-        let is_of_store = name.starts_with("flaredb-") || name.starts_with("chainfire-");
-        let is_leftover = (is_needed || is_of_store) && read(&file)?.is_some_and(|text| text.contains(&own));
+        let is_store_config = name.starts_with("flaredb-") || name.starts_with("chainfire-");
+        let is_leftover =
+            (is_needed || is_store_config) && read(&file)?.is_some_and(|text| text.contains(&ca_path));
         ensure!(
             is_leftover || !is_needed,
             "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
@@ -56,12 +58,12 @@ fn clear_leftovers(place: &Paths, layout: &Layout) -> Result<()> {
         );
         leftovers.extend(is_leftover.then_some(file));
     }
-    let ending = format!("replaced-{}", now_s());
-    leftovers.iter().try_for_each(|file| fs::rename(file, file.with_extension(&ending)))?;
+    let extension = format!("replaced-{}", now_s());
+    leftovers.iter().try_for_each(|file| fs::rename(file, file.with_extension(&extension)))?;
     if !leftovers.is_empty() {
         remark(&format!(
-            "the configuration of an earlier node is now in {}/*.{ending}",
-            place.configs.display()
+            "the configuration of an earlier node is now in {}/*.{extension}",
+            paths.configs.display()
         ));
     }
     Ok(())

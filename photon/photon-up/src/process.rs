@@ -1,7 +1,7 @@
-//! A process that is started with its output in a file, ended by its own pid, and never left behind.
+//! A child process that logs to a file, is signalled by PID, and cannot outlive its parent.
 //!
-//! Each is a process group of its own, so that what it forks ends with it and a terminal's Ctrl-C does not reach it,
-//! and the kernel ends it should this process be killed.
+//! Each child has its own process group, so its descendants are killed with it and the terminal's Ctrl-C does
+//! not reach it. If this process dies, the kernel kills the child.
 
 use std::{
     ffi::OsStr,
@@ -22,13 +22,13 @@ use nix::{
     unistd::Pid,
 };
 
-/// How long a process may take to end after SIGTERM.
-const DRAIN_AT_MOST: Duration = Duration::from_secs(15);
+/// How long a process may take to exit after SIGTERM.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Lines of a log that a failure's message shows.
-const LAST_WORDS_LINES: usize = 8;
+/// Number of log lines to include in an error message.
+const LOG_TAIL_LINES: usize = 8;
 
-/// A child process that is killed when this value goes away.
+/// A child process that is killed on drop.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -40,91 +40,86 @@ impl Process {
     /// Starts `program` with its output appended to `log`.
     ///
     /// # Errors
-    /// When it cannot be started, e.g. because it is not installed.
+    /// If the log cannot be opened or the program cannot be started.
     pub fn start<A: AsRef<OsStr>>(program: &str, arguments: &[A], log: &Path) -> Result<Self> {
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).process_group(0);
-        let child =
-            on_its_own(&mut command).spawn().with_context(|| format!("{program} cannot be started"))?;
+        let child = configure_child_signals(&mut command)
+            .spawn()
+            .with_context(|| format!("{program} cannot be started"))?;
         Ok(Self { name: program.to_owned(), child, log: log.to_owned() })
     }
 
-    /// The process's id.
+    /// Returns the process ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// SIGKILL: no drain, no flush.
-    ///
-    /// # Errors
-    /// When it cannot be waited for.
+    /// Kills the process with SIGKILL, so it cannot drain or flush, and waits for it to exit.
     pub fn kill_9(&mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the process.
     ///
     /// # Errors
-    /// When there is no such process any more.
+    /// If the process no longer exists.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         Ok(kill(Pid::from_raw(i32::try_from(self.pid())?), signal)?)
     }
 
-    /// SIGTERM, without waiting for the end.
+    /// Sends SIGTERM without waiting for the process to exit.
     ///
     /// # Errors
-    /// When there is no such process any more.
-    pub fn ask_to_end(&self) -> Result<()> {
+    /// If the process no longer exists.
+    pub fn send_sigterm(&self) -> Result<()> {
         self.signal(Signal::SIGTERM)
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// When it has not ended after 15 s.
+    /// If the process is still running after 15 s.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
         if let Some(status) = self.ended()? {
             return Ok(status);
         }
-        self.ask_to_end()?;
+        self.send_sigterm()?;
         self.wait_for_drain()
     }
 
-    /// Waits for a process that was asked to end. A second signal would abort its drain.
+    /// Waits for a process that has already received SIGTERM. A second signal would abort its drain.
     pub(crate) fn wait_for_drain(&mut self) -> Result<ExitStatus> {
         let started = Instant::now();
-        while started.elapsed() < DRAIN_AT_MOST {
+        while started.elapsed() < DRAIN_TIMEOUT {
             if let Some(status) = self.ended()? {
                 return Ok(status);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        bail!("{} did not end within {} s of SIGTERM", self.name, DRAIN_AT_MOST.as_secs())
+        bail!("{} did not end within {} s of SIGTERM", self.name, DRAIN_TIMEOUT.as_secs())
     }
 
-    /// How it ended, if it has.
-    ///
-    /// # Errors
-    /// When the kernel does not say.
+    /// Returns the exit status, or `None` if the process is still running.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
-    /// The last lines of its log, for a failure's message.
-    pub fn last_words(&self) -> String {
+    /// Returns the last lines of the log, for use in error messages.
+    pub fn log_tail(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<_> = text.lines().collect();
-        lines[lines.len().saturating_sub(LAST_WORDS_LINES)..].join("\n")
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // It may have ended between the calls, which is what is wanted.
+            // Ignore errors: the process may have exited since the check.
             if let Ok(group) = i32::try_from(self.pid()) {
                 killpg(Pid::from_raw(group), Signal::SIGKILL).ok();
             }
@@ -134,9 +129,9 @@ impl Drop for Process {
     }
 }
 
-/// The child hears every signal, also those that this process keeps from itself, and the kernel ends it when the thread
-/// that started it ends.
-fn on_its_own(command: &mut Command) -> &mut Command {
+/// Clears the signal mask that the child would inherit, and has the kernel kill the child when the spawning
+/// thread exits.
+fn configure_child_signals(command: &mut Command) -> &mut Command {
     let prepare = || {
         SigSet::empty().thread_set_mask()?;
         prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from)

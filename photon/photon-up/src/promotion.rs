@@ -1,6 +1,6 @@
-//! Makes a voter of a machine that runs, when the cloud asks for that. Its services and guests go on meanwhile.
+//! Promotes a running worker to voter at the cloud's request. Its services and guests keep running.
 //!
-//! Each step may be repeated, and the next `photon up` does them as well; so one that fails is only tried again.
+//! Every step is idempotent and is also part of a normal `photon up`, so a failed step is simply retried.
 
 use std::{
     sync::mpsc::Receiver,
@@ -13,26 +13,26 @@ use photon_runtime::output::remark;
 
 use crate::{deployment::Deployment, supervisor::Supervisor};
 
-/// Between two attempts.
-const PAUSE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the processes running until the person has had enough, those of a voter as soon as this machine is to be one.
-///
-/// # Errors
-/// When no process can be kept.
+/// Supervises the processes until a shutdown signal arrives. Switches to a voter's processes if the node is
+/// promoted.
 pub(crate) fn watch(
-    site: &mut Deployment,
+    deployment: &mut Deployment,
     supervisor: &mut Supervisor,
     signals: &Receiver<Signal>,
 ) -> Result<()> {
-    if !supervisor.watch(signals, || site.is_promoted())? {
+    if !supervisor.watch(signals, || deployment.is_promoted())? {
         return Ok(());
     }
     remark("this node becomes a voter");
-    while let Err(error) = promote(site, supervisor) {
-        remark(&format!("it is not a voter yet, and tries again in {} s: {error:#}", PAUSE.as_secs()));
-        let failed = Instant::now();
-        if !supervisor.watch(signals, || failed.elapsed() >= PAUSE)? {
+    while let Err(error) = promote(deployment, supervisor) {
+        remark(&format!(
+            "it is not a voter yet, and tries again in {} s: {error:#}",
+            RETRY_INTERVAL.as_secs()
+        ));
+        let failed_at = Instant::now();
+        if !supervisor.watch(signals, || failed_at.elapsed() >= RETRY_INTERVAL)? {
             return Ok(());
         }
     }
@@ -40,19 +40,19 @@ pub(crate) fn watch(
     supervisor.watch(signals, || false).map(drop)
 }
 
-fn promote(site: &mut Deployment, supervisor: &mut Supervisor) -> Result<()> {
-    if site.is_promoted() {
-        site.renew()?;
+fn promote(deployment: &mut Deployment, supervisor: &mut Supervisor) -> Result<()> {
+    if deployment.is_promoted() {
+        deployment.regenerate()?;
     }
     if supervisor.has("chainfire-agent") {
-        // ChainFire's node gossips at the agent's port, and only a new photon-join lets machines in.
+        // The ChainFire member needs the agent's gossip port, and photon-join must restart to admit nodes.
         supervisor.remove("photon-join")?;
         supervisor.remove("chainfire-agent")?;
     }
-    for process in site.layout.processes() {
+    for process in deployment.layout.processes() {
         if !supervisor.has(&process.name) {
             supervisor.add(&process)?;
         }
     }
-    site.add_database()
+    deployment.add_database()
 }

@@ -1,4 +1,4 @@
-//! Asks a process whether it is ready, as an orchestrator would: `GET /readyz` on its loopback port.
+//! Readiness probes: `GET /readyz` on a process's loopback admin port.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -6,32 +6,30 @@ use std::{
     time::Duration,
 };
 
-/// How long one question may take.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Bytes of an answer that are read.
-const ANSWER_BYTES_MAX: u64 = 16 << 10;
+const RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
-/// Whether the process answers that it is ready.
+/// Returns true if `/readyz` responds with 200.
 pub(crate) fn is_ready(port: u16) -> bool {
-    ask(port).is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
+    get_readyz(port).is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
 }
 
 /// Whether a process listens on the port. An overloaded process counts, even if it does not respond.
 pub(crate) fn is_listening(port: u16) -> bool {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    match TcpStream::connect_timeout(&address, ANSWER_WITHIN) {
+    match TcpStream::connect_timeout(&address, PROBE_TIMEOUT) {
         Ok(_) => true,
         // On loopback, a connection times out only if the listener's backlog is full.
         Err(error) => error.kind() == ErrorKind::TimedOut,
     }
 }
 
-/// What it says of why it is not.
+/// Returns the reason why the process is not ready.
 pub(crate) fn reason(port: u16) -> String {
-    match ask(port) {
-        Ok(answer) => {
-            let body = answer.split("\r\n\r\n").nth(1).unwrap_or(&answer).trim();
+    match get_readyz(port) {
+        Ok(response) => {
+            let body = response.split("\r\n\r\n").nth(1).unwrap_or(&response).trim();
             unmet_conditions(body).unwrap_or_else(|| body.to_owned())
         }
         Err(error) => format!("it does not answer ({error})"),
@@ -41,20 +39,20 @@ pub(crate) fn reason(port: u16) -> String {
 fn unmet_conditions(report: &str) -> Option<String> {
     let report: serde_json::Value = serde_json::from_str(report).ok()?;
     let unmet = report["conditions"].as_object()?.iter().filter(|(_, condition)| condition["ok"] != true);
-    let words = unmet
+    let reasons = unmet
         .map(|(name, condition)| format!("{name}: {}", condition["reason"].as_str().unwrap_or("not met")));
-    Some(words.collect::<Vec<_>>().join("; "))
+    Some(reasons.collect::<Vec<_>>().join("; "))
 }
 
-fn ask(port: u16) -> std::io::Result<String> {
+fn get_readyz(port: u16) -> std::io::Result<String> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN)?;
-    stream.set_read_timeout(Some(ANSWER_WITHIN))?;
-    stream.set_write_timeout(Some(ANSWER_WITHIN))?;
+    let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT)?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+    stream.set_write_timeout(Some(PROBE_TIMEOUT))?;
     stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
+    Ok(response)
 }
 
 #[cfg(test)]

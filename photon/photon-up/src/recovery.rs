@@ -1,6 +1,8 @@
-//! Makes a stopped node the only voter of its cloud: from a backup, or from its own replicas after the quorum was lost.
+//! Recovers a stopped node as the only voter of its cloud, either from a backup or from its own replicas
+//! after quorum loss.
 //!
-//! Nothing is deleted: what is replaced moves to a folder beside it. Until a recovery is finished, `photon up` refuses the node.
+//! Replaced files are moved to a `replaced-*` directory, not deleted. `photon up` refuses to start the node
+//! until the recovery is finished.
 
 mod edits;
 
@@ -20,26 +22,26 @@ use crate::{
     backends,
     deployment::{self, Deployment},
     exits::now_s,
-    files::{PLAIN, private_folder, write},
+    files::{PUBLIC_MODE, create_private_dir, write},
     layout::Layout,
-    machine::{self, Machine},
+    machine::{self, LocalNode},
     paths::Paths,
     plan::layout,
     preflight,
 };
 
-/// Holds the command that finishes the recovery.
-const UNFINISHED: &str = "unfinished-recovery";
+/// Marks a recovery in progress. Contains the command that resumes it.
+const RECOVERY_MARKER_FILE: &str = "unfinished-recovery";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a node is rebuilt of.
+/// The inputs for rebuilding a node from a backup.
 #[derive(Debug)]
 pub struct Rebuild<'a> {
-    /// The node's name and address; `None`: a cloud for this host alone.
+    /// The node's name and address, or `None` for a standalone cloud.
     pub node: Option<(&'a str, IpAddr)>,
     /// See [`photon_join::CredentialStore::cloud_keys`].
     pub keys: &'a [photon_join::File],
-    /// What was changed by hand in the configuration.
+    /// The operator's configuration edits.
     pub edits: &'a ConfigEdits,
     /// FlareDB's snapshot.
     pub flaredb: &'a Path,
@@ -47,107 +49,111 @@ pub struct Rebuild<'a> {
     pub chainfire: &'a Path,
 }
 
-/// A node whose databases run alone, so that its records can be corrected before any service sees them.
+/// A recovery in progress. Only the node's databases run, so that records can be corrected before any service
+/// sees them.
 #[derive(Debug)]
 pub struct Recovery {
-    /// Its operator.
+    /// Runs admin commands against the recovered databases.
     pub admin: Admin,
-    site: Deployment,
+    deployment: Deployment,
 }
 
 /// Refuses a node whose recovery was interrupted.
-pub(crate) fn ensure_finished(place: &Paths) -> Result<()> {
-    let command = fs::read_to_string(place.data.join(UNFINISHED)).unwrap_or_default();
+pub(crate) fn ensure_finished(paths: &Paths) -> Result<()> {
+    let command = fs::read_to_string(paths.data.join(RECOVERY_MARKER_FILE)).unwrap_or_default();
     ensure!(command.is_empty(), "a recovery of this node was interrupted; run `{command}` again");
     Ok(())
 }
 
 impl Recovery {
-    /// Rebuilds a node from a backup. Objects, volumes and images stay where they are.
+    /// Rebuilds a node from a backup. Objects, volumes and images are left in place.
     ///
     /// # Errors
-    /// When the cloud runs, the address is not this host's, or a snapshot is refused.
-    pub fn rebuild(workspace: &Workspace, from: &Rebuild<'_>) -> Result<Self> {
-        let place = &workspace.place;
-        let node = from.node.map(|(name, address)| {
-            let (name, address) = (machine::called(Some(name))?, machine::checked(address)?);
-            anyhow::Ok(Machine::first(name, address))
+    /// If the cloud is running, the address does not belong to this host, or a snapshot is rejected.
+    pub fn rebuild(workspace: &Workspace, backup: &Rebuild<'_>) -> Result<Self> {
+        let paths = &workspace.paths;
+        let node = backup.node.map(|(name, address)| {
+            let name = machine::resolve_node_name(Some(name))?;
+            let address = machine::validate_address(address)?;
+            anyhow::Ok(LocalNode::first(name, address))
         });
         let node = node.transpose()?;
-        begin(place, node.as_ref(), "photon restore --rebuild")?;
-        set_aside(place)?;
-        private_folder(&place.pki())?;
-        place.papers().keep(from.keys)?;
-        node.iter().try_for_each(|node| node.write(place))?;
-        let site = Deployment::prepare(place, None, &env::current_exe()?, workspace.servers)?;
-        site.prepare_hosts()?;
-        from.edits.apply(&site.layout)?;
+        begin(paths, node.as_ref(), "photon restore --rebuild")?;
+        set_aside(paths)?;
+        create_private_dir(&paths.pki())?;
+        paths.credential_store().write_files(backup.keys)?;
+        node.iter().try_for_each(|node| node.write(paths))?;
+        let deployment = Deployment::prepare(paths, None, &env::current_exe()?, workspace.servers)?;
+        deployment.prepare_plasmavmc()?;
+        backup.edits.apply(&deployment.layout)?;
         let admin = workspace.admin()?;
-        admin.restore_chainfire(from.chainfire)?;
+        admin.restore_chainfire(backup.chainfire)?;
         let admin = admin.with_chainfire()?.with_database(&[])?;
-        admin.snapshot("flaredb", "restore", from.flaredb)?;
-        Ok(Self { admin, site })
+        admin.snapshot("flaredb", "restore", backup.flaredb)?;
+        Ok(Self { admin, deployment })
     }
 
-    /// Makes the replicas of a surviving voter clusters of their own.
+    /// Turns a surviving voter's FlareDB and ChainFire replicas into single-member clusters.
     ///
     /// # Errors
-    /// When this node runs or is no voter, or another voter answers.
+    /// If this node is running or is not a voter, or if another voter is reachable.
     pub fn force_quorum(workspace: &Workspace) -> Result<Self> {
-        let (place, old) = (&workspace.place, workspace.admin()?.layout);
-        let node = Machine::read(place)?.context("this cloud has only one host, and so no quorum to lose")?;
-        for (voter, database) in node.voters.iter().zip(old.databases.iter().cycle()) {
-            let answers =
+        let paths = &workspace.paths;
+        let old_layout = workspace.admin()?.layout;
+        let node =
+            LocalNode::read(paths)?.context("this cloud has only one host, and so no quorum to lose")?;
+        for (voter, database) in node.voters.iter().zip(old_layout.databases.iter().cycle()) {
+            let is_reachable =
                 TcpStream::connect_timeout(&SocketAddr::new(*voter, database.port), CONNECT_TIMEOUT).is_ok();
             ensure!(
-                !answers,
+                !is_reachable,
                 "the voter at {voter} still answers; recover only when all other voters are stopped for good"
             );
         }
-        begin(place, Some(&node), "photon node recover")?;
-        let mut roster = place.papers().roster()?;
+        begin(paths, Some(&node), "photon node recover")?;
+        let mut roster = paths.credential_store().roster()?;
         roster.machines.retain(|other| !other.voter || other.name == node.name);
-        write(&old.roster(), &roster.text(), PLAIN)?;
-        force_new_clusters(&old)?;
-        let site = Deployment::prepare(place, None, &env::current_exe()?, workspace.servers)?;
+        write(&old_layout.roster(), &roster.text(), PUBLIC_MODE)?;
+        force_new_clusters(&old_layout)?;
+        let deployment = Deployment::prepare(paths, None, &env::current_exe()?, workspace.servers)?;
         let admin = workspace.admin()?.with_chainfire()?.with_database(&[])?;
-        // Services on other nodes may know revisions that this replica never got. After a restore, they read everything anew.
-        let snapshot = survivor_snapshot(&place.data);
+        // Services on other nodes may have seen revisions that this replica lacks. Restoring a snapshot
+        // forces them to reload all records.
+        let snapshot = survivor_snapshot(&paths.data);
         if !snapshot.exists() {
             admin.snapshot("flaredb", "save", &snapshot)?;
         }
         admin.replace_records(&snapshot)?;
-        Ok(Self { admin, site })
+        Ok(Self { admin, deployment })
     }
 
-    /// Stops the databases, and lets `photon up` start the node.
+    /// Stops the databases and removes the recovery marker, so that `photon up` can start the node.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// If the data directory cannot be written.
     pub fn finish(self) -> Result<()> {
         drop(self.admin);
-        backends::accept_new_address(&self.site.layout)?;
-        let data = &self.site.layout.folder;
+        backends::accept_new_address(&self.deployment.layout)?;
+        let data = &self.deployment.layout.folder;
         if survivor_snapshot(data).exists() {
             fs::remove_file(survivor_snapshot(data))?;
         }
-        fs::remove_file(data.join(UNFINISHED))?;
+        fs::remove_file(data.join(RECOVERY_MARKER_FILE))?;
         Ok(fs::File::open(data)?.sync_all()?)
     }
 }
 
-/// Has both stores continue as their clusters' only members, at the layout's address, when they start next.
+/// Marks both stores to restart as single-member clusters at the layout's address.
 pub(crate) fn force_new_clusters(layout: &Layout) -> Result<()> {
     let members = layout.members.iter().map(|member| (member.name(), member.port));
-    for (name, port) in
-        members.chain(layout.databases.iter().map(|database| (database.name(), database.port)))
-    {
-        let log = layout.data_folders(&name).0.join("raft");
-        if log.exists() {
+    let databases = layout.databases.iter().map(|database| (database.name(), database.port));
+    for (name, port) in members.chain(databases) {
+        let raft_dir = layout.data_dirs(&name).0.join("raft");
+        if raft_dir.exists() {
             write(
-                &log.join("force-new-cluster"),
+                &raft_dir.join("force-new-cluster"),
                 &format!("https://{}", SocketAddr::new(layout.address, port)),
-                PLAIN,
+                PUBLIC_MODE,
             )?;
         }
     }
@@ -158,58 +164,58 @@ fn survivor_snapshot(data: &Path) -> PathBuf {
     data.join("flaredb-survivor.snapshot")
 }
 
-/// Makes sure that nothing runs and that the address is this host's, and then keeps `photon up` away.
-fn begin(place: &Paths, node: Option<&Machine>, command: &str) -> Result<()> {
-    let _lock = deployment::lock(&place.data)?;
-    let alone = layout(place, 1, false, false);
-    let address = node.map_or(alone.address, |node| node.address);
+/// Checks that the node is stopped and the address is local, then writes the marker that blocks `photon up`.
+fn begin(paths: &Paths, node: Option<&LocalNode>, command: &str) -> Result<()> {
+    let _lock = deployment::lock(&paths.data)?;
+    let standalone = layout(paths, 1, false, false);
+    let address = node.map_or(standalone.address, |node| node.address);
     let ports: Vec<_> =
-        alone.databases.iter().map(|database| SocketAddr::new(address, database.port)).collect();
+        standalone.databases.iter().map(|database| SocketAddr::new(address, database.port)).collect();
     preflight::bind(&ports)
         .context("this node must be stopped (systemctl stop photon.target), and have its address")?;
-    write(&place.data.join(UNFINISHED), command, PLAIN)
+    write(&paths.data.join(RECOVERY_MARKER_FILE), command, PUBLIC_MODE)
 }
 
 /// Moves the node's databases, keys, configuration and cached records out of the way.
-pub(crate) fn set_aside(place: &Paths) -> Result<()> {
-    let names = |folder: PathBuf| {
-        fs::read_dir(folder)
+pub(crate) fn set_aside(paths: &Paths) -> Result<()> {
+    let list_dir = |dir: PathBuf| {
+        fs::read_dir(dir)
             .into_iter()
             .flatten()
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
     };
-    let aside = place.data.join(format!("replaced-{}", now_s()));
-    for name in names(place.data.join("written")).filter(|name| place.configs.join(name).exists()) {
-        private_folder(&aside)?;
-        // It may be on another file system.
-        fs::copy(place.configs.join(&name), aside.join(&name))?;
-        fs::remove_file(place.configs.join(name))?;
+    let archive_dir = paths.data.join(format!("replaced-{}", now_s()));
+    for name in list_dir(paths.data.join("written")).filter(|name| paths.configs.join(name).exists()) {
+        create_private_dir(&archive_dir)?;
+        // Copy instead of renaming, because the configuration may be on another file system.
+        fs::copy(paths.configs.join(&name), archive_dir.join(&name))?;
+        fs::remove_file(paths.configs.join(name))?;
     }
-    let mut moved = Vec::new();
-    for name in names(place.data.clone()).filter(|name| !name.starts_with("replaced-")) {
-        let path = place.data.join(&name);
+    let mut to_move = Vec::new();
+    for name in list_dir(paths.data.clone()).filter(|name| !name.starts_with("replaced-")) {
+        let path = paths.data.join(&name);
         if ["flaredb-", "chainfire-"].iter().any(|store| name.starts_with(store))
             || ["pki", "written", "machine.json", "nodes"].contains(&name.as_str())
         {
-            moved.push((path, name));
+            to_move.push((path, name));
         } else {
-            moved.extend(
-                names(path.clone())
+            to_move.extend(
+                list_dir(path.clone())
                     .filter(|name| name.ends_with(".checkpoint"))
                     .map(|name| (path.join(&name), name)),
             );
         }
     }
-    for (path, name) in moved {
-        private_folder(&aside)?;
-        let renamed = fs::rename(&path, aside.join(&name));
-        let renamed = renamed
+    for (path, name) in to_move {
+        create_private_dir(&archive_dir)?;
+        let result = fs::rename(&path, archive_dir.join(&name));
+        let result = result
             .or_else(|_other_disk| fs::rename(&path, path.with_extension(format!("replaced-{}", now_s()))));
-        renamed.with_context(|| format!("{} cannot be moved out of the way", path.display()))?;
+        result.with_context(|| format!("{} cannot be moved out of the way", path.display()))?;
     }
-    if aside.exists() {
-        remark(&format!("what this node had before is in {}", aside.display()));
+    if archive_dir.exists() {
+        remark(&format!("what this node had before is in {}", archive_dir.display()));
     }
     Ok(())
 }

@@ -10,45 +10,48 @@ use photon_runtime::output::line;
 
 use crate::{deployment::Deployment, layout::Layout, readiness};
 
-/// Prints the endpoints and commands to try; `end` says how the cloud is stopped.
-///
-/// # Errors
-/// When stdout cannot be written.
-pub(crate) fn show(site: &Deployment, took: Duration, end: &str) -> io::Result<()> {
-    line(&text(&site.layout, &shortest(&site.binaries.photon()), took, end))?;
+/// Prints the endpoints and example commands. `stop_hint` explains how to stop the cloud.
+pub(crate) fn show(deployment: &Deployment, elapsed: Duration, stop_hint: &str) -> io::Result<()> {
+    let photon = relative_to_cwd(&deployment.binaries.cli_command());
+    line(&render_summary(&deployment.layout, &photon, elapsed, stop_hint))?;
     let mut unready =
-        site.layout.processes().into_iter().filter(|process| !readiness::is_ready(process.admin_port));
+        deployment.layout.processes().into_iter().filter(|process| !readiness::is_ready(process.admin_port));
     unready.try_for_each(|process| {
         line(&format!("Warning: {} is not ready; see `photon status`.", process.name))
     })
 }
 
-fn text(layout: &Layout, photon: &Path, took: Duration, end: &str) -> String {
-    let mut lines = vec![format!("PhotonCloud is up after {:.1} s", took.as_secs_f64()), String::new()];
-    lines.extend(aligned(&endpoints(layout)));
-    let commands = commands(layout, &photon.display().to_string());
+fn render_summary(layout: &Layout, photon: &Path, elapsed: Duration, stop_hint: &str) -> String {
+    let mut lines = vec![format!("PhotonCloud is up after {:.1} s", elapsed.as_secs_f64()), String::new()];
+    lines.extend(align_columns(&endpoints(layout)));
+    let commands = example_commands(layout, &photon.display().to_string());
     if !commands.is_empty() {
         lines.extend([String::new(), "Try:".to_owned()]);
         lines.extend(commands.into_iter().map(|command| format!("  {command}")));
     }
-    let missing: Vec<_> = missing(layout).collect();
-    if !missing.is_empty() {
+    let notes: Vec<_> = unavailable_features(layout).collect();
+    if !notes.is_empty() {
         lines.push(String::new());
-        lines.extend(missing.into_iter().map(str::to_owned));
+        lines.extend(notes.into_iter().map(str::to_owned));
     }
-    lines.extend([String::new(), format!("Data: {}. {end}", shortest(&layout.folder).display())]);
+    lines
+        .extend([String::new(), format!("Data: {}. {stop_hint}", relative_to_cwd(&layout.folder).display())]);
     lines.join("\n")
 }
 
-/// A row for each process, and for each protocol that others than `photon` speak.
+/// Returns a table row for each process, and for the console, DNS and each compatibility API.
 fn endpoints(layout: &Layout) -> Vec<[String; 3]> {
     let mut rows = vec![["PROCESS", "ENDPOINT", "METRICS AND HEALTH"].map(str::to_owned)];
     for process in layout.processes() {
         let health = format!("http://127.0.0.1:{}/readyz", process.admin_port);
         rows.push([process.name, process.endpoint, health]);
     }
-    let mut add = |name: &str, process: &str, usual: String| {
-        rows.push([name.to_owned(), configured(layout, process, name).unwrap_or(usual), String::new()]);
+    let mut add = |name: &str, process: &str, default_endpoint: String| {
+        rows.push([
+            name.to_owned(),
+            configured_endpoint(layout, process, name).unwrap_or(default_endpoint),
+            String::new(),
+        ]);
     };
     if let Some(port) = layout.console_port {
         add("console", "photon-join", format!("http://127.0.0.1:{port}"));
@@ -71,8 +74,8 @@ fn endpoints(layout: &Layout) -> Vec<[String; 3]> {
     rows
 }
 
-/// Where clients find an API, by its section in the file of its process.
-fn configured(layout: &Layout, process: &str, api: &str) -> Option<String> {
+/// Reads an API's endpoint from its section in the process's configuration file.
+fn configured_endpoint(layout: &Layout, process: &str, api: &str) -> Option<String> {
     let config: toml::Table = std::fs::read_to_string(layout.config(process)).ok()?.parse().ok()?;
     let section = config.get(api)?;
     let text = |key| section.get(key).and_then(toml::Value::as_str);
@@ -85,10 +88,10 @@ fn configured(layout: &Layout, process: &str, api: &str) -> Option<String> {
     })
 }
 
-/// What a person may try, in this order.
-fn commands(layout: &Layout, photon: &str) -> Vec<String> {
+/// Returns example commands, in the order in which to run them.
+fn example_commands(layout: &Layout, photon: &str) -> Vec<String> {
     if layout.agent.is_some() {
-        // A machine that was only let in has no operator.
+        // A worker has no operator credentials.
         return Vec::new();
     }
     let mut lines = vec![format!("{photon} console"), format!("{photon} dns zone create example.org")];
@@ -124,31 +127,33 @@ fn commands(layout: &Layout, photon: &str) -> Vec<String> {
     lines
 }
 
-/// What does not work on this machine, and why.
-fn missing(layout: &Layout) -> impl Iterator<Item = &'static str> {
-    let are_plugged_in = layout.nets.iter().all(|net| net.has_machine);
-    let run = layout.hosts.iter().all(|host| host.has_machine);
-    let plugged_in = "Networks can be made, but nothing is plugged into them on this node: that needs root.";
-    let running = if are_plugged_in {
+/// Returns a note for each feature that is unavailable on this node.
+fn unavailable_features(layout: &Layout) -> impl Iterator<Item = &'static str> {
+    let attaches_ports = layout.nets.iter().all(|net| net.has_machine);
+    let runs_instances = layout.hosts.iter().all(|host| host.has_machine);
+    let network_note =
+        "Networks can be made, but nothing is plugged into them on this node: that needs root.";
+    let instance_note = if attaches_ports {
         "Virtual machines do not run on this node: QEMU is not installed (apt-get install qemu-system-x86 qemu-utils)."
     } else {
         "Virtual machines do not run on this node: that needs root."
     };
-    let both = [(!are_plugged_in, plugged_in), (!run, running)];
-    both.into_iter().filter_map(|(is_missing, why)| is_missing.then_some(why))
+    let notes = [(!attaches_ports, network_note), (!runs_instances, instance_note)];
+    notes.into_iter().filter_map(|(is_missing, note)| is_missing.then_some(note))
 }
 
-fn aligned(rows: &[[String; 3]]) -> impl Iterator<Item = String> {
+fn align_columns(rows: &[[String; 3]]) -> impl Iterator<Item = String> {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let (first, second) = (width(0), width(1));
+    let first = width(0);
+    let second = width(1);
     rows.iter().map(move |[a, b, c]| format!("{a:first$}  {b:second$}  {c}").trim_end().to_owned())
 }
 
-/// The path as seen from the current folder, where it lies below it.
-fn shortest(path: &Path) -> PathBuf {
-    let below =
-        std::env::current_dir().ok().and_then(|here| path.strip_prefix(here).ok().map(Path::to_owned));
-    below.unwrap_or_else(|| path.to_owned())
+/// Returns `path` relative to the current directory if it is inside it, otherwise unchanged.
+fn relative_to_cwd(path: &Path) -> PathBuf {
+    let relative =
+        std::env::current_dir().ok().and_then(|cwd| path.strip_prefix(cwd).ok().map(Path::to_owned));
+    relative.unwrap_or_else(|| path.to_owned())
 }
 
 #[cfg(test)]
@@ -156,15 +161,15 @@ mod tests {
     use super::*;
     use crate::{paths::Paths, plan};
 
-    fn shown(is_plugged_in: bool, runs_machines: bool) -> String {
-        let place = Paths { data: "/cloud".into(), configs: "/etc/photon".into() };
-        let layout = plan::layout(&place, 1, is_plugged_in, runs_machines);
-        text(&layout, Path::new("photon"), Duration::from_millis(1234), "Ctrl-C stops everything.")
+    fn summary(attaches_ports: bool, runs_instances: bool) -> String {
+        let paths = Paths { data: "/cloud".into(), configs: "/etc/photon".into() };
+        let layout = plan::layout(&paths, 1, attaches_ports, runs_instances);
+        render_summary(&layout, Path::new("photon"), Duration::from_millis(1234), "Ctrl-C stops everything.")
     }
 
     #[test]
-    fn a_person_sees_every_endpoint_and_commands_to_try() {
-        let text = shown(false, false);
+    fn summary_lists_endpoints_and_example_commands() {
+        let text = summary(false, false);
         for part in [
             "1.2 s",
             "https://127.0.0.1:2379",
@@ -190,18 +195,19 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_those_that_work_on_this_machine() {
-        let (without_qemu, whole) = (shown(true, false), shown(true, true));
+    fn examples_match_node_capabilities() {
+        let without_qemu = summary(true, false);
+        let with_qemu = summary(true, true);
         assert!(without_qemu.contains("net plug") && without_qemu.contains("apt-get install qemu"));
-        assert!(whole.contains("vm console first") && !whole.contains("do not run"));
+        assert!(with_qemu.contains("vm console first") && !with_qemu.contains("do not run"));
     }
 
     #[test]
     fn examples_publish_no_files_and_keep_the_key_private() {
-        let place = Paths { data: "/cloud".into(), configs: "/cloud/config".into() };
-        let commands = commands(&plan::layout(&place, 1, true, true), "photon");
-        let with = |word| commands.iter().find(|command| command.contains(word)).unwrap();
-        assert!(with("http.server").contains("--bind 127.0.0.1 --directory \"$(mktemp -d)\""));
-        assert!(with("key create").starts_with("(umask 077; mkdir -p ~/.aws; "));
+        let paths = Paths { data: "/cloud".into(), configs: "/cloud/config".into() };
+        let commands = example_commands(&plan::layout(&paths, 1, true, true), "photon");
+        let find_command = |word| commands.iter().find(|command| command.contains(word)).unwrap();
+        assert!(find_command("http.server").contains("--bind 127.0.0.1 --directory \"$(mktemp -d)\""));
+        assert!(find_command("key create").starts_with("(umask 077; mkdir -p ~/.aws; "));
     }
 }

@@ -1,4 +1,5 @@
-//! Ctrl-C, a closed terminal and SIGTERM, one after the other, so that they end the cloud in good order and not this process at once.
+//! Delivers SIGINT, SIGHUP and SIGTERM through a channel, so that they shut the cloud down gracefully instead
+//! of killing this process.
 
 use std::{
     sync::{
@@ -18,34 +19,32 @@ pub(crate) const KEEP_GUESTS: Signal = Signal::SIGUSR1;
 const RELOAD: Signal = Signal::SIGUSR2;
 
 static IS_RELOAD_PENDING: AtomicBool = AtomicBool::new(false);
-static FIRST: OnceLock<Signal> = OnceLock::new();
+static FIRST_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
 /// Whether a reload was requested since the last call.
 pub(crate) fn take_reload() -> bool {
     IS_RELOAD_PENDING.swap(false, Ordering::Relaxed)
 }
 
-/// Whether any signal has come.
-pub(crate) fn has_come() -> bool {
-    FIRST.get().is_some()
+/// Returns true if a shutdown signal has been received.
+pub(crate) fn is_shutdown_requested() -> bool {
+    FIRST_SIGNAL.get().is_some()
 }
 
-/// Whether [`KEEP_GUESTS`] has come.
+/// Returns true if the shutdown was requested with [`KEEP_GUESTS`].
 pub(crate) fn keeps_guests() -> bool {
-    FIRST.get() == Some(&KEEP_GUESTS)
+    FIRST_SIGNAL.get() == Some(&KEEP_GUESTS)
 }
 
-/// Takes these signals away from every thread, and hands them over one by one. It comes before any other thread is started.
-///
-/// # Errors
-/// When there is no thread for them.
+/// Blocks the handled signals and spawns a thread that forwards them to the returned channel. Must be called
+/// before any other thread starts, so that all threads inherit the signal mask.
 pub(crate) fn listen() -> Result<Receiver<Signal>> {
     let mut set = SigSet::empty();
     set.add(Signal::SIGINT);
     set.add(Signal::SIGTERM);
     set.add(KEEP_GUESTS);
     set.add(RELOAD);
-    // Under `nohup`, a closed terminal stops nothing.
+    // Keep ignoring SIGHUP under `nohup`.
     if !is_ignored(Signal::SIGHUP) {
         set.add(Signal::SIGHUP);
     }
@@ -57,7 +56,7 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
                 IS_RELOAD_PENDING.store(true, Ordering::Relaxed);
                 continue;
             }
-            FIRST.get_or_init(|| signal);
+            FIRST_SIGNAL.get_or_init(|| signal);
             if sender.send(signal).is_err() {
                 return;
             }

@@ -1,4 +1,4 @@
-//! Waits until processes are ready, and shows how far they are.
+//! Waits for processes to become ready and shows the progress.
 
 use std::{
     io::{IsTerminal as _, stderr},
@@ -13,66 +13,67 @@ use photon_runtime::output::remark;
 
 use crate::{layout::Process, readiness};
 
-/// How long all processes together may take to be ready.
-const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Between two questions.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Total time for all processes to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How processes are waited for.
+/// Options for waiting on process readiness.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wait<'a> {
-    /// Where to look when one is not ready.
-    pub(crate) log: &'a str,
-    /// They need other machines, which may start at any time: it is only told that they are not ready.
-    pub(crate) is_for_others: bool,
-    /// The cloud has run before: a process that is not ready is reported, and the others go on without it.
-    pub(crate) is_tolerant: bool,
+pub(crate) struct ReadinessWait<'a> {
+    /// Added to error messages to point at the process's log.
+    pub(crate) log_hint: &'a str,
+    /// The processes depend on other nodes, which may start at any time. On timeout, warn and keep waiting.
+    pub(crate) waits_for_peers: bool,
+    /// Set if the cloud has run before. On timeout, warn and continue without the unready process.
+    pub(crate) tolerates_failures: bool,
 }
 
-impl Wait<'_> {
-    /// Whether all are ready; false when the person stopped it before. `crashed` names those that it is no use to wait for.
-    ///
-    /// # Errors
-    /// When one is not ready in time, or `crashed` fails.
+impl ReadinessWait<'_> {
+    /// Waits until all processes are ready, skipping those that `check_crashes` returns. Returns false if
+    /// interrupted by a signal.
     pub(crate) fn until_ready(
         self,
         processes: &[Process],
         signals: &Receiver<Signal>,
-        mut crashed: impl FnMut() -> Result<Vec<String>>,
+        mut check_crashes: impl FnMut() -> Result<Vec<String>>,
     ) -> Result<bool> {
-        let (bar, mut since) = (bar(processes.len()), Instant::now());
-        let mut waiting: Vec<&Process> = processes.iter().collect();
+        let bar = progress_bar(processes.len());
+        let mut started = Instant::now();
+        let mut pending: Vec<&Process> = processes.iter().collect();
         loop {
-            let crashed = crashed()?;
-            waiting.retain(|process| {
+            let crashed = check_crashes()?;
+            pending.retain(|process| {
                 !crashed.contains(&process.name) && !readiness::is_ready(process.admin_port)
             });
-            bar.set_position(u64::try_from(processes.len() - waiting.len())?);
-            let Some(slowest) = waiting.first() else { break };
-            if since.elapsed() > READY_WITHIN {
-                let (name, reason) = (&slowest.name, readiness::reason(slowest.admin_port));
-                let words = format!("{name} is not ready after {READY_WITHIN:?}: {reason}; {}", self.log);
-                if self.is_tolerant {
-                    remark(&format!("{words}. The other services keep running"));
+            bar.set_position(u64::try_from(processes.len() - pending.len())?);
+            let Some(slowest) = pending.first() else { break };
+            if started.elapsed() > READY_TIMEOUT {
+                let name = &slowest.name;
+                let reason = readiness::reason(slowest.admin_port);
+                let message =
+                    format!("{name} is not ready after {READY_TIMEOUT:?}: {reason}; {}", self.log_hint);
+                if self.tolerates_failures {
+                    remark(&format!("{message}. The other services keep running"));
                     break;
                 }
-                ensure!(self.is_for_others, words);
-                remark(&format!("{words}. Waiting for the other nodes"));
-                since = Instant::now();
+                ensure!(self.waits_for_peers, message);
+                remark(&format!("{message}. Waiting for the other nodes"));
+                started = Instant::now();
             }
-            if signals.recv_timeout(LOOK_EVERY).is_ok() {
+            if signals.recv_timeout(POLL_INTERVAL).is_ok() {
                 return Ok(false);
             }
         }
         bar.finish_and_clear();
-        // A process of another cloud on the same port would have answered in its place.
-        crashed()?;
+        // Check again: another cloud's process on the same port could have passed the probe for one that
+        // crashed.
+        check_crashes()?;
         Ok(true)
     }
 }
 
-/// A bar on a terminal; elsewhere, one line that says what begins.
-fn bar(processes: usize) -> ProgressBar {
+/// Returns a progress bar on a terminal. Otherwise prints one line and returns a hidden bar.
+fn progress_bar(processes: usize) -> ProgressBar {
     if !stderr().is_terminal() {
         remark(&format!("starting {processes} processes"));
         return ProgressBar::hidden();

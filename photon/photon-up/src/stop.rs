@@ -20,71 +20,75 @@ use rustix::{
 
 use crate::{
     deployment, guests, install,
-    machine::is_alone,
+    machine::is_initialized,
     paths::Paths,
     plan::plan,
     signals::KEEP_GUESTS,
-    units::{GUESTS, TARGET},
+    units::{GUESTS_UNIT, TARGET},
 };
 
-/// A foreground `photon up` holds a POSIX lock on it, which tells its pid and cannot be stale.
-const SUPERVISOR: &str = "supervisor.lock";
-/// For guests to shut down, and services to drain.
+/// A foreground `photon up` holds a POSIX lock on this file. The lock reveals its PID and cannot go stale.
+const SUPERVISOR_LOCK_FILE: &str = "supervisor.lock";
+/// Time allowed for guests to shut down and services to drain.
 const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Which node stops, and how.
+/// Arguments of `photon down`.
 #[derive(Debug, Args)]
 pub struct Down {
     /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// Leave instances running, e.g. for an upgrade. Those with --recovers need the node back within 8 seconds.
+    /// Leave instances running, e.g. for an upgrade. Those with --recovers need the node back within 8
+    /// seconds.
     #[arg(long)]
     keep_guests: bool,
 }
 
-/// Lets `photon down` find this process while the file is open. On a full disk, Ctrl-C has to do.
-pub(crate) fn announce(place: &Paths) -> Option<File> {
-    let file = File::create(place.data.join(SUPERVISOR)).ok()?;
+/// Takes the lock through which `photon down` finds this process, until the returned file is closed. If that
+/// fails, e.g. on a full disk, the node must be stopped with Ctrl-C.
+pub(crate) fn lock_supervisor_file(paths: &Paths) -> Option<File> {
+    let file = File::create(paths.data.join(SUPERVISOR_LOCK_FILE)).ok()?;
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| file)
 }
 
-fn supervisor(place: &Paths) -> Option<Pid> {
-    let file = File::open(place.data.join(SUPERVISOR)).ok()?;
+fn supervisor_pid(paths: &Paths) -> Option<Pid> {
+    let file = File::open(paths.data.join(SUPERVISOR_LOCK_FILE)).ok()?;
     let holder = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).ok()??.pid?;
     Some(Pid::from_raw(holder.as_raw_nonzero().get()))
 }
 
 impl Down {
-    /// Stops the node, waits for that, and says what was done.
+    /// Stops the node, waits until it has stopped, and returns a message for the user.
     ///
     /// # Errors
-    /// When the folder holds no node, or it does not stop.
+    /// If the data directory is not initialized, or the node does not stop in time.
     pub fn run(&self) -> Result<&'static str> {
-        let place = Paths::find(self.data.as_deref())?;
+        let paths = Paths::find(self.data.as_deref())?;
         ensure!(
-            is_alone(&place),
+            is_initialized(&paths),
             "{} holds no node; use the user and the --data of `photon up`",
-            place.data.display()
+            paths.data.display()
         );
-        if install::is_installed(&place) {
+        if install::is_installed(&paths) {
             stop_units(self.keep_guests)?;
             return Ok("stopped until the next boot, or: systemctl start photon.target");
         }
-        let Some(pid) = supervisor(&place) else {
-            let _lock = deployment::lock(&place.data)?;
-            let left = guests::count(&plan(&place, None)?.data_folders("plasmavmc").0);
+        let Some(pid) = supervisor_pid(&paths) else {
+            let _lock = deployment::lock(&paths.data)?;
+            let (plasmavmc_dir, _) = plan(&paths, None)?.data_dirs("plasmavmc");
+            let guest_count = guests::count(&plasmavmc_dir);
             ensure!(
-                left == 0 || self.keep_guests,
-                "{left} instances run without their node; to shut them down, type `photon up` first"
+                guest_count == 0 || self.keep_guests,
+                "{guest_count} instances run without their node; to shut them down, type `photon up` first"
             );
             return Ok("the node was not running");
         };
         kill(pid, if self.keep_guests { KEEP_GUESTS } else { Signal::SIGTERM })
             .context("`photon up` cannot be signalled")?;
         let started = Instant::now();
-        while deployment::lock(&place.data).is_err() && supervisor(&place).is_none_or(|holder| holder == pid)
+        while deployment::lock(&paths.data).is_err()
+            && supervisor_pid(&paths).is_none_or(|holder| holder == pid)
         {
             ensure!(
                 started.elapsed() < STOP_TIMEOUT,
@@ -96,17 +100,19 @@ impl Down {
     }
 }
 
-/// Names every unit, as systemctl waits only for those.
+/// Stops the units. Lists each one explicitly, because systemctl waits only for the units on its command
+/// line.
 fn stop_units(keeps_guests: bool) -> Result<()> {
     let units = install::installed_units();
-    let units = units.iter().map(String::as_str).filter(|unit| *unit != GUESTS || !keeps_guests);
-    install::run_command("systemctl", &["stop", TARGET].into_iter().chain(units).collect::<Vec<_>>())
+    let units = units.iter().map(String::as_str).filter(|unit| *unit != GUESTS_UNIT || !keeps_guests);
+    let args: Vec<_> = ["stop", TARGET].into_iter().chain(units).collect();
+    install::run_command("systemctl", &args)
 }
 
-/// Undoes `photon up --install`, and says what was done.
+/// Undoes `photon up --install` and returns a message for the user.
 ///
 /// # Errors
-/// Without root, or when systemd refuses.
+/// If not run as root, or if systemctl fails.
 pub fn uninstall() -> Result<&'static str> {
     let units = install::installed_units();
     if units.is_empty() {
@@ -114,7 +120,7 @@ pub fn uninstall() -> Result<&'static str> {
     }
     ensure!(geteuid().is_root(), "this needs root: sudo photon uninstall");
     stop_units(false)?;
-    units.iter().try_for_each(|unit| install::retire(unit))?;
+    units.iter().try_for_each(|unit| install::remove_unit(unit))?;
     install::run_command("systemctl", &["daemon-reload"])?;
     Ok("stopped the node and removed its units; data and configuration stay until you delete their folders")
 }

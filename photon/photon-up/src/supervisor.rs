@@ -18,230 +18,241 @@ use crate::{
     process::Process,
 };
 
-/// How often the processes are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A store that finds damage while the cloud starts exits, and rebuilds itself when it is restarted.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Restarts allowed during startup. A store that detects corruption exits, and rebuilds itself when
+/// restarted.
 const STORE_RESTARTS_MAX: u32 = 2;
 
-/// All processes that were started, and what starts them again.
+/// Owns the node's child processes and restarts those that exit.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
-    cloud: PathBuf,
+    data_dir: PathBuf,
     binaries: Binaries,
-    kept: Vec<Kept>,
+    children: Vec<SupervisedProcess>,
 }
 
 #[derive(Debug)]
-struct Kept {
-    planned: layout::Process,
+struct SupervisedProcess {
+    spec: layout::Process,
     state: State,
     /// Earlier processes that serve until this one takes over, and then drain.
     replaced: Vec<Process>,
-    ends: ExitHistory,
+    exit_history: ExitHistory,
 }
 
 #[derive(Debug)]
 enum State {
-    Up(Process),
-    /// It is started again then.
-    Down(Instant),
-    /// Nobody starts it again.
-    Over,
+    Running(Process),
+    /// Waiting to be restarted at this time.
+    Backoff(Instant),
+    /// Exited with a configuration error and will not be restarted.
+    Failed,
 }
 
 impl Supervisor {
-    /// Keeps nothing yet, and forgets what was noted of earlier processes.
-    ///
-    /// # Errors
-    /// When the cloud's folder cannot be written.
+    /// Creates an empty supervisor and clears the exit history of earlier runs.
     pub(crate) fn new(layout: &Layout, binaries: &Binaries) -> Result<Self> {
-        exits::forget(&layout.folder).context("cannot clear the exit history")?;
-        Ok(Self { cloud: layout.folder.clone(), binaries: binaries.clone(), kept: Vec::new() })
+        exits::clear(&layout.folder).context("cannot clear the exit history")?;
+        Ok(Self { data_dir: layout.folder.clone(), binaries: binaries.clone(), children: Vec::new() })
     }
 
-    /// Starts a process, and keeps it from now on.
-    ///
-    /// # Errors
-    /// When its binary cannot be started.
-    pub(crate) fn add(&mut self, planned: &layout::Process) -> Result<()> {
-        let process = start(&self.binaries, planned)?;
-        let (planned, ends) = (planned.clone(), ExitHistory::none(&planned.endpoint));
-        self.kept.push(Kept { planned, state: State::Up(process), replaced: Vec::new(), ends });
+    /// Starts a process and supervises it.
+    pub(crate) fn add(&mut self, spec: &layout::Process) -> Result<()> {
+        let process = start(&self.binaries, spec)?;
+        let exit_history = ExitHistory::new(&spec.endpoint);
+        let spec = spec.clone();
+        self.children.push(SupervisedProcess {
+            spec,
+            state: State::Running(process),
+            replaced: Vec::new(),
+            exit_history,
+        });
         Ok(())
     }
 
-    /// Says which process has ended, if one has. At the first start, nothing is started again: what stops it is to be seen.
-    ///
-    /// # Errors
-    /// With the last words of that process.
-    pub(crate) fn all_run(&mut self) -> Result<()> {
-        self.kept.iter_mut().try_for_each(Kept::ensure_running)
+    /// Fails with a process's last log lines if it has exited. Used on first start, where a restart would
+    /// hide the cause.
+    pub(crate) fn ensure_all_running(&mut self) -> Result<()> {
+        self.children.iter_mut().try_for_each(SupervisedProcess::ensure_running)
     }
 
-    /// Ends a process, and keeps it no longer.
-    ///
-    /// # Errors
-    /// When it does not end in time; it is killed.
+    /// Stops a process and no longer supervises it. If it does not exit in time, kills it and returns an
+    /// error.
     pub(crate) fn remove(&mut self, name: &str) -> Result<()> {
-        for kept in self.kept.extract_if(.., |kept| kept.planned.name == name) {
-            if let State::Up(mut process) = kept.state {
+        for child in self.children.extract_if(.., |child| child.spec.name == name) {
+            if let State::Running(mut process) = child.state {
                 process.terminate()?;
             }
         }
         Ok(())
     }
 
-    /// Whether a process of this name is kept.
+    /// Returns true if a process with this name is supervised.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.kept.iter().any(|kept| kept.planned.name == name)
+        self.children.iter().any(|child| child.spec.name == name)
     }
 
-    /// Keeps all running until `is_wanted` says that there is something else to do; false when the person has had enough.
-    ///
-    /// # Errors
-    /// When no process can be kept.
-    pub(crate) fn watch(&mut self, signals: &Receiver<Signal>, is_wanted: impl Fn() -> bool) -> Result<bool> {
-        while !is_wanted() {
-            match signals.recv_timeout(LOOK_EVERY) {
+    /// Supervises the processes until `should_return` is true. Returns false if a shutdown signal arrives
+    /// first, and an error if every process has failed permanently.
+    pub(crate) fn watch(
+        &mut self,
+        signals: &Receiver<Signal>,
+        should_return: impl Fn() -> bool,
+    ) -> Result<bool> {
+        while !should_return() {
+            match signals.recv_timeout(POLL_INTERVAL) {
                 Ok(_) => return Ok(false),
                 Err(RecvTimeoutError::Disconnected) => bail!("the signal thread has ended"),
                 Err(RecvTimeoutError::Timeout) => {}
             }
             let is_reload = crate::signals::take_reload();
-            for kept in &mut self.kept {
-                if is_reload && kept.planned.binary == "fiberlb" {
-                    kept.reload();
+            for child in &mut self.children {
+                if is_reload && child.spec.binary == "fiberlb" {
+                    child.reload();
                 }
-                kept.replaced.retain_mut(|process| matches!(process.ended(), Ok(None)));
-                kept.look(&self.binaries, &self.cloud)?;
+                child.replaced.retain_mut(|process| matches!(process.ended(), Ok(None)));
+                child.poll(&self.binaries, &self.data_dir)?;
             }
-            let is_over = self.kept.iter().all(|kept| matches!(kept.state, State::Over));
-            ensure!(!is_over, "every process has ended");
+            let all_failed = self.children.iter().all(|child| matches!(child.state, State::Failed));
+            ensure!(!all_failed, "every process has ended");
         }
         Ok(true)
     }
 
-    /// While a cloud starts that has run before: restarts what has exited, and returns the names. Only a store that keeps exiting is an error.
-    pub(crate) fn crashed(&mut self) -> Result<Vec<String>> {
-        for kept in &mut self.kept {
-            if kept.is_store() && kept.ends.times >= STORE_RESTARTS_MAX {
-                kept.ensure_running()?;
+    /// Restarts exited processes during the startup of an existing cloud, and returns the names of the
+    /// services that are down. Only a store that keeps exiting is an error.
+    pub(crate) fn restart_crashed(&mut self) -> Result<Vec<String>> {
+        for child in &mut self.children {
+            if child.is_store() && child.exit_history.times >= STORE_RESTARTS_MAX {
+                child.ensure_running()?;
             }
-            kept.look(&self.binaries, &self.cloud)?;
-            if kept.is_store() && matches!(kept.state, State::Over) {
-                bail!("{} ended ({}); see {}", kept.planned.name, kept.ends.why, kept.planned.log.display());
+            child.poll(&self.binaries, &self.data_dir)?;
+            if child.is_store() && matches!(child.state, State::Failed) {
+                bail!(
+                    "{} ended ({}); see {}",
+                    child.spec.name,
+                    child.exit_history.why,
+                    child.spec.log.display()
+                );
             }
         }
-        let down = self.kept.iter().filter(|kept| !kept.is_store() && !matches!(kept.state, State::Up(_)));
-        Ok(down.map(|kept| kept.planned.name.clone()).collect())
+        let down = self
+            .children
+            .iter()
+            .filter(|child| !child.is_store() && !matches!(child.state, State::Running(_)));
+        Ok(down.map(|child| child.spec.name.clone()).collect())
     }
 
-    /// As [`Supervisor::end`], but PlasmaVMC goes last, so that it renews its guests' lease while the others drain.
-    pub(crate) fn end_for_restart(mut self) -> Result<()> {
-        let hosts = self.kept.extract_if(.., |kept| kept.planned.binary == "plasmavmc").collect();
-        let (others, hosts) = (self.end(), drain(hosts));
-        others.and(hosts)
+    /// Like [`Supervisor::shut_down`], but stops PlasmaVMC last, so that it renews its guests' lease while
+    /// the others drain.
+    pub(crate) fn shut_down_for_restart(mut self) -> Result<()> {
+        let plasmavmc = self.children.extract_if(.., |child| child.spec.binary == "plasmavmc").collect();
+        let others_result = self.shut_down();
+        let plasmavmc_result = drain(plasmavmc);
+        others_result.and(plasmavmc_result)
     }
 
-    /// Drains the services, and then the stores, which their last requests need.
-    ///
-    /// # Errors
-    /// When one does not end in time; it is killed.
-    pub(crate) fn end(self) -> Result<()> {
-        let (stores, services) = self.kept.into_iter().partition(Kept::is_store);
-        let (services, stores) = (drain(services), drain(stores));
-        services.and(stores)
+    /// Drains the services first, because their last requests need the stores, and then the stores. A process
+    /// that does not exit in time is killed and reported as an error.
+    pub(crate) fn shut_down(self) -> Result<()> {
+        let (stores, services) = self.children.into_iter().partition(SupervisedProcess::is_store);
+        let services_result = drain(services);
+        let stores_result = drain(stores);
+        services_result.and(stores_result)
     }
 }
 
-/// Has processes drain at the same time, and waits for all of them.
-fn drain(all: Vec<Kept>) -> Result<()> {
-    let (mut running, mut outcome) = (Vec::new(), Ok(()));
-    for kept in all {
-        let current = if let State::Up(process) = kept.state { Some(process) } else { None };
-        for mut process in kept.replaced.into_iter().chain(current) {
+/// Sends SIGTERM to all processes, then waits for each to exit.
+fn drain(children: Vec<SupervisedProcess>) -> Result<()> {
+    let mut running = Vec::new();
+    let mut outcome = Ok(());
+    for child in children {
+        let current = if let State::Running(process) = child.state { Some(process) } else { None };
+        for mut process in child.replaced.into_iter().chain(current) {
             if process.ended()?.is_none() {
-                process.ask_to_end()?;
-                running.push((kept.planned.name.clone(), process));
+                process.send_sigterm()?;
+                running.push((child.spec.name.clone(), process));
             }
         }
     }
     for (name, mut process) in running {
-        let drained =
+        let result =
             process.wait_for_drain().map(drop).with_context(|| format!("{name} did not end; it is killed"));
-        outcome = outcome.and(drained);
+        outcome = outcome.and(result);
     }
     outcome
 }
 
-impl Kept {
-    /// Has a new process start beside the running one, which keeps serving if the new one fails.
+impl SupervisedProcess {
+    /// Schedules a new process to start alongside the running one, which keeps serving if the new one fails.
     fn reload(&mut self) {
-        remark(&format!("reloading {}", self.planned.name));
-        if let State::Up(process) = std::mem::replace(&mut self.state, State::Down(Instant::now())) {
+        remark(&format!("reloading {}", self.spec.name));
+        if let State::Running(process) = std::mem::replace(&mut self.state, State::Backoff(Instant::now())) {
             self.replaced.push(process);
         }
     }
 
     fn is_store(&self) -> bool {
-        matches!(self.planned.binary, "flaredb" | "chainfire")
+        matches!(self.spec.binary, "flaredb" | "chainfire")
     }
 
     fn ensure_running(&mut self) -> Result<()> {
-        if let State::Up(process) = &mut self.state
+        if let State::Running(process) = &mut self.state
             && let Some(status) = process.ended()?
         {
-            bail!("{} ended ({status}). Last log lines:\n{}", self.planned.name, process.last_words());
+            bail!("{} ended ({status}). Last log lines:\n{}", self.spec.name, process.log_tail());
         }
         Ok(())
     }
 
-    /// Starts the process again if it is time to.
-    fn look(&mut self, binaries: &Binaries, cloud: &Path) -> Result<()> {
+    /// Detects an exit, and restarts the process once its backoff has elapsed.
+    fn poll(&mut self, binaries: &Binaries, data_dir: &Path) -> Result<()> {
         match &mut self.state {
-            State::Up(process) => {
+            State::Running(process) => {
                 if let Some(status) = process.ended()? {
-                    let why = why(status, &process.last_words());
-                    self.fell(why, status.code() != Some(Exit::Usage as i32), cloud);
+                    let reason = exit_reason(status, &process.log_tail());
+                    self.handle_exit(reason, status.code() != Some(Exit::Usage as i32), data_dir);
                 }
             }
-            State::Down(until) if *until <= Instant::now() => match start(binaries, &self.planned) {
-                Ok(process) => self.state = State::Up(process),
-                Err(error) => self.fell(format!("{error:#}"), true, cloud),
-            },
-            State::Down(_) | State::Over => {}
+            State::Backoff(restart_at) if *restart_at <= Instant::now() => {
+                match start(binaries, &self.spec) {
+                    Ok(process) => self.state = State::Running(process),
+                    Err(error) => self.handle_exit(format!("{error:#}"), true, data_dir),
+                }
+            }
+            State::Backoff(_) | State::Failed => {}
         }
         Ok(())
     }
 
-    /// Notes that the process has ended, and tells it.
-    fn fell(&mut self, why: String, is_to_return: bool, cloud: &Path) {
-        self.ends.add(exits::now_s(), why);
-        // `photon status` knows less then, and everything else goes on.
-        if let Err(error) = exits::note(&exits::file(cloud, &self.planned.name), &self.ends) {
+    /// Records and reports an exit, and schedules a restart if `should_restart` is set.
+    fn handle_exit(&mut self, reason: String, should_restart: bool, data_dir: &Path) {
+        self.exit_history.record_crash(exits::now_s(), reason);
+        // Not fatal: only `photon status` loses information.
+        if let Err(error) = exits::save(&exits::history_file(data_dir, &self.spec.name), &self.exit_history) {
             remark(&format!("{error:#}"));
         }
-        let pause = self.ends.pause();
-        let next = match is_to_return {
-            true => format!("it starts again in {:.1} s", pause.as_secs_f64()),
+        let backoff = self.exit_history.backoff();
+        let next = match should_restart {
+            true => format!("it starts again in {:.1} s", backoff.as_secs_f64()),
             false => "its configuration is invalid, so it is not restarted".to_owned(),
         };
-        remark(&format!("{} has ended ({}); {next}", self.planned.name, self.ends.why));
-        self.state = if is_to_return { State::Down(Instant::now() + pause) } else { State::Over };
+        remark(&format!("{} has ended ({}); {next}", self.spec.name, self.exit_history.why));
+        self.state = if should_restart { State::Backoff(Instant::now() + backoff) } else { State::Failed };
     }
 }
 
-fn start(binaries: &Binaries, planned: &layout::Process) -> Result<Process> {
-    let program = binaries.path(planned.binary).display().to_string();
-    Process::start(&program, &planned.arguments, &planned.log)
+fn start(binaries: &Binaries, spec: &layout::Process) -> Result<Process> {
+    let program = binaries.path(spec.binary).display().to_string();
+    Process::start(&program, &spec.arguments, &spec.log)
 }
 
-/// What people are told of an end: how it was, and what the process has said last.
-fn why(status: ExitStatus, last_words: &str) -> String {
-    let last = last_words.lines().rev().map(str::trim).find(|line| !line.is_empty());
-    match last {
-        // Who was killed has said nothing about it.
-        Some(last) if status.code().is_some_and(|code| code != 0) => format!("{status}: {last}"),
+/// Describes an exit by its status, plus the last log line if the exit code is nonzero.
+fn exit_reason(status: ExitStatus, log_tail: &str) -> String {
+    let last_line = log_tail.lines().rev().map(str::trim).find(|line| !line.is_empty());
+    match last_line {
+        // The log of a process killed by a signal does not explain its exit.
+        Some(last_line) if status.code().is_some_and(|code| code != 0) => format!("{status}: {last_line}"),
         _ => status.to_string(),
     }
 }
@@ -258,25 +269,25 @@ mod tests {
     use crate::binaries::{NAMES, Servers};
 
     #[test]
-    fn last_words_are_told_only_of_who_has_failed() {
-        // As wait(2) has them: codes are in the second byte, and signals in the first.
+    fn exit_reason_includes_log_only_for_nonzero_code() {
+        // Raw wait(2) statuses: the exit code is in the second byte, the signal in the first.
         for (status, expected) in [
             (9, "signal: 9 (SIGKILL)"),
             (0, "exit status: 0"),
             (1 << 8, "exit status: 1: error: the disk is full"),
         ] {
-            let words = "info: serving\nerror: the disk is full\n\n";
-            assert_eq!(why(ExitStatus::from_raw(status), words), expected);
+            let log_tail = "info: serving\nerror: the disk is full\n\n";
+            assert_eq!(exit_reason(ExitStatus::from_raw(status), log_tail), expected);
         }
     }
 
-    /// A cloud whose programs are shells, and a process of it that runs a script.
-    fn site(folder: &Path, script: &str) -> (Supervisor, layout::Process) {
-        let layout = Layout::empty(folder);
+    /// Returns a supervisor whose programs all link to `/bin/sh`, and a process spec that runs `script`.
+    fn shell_supervisor(dir: &Path, script: &str) -> (Supervisor, layout::Process) {
+        let layout = Layout::empty(dir);
         fs::create_dir_all(layout.logs()).unwrap();
-        NAMES.iter().for_each(|name| symlink("/bin/sh", folder.join(name)).unwrap());
-        let binaries = Binaries::link(folder, &folder.join("photon"), Servers::Beside).unwrap();
-        let planned = layout::Process {
+        NAMES.iter().for_each(|name| symlink("/bin/sh", dir.join(name)).unwrap());
+        let binaries = Binaries::link(dir, &dir.join("photon"), Servers::Beside).unwrap();
+        let spec = layout::Process {
             name: "flaredb-1".to_owned(),
             binary: "flaredb",
             arguments: vec!["-c".to_owned(), script.to_owned()],
@@ -284,45 +295,45 @@ mod tests {
             admin_port: 1,
             endpoint: "https://127.0.0.1:7001".to_owned(),
         };
-        (Supervisor::new(&layout, &binaries).unwrap(), planned)
+        (Supervisor::new(&layout, &binaries).unwrap(), spec)
     }
 
-    /// Looks until this is so.
-    fn until(supervisor: &mut Supervisor, folder: &Path, is_so: impl Fn(&Kept) -> bool) {
+    /// Polls the first process until `condition` holds.
+    fn poll_until(supervisor: &mut Supervisor, dir: &Path, condition: impl Fn(&SupervisedProcess) -> bool) {
         let started = Instant::now();
-        while !is_so(&supervisor.kept[0]) {
-            assert!(started.elapsed() < Duration::from_secs(20), "{:?}", supervisor.kept[0]);
+        while !condition(&supervisor.children[0]) {
+            assert!(started.elapsed() < Duration::from_secs(20), "{:?}", supervisor.children[0]);
             let binaries = supervisor.binaries.clone();
-            supervisor.kept[0].look(&binaries, folder).unwrap();
+            supervisor.children[0].poll(&binaries, dir).unwrap();
             thread::sleep(Duration::from_millis(5));
         }
     }
 
     #[test]
-    fn process_that_fails_is_started_again_and_one_with_a_wrong_configuration_is_not() {
-        for (code, is_over) in [(1, false), (64, true)] {
-            let folder = tempfile::tempdir().unwrap();
-            let (mut supervisor, planned) = site(folder.path(), &format!("echo no luck; exit {code}"));
-            supervisor.add(&planned).unwrap();
-            until(&mut supervisor, folder.path(), |kept| {
-                kept.ends.times == 2 || matches!(kept.state, State::Over)
+    fn failed_process_restarts_unless_config_is_invalid() {
+        for (code, is_permanent) in [(1, false), (64, true)] {
+            let dir = tempfile::tempdir().unwrap();
+            let (mut supervisor, spec) = shell_supervisor(dir.path(), &format!("echo no luck; exit {code}"));
+            supervisor.add(&spec).unwrap();
+            poll_until(&mut supervisor, dir.path(), |child| {
+                child.exit_history.times == 2 || matches!(child.state, State::Failed)
             });
-            assert_eq!(matches!(supervisor.kept[0].state, State::Over), is_over);
-            let noted = exits::of_cloud(&folder.path().join("pki/ca.crt"));
-            assert_eq!(noted[0].why, format!("exit status: {code}: no luck"));
-            supervisor.end().unwrap();
+            assert_eq!(matches!(supervisor.children[0].state, State::Failed), is_permanent);
+            let histories = exits::read_local_histories(&dir.path().join("pki/ca.crt"));
+            assert_eq!(histories[0].why, format!("exit status: {code}: no luck"));
+            supervisor.shut_down().unwrap();
         }
     }
 
     #[test]
     fn store_is_restarted_before_the_start_fails() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut supervisor, planned) = site(dir.path(), "echo damaged; exit 1");
-        supervisor.add(&planned).unwrap();
+        let (mut supervisor, spec) = shell_supervisor(dir.path(), "echo damaged; exit 1");
+        supervisor.add(&spec).unwrap();
         let started = Instant::now();
         let error = loop {
             assert!(started.elapsed() < Duration::from_secs(20));
-            match supervisor.crashed() {
+            match supervisor.restart_crashed() {
                 Ok(abandoned) => assert!(abandoned.is_empty()),
                 Err(error) => break error.to_string(),
             }
@@ -332,11 +343,11 @@ mod tests {
     }
 
     #[test]
-    fn process_that_runs_is_ended_with_the_cloud() {
-        let folder = tempfile::tempdir().unwrap();
-        let (mut supervisor, planned) = site(folder.path(), "exec sleep 600");
-        supervisor.add(&planned).unwrap();
-        supervisor.all_run().unwrap();
-        supervisor.end().unwrap();
+    fn shutdown_stops_running_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut supervisor, spec) = shell_supervisor(dir.path(), "exec sleep 600");
+        supervisor.add(&spec).unwrap();
+        supervisor.ensure_all_running().unwrap();
+        supervisor.shut_down().unwrap();
     }
 }

@@ -43,21 +43,22 @@ enum Event {
 }
 
 impl UnitEvent {
-    /// Does what there is to do.
+    /// Handles the event.
     ///
     /// # Errors
-    /// When the note cannot be written.
+    /// If the exit history or a migrated service's configuration cannot be updated.
     pub fn run(&self) -> Result<()> {
         match self.event {
             Event::Starts => {
-                let left = exits::read(&self.file).map(|ends| ends.pause_left(exits::now_s()));
-                thread::sleep(left.unwrap_or_default());
+                let backoff =
+                    exits::read(&self.file).map(|history| history.remaining_backoff(exits::now_s()));
+                thread::sleep(backoff.unwrap_or_default());
                 Ok(())
             }
             Event::Migrated => {
                 Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
-            Event::Ended => self.note(),
+            Event::Ended => self.record_exit(),
             Event::StopGuests => {
                 guests::shut_down(&self.file, || false);
                 Ok(())
@@ -69,24 +70,25 @@ impl UnitEvent {
         }
     }
 
-    /// systemd says in the environment how the process has ended (systemd.exec(5), `$SERVICE_RESULT`).
-    fn note(&self) -> Result<()> {
+    /// Records the exit that systemd describes in the environment (systemd.exec(5), `$SERVICE_RESULT`).
+    fn record_exit(&self) -> Result<()> {
         let variable = |name| env::var(name).unwrap_or_default();
-        let (result, code, status) =
-            (variable("SERVICE_RESULT"), variable("EXIT_CODE"), variable("EXIT_STATUS"));
-        match why(&result, &code, &status) {
-            None => forget(&self.file),
-            Some(why) => {
-                let mut ends = exits::read(&self.file).unwrap_or_else(|| ExitHistory::none(&self.endpoint));
-                ends.add(exits::now_s(), why);
-                exits::note(&self.file, &ends)
+        let result = variable("SERVICE_RESULT");
+        let code = variable("EXIT_CODE");
+        let status = variable("EXIT_STATUS");
+        match exit_reason(&result, &code, &status) {
+            None => clear_history(&self.file),
+            Some(reason) => {
+                let mut history = exits::read(&self.file).unwrap_or_else(|| ExitHistory::new(&self.endpoint));
+                history.record_crash(exits::now_s(), reason);
+                exits::save(&self.file, &history)
             }
         }
     }
 }
 
-/// Somebody has stopped the process, and so it begins anew.
-fn forget(file: &Path) -> Result<()> {
+/// Deletes the history after a clean stop, so that the next start has no backoff.
+fn clear_history(file: &Path) -> Result<()> {
     match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(error).with_context(|| format!("{} cannot be removed", file.display()))
@@ -95,8 +97,8 @@ fn forget(file: &Path) -> Result<()> {
     }
 }
 
-/// Why a process has ended, in the words that the foreground has for it; none if somebody has stopped it.
-fn why(result: &str, code: &str, status: &str) -> Option<String> {
+/// Describes an exit in the same style as the foreground supervisor. Returns `None` for a clean stop.
+fn exit_reason(result: &str, code: &str, status: &str) -> Option<String> {
     match (result, code) {
         ("success", _) => None,
         ("exit-code", _) => Some(format!("exit status: {status}")),
@@ -110,25 +112,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn end_is_told_in_words_unless_somebody_has_wanted_it() {
+    fn exit_reason_is_none_only_for_clean_stop() {
         for (result, code, status, expected) in [
             ("success", "exited", "0", None),
             ("exit-code", "exited", "1", Some("exit status: 1")),
             ("signal", "killed", "KILL", Some("signal: SIGKILL")),
             ("oom-kill", "killed", "KILL", Some("oom-kill (killed KILL)")),
         ] {
-            assert_eq!(why(result, code, status).as_deref(), expected);
+            assert_eq!(exit_reason(result, code, status).as_deref(), expected);
         }
     }
 
     #[test]
-    fn note_of_a_process_that_somebody_has_stopped_is_gone() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("flaredb-1.json");
-        exits::note(&file, &ExitHistory::none("https://127.0.0.1:7001")).unwrap();
-        forget(&file).unwrap();
-        forget(&file).unwrap();
-        let starts = UnitEvent { event: Event::Starts, file, endpoint: String::new() };
-        starts.run().unwrap();
+    fn missing_history_is_not_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("flaredb-1.json");
+        exits::save(&file, &ExitHistory::new("https://127.0.0.1:7001")).unwrap();
+        clear_history(&file).unwrap();
+        clear_history(&file).unwrap();
+        let start_event = UnitEvent { event: Event::Starts, file, endpoint: String::new() };
+        start_event.run().unwrap();
     }
 }

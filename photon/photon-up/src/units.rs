@@ -1,7 +1,7 @@
-//! Units of systemd's for the processes of a cloud, each with no more rights than its service needs.
+//! Generates least-privilege systemd units for the cloud's processes.
 //!
-//! systemd 252 knows no pauses that grow. So `photon` notes how a process has ended, and has the next one wait
-//! ([`crate::unit`]).
+//! systemd 252 has no exponential restart backoff, so hooks record each exit and delay the next start (see
+//! [`crate::unit`]).
 
 use std::path::{Path, PathBuf};
 
@@ -13,21 +13,21 @@ use crate::{
     paths::Paths,
 };
 
-/// What all processes of the cloud are a part of: they are started and stopped by it.
+/// The target that starts and stops all of the cloud's processes.
 pub(crate) const TARGET: &str = "photon.target";
-/// What notices that a machine is to become a voter.
-pub(crate) const PROMOTION: &str = "photon-promote.path";
-/// What shuts guests down with their host.
-pub(crate) const GUESTS: &str = "photon-guests.service";
-/// What takes scheduled backups.
-pub(crate) const BACKUPS: &str = "photon-backup.timer";
+/// Detects that a worker has been promoted to voter.
+pub(crate) const PROMOTION_UNIT: &str = "photon-promote.path";
+/// Shuts down the guests when the host shuts down.
+pub(crate) const GUESTS_UNIT: &str = "photon-guests.service";
+/// Triggers scheduled backups.
+pub(crate) const BACKUP_TIMER: &str = "photon-backup.timer";
 /// Updates the services' configuration after a migration.
-pub(crate) const MIGRATIONS: &str = "photon-migrated.path";
-/// As whom the processes run that need not be root.
+pub(crate) const MIGRATION_UNIT: &str = "photon-migrated.path";
+/// The user for processes that do not need root.
 pub(crate) const USER: &str = "photon";
 
-/// What no process needs to do.
-const ALL: &str = "\
+/// Sandboxing for all services.
+const BASE_HARDENING: &str = "\
 NoNewPrivileges=yes
 ProtectHome=yes
 ProtectHostname=yes
@@ -40,8 +40,8 @@ LockPersonality=yes
 SystemCallArchitectures=native
 ";
 
-/// What nobody needs to do who serves clients and keeps files.
-const SERVERS: &str = "\
+/// Additional sandboxing for services that only serve clients and store files.
+const SERVER_HARDENING: &str = "\
 UMask=0077
 MemoryDenyWriteExecute=yes
 PrivateDevices=yes
@@ -55,8 +55,8 @@ SystemCallFilter=@system-service
 SystemCallFilter=~@privileged
 ";
 
-/// What nobody needs who changes no networks.
-const SOCKETS: &str = "\
+/// Additional sandboxing for services that do not configure networking.
+const NETWORK_HARDENING: &str = "\
 ProtectKernelTunables=yes
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6
 ";
@@ -103,185 +103,199 @@ const PLASMAVMC: &str = "\
 KillMode=process
 ";
 
-/// Starts the program that is installed now, in place of the one that runs.
+/// Settings that make `systemctl reload` hand over to the currently installed binary.
 const TAKEOVER: &str = "\
 # Starts the program that is installed now. It takes over, and tells systemd that it is the main process.
 ExecReload=/bin/kill -HUP $MAINPID
 NotifyAccess=main
 ";
 
-/// What a service is, how many files it may have open, and which lines it has besides [`ALL`].
-fn of_service(service: &str) -> (&'static str, u32, &'static [&'static str]) {
+/// Returns a service's description, its open file limit, and its settings in addition to [`BASE_HARDENING`].
+fn service_profile(service: &str) -> (&'static str, u32, &'static [&'static str]) {
     match service {
-        "chainfire" => ("ChainFire, coordination with etcd's API", 65_536, &[SERVERS, SOCKETS, STORE]),
-        "flaredb" => ("FlareDB, the replicated metadata database", 65_536, &[SERVERS, SOCKETS, STORE]),
-        "lightningstor" => {
-            ("LightningSTOR, S3-compatible object storage", 65_536, &[SERVERS, SOCKETS, STORE])
+        "chainfire" => {
+            ("ChainFire, coordination with etcd's API", 65_536, &[SERVER_HARDENING, NETWORK_HARDENING, STORE])
         }
-        "flashdns" => ("FlashDNS, authoritative DNS", 65_536, &[SERVERS, SOCKETS, FLASHDNS]),
-        "photon-join" => ("PhotonCloud, the certificates of this machine", 4_096, &[SERVERS, SOCKETS, JOIN]),
-        // Two for each request that is under way: the client's connection and the member's.
-        "fiberlb" => ("FiberLB, load balancers", 1_048_576, &[TAKEOVER, SERVERS, FIBERLB]),
+        "flaredb" => (
+            "FlareDB, the replicated metadata database",
+            65_536,
+            &[SERVER_HARDENING, NETWORK_HARDENING, STORE],
+        ),
+        "lightningstor" => (
+            "LightningSTOR, S3-compatible object storage",
+            65_536,
+            &[SERVER_HARDENING, NETWORK_HARDENING, STORE],
+        ),
+        "flashdns" => {
+            ("FlashDNS, authoritative DNS", 65_536, &[SERVER_HARDENING, NETWORK_HARDENING, FLASHDNS])
+        }
+        "photon-join" => (
+            "PhotonCloud, the certificates of this machine",
+            4_096,
+            &[SERVER_HARDENING, NETWORK_HARDENING, JOIN],
+        ),
+        // Each in-flight request needs two descriptors: one for the client and one for the pool member.
+        "fiberlb" => ("FiberLB, load balancers", 1_048_576, &[TAKEOVER, SERVER_HARDENING, FIBERLB]),
         "prismnet" => ("PrismNET, networks", 1_048_576, &[TAKEOVER, PRISMNET]),
         _ => ("PlasmaVMC, virtual machines", 65_536, &[TAKEOVER, PLASMAVMC]),
     }
 }
 
-/// Whether a service has to be root: it starts each guest as a user of its own, or reads the key of the CA.
-pub(crate) fn is_root(service: &str) -> bool {
+/// Returns true if a service must run as root. PlasmaVMC starts each guest as a separate user, and
+/// photon-join reads the CA key.
+pub(crate) fn needs_root(service: &str) -> bool {
     matches!(service, "plasmavmc" | "photon-join")
 }
 
-/// A unit.
+/// The parameters of a service unit.
 struct Unit<'a> {
     service: &'a str,
-    /// More of its section `[Unit]`.
-    unit: String,
-    /// What is done before and after, and where it writes.
-    lines: String,
+    /// Extra lines for the `[Unit]` section.
+    unit_lines: String,
+    /// Extra lines for the `[Service]` section, such as hooks and writable paths.
+    service_lines: String,
     program: &'a Path,
-    /// What it is told to do.
-    verb: &'a str,
+    subcommand: &'a str,
     config: &'a Path,
     wanted_by: &'static str,
 }
 
 impl Unit<'_> {
-    fn text(&self) -> String {
-        let (about, files, lines) = of_service(self.service);
-        let user = if is_root(self.service) { String::new() } else { format!("User={USER}\n") };
+    fn render(&self) -> String {
+        let (description, open_files_max, settings) = service_profile(self.service);
+        let user = if needs_root(self.service) { String::new() } else { format!("User={USER}\n") };
         format!(
-            "[Unit]\nDescription={about}\nWants=network-online.target\nAfter=network-online.target\n\
+            "[Unit]\nDescription={description}\nWants=network-online.target\nAfter=network-online.target\n\
              StartLimitIntervalSec=0\n{}\n\
              [Service]\n{user}ExecStart={} {} --config {}\n{}\
              Restart=always\n\
              # A wrong configuration does not get right by itself.\nRestartPreventExitStatus=64\n\
              # server.drain_timeout_ms, and some time to spare.\nTimeoutStopSec=20\n\
-             LimitNOFILE={files}\n{ALL}{}\n\
+             LimitNOFILE={open_files_max}\n{BASE_HARDENING}{}\n\
              [Install]\nWantedBy={}\n",
-            self.unit,
+            self.unit_lines,
             self.program.display(),
-            self.verb,
+            self.subcommand,
             self.config.display(),
-            self.lines,
-            lines.concat(),
+            self.service_lines,
+            settings.concat(),
             self.wanted_by,
         )
     }
 }
 
-/// The unit of a process of a cloud.
-pub(crate) fn of_cloud(process: &layout::Process, layout: &Layout, binaries: &Binaries) -> String {
+/// Renders the service unit for a process.
+pub(crate) fn process_unit(process: &layout::Process, layout: &Layout, binaries: &Binaries) -> String {
     let photon = binaries.path("photon").display().to_string();
-    let ends = exits::file(&layout.folder, &process.name).display().to_string();
-    let writes = writes(process, layout).map(|folder| folder.display().to_string());
-    let (own, disks) = layout.data_folders(&process.name);
-    let configured =
-        disks.into_iter().chain([own]).filter(|folder| *folder != layout.folder.join(&process.name));
-    // With the dash, a disk that is not mounted does not keep the process from starting.
-    let writes = writes.chain(configured.map(|folder| quoted(&format!("-{}", folder.display()))));
-    // Units stop in the reverse order, and the last requests need the stores.
+    let history_path = exits::history_file(&layout.folder, &process.name).display().to_string();
+    let writable_paths = writable_dirs(process, layout).map(|dir| dir.display().to_string());
+    let (data_dir, disks) = layout.data_dirs(&process.name);
+    let extra_dirs =
+        disks.into_iter().chain([data_dir]).filter(|dir| *dir != layout.folder.join(&process.name));
+    // The `-` prefix lets the process start even if a disk is not mounted.
+    let writable_paths = writable_paths.chain(extra_dirs.map(|dir| quoted(&format!("-{}", dir.display()))));
+    // Units stop in reverse start order, and draining services still need the stores.
     let is_store = |process: &layout::Process| matches!(process.binary, "flaredb" | "chainfire");
     let after = if is_store(process) {
         String::new()
     } else {
-        after(layout.processes().into_iter().filter(is_store))
+        after_directive(layout.processes().into_iter().filter(is_store))
     };
     let unit = Unit {
         service: process.binary,
-        unit: format!("PartOf={TARGET}\n{after}"),
-        lines: format!(
+        unit_lines: format!("PartOf={TARGET}\n{after}"),
+        service_lines: format!(
             "# Notes how it has ended, and has the next one wait. Its folder is root's.\n\
-             ExecStartPre=+-{photon} unit starts {ends}\n\
-             ExecStopPost=+-{photon} unit ended {ends} {}\n\
+             ExecStartPre=+-{photon} unit starts {history_path}\n\
+             ExecStopPost=+-{photon} unit ended {history_path} {}\n\
              RestartSec=100ms\nReadWritePaths={}\n",
             process.endpoint,
-            writes.collect::<Vec<_>>().join(" "),
+            writable_paths.collect::<Vec<_>>().join(" "),
         ),
         program: &binaries.path(process.binary),
-        verb: process.arguments.first().map_or("serve", String::as_str),
+        subcommand: process.arguments.first().map_or("serve", String::as_str),
         config: &layout.config(&process.name),
         wanted_by: TARGET,
     };
-    unit.text()
+    unit.render()
 }
 
-/// The folders that a process writes to.
-fn writes(process: &layout::Process, layout: &Layout) -> impl Iterator<Item = PathBuf> {
-    // A node keeps the keys of gossip that it was told.
-    let keys = (process.binary == "chainfire").then(|| layout.gossip());
-    let papers = (process.binary == "photon-join").then(|| layout.pki());
-    [layout.folder.join(&process.name)].into_iter().chain(keys).chain(papers)
+/// Returns the directories that a process writes to.
+fn writable_dirs(process: &layout::Process, layout: &Layout) -> impl Iterator<Item = PathBuf> {
+    // ChainFire persists the gossip keys that it receives.
+    let gossip_dir = (process.binary == "chainfire").then(|| layout.gossip());
+    let pki_dir = (process.binary == "photon-join").then(|| layout.pki());
+    [layout.folder.join(&process.name)].into_iter().chain(gossip_dir).chain(pki_dir)
 }
 
-/// Names and texts of the units that install a worker's part anew when it gets the key of the CA.
-pub(crate) fn promotion(place: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
-    let about = "[Unit]\nDescription=PhotonCloud, makes this machine a voter when the cloud asks for that\n";
-    let key = place.papers().authority_key();
-    let path = format!("{about}\n[Path]\nPathExists={}\n\n[Install]\nWantedBy={TARGET}\n", key.display());
-    let data = data_option(place);
+/// Returns the names and contents of the units that rerun `photon up --install` when a worker receives the CA
+/// key.
+pub(crate) fn promotion(paths: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
+    let header = "[Unit]\nDescription=PhotonCloud, makes this machine a voter when the cloud asks for that\n";
+    let key = paths.credential_store().authority_key();
+    let path = format!("{header}\n[Path]\nPathExists={}\n\n[Install]\nWantedBy={TARGET}\n", key.display());
+    let data = data_option(paths);
     let service = format!(
-        "{about}StartLimitIntervalSec=0\n\n[Service]\nType=oneshot\n\
+        "{header}StartLimitIntervalSec=0\n\n[Service]\nType=oneshot\n\
          # For its home, where the operator's context is written.\nUser=root\n\
          ExecStart={} up --install{data}\nRestart=on-failure\nRestartSec=5\n",
         binaries.path("photon").display()
     );
-    [(PROMOTION, path), ("photon-promote.service", service)]
+    [(PROMOTION_UNIT, path), ("photon-promote.service", service)]
 }
 
-/// Names and texts of the units that shut guests down and take backups. The first is no part of the target: guests outlive its restart.
+/// Returns the names and contents of the units for guest shutdown and backups. The guest unit is not `PartOf`
+/// the target, so guests survive a restart of the target.
 pub(crate) fn maintenance(
-    place: &Paths,
+    paths: &Paths,
     layout: &Layout,
     binaries: &Binaries,
 ) -> [(&'static str, String); 3] {
     let photon = binaries.path("photon").display().to_string();
-    let instances = quoted(&layout.data_folders("plasmavmc").0.display().to_string());
+    let plasmavmc_dir = quoted(&layout.data_dirs("plasmavmc").0.display().to_string());
     let guests = format!(
         "[Unit]\nDescription=PhotonCloud, shuts instances down before their host\n{}\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
-         ExecStart={photon} unit resume-guests {instances}\nExecStop={photon} unit stop-guests {instances}\nTimeoutStopSec={}\n\n\
+         ExecStart={photon} unit resume-guests {plasmavmc_dir}\nExecStop={photon} unit stop-guests {plasmavmc_dir}\nTimeoutStopSec={}\n\n\
          [Install]\nWantedBy={TARGET}\n",
-        after(layout.processes().into_iter()),
+        after_directive(layout.processes().into_iter()),
         2 * guests::SHUTDOWN_TIMEOUT.as_secs(),
     );
-    let about = "[Unit]\nDescription=PhotonCloud, takes a backup when one is due\n";
+    let header = "[Unit]\nDescription=PhotonCloud, takes a backup when one is due\n";
     let timer =
-        format!("{about}PartOf={TARGET}\n\n[Timer]\nOnCalendar=*:0/5\n\n[Install]\nWantedBy={TARGET}\n");
+        format!("{header}PartOf={TARGET}\n\n[Timer]\nOnCalendar=*:0/5\n\n[Install]\nWantedBy={TARGET}\n");
     let backup = format!(
-        "{about}ConditionPathExists={}\n\n[Service]\nType=oneshot\nExecStart={photon} backup run-schedule{}\n",
-        place.data.join(crate::schedule::FILE).display(),
-        data_option(place),
+        "{header}ConditionPathExists={}\n\n[Service]\nType=oneshot\nExecStart={photon} backup run-schedule{}\n",
+        paths.data.join(crate::schedule::FILE).display(),
+        data_option(paths),
     );
-    [(GUESTS, guests), (BACKUPS, timer), ("photon-backup.service", backup)]
+    [(GUESTS_UNIT, guests), (BACKUP_TIMER, timer), ("photon-backup.service", backup)]
 }
 
-/// Names and texts of the units that set `metadata.backend` after a migration.
-pub(crate) fn migrations(place: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
-    let about = "[Unit]\nDescription=PhotonCloud, sets the metadata backend after a migration\n";
-    let request = Backends::at(place).request_file().display().to_string();
+/// Returns the names and contents of the units that set `metadata.backend` after a migration.
+pub(crate) fn migrations(paths: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
+    let header = "[Unit]\nDescription=PhotonCloud, sets the metadata backend after a migration\n";
+    let request = Backends::from_paths(paths).request_file().display().to_string();
     let photon = binaries.path("photon").display().to_string();
-    let path = format!("{about}\n[Path]\nPathExists={request}\n\n[Install]\nWantedBy={TARGET}\n");
-    let service = format!("{about}\n[Service]\nType=oneshot\nExecStart={photon} unit migrated {request}\n");
-    [(MIGRATIONS, path), ("photon-migrated.service", service)]
+    let path = format!("{header}\n[Path]\nPathExists={request}\n\n[Install]\nWantedBy={TARGET}\n");
+    let service = format!("{header}\n[Service]\nType=oneshot\nExecStart={photon} unit migrated {request}\n");
+    [(MIGRATION_UNIT, path), ("photon-migrated.service", service)]
 }
 
-fn after(processes: impl Iterator<Item = layout::Process>) -> String {
-    format!(
-        "After={}\n",
-        processes.map(|process| format!("{}.service", process.name)).collect::<Vec<_>>().join(" ")
-    )
+fn after_directive(processes: impl Iterator<Item = layout::Process>) -> String {
+    let units: Vec<_> = processes.map(|process| format!("{}.service", process.name)).collect();
+    format!("After={}\n", units.join(" "))
 }
 
-fn data_option(place: &Paths) -> String {
-    place.arguments().iter().flat_map(|word| [" ", word]).collect()
+fn data_option(paths: &Paths) -> String {
+    paths.arguments().iter().flat_map(|argument| [" ", argument]).collect()
 }
 
-/// Any text as one word of a unit (systemd.syntax(7)).
+/// Quotes and escapes `text` as a single argument in a unit file (systemd.syntax(7)).
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('%', "%%"))
 }
 
-/// The unit that stands for the whole cloud.
+/// Returns the contents of `photon.target`.
 pub(crate) fn target() -> &'static str {
     "[Unit]\nDescription=PhotonCloud, as `photon up --install` has set it up\n\n[Install]\nWantedBy=multi-user.target\n"
 }

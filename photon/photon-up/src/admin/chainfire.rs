@@ -38,7 +38,7 @@ impl Workspace {
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
         config.remove("gossip");
         fs::write(&file, config.to_string())?;
-        let admin = self.admin_of(layout, "scratch-chainfire.toml")?;
+        let admin = self.admin_for_layout(layout, "scratch-chainfire.toml")?;
         admin.restore_chainfire(snapshot)?;
         drop(listeners);
         admin.with_chainfire()
@@ -49,7 +49,7 @@ impl Admin {
     /// Creates the data directory of a single-node ChainFire from a snapshot.
     pub(crate) fn restore_chainfire(&self, snapshot: &Path) -> Result<()> {
         let member = self.layout.members.first().context("this node has no ChainFire")?;
-        let dir = self.layout.data_folders(&member.name()).0.display().to_string();
+        let dir = self.layout.data_dirs(&member.name()).0.display().to_string();
         let peer = format!("1=https://{}", SocketAddr::new(self.layout.address, member.port));
         let snapshot = snapshot.to_string_lossy();
         let mut arguments = vec!["snapshot", "restore", &snapshot, "--data-dir", &dir];
@@ -57,7 +57,7 @@ impl Admin {
         self.run("chainfire", &arguments).map(drop)
     }
 
-    /// Runs this node's ChainFire until the operator is dropped.
+    /// Starts this node's ChainFire, which runs until this handle is dropped.
     pub(crate) fn with_chainfire(mut self) -> Result<Self> {
         let node = self.layout.processes().into_iter().find(|process| process.binary == "chainfire");
         let node = node.context("this node has no ChainFire")?;
@@ -66,7 +66,7 @@ impl Admin {
         let started = Instant::now();
         while !readiness::is_ready(node.admin_port) {
             let is_starting = process.ended()?.is_none() && started.elapsed() < START_TIMEOUT;
-            ensure!(is_starting, "ChainFire did not start. Last log lines:\n{}", process.last_words());
+            ensure!(is_starting, "ChainFire did not start. Last log lines:\n{}", process.log_tail());
             sleep(Duration::from_millis(100));
         }
         self.databases.push(process);

@@ -1,17 +1,17 @@
 //! Tests of the backend choice across starts and migrations.
 
 use super::*;
-use crate::{files::Configs, plan};
+use crate::{files::ConfigWriter, plan};
 
-/// Writes the configuration as a start does. Returns whether no file counts as edited.
-fn start(place: &Paths) -> bool {
-    let layout = plan::layout(place, 3, false, false);
+/// Writes the configuration as `photon up` does at startup. Returns true if no file is considered edited.
+fn start(paths: &Paths) -> bool {
+    let layout = plan::layout(paths, 3, false, false);
     layout.make_folders().unwrap();
     fs::write(layout.ca(), "").unwrap();
-    let configs = Configs::of(&place.data, &place.configs);
+    let configs = ConfigWriter::new(&paths.data, &paths.configs);
     let mut is_unedited = true;
     for (file, text) in layout.configs() {
-        is_unedited &= configs.put(&file, &text, PLAIN).unwrap();
+        is_unedited &= configs.put(&file, &text, PUBLIC_MODE).unwrap();
     }
     is_unedited
 }

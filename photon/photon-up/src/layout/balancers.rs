@@ -1,26 +1,26 @@
-//! FiberLB's part of a cloud on one machine.
+//! Ports and configuration of FiberLB.
 
-use super::{Layout, numbered, quoted};
+use super::{Layout, process_name, toml_path};
 
-/// A process of FiberLB, which balances load as if it had a machine to itself.
+/// A FiberLB process. Each one acts as a separate load balancer node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Balancer {
-    /// From 1.
+    /// Process number, starting at 1.
     pub id: u64,
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// Octavia's API, in plaintext: it is on loopback.
+    /// Octavia API port, served in plaintext on loopback.
     pub octavia_port: u16,
-    /// Threads that pass requests; 0: one for each core.
+    /// Number of proxy threads, or 0 for one per core.
     pub workers: usize,
 }
 
 impl Balancer {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
-        numbered("fiberlb", self.id)
+        process_name("fiberlb", self.id)
     }
 }
 
@@ -29,17 +29,17 @@ impl Layout {
         format!(
             "data_dir = {}\nsealing_keys_file = {}\n{}{}{}\n{}\n[metadata]\n{}\n[node]\nname = \"{}\"\nworkers = {}\n\n\
              [octavia]\n{}{}",
-            quoted(&self.folder.join(balancer.name())),
-            quoted(&self.sealing_keys()),
+            toml_path(&self.folder.join(balancer.name())),
+            toml_path(&self.sealing_keys()),
             self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
             self.api_setting("networks_api", self.nets.first().map(|net| net.port)),
             self.api_setting("instances_api", self.hosts.first().map(|host| host.port)),
-            self.common("fiberlb", &balancer.id.to_string(), balancer.port, balancer.admin_port),
-            self.metadata("fiberlb"),
-            self.machine_of(balancer.id),
+            self.common_sections("fiberlb", &balancer.id.to_string(), balancer.port, balancer.admin_port),
+            self.metadata_settings("fiberlb"),
+            self.node_name(balancer.id),
             balancer.workers,
-            self.open_port(balancer.octavia_port),
-            self.registry(balancer.id),
+            self.compat_api_listener(balancer.octavia_port),
+            self.registry_section(balancer.id),
         )
     }
 }

@@ -1,38 +1,38 @@
 //! The `photon` commands that create a local cloud's credentials and its operator's context.
 
-use super::{CLUSTER, Layout, path};
+use super::{CLUSTER, Layout, path_string};
 
-/// Service and node in the certificate of the person who works with the cloud.
-const PERSON: (&str, &str) = ("photon", "admin");
+/// Service and node name in the operator's client certificate.
+const OPERATOR_IDENTITY: (&str, &str) = ("photon", "admin");
 
 impl Layout {
-    /// Arguments of `photon`, one command each, that make the credentials which are not there yet.
+    /// Returns the argument lists of the `photon` commands that create the missing credentials.
     pub fn credential_commands(&self) -> Vec<Vec<String>> {
-        let pki = path(&self.pki());
+        let pki = path_string(&self.pki());
         if self.ca().exists() && !self.pki().join("ca.key").exists() {
-            // Whoever has let this machine in has given it all.
+            // A worker received all its credentials when it joined.
             return Vec::new();
         }
         let mut commands = Vec::new();
         if !self.ca().exists() {
-            commands.push(words(&["pki", "init", "--dir", &pki, "--cluster", CLUSTER]));
+            commands.push(to_args(&["pki", "init", "--dir", &pki, "--cluster", CLUSTER]));
         }
         let identities = self.identities();
         let missing = identities.iter().filter(|(service, node)| !self.certificate(service, node).0.exists());
-        commands.extend(missing.map(|(service, node)| self.issue(&pki, service, node)));
+        commands.extend(missing.map(|(service, node)| self.issue_command(&pki, service, node)));
         if !self.admin_token().exists() {
-            commands.push(words(&["pki", "token", "--dir", &pki, "--name", "admin", "--role", "admin"]));
+            commands.push(to_args(&["pki", "token", "--dir", &pki, "--name", "admin", "--role", "admin"]));
         }
         let has_secrets = self.dns.is_some() || !self.storage.is_empty() || !self.balancers.is_empty();
         if has_secrets && !self.sealing_keys().exists() {
-            commands.push(words(&["pki", "sealing-key", "--dir", &pki, "--name", "first"]));
+            commands.push(to_args(&["pki", "sealing-key", "--dir", &pki, "--name", "first"]));
         }
         commands
     }
 
-    /// Arguments of `photon` that make this cloud the context `name`.
+    /// Returns the `photon` arguments that save this cloud as the context `name`.
     pub fn context_command(&self, name: &str) -> Vec<String> {
-        let mut command = words(&["context", "set", name]);
+        let mut command = to_args(&["context", "set", name]);
         let mut add = |option: &str, value: String| command.extend([option.to_owned(), value]);
         self.database_endpoints().into_iter().for_each(|endpoint| add("--flaredb-endpoint", endpoint));
         if let Some(endpoint) = self.dns_endpoint() {
@@ -52,29 +52,31 @@ impl Layout {
         }
         self.member_urls().into_iter().for_each(|url| add("--chainfire-endpoint", url));
         if !self.members.is_empty() {
-            let (cert, key) = self.certificate(PERSON.0, PERSON.1);
-            add("--cert", path(&cert));
-            add("--key", path(&key));
+            let (cert, key) = self.certificate(OPERATOR_IDENTITY.0, OPERATOR_IDENTITY.1);
+            add("--cert", path_string(&cert));
+            add("--key", path_string(&key));
         }
-        add("--ca", path(&self.ca()));
-        add("--token-file", path(&self.admin_token()));
+        add("--ca", path_string(&self.ca()));
+        add("--token-file", path_string(&self.admin_token()));
         command
     }
 
-    /// The command that issues the certificate of a process on this machine.
-    fn issue(&self, pki: &str, service: &str, node: &str) -> Vec<String> {
-        let of = ["pki", "issue", "--dir", pki, "--service", service, "--node", node];
-        let mut command = words(&[&of[..], &["--address", "127.0.0.1", "--address", "localhost"]].concat());
+    /// Returns the command that issues a local process's certificate.
+    fn issue_command(&self, pki: &str, service: &str, node: &str) -> Vec<String> {
+        let base_args = ["pki", "issue", "--dir", pki, "--service", service, "--node", node];
+        let mut command =
+            to_args(&[&base_args[..], &["--address", "127.0.0.1", "--address", "localhost"]].concat());
         if !self.address.is_loopback() {
             command.extend(["--address".to_owned(), self.address.to_string()]);
         }
         command
     }
 
-    /// Service and node of everybody who has a certificate.
+    /// Returns the service and node name of each certificate to issue.
     pub(super) fn identities(&self) -> Vec<(String, String)> {
         let members = self.members.iter().map(|node| ("chainfire".to_owned(), node.id.to_string()));
-        let person = self.members.first().map(|_| (PERSON.0.to_owned(), PERSON.1.to_owned()));
+        let operator =
+            self.members.first().map(|_| (OPERATOR_IDENTITY.0.to_owned(), OPERATOR_IDENTITY.1.to_owned()));
         let databases = self.databases.iter().map(|node| ("flaredb".to_owned(), node.id.to_string()));
         let dns = self.dns.iter().map(|_| ("flashdns".to_owned(), "1".to_owned()));
         let storage = self.storage.iter().map(|node| ("lightningstor".to_owned(), node.id.to_string()));
@@ -84,13 +86,13 @@ impl Layout {
         let others = self.services.iter().map(|service| (service.clone(), "1".to_owned()));
         let others = others.chain(self.door.map(|_| ("photon-join".to_owned(), "1".to_owned())));
         let services = dns.chain(storage).chain(balancers).chain(nets).chain(hosts).chain(others);
-        let mut all: Vec<_> = members.chain(person).chain(databases).chain(services).collect();
-        all.sort();
-        all.dedup();
-        all
+        let mut identities: Vec<_> = members.chain(operator).chain(databases).chain(services).collect();
+        identities.sort();
+        identities.dedup();
+        identities
     }
 }
 
-fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|&word| word.to_owned()).collect()
+fn to_args(args: &[&str]) -> Vec<String> {
+    args.iter().map(|&arg| arg.to_owned()).collect()
 }

@@ -1,40 +1,40 @@
-//! FlashDNS's part of a cloud on one machine.
+//! Ports and configuration of FlashDNS.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::{Layout, list, quoted};
+use super::{Layout, toml_array, toml_path};
 
-/// FlashDNS.
+/// The FlashDNS process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dns {
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// DNS over UDP and TCP.
+    /// DNS port, for UDP and TCP.
     pub dns_port: u16,
-    /// UDP threads; 0: one for each core.
+    /// Number of UDP threads, or 0 for one per core.
     pub workers: usize,
 }
 
 impl Layout {
-    /// Where DNS is spoken: on this machine, and for others where they reach it.
+    /// Returns the DNS listen addresses: loopback, plus the node's address if it differs.
     pub(super) fn dns_addresses(&self, dns: Dns) -> Vec<SocketAddr> {
-        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, dns.dns_port));
-        let own = SocketAddr::new(self.address, dns.dns_port);
-        if own == local { vec![local] } else { vec![local, own] }
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, dns.dns_port));
+        let external = SocketAddr::new(self.address, dns.dns_port);
+        if external == loopback { vec![loopback] } else { vec![loopback, external] }
     }
 
     pub(super) fn dns_config(&self, dns: Dns) -> String {
         format!(
             "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n[dns]\nlisten = {}\nworkers = {}\n{}",
-            quoted(&self.folder.join("flashdns")),
-            quoted(&self.sealing_keys()),
-            self.common("flashdns", "1", dns.port, dns.admin_port),
-            self.metadata("flashdns"),
-            list(self.dns_addresses(dns).into_iter().map(|address| address.to_string())),
+            toml_path(&self.folder.join("flashdns")),
+            toml_path(&self.sealing_keys()),
+            self.common_sections("flashdns", "1", dns.port, dns.admin_port),
+            self.metadata_settings("flashdns"),
+            toml_array(self.dns_addresses(dns).into_iter().map(|address| address.to_string())),
             dns.workers,
-            self.registry(1),
+            self.registry_section(1),
         )
     }
 }

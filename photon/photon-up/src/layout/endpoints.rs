@@ -1,10 +1,10 @@
-//! The list of processes by which a cloud without a roster checks its feature level.
+//! Writes the endpoint list that a cloud without a roster uses to check its feature level.
 
 use anyhow::Result;
 use photon_runtime::feature_level::ENDPOINTS_FILE;
 
 use super::Layout;
-use crate::files::{PLAIN, write};
+use crate::files::{PUBLIC_MODE, write};
 
 impl Layout {
     /// Writes the list, unless the cloud has a roster.
@@ -12,7 +12,8 @@ impl Layout {
         if self.machine.is_some() {
             return Ok(());
         }
-        write(&self.pki().join(ENDPOINTS_FILE), &(self.control_endpoints().join("\n") + "\n"), PLAIN)
+        let contents = self.control_endpoints().join("\n") + "\n";
+        write(&self.pki().join(ENDPOINTS_FILE), &contents, PUBLIC_MODE)
     }
 
     /// The `server.listen` of each process. ChainFire's clients use another port.
@@ -34,7 +35,7 @@ mod tests {
     use photon_runtime::feature_level;
 
     use crate::{
-        machine::{Machine, Part},
+        machine::{LocalNode, NodeRole},
         paths::Paths,
         plan,
     };
@@ -45,17 +46,17 @@ mod tests {
         let paths = Paths { data: dir.path().to_owned(), configs: dir.path().join("config") };
         fs::create_dir(paths.pki()).unwrap();
         let standalone = plan::layout(&paths, 3, true, true);
-        let probed = || BTreeSet::from_iter(feature_level::endpoints(&standalone.ca()).unwrap());
+        let probed_endpoints = || BTreeSet::from_iter(feature_level::endpoints(&standalone.ca()).unwrap());
         standalone.write_endpoints().unwrap();
-        assert_eq!(probed().len(), standalone.processes().len());
+        assert_eq!(probed_endpoints().len(), standalone.processes().len());
 
-        for (part, is_voter) in [(Part::First, true), (Part::Worker, false)] {
+        for (role, is_voter) in [(NodeRole::First, true), (NodeRole::Worker, false)] {
             let address = [127, 0, 0, 2].into();
-            let node = Machine {
+            let node = LocalNode {
                 name: "n".to_owned(),
                 address,
                 number: 1,
-                part,
+                part: role,
                 is_public: true,
                 voters: Vec::new(),
             };
@@ -63,7 +64,7 @@ mod tests {
             let roster =
                 format!("[[machine]]\nname = 'n'\naddress = '{address}'\nvoter = {is_voter}\nkeys = []");
             fs::write(layout.roster(), roster).unwrap();
-            assert_eq!(probed(), BTreeSet::from_iter(layout.control_endpoints()));
+            assert_eq!(probed_endpoints(), BTreeSet::from_iter(layout.control_endpoints()));
         }
     }
 }

@@ -1,109 +1,110 @@
-//! PlasmaVMC's part of a cloud on one machine.
+//! Ports and configuration of PlasmaVMC.
 //!
-//! It has its images in LightningSTOR, which gives it a key once it is ready. So these processes start after all others.
+//! PlasmaVMC stores its images in LightningSTOR, which must be ready to issue an access key. Its processes
+//! therefore start last.
 
 use std::{fs, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-use super::{Layout, numbered, quoted};
-use crate::files::{SECRET, write};
+use super::{Layout, process_name, toml_path};
+use crate::files::{SECRET_MODE, write};
 
-/// The program that virtual machines run in.
+/// The QEMU executable.
 pub const QEMU: &str = "qemu-system-x86_64";
-/// The first of the users that guests run as, and how many of them each process has.
+/// The first UID of the range that guests run as.
 pub const FIRST_USER: u32 = 1_900_000_000;
-/// See [`FIRST_USER`].
+/// The number of guest UIDs for each PlasmaVMC process.
 pub const USERS: u32 = 65_536;
 /// LightningSTOR moves the key to the system project only if it has this comment.
-const COMMENT: &str = "images of virtual machines";
+const IMAGES_KEY_COMMENT: &str = "images of virtual machines";
 
-/// A process of PlasmaVMC.
+/// A PlasmaVMC process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// From 1.
+    /// Process number, starting at 1.
     pub id: u64,
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// EC2's API, in plaintext: it is on loopback.
+    /// EC2 API port, served in plaintext on loopback.
     pub ec2_port: u16,
-    /// Instances run on its machine, which takes root and QEMU. Without, it serves the API alone.
+    /// True if the process runs instances, which requires root and QEMU. Otherwise it only serves the API.
     pub has_machine: bool,
-    /// The first user that its guests run as. Several processes on one machine have none in common.
+    /// The first UID of this process's guests. The ranges of processes on one node must not overlap.
     pub first_user: u32,
 }
 
 impl Host {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
-        numbered("plasmavmc", self.id)
+        process_name("plasmavmc", self.id)
     }
 }
 
 impl Layout {
-    /// The key by which PlasmaVMC has its images in LightningSTOR, as `photon` has printed it.
+    /// Returns the path of the JSON file with PlasmaVMC's access key for its image store in LightningSTOR.
     pub(crate) fn images_key(&self) -> PathBuf {
         self.pki().join("images-key.json")
     }
 
-    /// Has `photon` make that key, if there is none yet, by a command that says what it has printed. LightningSTOR has to be ready for it.
+    /// Creates the image store's access key if it is missing. `photon` runs a CLI command and returns its
+    /// stdout. LightningSTOR must be ready.
     ///
     /// # Errors
-    /// When there is no key, or the folder cannot be written.
+    /// If the command fails or the key file cannot be written.
     pub fn make_images_key(&self, photon: impl FnOnce(&[&str]) -> Result<String>) -> Result<()> {
-        let kept = self.images_key();
-        if self.hosts.is_empty() || self.storage.is_empty() || kept.exists() {
+        let key_file = self.images_key();
+        if self.hosts.is_empty() || self.storage.is_empty() || key_file.exists() {
             return Ok(());
         }
-        let printed = photon(&["--output", "json", "storage", "key", "create", "--comment", COMMENT])?;
-        write(&kept, &printed, SECRET)
+        let key_json =
+            photon(&["--output", "json", "storage", "key", "create", "--comment", IMAGES_KEY_COMMENT])?;
+        write(&key_file, &key_json, SECRET_MODE)
     }
 
-    /// The configuration file of each of PlasmaVMC's processes, and what is to be in it, which is secret.
+    /// Returns the path and contents of each PlasmaVMC configuration file. The contents include a secret key.
     ///
     /// # Errors
-    /// When there is no key for the images.
+    /// If the image store's key file is missing or invalid.
     pub fn host_configs(&self) -> Result<Vec<(PathBuf, String)>> {
         let file = |host: &Host| self.host_config(host).map(|text| (self.config(&host.name()), text));
         self.hosts.iter().map(file).collect()
     }
 
-    /// Makes the key and writes the files, whatever is there.
-    ///
-    /// # Errors
-    /// As of [`Layout::make_images_key`].
+    /// Calls [`Layout::make_images_key`], then writes PlasmaVMC's configuration files, overwriting existing
+    /// ones.
     pub fn prepare_hosts(&self, photon: impl FnOnce(&[&str]) -> Result<String>) -> Result<()> {
         self.make_images_key(photon)?;
-        self.host_configs()?.iter().try_for_each(|(file, text)| write(file, text, SECRET))
+        self.host_configs()?.iter().try_for_each(|(file, text)| write(file, text, SECRET_MODE))
     }
 
     fn host_config(&self, host: &Host) -> Result<String> {
         let node =
-            format!("[node]\nname = \"{}\"\nfirst_user = {}\n\n", self.machine_of(host.id), host.first_user);
-        // That of the same machine, where there is one.
+            format!("[node]\nname = \"{}\"\nfirst_user = {}\n\n", self.node_name(host.id), host.first_user);
+        // Prefer the PrismNET process with the same ID, which represents the same node.
         let net = self.nets.iter().find(|net| net.id == host.id).or_else(|| self.nets.first());
         let networks = net.map(|net| format!("[networks]\napi = \"{}\"\n\n", self.endpoint(net.port)));
         Ok(format!(
             "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n{}{}{}{}{}",
-            quoted(&self.folder.join(host.name())),
-            quoted(&self.sealing_keys()),
-            self.common("plasmavmc", &host.id.to_string(), host.port, host.admin_port),
-            self.metadata("plasmavmc"),
+            toml_path(&self.folder.join(host.name())),
+            toml_path(&self.sealing_keys()),
+            self.common_sections("plasmavmc", &host.id.to_string(), host.port, host.admin_port),
+            self.metadata_settings("plasmavmc"),
             if host.has_machine { node.as_str() } else { "" },
             networks.unwrap_or_default(),
             self.ec2_config(host),
             self.images_config()?,
-            self.registry(host.id),
+            self.registry_section(host.id),
         ))
     }
 
-    /// Its clients have their access keys from LightningSTOR.
+    /// Returns the `[ec2]` section. It requires LightningSTOR, which issues the access keys of EC2 clients.
     fn ec2_config(&self, host: &Host) -> String {
         let Some(storage) = self.storage.first() else { return String::new() };
-        let listen = self.open_port(host.ec2_port);
+        let listen = self.compat_api_listener(host.ec2_port);
         format!("[ec2]\n{listen}storage_api = \"{}\"\n\n", self.endpoint(storage.port))
     }
 
@@ -113,16 +114,16 @@ impl Layout {
         let text = fs::read_to_string(&file).with_context(|| format!("{} cannot be read", file.display()))?;
         let key: Value =
             serde_json::from_str(&text).with_context(|| format!("{} is damaged", file.display()))?;
-        let part = |name: &str| {
-            let part = key[name].as_str().with_context(|| format!("{} has no {name}", file.display()))?;
-            Ok::<_, anyhow::Error>(toml::Value::from(part))
+        let field = |name: &str| {
+            let field = key[name].as_str().with_context(|| format!("{} has no {name}", file.display()))?;
+            Ok::<_, anyhow::Error>(toml::Value::from(field))
         };
         Ok(format!(
             "[images]\nendpoint = \"http://127.0.0.1:{}\"\nregion = {}\naccess_key = {}\nsecret_key = {}\n",
             storage.s3_port,
-            part("region")?,
-            part("access_key")?,
-            part("secret_key")?,
+            field("region")?,
+            field("access_key")?,
+            field("secret_key")?,
         ))
     }
 }
@@ -134,12 +135,12 @@ mod tests {
     use super::*;
     use crate::layout::{Net, Storage};
 
-    const PRINTED: &str =
+    const KEY_JSON: &str =
         r#"{"endpoint": "http://s3", "region": "us-east-1", "access_key": "PK1", "secret_key": "s\"1"}"#;
 
     #[test]
-    fn images_are_kept_by_a_key_that_is_made_once_and_shown_to_nobody() {
-        let folder = tempfile::tempdir().unwrap();
+    fn images_key_is_created_once_and_stored_privately() {
+        let dir = tempfile::tempdir().unwrap();
         let host =
             Host { id: 2, port: 1, admin_port: 2, ec2_port: 8773, has_machine: true, first_user: FIRST_USER };
         let net = |id, port| Net { id, port, admin_port: 2, neutron_port: 3, has_machine: true };
@@ -147,16 +148,17 @@ mod tests {
             storage: vec![Storage { id: 1, port: 1, admin_port: 2, s3_port: 9000 }],
             nets: vec![net(1, 7204), net(2, 7214)],
             hosts: vec![host, Host { id: 3, has_machine: false, ..host }],
-            ..Layout::empty(folder.path())
+            ..Layout::empty(dir.path())
         };
         fs::create_dir_all(layout.pki()).unwrap();
         fs::create_dir_all(&layout.config_folder).unwrap();
-        layout.prepare_hosts(|_| Ok(PRINTED.to_owned())).unwrap();
-        layout.prepare_hosts(|_| panic!("there is a key")).unwrap();
+        layout.prepare_hosts(|_| Ok(KEY_JSON.to_owned())).unwrap();
+        layout.prepare_hosts(|_| panic!("the existing key must be reused")).unwrap();
 
         let read =
             |host: &Host| fs::read_to_string(layout.config(&host.name())).unwrap().parse::<toml::Table>();
-        let [config, api_alone] = [0, 1].map(|number| read(&layout.hosts[number]).unwrap());
+        let config = read(&layout.hosts[0]).unwrap();
+        let api_only = read(&layout.hosts[1]).unwrap();
         assert_eq!(config["node"]["name"].as_str(), Some("node-2"));
         assert_eq!(config["node"]["first_user"].as_integer(), Some(FIRST_USER.into()));
         assert_eq!(config["images"]["endpoint"].as_str(), Some("http://127.0.0.1:9000"));
@@ -164,8 +166,8 @@ mod tests {
         assert_eq!(config["ec2"]["listen"].as_str(), Some("127.0.0.1:8773"));
         assert_eq!(config["ec2"]["storage_api"].as_str(), Some("https://127.0.0.1:1"));
         assert_eq!(config["networks"]["api"].as_str(), Some("https://127.0.0.1:7214"));
-        assert_eq!(api_alone["networks"]["api"].as_str(), Some("https://127.0.0.1:7204"));
-        assert!(api_alone.get("node").is_none());
+        assert_eq!(api_only["networks"]["api"].as_str(), Some("https://127.0.0.1:7204"));
+        assert!(api_only.get("node").is_none());
         for secret in [layout.images_key(), layout.config("plasmavmc-2")] {
             assert_eq!(fs::metadata(secret).unwrap().permissions().mode() & 0o777, 0o600);
         }

@@ -2,33 +2,33 @@
 
 use std::net::SocketAddr;
 
-use super::{Layout, quoted};
+use super::{Layout, toml_path};
 
-/// The process of `photon-join`.
+/// The `photon-join` process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinService {
-    /// gRPC, for operators. Machines ask at a port of their own.
+    /// gRPC port for operators. Nodes use a separate port to join and to refresh credentials.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
 }
 
 impl JoinService {
-    /// Its ports on every machine.
+    /// The default ports, used on every node.
     pub const USUAL: Self = Self { port: 7206, admin_port: 7306 };
 }
 
 impl Layout {
-    pub(super) fn door_config(&self, door: JoinService) -> String {
+    pub(super) fn join_config(&self, join: JoinService) -> String {
         format!(
             "{}\n[metadata]\n{}\n[join]\nlisten = \"{}\"\nname = \"{}\"\ncredentials = {}\nconfig_dir = {}\n{}",
-            self.common("photon-join", "1", door.port, door.admin_port),
-            self.metadata("photon-join"),
-            photon_join::reached_at(self.address),
+            self.common_sections("photon-join", "1", join.port, join.admin_port),
+            self.metadata_settings("photon-join"),
+            photon_join::join_service_address(self.address),
             self.machine.as_deref().unwrap_or_default(),
-            quoted(&self.pki()),
-            quoted(&self.config_folder),
-            self.console_config(door).unwrap_or_default()
+            toml_path(&self.pki()),
+            toml_path(&self.config_folder),
+            self.console_config(join).unwrap_or_default()
         )
     }
 
@@ -37,7 +37,7 @@ impl Layout {
         let setting = |(key, port): (&str, Option<u16>)| {
             Some(format!("{key} = \"{}\"\n", SocketAddr::new(self.address, port?)))
         };
-        let public = setting(("tls_listen", self.is_public.then_some(port))).unwrap_or_default();
+        let tls_listen = setting(("tls_listen", self.is_public.then_some(port))).unwrap_or_default();
         let apis = [
             ("cloud", Some(join.port)),
             ("fiberlb", self.balancers.first().map(|process| process.port)),
@@ -47,6 +47,6 @@ impl Layout {
             ("prismnet", self.nets.first().map(|process| process.port)),
         ];
         let apis: String = apis.into_iter().filter_map(setting).collect();
-        Some(format!("\n[console]\nlisten = \"127.0.0.1:{port}\"\n{public}\n[console.apis]\n{apis}"))
+        Some(format!("\n[console]\nlisten = \"127.0.0.1:{port}\"\n{tls_listen}\n[console.apis]\n{apis}"))
     }
 }

@@ -1,48 +1,48 @@
-//! PrismNET's part of a cloud on one machine.
+//! Ports and configuration of PrismNET.
 
-use super::{Layout, numbered, quoted};
+use super::{Layout, process_name, toml_path};
 
-/// A process of PrismNET.
+/// A PrismNET process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Net {
-    /// From 1.
+    /// Process number, starting at 1.
     pub id: u64,
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// Neutron's API, in plaintext: it is on loopback.
+    /// Neutron API port, served in plaintext on loopback.
     pub neutron_port: u16,
-    /// Ports are plugged in on its machine, which takes root. Without, it serves the API alone.
+    /// True if the process attaches ports on its node, which requires root. Otherwise it only serves the API.
     pub has_machine: bool,
 }
 
 impl Net {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
-        numbered("prismnet", self.id)
+        process_name("prismnet", self.id)
     }
 }
 
 impl Layout {
     pub(super) fn net_config(&self, net: &Net) -> String {
-        // Guests ask the network what PlasmaVMC's process of the same machine knows of them.
+        // PrismNET serves instance metadata to guests from the PlasmaVMC process on the same node.
         let host = self.hosts.iter().find(|host| host.id == net.id && host.has_machine);
         let instances = host.map(|host| format!("instances = \"{}\"\n", self.endpoint(host.port)));
         let address = self.machine.as_ref().map(|_| format!("address = \"{}\"\n", self.address));
         let zones = self.dns.map(|dns| format!("zones = \"127.0.0.1:{}\"\n", dns.dns_port));
         let s3 = self.storage.first().map(|storage| format!("s3 = \"127.0.0.1:{}\"\n", storage.s3_port));
         let settings: String = [address, instances, zones, s3].into_iter().flatten().collect();
-        let node = format!("[node]\nname = \"{}\"\n{settings}\n", self.machine_of(net.id));
+        let node = format!("[node]\nname = \"{}\"\n{settings}\n", self.node_name(net.id));
         format!(
             "data_dir = {}\n{}\n{}\n[metadata]\n{}\n{}[neutron]\n{}{}",
-            quoted(&self.folder.join(net.name())),
+            toml_path(&self.folder.join(net.name())),
             self.api_setting("dns_api", self.dns.map(|dns| dns.port)),
-            self.common("prismnet", &net.id.to_string(), net.port, net.admin_port),
-            self.metadata("prismnet"),
+            self.common_sections("prismnet", &net.id.to_string(), net.port, net.admin_port),
+            self.metadata_settings("prismnet"),
             if net.has_machine { node.as_str() } else { "" },
-            self.open_port(net.neutron_port),
-            self.registry(net.id),
+            self.compat_api_listener(net.neutron_port),
+            self.registry_section(net.id),
         )
     }
 }
@@ -55,7 +55,7 @@ mod tests {
     use crate::layout::{FIRST_USER, Host};
 
     #[test]
-    fn machine_is_in_networks_only_where_it_can_be() {
+    fn api_only_process_has_no_node_section() {
         let net = Net { id: 2, port: 1, admin_port: 2, neutron_port: 9696, has_machine: true };
         let layout = Layout { nets: vec![net], ..Layout::empty(Path::new("/cloud")) };
         let config = |net: &Net| layout.net_config(net).parse::<toml::Table>().unwrap();
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn guests_are_told_what_plasmavmc_knows_at_their_own_machine() {
+    fn instance_metadata_comes_from_plasmavmc_on_same_node() {
         let net = |id| Net { id, port: 1, admin_port: 2, neutron_port: 9696, has_machine: true };
         let host = |id, port| Host {
             id,

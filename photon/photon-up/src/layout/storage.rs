@@ -1,24 +1,24 @@
-//! LightningSTOR's part of a cloud on one machine.
+//! Ports and configuration of LightningSTOR.
 
-use super::{Layout, numbered, quoted};
+use super::{Layout, process_name, toml_path};
 
-/// A process of LightningSTOR.
+/// A LightningSTOR process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Storage {
-    /// From 1.
+    /// Process number, starting at 1.
     pub id: u64,
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// S3, in plaintext: it is on loopback.
+    /// S3 port, served in plaintext on loopback.
     pub s3_port: u16,
 }
 
 impl Storage {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
-        numbered("lightningstor", self.id)
+        process_name("lightningstor", self.id)
     }
 }
 
@@ -27,12 +27,12 @@ impl Layout {
         format!(
             "data_dir = {}\nsealing_keys_file = {}\n\n{}\n[metadata]\n{}\n\
              [s3]\n{}{}",
-            quoted(&self.folder.join(storage.name())),
-            quoted(&self.sealing_keys()),
-            self.common("lightningstor", &storage.id.to_string(), storage.port, storage.admin_port),
-            self.metadata("lightningstor"),
-            self.open_port(storage.s3_port),
-            self.registry(storage.id),
+            toml_path(&self.folder.join(storage.name())),
+            toml_path(&self.sealing_keys()),
+            self.common_sections("lightningstor", &storage.id.to_string(), storage.port, storage.admin_port),
+            self.metadata_settings("lightningstor"),
+            self.compat_api_listener(storage.s3_port),
+            self.registry_section(storage.id),
         )
     }
 }

@@ -1,64 +1,64 @@
-//! The two replicated stores of a cloud on one machine: ChainFire and FlareDB.
+//! Ports and configuration of the two replicated stores, ChainFire and FlareDB.
 
 use std::{iter, net::SocketAddr};
 
-use super::{CLUSTER, Layout, Process, list, quoted};
+use super::{CLUSTER, Layout, Process, toml_array, toml_path};
 
-/// Where etcd's clients find the node of a machine, if the cloud has several.
+/// ChainFire's etcd client port on every voter of a multi-node cloud.
 pub(super) const CLIENT_PORT: u16 = 2379;
-/// Where FlareDB's clients do.
+/// FlareDB's port on every voter.
 pub(super) const DATABASE_PORT: u16 = 7001;
-/// Where it gossips.
+/// ChainFire's gossip port on every voter.
 const GOSSIP_PORT: u16 = 7601;
-/// In place of a node's number, in the name of an agent's keys.
-pub(crate) const AGENT: u64 = 0;
+/// Placeholder member ID in the name of the agent's gossip key file.
+pub(crate) const AGENT_ID: u64 = 0;
 
 /// One ChainFire node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// From 1.
+    /// Member ID, starting at 1.
     pub id: u64,
-    /// gRPC, for the other nodes.
+    /// gRPC port for peers.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// etcd's API, for clients with a certificate of the cloud.
+    /// etcd API port. Clients need a certificate from the cloud's CA.
     pub client_port: u16,
-    /// Gossip, by UDP and TCP.
+    /// Gossip port, for UDP and TCP.
     pub gossip_port: u16,
 }
 
 /// One FlareDB node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// From 1.
+    /// Node ID, starting at 1.
     pub id: u64,
-    /// gRPC, for clients and peers.
+    /// gRPC port for clients and peers.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
 }
 
-/// ChainFire's agent, which does nothing but gossip.
+/// The ChainFire agent, which takes part only in gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Agent {
-    /// gRPC.
+    /// gRPC port.
     pub port: u16,
-    /// `/metrics`, `/livez`, `/readyz`.
+    /// Port for `/metrics`, `/livez` and `/readyz`.
     pub admin_port: u16,
-    /// Gossip, by UDP and TCP.
+    /// Gossip port, for UDP and TCP.
     pub gossip_port: u16,
 }
 
 impl Member {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
         format!("chainfire-{}", self.id)
     }
 }
 
 impl Database {
-    /// What the process and its files are called.
+    /// Returns the process name, which is also used in its file names.
     pub fn name(&self) -> String {
         format!("flaredb-{}", self.id)
     }
@@ -75,42 +75,42 @@ impl Layout {
         )
     }
 
-    /// The numbers by which this machine's processes that gossip have their keys.
-    pub(crate) fn gossips(&self) -> impl Iterator<Item = u64> {
-        self.members.iter().map(|node| node.id).chain(self.agent.map(|_| AGENT))
+    /// Returns the IDs of the local processes that need a gossip key file.
+    pub(crate) fn gossip_ids(&self) -> impl Iterator<Item = u64> {
+        self.members.iter().map(|node| node.id).chain(self.agent.map(|_| AGENT_ID))
     }
 
     fn gossip_config(&self, node: u64, port: u16) -> String {
-        let own = self.members.iter().map(|member| SocketAddr::new(self.address, member.gossip_port));
-        let others = self.voters.iter().map(|voter| SocketAddr::new(*voter, GOSSIP_PORT));
+        let local_peers = self.members.iter().map(|member| SocketAddr::new(self.address, member.gossip_port));
+        let remote_peers = self.voters.iter().map(|voter| SocketAddr::new(*voter, GOSSIP_PORT));
         format!(
             "[gossip]\nlisten = \"{}\"\nname = \"{}\"\nkey_file = {}\njoin = {}\n",
             SocketAddr::new(self.address, port),
-            self.machine_of(node),
-            quoted(&self.gossip_keys(node)),
-            list(own.chain(others).map(|address| address.to_string())),
+            self.node_name(node),
+            toml_path(&self.gossip_keys(node)),
+            toml_array(local_peers.chain(remote_peers).map(|address| address.to_string())),
         )
     }
 
     pub(super) fn agent_config(&self, agent: Agent) -> String {
-        let common = self.common("chainfire-agent", "1", agent.port, agent.admin_port);
-        format!("{common}\n{}", self.gossip_config(AGENT, agent.gossip_port))
+        let common = self.common_sections("chainfire-agent", "1", agent.port, agent.admin_port);
+        format!("{common}\n{}", self.gossip_config(AGENT_ID, agent.gossip_port))
     }
 
     pub(super) fn agent_process(&self, agent: Agent) -> Process {
         let name = "chainfire-agent".to_owned();
-        let served = self.process(name, "chainfire", agent.admin_port, agent.port);
-        let arguments = served.arguments.iter().skip(1).cloned();
-        Process { arguments: iter::once("agent".to_owned()).chain(arguments).collect(), ..served }
+        let server = self.process(name, "chainfire", agent.admin_port, agent.port);
+        let arguments = server.arguments.iter().skip(1).cloned();
+        Process { arguments: iter::once("agent".to_owned()).chain(arguments).collect(), ..server }
     }
 
     pub(super) fn database_config(&self, node: Database) -> String {
         let peers = self.databases.iter().map(|member| (member.id, member.port));
-        let own = self.node_config("flaredb", node.id, node.port, node.admin_port, peers);
-        format!("{own}{}", self.registry(node.id))
+        let base = self.node_config("flaredb", node.id, node.port, node.admin_port, peers);
+        format!("{base}{}", self.registry_section(node.id))
     }
 
-    /// What a node of a replicated store has, whichever store it is.
+    /// Returns the configuration sections common to ChainFire and FlareDB nodes.
     fn node_config(
         &self,
         service: &str,
@@ -119,7 +119,7 @@ impl Layout {
         admin_port: u16,
         peers: impl Iterator<Item = (u64, u16)>,
     ) -> String {
-        // Whoever joins is told by the others who is there.
+        // A joining node has no initial members. It learns the membership from the cluster.
         let members: String = peers
             .filter(|_| !self.joins)
             .map(|(id, port)| format!("    {{ id = {id}, endpoint = \"{}\" }},\n", self.endpoint(port)))
@@ -127,9 +127,9 @@ impl Layout {
         format!(
             "{}\n[node]\nid = {id}\nendpoint = \"{}\"\ndata_dir = {}\n\n\
              [cluster]\nid = \"{CLUSTER}\"\ninitial_members = [\n{members}]\n",
-            self.common(service, &id.to_string(), port, admin_port),
+            self.common_sections(service, &id.to_string(), port, admin_port),
             self.endpoint(port),
-            quoted(&self.folder.join(format!("{service}-{id}"))),
+            toml_path(&self.folder.join(format!("{service}-{id}"))),
         )
     }
 }

@@ -1,4 +1,4 @@
-//! What the configuration files of a whole cloud say of each other.
+//! Tests that the generated configuration files are consistent with each other.
 
 use super::*;
 
@@ -32,7 +32,7 @@ fn config(layout: &Layout, process: &str) -> toml::Table {
 }
 
 #[test]
-fn configs_are_toml_whatever_the_folder_is_called() {
+fn configs_are_valid_toml_with_quotes_in_path() {
     let layout = layout(3);
     let database = config(&layout, "flaredb-2");
     assert_eq!(database["cluster"]["initial_members"].as_array().unwrap().len(), 3);
@@ -48,10 +48,11 @@ fn configs_are_toml_whatever_the_folder_is_called() {
 }
 
 #[test]
-fn databases_are_registered_and_found_by_it_where_there_is_chainfire() {
+fn flaredb_is_discovered_through_chainfire_if_present() {
     let mut layout = layout(3);
     let parts = |layout: &Layout| {
-        let (database, dns) = (config(layout, "flaredb-2"), config(layout, "flashdns"));
+        let database = config(layout, "flaredb-2");
+        let dns = config(layout, "flashdns");
         (database.get("registry").cloned(), dns.get("registry").cloned(), dns["metadata"].clone())
     };
     let (database, dns, metadata) = parts(&layout);
@@ -64,7 +65,7 @@ fn databases_are_registered_and_found_by_it_where_there_is_chainfire() {
 }
 
 #[test]
-fn flashdns_keeps_its_zones_itself_where_there_is_no_database() {
+fn flashdns_uses_embedded_backend_without_database() {
     let mut layout = layout(0);
     assert_eq!(config(&layout, "flashdns")["metadata"]["backend"].as_str(), Some("embedded"));
     layout.key_ports = vec![2379];
@@ -73,9 +74,9 @@ fn flashdns_keeps_its_zones_itself_where_there_is_no_database() {
 }
 
 #[test]
-fn every_process_has_an_identity_and_a_configuration_of_its_own() {
+fn each_process_has_its_own_identity_and_config() {
     let layout = layout(2);
-    // Two of each store, FlashDNS, LightningSTOR, FiberLB, and the person.
+    // Two nodes of each store, FlashDNS, LightningSTOR, FiberLB and the operator.
     assert_eq!(layout.identities().len(), 8);
     let processes = layout.processes();
     let configs = layout.configs();

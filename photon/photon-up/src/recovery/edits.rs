@@ -1,4 +1,5 @@
-//! Settings that were changed by hand, such as further disks. They carry over to a rebuilt node, whose generated settings differ.
+//! Carries manual configuration edits, such as additional disks, over to a rebuilt node, whose generated
+//! settings differ.
 
 use std::{collections::BTreeMap, fs};
 
@@ -9,20 +10,19 @@ use toml::{Table, Value};
 
 use crate::layout::Layout;
 
-/// For each service with an edited file: the text that `photon up` wrote, and the edited one.
+/// The generated and the edited text of each edited configuration file, by service.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ConfigEdits(BTreeMap<String, (String, String)>);
 
 impl ConfigEdits {
-    /// Those of a node. A file that is no TOML at the moment is left out.
+    /// Collects a node's edits. Skips files that are not valid TOML.
     pub fn read(layout: &Layout) -> Self {
         let edits = layout.processes().into_iter().filter_map(|process| {
-            let written =
-                fs::read_to_string(layout.folder.join("written").join(format!("{}.toml", process.name)))
-                    .ok()?;
+            let base_file = layout.folder.join("written").join(format!("{}.toml", process.name));
+            let generated = fs::read_to_string(base_file).ok()?;
             let edited = fs::read_to_string(layout.config(&process.name)).ok()?;
-            (written != edited && edited.parse::<Table>().is_ok())
-                .then(|| (process.binary.to_owned(), (written, edited)))
+            (generated != edited && edited.parse::<Table>().is_ok())
+                .then(|| (process.binary.to_owned(), (generated, edited)))
         });
         Self(edits.collect())
     }
@@ -34,10 +34,10 @@ impl ConfigEdits {
 
     pub(super) fn apply(&self, layout: &Layout) -> Result<()> {
         for process in layout.processes() {
-            let Some((written, edited)) = self.0.get(process.binary) else { continue };
+            let Some((generated, edited)) = self.0.get(process.binary) else { continue };
             let file = layout.config(&process.name);
             let mut config = fs::read_to_string(&file)?.parse()?;
-            merge(&mut config, &written.parse()?, edited.parse()?);
+            merge(&mut config, &generated.parse()?, edited.parse()?);
             fs::write(&file, config.to_string())
                 .with_context(|| format!("{} cannot be written", file.display()))?;
             remark(&format!(
@@ -49,7 +49,7 @@ impl ConfigEdits {
     }
 }
 
-/// Makes in `config` the changes that lead from `base` to `edited`.
+/// Applies the changes between `base` and `edited` to `config`.
 fn merge(config: &mut Table, base: &Table, edited: Table) {
     config.retain(|key, _| edited.contains_key(key) || !base.contains_key(key));
     for (key, value) in edited {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_carry_over_and_generated_values_are_the_new_ones() {
+    fn merge_applies_edits_and_keeps_new_generated_values() {
         let table = |text: &str| text.parse::<Table>().unwrap();
         let mut config = table("s3 = { listen = 'new', tls = 'off', region = 'a' }");
         let edited = table("s3 = { listen = 'old', region = 'b' }\ndisks.folders = ['/disk']");

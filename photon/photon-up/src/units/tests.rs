@@ -1,4 +1,4 @@
-//! Holds the units against systemd's own tools, where these are installed.
+//! Checks the generated units against `nix/systemd` and, where it is installed, with `systemd-analyze`.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use expect_test::expect_file;
 use super::*;
 use crate::{
     binaries::Servers,
-    machine::{Machine, Part},
+    machine::{LocalNode, NodeRole},
     paths::Paths,
     plan,
 };
@@ -18,110 +18,110 @@ use crate::{
 const SERVICES: [&str; 7] =
     ["chainfire", "fiberlb", "flaredb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
 
-/// The unit of a service that people configure themselves.
-fn by_hand(service: &str) -> String {
+/// Renders the unit for a manually configured service.
+fn standalone_unit(service: &str) -> String {
     let unit = Unit {
         service,
-        unit: String::new(),
-        lines: format!("RestartSec=2\nStateDirectory={service}\nStateDirectoryMode=0700\n"),
+        unit_lines: String::new(),
+        service_lines: format!("RestartSec=2\nStateDirectory={service}\nStateDirectoryMode=0700\n"),
         program: &Path::new("/usr/local/bin").join(service),
-        verb: "serve",
+        subcommand: "serve",
         config: &Path::new("/etc/photon").join(format!("{service}.toml")),
         wanted_by: "multi-user.target",
     };
-    unit.text()
+    unit.render()
 }
 
-/// Units of a cloud whose programs are none.
-fn of_whole_cloud(folder: &Path) -> Vec<(String, String)> {
-    let place = Paths { data: folder.to_owned(), configs: folder.join("config") };
-    let layout = plan::layout(&place, 3, true, true);
-    let binaries = Binaries::link(folder, Path::new("/bin/true"), Servers::Within).unwrap();
+/// Renders the units of all processes, with `/bin/true` in place of each program.
+fn all_process_units(dir: &Path) -> Vec<(String, String)> {
+    let paths = Paths { data: dir.to_owned(), configs: dir.join("config") };
+    let layout = plan::layout(&paths, 3, true, true);
+    let binaries = Binaries::link(dir, Path::new("/bin/true"), Servers::Within).unwrap();
     let processes = layout.processes();
-    processes.iter().map(|process| (process.name.clone(), of_cloud(process, &layout, &binaries))).collect()
+    processes
+        .iter()
+        .map(|process| (process.name.clone(), process_unit(process, &layout, &binaries)))
+        .collect()
 }
 
-fn analyze(words: &[&str], folder: &Path) -> Output {
-    Command::new("systemd-analyze")
-        .args(words)
-        .current_dir(folder)
-        .output()
-        .expect("systemd-analyze is needed")
+fn analyze(args: &[&str], dir: &Path) -> Output {
+    Command::new("systemd-analyze").args(args).current_dir(dir).output().expect("systemd-analyze is needed")
 }
 
 #[test]
-fn units_for_configurations_by_hand_are_those_in_the_folder_nix() {
+fn standalone_units_match_nix_directory() {
     for service in SERVICES {
         let file = format!("../../../../nix/systemd/{service}.service");
-        expect_file![file].assert_eq(&by_hand(service));
+        expect_file![file].assert_eq(&standalone_unit(service));
     }
 }
 
 #[test]
 #[ignore = "needs systemd-analyze"]
-fn worker_has_units_that_keep_its_certificates_and_make_it_a_voter() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = Paths { data: folder.path().to_owned(), configs: folder.path().join("config") };
-    let (name, address) = ("m2".to_owned(), [10, 0, 0, 2].into());
-    let machine =
-        Machine { is_public: true, name, address, number: 2, part: Part::Worker, voters: Vec::new() };
-    let layout = machine.layout(plan::layout(&place, 1, true, true));
-    let binaries = Binaries::link(folder.path(), Path::new("/bin/true"), Servers::Within).unwrap();
-    let supervisor = layout.processes().into_iter().find(|process| process.name == "photon-join").unwrap();
-    let supervisor = of_cloud(&supervisor, &layout, &binaries);
-    assert!(supervisor.contains(&format!("/photon-join {}\n", place.pki().display())), "{supervisor}");
-    let [path, service] = promotion(&place, &binaries);
-    assert!(service.1.contains(&format!("up --install --data {}\n", place.data.display())), "{}", service.1);
-    let [trigger, update] = migrations(&place, &binaries);
+fn worker_has_units_for_renewal_and_promotion() {
+    let dir = tempfile::tempdir().unwrap();
+    let paths = Paths { data: dir.path().to_owned(), configs: dir.path().join("config") };
+    let name = "m2".to_owned();
+    let address = [10, 0, 0, 2].into();
+    let node =
+        LocalNode { is_public: true, name, address, number: 2, part: NodeRole::Worker, voters: Vec::new() };
+    let layout = node.layout(plan::layout(&paths, 1, true, true));
+    let binaries = Binaries::link(dir.path(), Path::new("/bin/true"), Servers::Within).unwrap();
+    let join_process = layout.processes().into_iter().find(|process| process.name == "photon-join").unwrap();
+    let join_unit = process_unit(&join_process, &layout, &binaries);
+    assert!(join_unit.contains(&format!("/photon-join {}\n", paths.pki().display())), "{join_unit}");
+    let [path, service] = promotion(&paths, &binaries);
+    assert!(service.1.contains(&format!("up --install --data {}\n", paths.data.display())), "{}", service.1);
+    let [trigger, update] = migrations(&paths, &binaries);
     let units =
-        [path, service, trigger, update, ("photon-join.service", supervisor), (TARGET, target().to_owned())];
-    units.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
+        [path, service, trigger, update, ("photon-join.service", join_unit), (TARGET, target().to_owned())];
+    units.iter().for_each(|(name, text)| fs::write(dir.path().join(name), text).unwrap());
     let files = units.map(|(name, _)| format!("./{name}"));
-    let words: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();
-    let verified = analyze(&words, folder.path());
-    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
-    assert!(verified.status.success() && !said.contains("photon-"), "{said}");
+    let args: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();
+    let output = analyze(&args, dir.path());
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success() && !stderr.contains("photon-"), "{stderr}");
 }
 
 #[test]
 #[ignore = "needs systemd-analyze"]
-fn systemd_has_nothing_to_say_against_the_units() {
-    let folder = tempfile::tempdir().unwrap();
-    let units = of_whole_cloud(folder.path());
+fn systemd_has_nothing_to_report_on_verify() {
+    let dir = tempfile::tempdir().unwrap();
+    let units = all_process_units(dir.path());
     assert_eq!(units.len(), 12);
-    let mut words = vec!["verify".to_owned()];
+    let mut args = vec!["verify".to_owned()];
     for (name, text) in &units {
-        words.push(format!("./{name}.service"));
-        fs::write(folder.path().join(format!("{name}.service")), text).unwrap();
+        args.push(format!("./{name}.service"));
+        fs::write(dir.path().join(format!("{name}.service")), text).unwrap();
     }
-    fs::write(folder.path().join(TARGET), target()).unwrap();
-    words.push(format!("./{TARGET}"));
-    let words: Vec<_> = words.iter().map(String::as_str).collect();
-    let verified = analyze(&words, folder.path());
-    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
-    // Those of the machine are no business of ours.
-    let ours =
-        said.lines().filter(|line| units.iter().any(|(name, _)| line.contains(&format!("{name}.service"))));
-    assert_eq!(ours.collect::<Vec<_>>(), Vec::<&str>::new());
-    assert!(verified.status.success(), "{said}");
+    fs::write(dir.path().join(TARGET), target()).unwrap();
+    args.push(format!("./{TARGET}"));
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    let output = analyze(&args, dir.path());
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    // Ignore warnings about the host's other units.
+    let warnings =
+        stderr.lines().filter(|line| units.iter().any(|(name, _)| line.contains(&format!("{name}.service"))));
+    assert_eq!(warnings.collect::<Vec<_>>(), Vec::<&str>::new());
+    assert!(output.status.success(), "{stderr}");
 }
 
 #[test]
 #[ignore = "needs systemd-analyze"]
-fn services_that_need_no_rights_are_hardly_exposed() {
-    let folder = tempfile::tempdir().unwrap();
+fn services_that_need_no_rights_have_low_exposure() {
+    let dir = tempfile::tempdir().unwrap();
     for service in SERVICES {
         let file = format!("{service}.service");
-        fs::write(folder.path().join(&file), by_hand(service)).unwrap();
-        // In tenths.
-        let most = match service {
+        fs::write(dir.path().join(&file), standalone_unit(service)).unwrap();
+        // Maximum exposure score, in tenths.
+        let threshold = match service {
             "fiberlb" => "25",
             "prismnet" => "60",
             "plasmavmc" => "80",
             _ => "20",
         };
-        let words = ["security", "--offline=true", "--no-pager", "--threshold", most, &file];
-        let judged = analyze(&words, folder.path());
-        assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
+        let args = ["security", "--offline=true", "--no-pager", "--threshold", threshold, &file];
+        let output = analyze(&args, dir.path());
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }
