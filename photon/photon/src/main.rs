@@ -1,6 +1,7 @@
-//! PhotonCloud in one file: `photon`, and each server if the file is called by that one's name, e.g. by a link.
+//! The multi-call binary. Runs a server if invoked under that server's name, e.g. through a symlink, and the
+//! `photon` CLI otherwise.
 //!
-//! There is nothing here but the choice. The servers have binaries of their own as well, which do the same.
+//! This crate only dispatches. Each server also has an equivalent standalone binary.
 
 #[cfg(feature = "servers")]
 mod servers;
@@ -12,7 +13,7 @@ use photon_cli::Servers;
 #[cfg(feature = "servers")]
 fn main() -> ExitCode {
     photon_runtime::record_commit!();
-    match servers::called() {
+    match servers::from_argv0() {
         Some(server) => server(),
         None => photon_cli::main(Servers::Within),
     }

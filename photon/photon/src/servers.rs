@@ -1,12 +1,12 @@
-//! The servers that are in this file, by their names.
+//! The servers built into the multi-call binary, by name.
 
 use std::{env, path::Path, process::ExitCode};
 
-/// Serves RocksDB's allocations too; see flaredb-server's.
+/// Also handles RocksDB's allocations; see the allocator in `flaredb-server`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The whole `main` of a server.
+/// A server's entry point.
 type Main = fn() -> ExitCode;
 
 const SERVERS: [(&str, Main); 9] = [
@@ -21,8 +21,8 @@ const SERVERS: [(&str, Main); 9] = [
     ("prismnet", prismnet_server::main),
 ];
 
-/// The server by whose name this file was called, if it was.
-pub(crate) fn called() -> Option<Main> {
+/// Returns the entry point of the server named by `argv[0]`, if any.
+pub(crate) fn from_argv0() -> Option<Main> {
     let program = env::args_os().next()?;
     let name = Path::new(&program).file_name()?;
     SERVERS.iter().find(|(server, _)| name == *server).map(|(_, main)| *main)
