@@ -1,7 +1,8 @@
-//! Performance budgets: every bound on wall-clock time or CPU goes through here.
+//! Performance budgets. Every bound on wall-clock or CPU time is checked through this module.
 //!
-//! The perf tier enforces them, alone on the machine and on a release build. Elsewhere a miss is printed, and only a time beyond a
-//! generous [`deadline`] fails. Bounds on loss, isolation, ordering and memory are not budgets; they are strict everywhere.
+//! The perf tier enforces them, with a release build on an otherwise idle host. Other tiers only print a
+//! miss, and fail if a time exceeds the generous [`deadline`]. Bounds on loss, isolation, ordering and memory
+//! are not budgets and are enforced in every tier.
 
 use std::{
     env,
@@ -32,25 +33,20 @@ pub(crate) fn was_used() -> bool {
     WAS_USED.load(Ordering::Relaxed)
 }
 
-/// How long to wait for something that takes at most `limit` on a quiet machine.
+/// Returns the timeout for an operation that takes at most `limit` on an idle host.
 pub(crate) fn deadline(limit: Duration) -> Duration {
     if is_enforced() { limit } else { (limit * DEADLINE_FACTOR).max(DEADLINE_MIN) }
 }
 
-/// Checks a measured time.
-///
-/// # Errors
-/// When it is beyond the [`deadline`] for `limit`.
-pub(crate) fn time(what: &str, measured: Duration, limit: Duration) -> Result<()> {
-    let miss = format!("{what} took {measured:.1?}; the budget is {limit:.1?}");
+/// Checks a measured time against its budget. Fails if it exceeds the [`deadline`] for `limit`.
+pub(crate) fn time(operation: &str, measured: Duration, limit: Duration) -> Result<()> {
+    let miss = format!("{operation} took {measured:.1?}; the budget is {limit:.1?}");
     ensure!(measured <= deadline(limit), "{miss}");
     check(measured <= limit, &miss)
 }
 
-/// Checks a rate, a ratio or a share of the CPU.
-///
-/// # Errors
-/// With the text `miss`, when it is not met in the perf tier.
+/// Checks a budget on a rate, a ratio or CPU use. A miss fails with the message `miss` in the perf tier, and
+/// is only printed otherwise.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(crate) fn check(is_met: bool, miss: &str) -> Result<()> {
     WAS_USED.store(true, Ordering::Relaxed);
@@ -79,7 +75,7 @@ mod tests {
     fn miss_fails_in_the_perf_tier() {
         let mut test = Command::new(env::current_exe().unwrap());
         let output = test.arg("miss_passes_unless_it_is_a_hang").env(TIER_VARIABLE, "perf").output().unwrap();
-        let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(!output.status.success() && printed.contains("failover took 2.0s"), "{printed}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(!output.status.success() && stdout.contains("failover took 2.0s"), "{stdout}");
     }
 }

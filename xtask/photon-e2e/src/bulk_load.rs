@@ -14,19 +14,17 @@ use flaredb_client::{CommitRequest, RdbClient, Write, idempotency_id, write};
 use tokio::task::JoinSet;
 
 const WRITERS: u64 = 8;
-/// Attempts of one batch, each of which the client library repeats by itself.
-const ATTEMPTS: u32 = 5;
+/// Retries per batch, in addition to the client library's own.
+const RETRIES_MAX: u32 = 5;
 
-/// Records with the keys of these numbers, each with a value of so many bytes.
+/// A range of numbered records to write.
 #[derive(Clone, Debug)]
 pub(crate) struct BulkLoad {
-    /// Where they go.
     pub(crate) namespace: &'static str,
-    /// The numbers in their keys.
+    /// The key numbers; see [`key`].
     pub(crate) numbers: Range<u64>,
-    /// Bytes of each value.
     pub(crate) value_bytes: usize,
-    /// Records of one batch.
+    /// Records per batch.
     pub(crate) batch: u64,
 }
 
@@ -36,56 +34,51 @@ pub(crate) fn key(number: u64) -> String {
 }
 
 impl BulkLoad {
-    /// Writes them all.
-    ///
-    /// # Errors
-    /// When a batch is refused again and again.
+    /// Writes all records with concurrent writers.
     pub(crate) async fn write(&self, client: &RdbClient) -> Result<()> {
         let next = Arc::new(AtomicU64::new(self.numbers.start));
         let mut writers = JoinSet::new();
         for _ in 0..WRITERS {
-            let (filling, client, next) = (self.clone(), client.clone(), Arc::clone(&next));
+            let load = self.clone();
+            let client = client.clone();
+            let next = Arc::clone(&next);
             writers.spawn(async move {
                 loop {
-                    let first = next.fetch_add(filling.batch, Ordering::Relaxed);
-                    if first >= filling.numbers.end {
+                    let first = next.fetch_add(load.batch, Ordering::Relaxed);
+                    if first >= load.numbers.end {
                         return anyhow::Ok(());
                     }
-                    filling.one(&client, first).await?;
+                    load.write_batch(&client, first).await?;
                 }
             });
         }
-        while let Some(ended) = writers.join_next().await {
-            ended??;
+        while let Some(result) = writers.join_next().await {
+            result??;
         }
         Ok(())
     }
 
-    async fn one(&self, client: &RdbClient, first: u64) -> Result<()> {
+    async fn write_batch(&self, client: &RdbClient, first: u64) -> Result<()> {
         let put = |number| put(key(number), value(number, self.value_bytes));
         let writes = (first..(first + self.batch).min(self.numbers.end)).map(put).collect();
         commit(client, self.namespace, writes).await.map(drop)
     }
 }
 
-/// A write of a value.
+/// Builds a put operation.
 pub(crate) fn put(key: String, value: Bytes) -> Write {
     Write { key: key.into(), op: Some(write::Op::Put(value)) }
 }
 
-/// What a batch came to.
+/// The result of committing a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed {
-    /// The revision that it made.
     pub(crate) revision: u64,
-    /// How often it failed before.
+    /// The number of failed attempts before the commit.
     pub(crate) failures: u32,
 }
 
-/// Commits a batch, and asks again when it failed.
-///
-/// # Errors
-/// When it fails again and again.
+/// Commits a batch, retrying with the same idempotency ID.
 pub(crate) async fn commit(client: &RdbClient, namespace: &str, writes: Vec<Write>) -> Result<Committed> {
     let request = CommitRequest {
         namespace: namespace.to_owned(),
@@ -97,23 +90,23 @@ pub(crate) async fn commit(client: &RdbClient, namespace: &str, writes: Vec<Writ
     loop {
         match client.commit(request.clone()).await {
             Ok(revision) => return Ok(Committed { revision, failures }),
-            Err(error) if failures < ATTEMPTS => {
-                tracing::info!(%error, "a write failed and is asked for again");
+            Err(error) if failures < RETRIES_MAX => {
+                tracing::info!(%error, "retrying a failed write");
                 failures += 1;
             }
-            Err(error) => return Err(error).context("a retry did not cure it"),
+            Err(error) => return Err(error).context("the write failed after all retries"),
         }
     }
 }
 
-/// Bytes that do not compress, and differ between records.
+/// Returns incompressible bytes that differ for each record.
 pub(crate) fn value(number: u64, bytes: usize) -> Bytes {
     let mut state = number.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let words = std::iter::repeat_with(|| {
+    let chunks = std::iter::repeat_with(|| {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
         state.to_le_bytes()
     });
-    words.flatten().take(bytes).collect()
+    chunks.flatten().take(bytes).collect()
 }

@@ -1,6 +1,7 @@
-//! A cloud of real processes in a folder of its own, on free loopback ports, with mTLS as `photon up` sets it up.
+//! A test cloud of real processes in its own directory, on free loopback ports, with the same mTLS setup as
+//! `photon up`.
 //!
-//! The binaries are those that lie beside this one. Whatever was started ends with the value.
+//! Binaries are taken from this executable's directory. Dropping the cloud kills its processes.
 
 mod balancers;
 mod callers;
@@ -32,61 +33,61 @@ use crate::{
     wait::{Timeout, wait_for},
 };
 
-/// How long a process may take from its start until it is ready.
-const READY_AT_MOST: Duration = Duration::from_secs(30);
-/// How long an election may take, with the starts of all nodes before it.
-const LEADER_AT_MOST: Duration = Duration::from_secs(20);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Covers both the startup of all nodes and the election.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Name of the cloud in the context file that it has to itself.
+/// The cloud's name in its private context file.
 const CONTEXT: &str = "e2e";
 
-/// Where FlashDNS keeps its zones.
+/// The metadata store backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
-    /// In FlareDB.
+    /// A FlareDB cluster.
     Flaredb,
-    /// In its own process.
+    /// A store embedded in the service's process.
     Embedded,
-    /// In ChainFire, or etcd.
+    /// A ChainFire or etcd cluster.
     Chainfire,
 }
 
-/// What a cloud consists of.
+/// The services of a test cloud and their settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
-    /// With any but [`Backend::Flaredb`], there are no FlareDB nodes at all, unless they are wanted all the same.
+    /// FlareDB runs only with [`Backend::Flaredb`], unless [`Layout::force_flaredb`] is set.
     pub(crate) backend: Backend,
-    /// FlareDB nodes are there with any backend.
-    pub(crate) databases: bool,
-    /// FlareDB nodes.
+    /// Runs FlareDB even with another backend.
+    pub(crate) force_flaredb: bool,
+    /// The number of FlareDB nodes.
     pub(crate) nodes: usize,
-    /// With [`Backend::Chainfire`], the client ports of the cluster that is started elsewhere.
-    pub(crate) key_ports: [u16; 3],
+    /// For [`Backend::Chainfire`], the client ports of the separately started cluster.
+    pub(crate) chainfire_ports: [u16; 3],
     /// Whether FlashDNS runs.
     pub(crate) dns: bool,
-    /// UDP threads of FlashDNS; 0: one for each core.
+    /// The number of FlashDNS UDP threads, or 0 for one per core.
     pub(crate) dns_workers: usize,
-    /// Processes of LightningSTOR.
+    /// The number of LightningSTOR processes.
     pub(crate) objects: usize,
-    /// More of their configuration, as TOML.
+    /// Extra TOML for LightningSTOR's configuration.
     pub(crate) objects_config: &'static str,
-    /// Processes of FiberLB.
+    /// The number of FiberLB processes.
     pub(crate) balancers: usize,
-    /// Threads that pass requests in each of them; 0: one for each core.
+    /// Worker threads per FiberLB process, or 0 for one per core.
     pub(crate) balancer_workers: usize,
-    /// Processes of PrismNET.
+    /// The number of PrismNET processes.
     pub(crate) nets: usize,
-    /// Whether ports are plugged in there, and instances run. That changes interfaces, so such processes belong into network namespaces.
-    pub(crate) net_machines: bool,
-    /// Processes of PlasmaVMC.
+    /// Whether PrismNET and PlasmaVMC attach ports and run instances. They then modify network interfaces and
+    /// must run in network namespaces.
+    pub(crate) has_node_agents: bool,
+    /// The number of PlasmaVMC processes.
     pub(crate) hosts: usize,
-    /// More of their section `[node]`, as TOML.
-    pub(crate) host_node: &'static str,
+    /// Extra TOML for PlasmaVMC's `[node]` section.
+    pub(crate) host_node_config: &'static str,
     /// Services that get a certificate besides FlareDB and FlashDNS.
     pub(crate) services: &'static [&'static str],
-    /// More of the FlareDB nodes' configuration, as TOML.
-    pub(crate) storage: &'static str,
-    /// A command that every process is started by, e.g. `taskset -c 0`.
+    /// Extra TOML for FlareDB's configuration.
+    pub(crate) flaredb_config: &'static str,
+    /// A command prefix for every process, such as `taskset -c 0`.
     pub(crate) wrapper: &'static [&'static str],
 }
 
@@ -94,9 +95,9 @@ impl Default for Layout {
     fn default() -> Self {
         Self {
             backend: Backend::Flaredb,
-            databases: false,
+            force_flaredb: false,
             nodes: 1,
-            key_ports: [0; 3],
+            chainfire_ports: [0; 3],
             dns: true,
             dns_workers: 0,
             objects: 0,
@@ -104,53 +105,47 @@ impl Default for Layout {
             balancers: 0,
             balancer_workers: 0,
             nets: 0,
-            net_machines: false,
+            has_node_agents: false,
             hosts: 0,
-            host_node: "",
+            host_node_config: "",
             services: &[],
-            storage: "",
+            flaredb_config: "",
             wrapper: &[],
         }
     }
 }
 
-/// A running cloud; its processes are killed when it goes away.
+/// A running cloud. Its processes are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Cloud {
     layout: layout::Layout,
     wrapper: &'static [&'static str],
-    host_node: &'static str,
-    /// Each process of the layout, in its order: first FlareDB's nodes.
+    host_node_config: &'static str,
+    /// Each planned process and its running instance, if any. FlareDB's nodes come first.
     processes: Vec<(layout::Process, Option<Process>)>,
 }
 
 impl Cloud {
-    /// Makes credentials and configuration below `folder`, starts everything and waits until it is ready.
-    ///
-    /// # Errors
-    /// When a binary is not built, or a process does not become ready; with its last words.
-    pub(crate) async fn start(folder: &Path, wanted: Layout) -> Result<Self> {
-        let mut cloud = Self::prepare(folder, wanted)?;
-        let first = cloud.processes.len() - cloud.layout.hosts.len();
-        for number in 0..first {
-            cloud.start_node(number)?;
+    /// Writes credentials and configuration under `dir`, starts all processes and waits until they are ready.
+    pub(crate) async fn start(dir: &Path, spec: Layout) -> Result<Self> {
+        let mut cloud = Self::prepare(dir, spec)?;
+        let first_host = cloud.processes.len() - cloud.layout.hosts.len();
+        for index in 0..first_host {
+            cloud.start_node(index)?;
         }
         cloud.ready().await?;
         cloud.prepare_hosts()?;
-        for number in first..cloud.processes.len() {
-            cloud.start_node(number)?;
+        for index in first_host..cloud.processes.len() {
+            cloud.start_node(index)?;
         }
         cloud.ready().await?;
         Ok(cloud)
     }
 
-    /// Makes credentials and configuration below `folder`, and starts nothing. PlasmaVMC's configuration comes later
-    /// ([`Cloud::prepare_hosts`]).
-    ///
-    /// # Errors
-    /// When a binary is not built, or refuses to make them.
-    pub(crate) fn prepare(folder: &Path, wanted: Layout) -> Result<Self> {
-        let layout = plan(folder, wanted)?;
+    /// Writes credentials and configuration under `dir` without starting anything. PlasmaVMC is configured
+    /// later, by [`Cloud::prepare_hosts`].
+    pub(crate) fn prepare(dir: &Path, spec: Layout) -> Result<Self> {
+        let layout = plan(dir, spec)?;
         for arguments in layout.credential_commands() {
             photon(&layout, &arguments)?;
         }
@@ -159,134 +154,105 @@ impl Cloud {
         for node in &layout.databases {
             let mut config =
                 File::options().append(true).open(layout.config(&format!("flaredb-{}", node.id)))?;
-            config.write_all(wanted.storage.as_bytes())?;
+            config.write_all(spec.flaredb_config.as_bytes())?;
         }
         for storage in &layout.storage {
             let mut config = File::options().append(true).open(layout.config(&storage.name()))?;
-            config.write_all(wanted.objects_config.as_bytes())?;
+            config.write_all(spec.objects_config.as_bytes())?;
         }
         let processes = layout.processes().into_iter().map(|process| (process, None)).collect();
-        Ok(Self { layout, wrapper: wanted.wrapper, host_node: wanted.host_node, processes })
+        Ok(Self { layout, wrapper: spec.wrapper, host_node_config: spec.host_node_config, processes })
     }
 
-    /// Starts a process that does not run; the FlareDB nodes come first.
-    ///
-    /// # Errors
-    /// When its binary cannot be run.
-    pub(crate) fn start_node(&mut self, number: usize) -> Result<()> {
-        let started = self.start_another(number)?;
-        self.processes[number].1 = Some(started);
+    /// Starts the stopped process at `index`. FlareDB's nodes have the lowest indexes.
+    pub(crate) fn start_node(&mut self, index: usize) -> Result<()> {
+        let started = self.start_another(index)?;
+        self.processes[index].1 = Some(started);
         Ok(())
     }
 
-    /// Starts a process beside the one that runs with the same configuration.
-    ///
-    /// # Errors
-    /// When its binary cannot be run.
-    pub(crate) fn start_another(&self, number: usize) -> Result<Process> {
-        let (planned, _running) = self.processes.get(number).context("there is no such process")?;
+    /// Spawns another process with the configuration at `index`, without tracking it.
+    pub(crate) fn start_another(&self, index: usize) -> Result<Process> {
+        let (planned, _running) = self.processes.get(index).context("there is no such process")?;
         let binary = binary(planned.binary)?.display().to_string();
-        let mut words: Vec<&str> = self.wrapper.to_vec();
-        words.push(&binary);
-        words.extend(planned.arguments.iter().map(String::as_str));
-        let (program, arguments) = words.split_first().context("there is nothing to start")?;
+        let mut args: Vec<&str> = self.wrapper.to_vec();
+        args.push(&binary);
+        args.extend(planned.arguments.iter().map(String::as_str));
+        let (program, arguments) = args.split_first().context("there is nothing to start")?;
         Process::start(program, arguments, &planned.log)
     }
 
-    /// Has another process in the place of one that runs; returns that one.
-    ///
-    /// # Errors
-    /// When it does not run.
-    pub(crate) fn replace_node(&mut self, number: usize, process: Process) -> Result<Process> {
-        let replaced = self.take(number)?;
-        self.processes[number].1 = Some(process);
+    /// Replaces the running process at `index` and returns the old one.
+    pub(crate) fn replace_node(&mut self, index: usize, process: Process) -> Result<Process> {
+        let replaced = self.take(index)?;
+        self.processes[index].1 = Some(process);
         Ok(replaced)
     }
 
     /// Starts a FlareDB node again and waits until it is ready.
-    ///
-    /// # Errors
-    /// When it does not become ready; with its last words.
     pub(crate) async fn restart(&mut self, node: usize) -> Result<()> {
         self.start_node(node)?;
         self.ready().await
     }
 
-    /// Waits until every process that was started is ready.
-    ///
-    /// # Errors
-    /// When one has ended or is not ready in time; with its last words.
+    /// Waits until every started process is ready. An error includes the end of the process's log.
     pub(crate) async fn ready(&mut self) -> Result<()> {
         for (planned, running) in &mut self.processes {
             let Some(process) = running else { continue };
-            let outcome = until_ready(process, planned.admin_port).await;
-            outcome.with_context(|| {
-                format!("{}, whose last words are:\n{}", planned.name, process.last_words())
+            let result = wait_until_ready(process, planned.admin_port).await;
+            result.with_context(|| {
+                format!("{} is not ready; its log ends with:\n{}", planned.name, process.log_tail())
             })?;
         }
         Ok(())
     }
 
-    /// SIGKILL for a FlareDB node.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Kills a process with SIGKILL.
     pub(crate) fn kill_9(&mut self, node: usize) -> Result<()> {
         self.take(node)?.kill_9()
     }
 
-    /// SIGTERM for a FlareDB node, and waits for its end.
-    ///
-    /// # Errors
-    /// When it does not run, does not end in time, or does not end well.
+    /// Sends SIGTERM to a process and waits for it to exit successfully.
     pub(crate) fn stop_node(&mut self, node: usize) -> Result<()> {
         let mut process = self.take(node)?;
         let status = process.terminate()?;
-        ensure!(status.success(), "after SIGTERM it ended with {status}: {}", process.last_words());
+        ensure!(status.success(), "the process exited with {status} after SIGTERM: {}", process.log_tail());
         Ok(())
     }
 
-    /// How a process ended, if it has.
-    ///
-    /// # Errors
-    /// When it was never started, or the kernel does not say.
-    pub(crate) fn node_ended(&mut self, node: usize) -> Result<Option<ExitStatus>> {
+    /// Returns a process's exit status, or `None` if it is still running.
+    pub(crate) fn node_exit_status(&mut self, node: usize) -> Result<Option<ExitStatus>> {
         let (_, running) = self.processes.get_mut(node).context("there is no such process")?;
-        running.as_mut().context("it was never started")?.ended()
+        running.as_mut().context("the process was never started")?.ended()
     }
 
     fn take(&mut self, node: usize) -> Result<Process> {
         let (planned, running) = self.processes.get_mut(node).context("there is no such process")?;
-        running.take().with_context(|| format!("{} does not run", planned.name))
+        running.take().with_context(|| format!("{} is not running", planned.name))
     }
 
-    /// The node that leads, by its own word.
-    ///
-    /// # Errors
-    /// When there is none in time.
+    /// Waits for a FlareDB node to report itself as leader, and returns its index.
     pub(crate) async fn leader(&self) -> Result<usize> {
-        wait_for("a leader", LEADER_AT_MOST, async || self.leader_now().await).await
+        wait_for("a leader", LEADER_TIMEOUT, async || self.leader_now().await).await
     }
 
-    /// Runs `photon` as the operator; returns what it printed.
-    ///
-    /// # Errors
-    /// When it ends with another code than 0; with what it said.
+    /// Runs `photon` as the operator and returns its stdout. A non-zero exit is an error that includes
+    /// stderr.
     pub(crate) fn photon(&self, arguments: &[&str]) -> Result<String> {
         photon(&self.layout, arguments)
     }
 
-    /// The port that answers DNS.
+    /// FlashDNS's query port.
     pub(crate) fn dns_port(&self) -> u16 {
         self.layout.dns.map_or(0, |dns| dns.dns_port)
     }
 
-    /// Where S3 is spoken.
+    /// The S3 endpoint of the first LightningSTOR process.
     pub(crate) fn s3_endpoint(&self) -> String {
         self.s3_endpoint_of(0)
     }
 
-    /// Where one of LightningSTOR's processes speaks S3.
+    /// The S3 endpoint of a LightningSTOR process.
     pub(crate) fn s3_endpoint_of(&self, process: usize) -> String {
         format!("http://127.0.0.1:{}", self.layout.storage.get(process).map_or(0, |storage| storage.s3_port))
     }
@@ -296,7 +262,7 @@ impl Cloud {
         self.layout.databases.get(node).map_or(0, |node| node.port)
     }
 
-    /// The port where a FlareDB node says whether it is ready.
+    /// A FlareDB node's admin port, which serves `/readyz`.
     pub(crate) fn admin_port(&self, node: usize) -> u16 {
         self.layout.databases.get(node).map_or(0, |node| node.admin_port)
     }
@@ -311,33 +277,31 @@ impl Cloud {
         self.layout.certificate("flaredb", &(node + 1).to_string())
     }
 
-    /// What so many other servers can identify themselves with, which clients of this cloud believe.
+    /// The certificates of the first `nodes` FlareDB nodes, for other servers that this cloud's clients
+    /// should trust.
     pub(crate) fn certificates(&self, nodes: usize) -> Certificates {
         Certificates { ca: self.ca(), nodes: (0..nodes).map(|node| self.certificate(node)).collect() }
     }
 
-    /// The certificate and key of one of the layout's other services, for as many servers as like.
+    /// The certificate and key of one of [`Layout::services`]. Any number of servers can share them.
     pub(crate) fn certificates_of(&self, service: &str) -> Certificates {
         Certificates { ca: self.ca(), nodes: vec![self.layout.certificate(service, "1")] }
     }
 
-    /// A process that does what `photon` with these arguments does, as the operator.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Starts `photon` in the background, as the operator.
     pub(crate) fn start_photon(&self, arguments: &[&str], log: &Path) -> Result<Process> {
         let contexts = format!("PHOTON_CONFIG={}", self.contexts().display());
         let photon = binary("photon")?.display().to_string();
-        let words = [&[contexts.as_str(), photon.as_str()], arguments].concat();
-        Process::start("/usr/bin/env", &words, log)
+        let args = [&[contexts.as_str(), photon.as_str()], arguments].concat();
+        Process::start("/usr/bin/env", &args, log)
     }
 
-    /// The context file of `photon` that the cloud has to itself.
+    /// The cloud's private `photon` context file.
     pub(crate) fn contexts(&self) -> PathBuf {
         contexts(&self.layout)
     }
 
-    /// The operator's token, in a file.
+    /// The path of the operator's token.
     pub(crate) fn token_file(&self) -> PathBuf {
         self.layout.admin_token()
     }
@@ -352,22 +316,22 @@ impl Cloud {
         self.processes.get(node).map(|(planned, _)| planned.log.clone()).unwrap_or_default()
     }
 
-    /// Every process that runs.
+    /// All running processes.
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
         self.processes.iter().filter_map(|(_, running)| running.as_ref())
     }
 
-    /// The ids of the FlareDB nodes that run.
+    /// The PIDs of the running FlareDB nodes.
     pub(crate) fn database_pids(&self) -> Vec<u32> {
         self.processes().take(self.layout.databases.len()).map(Process::pid).collect()
     }
 }
 
-/// Finds free ports for what is wanted.
-fn plan(folder: &Path, wanted: Layout) -> Result<layout::Layout> {
-    let has_databases = wanted.databases || wanted.backend == Backend::Flaredb;
-    let nodes = if has_databases { wanted.nodes } else { 0 };
-    let others = wanted.objects + wanted.balancers + wanted.nets + wanted.hosts;
+/// Assigns free ports to the requested processes.
+fn plan(dir: &Path, spec: Layout) -> Result<layout::Layout> {
+    let has_databases = spec.force_flaredb || spec.backend == Backend::Flaredb;
+    let nodes = if has_databases { spec.nodes } else { 0 };
+    let others = spec.objects + spec.balancers + spec.nets + spec.hosts;
     let mut ports = ports::free(2 * nodes + 3 + 3 * others)?.into_iter();
     let mut port = || ports.next().context("too few ports were found");
     let mut databases = Vec::new();
@@ -375,92 +339,98 @@ fn plan(folder: &Path, wanted: Layout) -> Result<layout::Layout> {
         databases.push(layout::Database { id, port: port()?, admin_port: port()? });
     }
     let dns =
-        layout::Dns { port: port()?, admin_port: port()?, dns_port: port()?, workers: wanted.dns_workers };
+        layout::Dns { port: port()?, admin_port: port()?, dns_port: port()?, workers: spec.dns_workers };
     let mut storage = Vec::new();
-    for id in (1..).take(wanted.objects) {
+    for id in (1..).take(spec.objects) {
         storage.push(layout::Storage { id, port: port()?, admin_port: port()?, s3_port: port()? });
     }
     let mut balancers = Vec::new();
-    for id in (1..).take(wanted.balancers) {
-        let workers = wanted.balancer_workers;
-        let (own, admin_port, octavia_port) = (port()?, port()?, port()?);
-        balancers.push(layout::Balancer { id, port: own, admin_port, octavia_port, workers });
+    for id in (1..).take(spec.balancers) {
+        let workers = spec.balancer_workers;
+        let api_port = port()?;
+        let admin_port = port()?;
+        let octavia_port = port()?;
+        balancers.push(layout::Balancer { id, port: api_port, admin_port, octavia_port, workers });
     }
     let mut nets = Vec::new();
-    for id in (1..).take(wanted.nets) {
-        let (own, admin_port, neutron_port) = (port()?, port()?, port()?);
-        let has_machine = wanted.net_machines;
-        nets.push(layout::Net { id, port: own, admin_port, neutron_port, has_machine });
+    for id in (1..).take(spec.nets) {
+        let api_port = port()?;
+        let admin_port = port()?;
+        let neutron_port = port()?;
+        let has_machine = spec.has_node_agents;
+        nets.push(layout::Net { id, port: api_port, admin_port, neutron_port, has_machine });
     }
     let mut hosts = Vec::new();
-    for id in (1..).take(wanted.hosts) {
-        let (own, admin_port, ec2_port) = (port()?, port()?, port()?);
-        let has_machine = wanted.net_machines;
-        // Nobody else has the port, and so nobody has the same users.
-        let first_user = layout::FIRST_USER + layout::USERS * u32::from(own - ports::DRAWN_FROM.start);
-        hosts.push(layout::Host { id, port: own, admin_port, ec2_port, has_machine, first_user });
+    for id in (1..).take(spec.hosts) {
+        let api_port = port()?;
+        let admin_port = port()?;
+        let ec2_port = port()?;
+        let has_machine = spec.has_node_agents;
+        // The port is unique on this host, so the UID range derived from it is too.
+        let first_user = layout::FIRST_USER + layout::USERS * u32::from(api_port - ports::PORT_RANGE.start);
+        hosts.push(layout::Host { id, port: api_port, admin_port, ec2_port, has_machine, first_user });
     }
     Ok(layout::Layout {
         databases,
-        key_ports: if wanted.backend == Backend::Chainfire { wanted.key_ports.to_vec() } else { Vec::new() },
-        dns: wanted.dns.then_some(dns),
+        key_ports: if spec.backend == Backend::Chainfire {
+            spec.chainfire_ports.to_vec()
+        } else {
+            Vec::new()
+        },
+        dns: spec.dns.then_some(dns),
         storage,
         balancers,
         nets,
         hosts,
-        services: wanted.services.iter().map(|&service| service.to_owned()).collect(),
-        ..layout::Layout::empty(folder)
+        services: spec.services.iter().map(|&service| service.to_owned()).collect(),
+        ..layout::Layout::empty(dir)
     })
 }
 
-/// One of our binaries; all are built together, into one folder.
+/// Returns the path of a workspace binary, which is built into the same directory as this one.
 pub(crate) fn binary(name: &str) -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name(name);
     ensure!(path.exists(), "{} is not built; cargo xtask e2e and cargo xtask bench build it", path.display());
     Ok(path)
 }
 
-/// The context file that a cloud has to itself.
 fn contexts(layout: &layout::Layout) -> PathBuf {
     layout.folder.join("contexts.toml")
 }
 
 fn photon<A: AsRef<std::ffi::OsStr>>(layout: &layout::Layout, arguments: &[A]) -> Result<String> {
-    let ran = Command::new(binary("photon")?)
+    let output = Command::new(binary("photon")?)
         .args(arguments)
         .env("PHOTON_CONFIG", contexts(layout))
         .output()
-        .context("photon cannot be run")?;
-    let words = arguments.iter().map(|word| word.as_ref().to_string_lossy()).collect::<Vec<_>>().join(" ");
-    if !ran.status.success() {
-        bail!("photon {words} ended with {}: {}", ran.status, String::from_utf8_lossy(&ran.stderr));
+        .context("cannot run photon")?;
+    let args = arguments.iter().map(|arg| arg.as_ref().to_string_lossy()).collect::<Vec<_>>().join(" ");
+    if !output.status.success() {
+        bail!("photon {args} ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
     }
-    Ok(String::from_utf8(ran.stdout)?)
+    Ok(String::from_utf8(output.stdout)?)
 }
 
-async fn until_ready(process: &mut Process, admin_port: u16) -> Result<()> {
-    let patience = Timeout::new("it to be ready", READY_AT_MOST);
-    while let Err(doubt) = readiness(admin_port).await {
+async fn wait_until_ready(process: &mut Process, admin_port: u16) -> Result<()> {
+    let timeout = Timeout::new("the process to be ready", READY_TIMEOUT);
+    while let Err(reason) = readiness(admin_port).await {
         if let Some(status) = process.ended()? {
-            bail!("it ended with {status}");
+            bail!("the process exited with {status}");
         }
-        patience.look_again().await.with_context(|| format!("it says {doubt:#}"))?;
+        timeout.tick().await.with_context(|| format!("readiness probe: {reason:#}"))?;
     }
     Ok(())
 }
 
-/// Whether `/readyz` answers 200.
+/// Whether `/readyz` returns 200.
 pub(crate) async fn is_ready(port: u16) -> bool {
     readiness(port).await.is_ok()
 }
 
-/// Asks `/readyz`.
-///
-/// # Errors
-/// What the process says if it is not ready, or why it says nothing.
+/// Probes `/readyz`. If the process is not ready, the error contains the response body.
 async fn readiness(port: u16) -> Result<()> {
-    let answer = timeout(PROBE_TIMEOUT, probe(port, "/readyz")).await.context("nothing in time")??;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let response = timeout(PROBE_TIMEOUT, probe(port, "/readyz")).await.context("timed out")??;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     ensure!(head.starts_with("HTTP/1.1 200"), "{}", body.trim());
     Ok(())
 }
@@ -469,7 +439,7 @@ async fn probe(port: u16, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }

@@ -1,4 +1,4 @@
-//! Asking DNS servers: by `dig`, as a person would, and by plain datagrams where there are many questions.
+//! DNS clients for tests: `dig`, as a user would run it, and raw UDP for large numbers of queries.
 
 use std::{
     net::UdpSocket,
@@ -20,24 +20,24 @@ use domain::{
 };
 use tokio::task::JoinHandle;
 
-use crate::{budget, process::where_it_is_from};
+use crate::{budget, process::install_hint};
 
-/// A question.
+/// A DNS query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Query {
     /// The name, with its final dot.
     pub(crate) name: String,
-    /// The type's number.
+    /// The numeric record type.
     pub(crate) rtype: u16,
 }
 
 impl Query {
-    /// A question for records of the class IN.
+    /// Creates a query of class IN.
     pub(crate) fn new(name: &str, rtype: u16) -> Self {
         Self { name: name.to_owned(), rtype }
     }
 
-    /// The packet that asks it, without EDNS.
+    /// Encodes the query without EDNS.
     pub(crate) fn packet(&self, id: u16) -> Vec<u8> {
         let mut packet = id.to_be_bytes().to_vec();
         packet.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
@@ -53,7 +53,7 @@ impl Query {
     }
 }
 
-/// A socket that asks one server.
+/// A UDP client for one DNS server.
 #[derive(Debug)]
 pub(crate) struct DnsClient {
     socket: UdpSocket,
@@ -61,10 +61,7 @@ pub(crate) struct DnsClient {
 }
 
 impl DnsClient {
-    /// Asks the server on this loopback port and waits at most `timeout` for each answer.
-    ///
-    /// # Errors
-    /// When no socket can be had.
+    /// Creates a client for a loopback port. `timeout` applies to each response.
     pub(crate) fn new(port: u16, timeout: Duration) -> Result<Self> {
         let socket = UdpSocket::bind("127.0.0.1:0")?;
         socket.set_read_timeout(Some(timeout))?;
@@ -72,60 +69,54 @@ impl DnsClient {
         Ok(Self { socket, id: 0 })
     }
 
-    /// The answer to one question.
-    ///
-    /// # Errors
-    /// When none came in time, or one to another question.
-    pub(crate) fn ask(&mut self, query: &Query) -> Result<Vec<u8>> {
+    /// Sends a query and returns the response. Fails on a timeout or a mismatched ID.
+    pub(crate) fn query(&mut self, query: &Query) -> Result<Vec<u8>> {
         self.id = self.id.wrapping_add(1);
         self.socket.send(&query.packet(self.id))?;
-        let mut answer = vec![0; 4096];
-        let bytes = self.socket.recv(&mut answer).with_context(|| format!("no answer to {query:?}"))?;
-        answer.truncate(bytes);
-        ensure!(answer.get(..2) == Some(&self.id.to_be_bytes()), "the answer to {query:?} has another id");
-        Ok(answer)
+        let mut response = vec![0; 4096];
+        let bytes = self.socket.recv(&mut response).with_context(|| format!("no answer to {query:?}"))?;
+        response.truncate(bytes);
+        ensure!(response.get(..2) == Some(&self.id.to_be_bytes()), "the answer to {query:?} has another id");
+        Ok(response)
     }
 }
 
-/// Asks one question all the time.
+/// Repeats one query in the background.
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct QueryLoop {
     stop: Arc<AtomicBool>,
     task: JoinHandle<Result<u64>>,
 }
 
-impl Asking {
-    /// Asks the server on this loopback port from now on; each answer must be `right`.
-    pub(crate) fn start(port: u16, question: Query, right: fn(&[u8]) -> bool) -> Self {
+impl QueryLoop {
+    /// Starts querying a loopback port. Every response must satisfy `is_expected`.
+    pub(crate) fn start(port: u16, query: Query, is_expected: fn(&[u8]) -> bool) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let seen = Arc::clone(&stop);
+        let stop_flag = Arc::clone(&stop);
         let task = tokio::task::spawn_blocking(move || {
-            let mut asker = DnsClient::new(port, budget::deadline(Duration::from_secs(1)))?;
-            let mut answers = 0;
-            while !seen.load(Ordering::Relaxed) {
-                let answer = asker.ask(&question)?;
-                ensure!(right(&answer), "DNS answered something else: {answer:x?}");
-                answers += 1;
-                // A question each millisecond is plenty, and leaves the cores to the databases.
+            let mut client = DnsClient::new(port, budget::deadline(Duration::from_secs(1)))?;
+            let mut response_count = 0;
+            while !stop_flag.load(Ordering::Relaxed) {
+                let response = client.query(&query)?;
+                ensure!(is_expected(&response), "unexpected DNS response: {response:x?}");
+                response_count += 1;
+                // One query per millisecond is enough, and leaves CPU for the databases.
                 std::thread::sleep(Duration::from_millis(1));
             }
-            Ok(answers)
+            Ok(response_count)
         });
         Self { stop, task }
     }
 
-    /// How many answers there were.
-    ///
-    /// # Errors
-    /// When a question had no answer, or a wrong one.
+    /// Stops the loop and returns the number of responses. Fails if any response was missing or wrong.
     pub(crate) async fn stop(mut self) -> Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         (&mut self.task).await?
     }
 }
 
-/// Whoever does not wait for the answers does not want any more.
-impl Drop for Asking {
+/// Stops the background task if [`QueryLoop::stop`] was not called.
+impl Drop for QueryLoop {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -134,7 +125,7 @@ impl Drop for Asking {
 /// Looks up the IPv4 addresses of `name` on a loopback port, without an external program.
 pub(crate) fn lookup(port: u16, name: &str) -> Result<Vec<String>> {
     let mut client = DnsClient::new(port, budget::deadline(Duration::from_secs(1)))?;
-    addresses(&client.ask(&Query::new(name, Rtype::A.to_int()))?)
+    addresses(&client.query(&Query::new(name, Rtype::A.to_int()))?)
 }
 
 /// The sorted IPv4 addresses in a response, which must be NOERROR or NXDOMAIN.
@@ -150,18 +141,15 @@ pub(crate) fn addresses(response: &[u8]) -> Result<Vec<String>> {
     Ok(addresses)
 }
 
-/// What `dig +short` prints, sorted.
-///
-/// # Errors
-/// When dig is not installed or got no answer within a second.
+/// Returns the sorted output of `dig +short`, with a timeout of one second.
 pub(crate) fn dig(port: u16, name: &str, rtype: &str) -> Result<Vec<String>> {
-    let ran = Command::new("dig")
+    let output = Command::new("dig")
         .args(["@127.0.0.1", "-p", &port.to_string(), "+short", "+norecurse", "+tries=1", "+time=1"])
         .args([name, rtype])
         .output()
-        .with_context(|| format!("dig cannot be run{}", where_it_is_from("dig")))?;
-    let text = String::from_utf8_lossy(&ran.stdout);
-    ensure!(ran.status.success(), "dig got no answer to {name} {rtype}: {text}");
+        .with_context(|| format!("cannot run dig{}", install_hint("dig")))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "dig got no answer to {name} {rtype}: {text}");
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     lines.sort();
     Ok(lines)

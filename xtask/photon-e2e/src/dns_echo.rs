@@ -1,4 +1,4 @@
-//! A responder with no DNS logic at all: what the kernel's UDP allows on one core.
+//! A responder without DNS logic, which shows the kernel's UDP limit on one core.
 
 use std::{
     io::{IoSlice, IoSliceMut},
@@ -14,39 +14,43 @@ use nix::{
     },
 };
 
-/// Datagrams of one system call.
+/// Datagrams per system call.
 pub(crate) const BATCH: usize = 64;
-/// Room for one datagram.
+/// The buffer size for one datagram.
 pub(crate) const DATAGRAM_BYTES: usize = 4096;
-/// The kernel's room for datagrams that wait.
+/// The socket's receive buffer size.
 pub(crate) const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
-/// Answers every datagram with one fixed A record, until the process is ended.
-///
-/// # Errors
-/// When the port is taken or the socket fails.
+/// Responds to every datagram with a fixed A record until the process is killed.
 pub(crate) fn echo(port: u16) -> Result<()> {
     let socket = UdpSocket::bind(("127.0.0.1", port))?;
     setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER_BYTES)?;
-    let mut received = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
-    let mut sent = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
+    let mut receive_headers = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
+    let mut send_headers = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
     let mut buffers = vec![[0_u8; DATAGRAM_BYTES]; BATCH];
     loop {
-        let asked: Vec<(usize, Option<SockaddrIn>)> = {
+        let queries: Vec<(usize, Option<SockaddrIn>)> = {
             let mut slices: Vec<_> =
                 buffers.iter_mut().map(|buffer| [IoSliceMut::new(&mut buffer[..1500])]).collect();
             let wait = MsgFlags::MSG_WAITFORONE;
-            recvmmsg(socket.as_raw_fd(), &mut received, slices.iter_mut(), wait, None)?
+            recvmmsg(socket.as_raw_fd(), &mut receive_headers, slices.iter_mut(), wait, None)?
                 .map(|query| (query.bytes, query.address))
                 .collect()
         };
         let lengths: Vec<usize> =
-            asked.iter().zip(&mut buffers).map(|((bytes, _), buffer)| reply(buffer, *bytes)).collect();
+            queries.iter().zip(&mut buffers).map(|((bytes, _), buffer)| reply(buffer, *bytes)).collect();
         let slices: Vec<_> =
             lengths.iter().zip(&buffers).map(|(length, buffer)| [IoSlice::new(&buffer[..*length])]).collect();
-        let addresses: Vec<_> = asked.iter().map(|(_, address)| *address).collect();
-        let none: [ControlMessage<'_>; 0] = [];
-        match sendmmsg(socket.as_raw_fd(), &mut sent, &slices, addresses, none, MsgFlags::empty()) {
+        let addresses: Vec<_> = queries.iter().map(|(_, address)| *address).collect();
+        let no_control_messages: [ControlMessage<'_>; 0] = [];
+        match sendmmsg(
+            socket.as_raw_fd(),
+            &mut send_headers,
+            &slices,
+            addresses,
+            no_control_messages,
+            MsgFlags::empty(),
+        ) {
             Ok(_) | Err(Errno::ECONNREFUSED) => {}
             Err(error) => return Err(error.into()),
         }

@@ -1,12 +1,12 @@
-//! A Docker daemon of the test's own.
+//! A private Docker daemon for one test.
 //!
-//! It has its own folder, socket, processes and mounts, so that a daemon that the machine may run is not disturbed, and
-//! everything is gone when it ends, however that is. It makes no bridge and no firewall rules: those would be the
-//! machine's, and drop what other scenarios' bridges forward. So containers have the machine's network
-//! (`--network host`), which is also how `docs/operations/containers.md` runs them.
+//! It has its own directory, socket, and PID and mount namespaces, so it does not disturb a daemon on the
+//! host and leaves nothing behind however it exits. It creates no bridge or firewall rules, because those
+//! would be host-wide and drop traffic forwarded by other scenarios' bridges. Containers therefore use
+//! `--network host`, as in `docs/operations/containers.md`.
 //!
-//! `testcontainers` finds its daemon by `DOCKER_HOST` alone, so what uses it runs in a process that begins with that
-//! ([`Docker::run`]).
+//! `testcontainers` finds the daemon only through `DOCKER_HOST`, so code that uses it runs in a child process
+//! with that variable set ([`Docker::run`]).
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -17,13 +17,13 @@ use crate::{
     wait::{Timeout, wait_for},
 };
 
-const READY_AT_MOST: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: &str = "10s";
-/// What containerd keeps under `/run` would outlive a killed daemon.
+/// Mounts a private `/run`, because containerd's state there would outlive a killed daemon.
 const START: &str =
     "mount -t tmpfs tmpfs /run && exec dockerd --bridge none --iptables=false --ip-forward=false \"$@\"";
 
-/// The daemon; its containers end with it.
+/// A running daemon. Dropping it also stops its containers.
 #[derive(Debug)]
 pub(crate) struct Docker {
     host: String,
@@ -31,26 +31,24 @@ pub(crate) struct Docker {
 }
 
 impl Docker {
-    /// Starts it with its data below `folder`, and its socket beside that, because a socket's path must be short.
-    ///
-    /// # Errors
-    /// When it is not installed, this is not root, or it does not answer in time; with its last words.
-    pub(crate) async fn start(folder: &Path) -> Result<Self> {
-        let host = format!("unix://{}", folder.with_file_name("docker.sock").display());
-        let data = folder.join("docker").display().to_string();
+    /// Starts the daemon with its data under `dir`. The socket is placed next to `dir`, because socket paths
+    /// must be short. Requires root.
+    pub(crate) async fn start(dir: &Path) -> Result<Self> {
+        let host = format!("unix://{}", dir.with_file_name("docker.sock").display());
+        let data = dir.join("docker").display().to_string();
         #[rustfmt::skip]
-        let words = [
+        let args = [
             "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
             "sh", "-c", START, "dockerd", "--data-root", &data, "--host", &host,
         ];
-        let daemon = Process::start("unshare", &words, &folder.join("dockerd.log"))?;
+        let daemon = Process::start("unshare", &args, &dir.join("dockerd.log"))?;
         let mut docker = Self { host, daemon };
-        let patience = Timeout::new("the Docker daemon", READY_AT_MOST);
+        let timeout = Timeout::new("the Docker daemon", READY_TIMEOUT);
         while docker.ping().is_err() {
             if let Some(status) = docker.daemon.ended()? {
-                bail!("the Docker daemon ended with {status}: {}", docker.daemon.last_words());
+                bail!("the Docker daemon exited with {status}: {}", docker.daemon.log_tail());
             }
-            patience.look_again().await.with_context(|| docker.daemon.last_words())?;
+            timeout.tick().await.with_context(|| docker.daemon.log_tail())?;
         }
         Ok(docker)
     }
@@ -59,30 +57,27 @@ impl Docker {
         output(Command::new("timeout").args([PING_TIMEOUT, "docker", "--host", &self.host, "version"]))
     }
 
-    /// Runs this program with these words, beside this process, for at most so long; returns what it printed. Its
-    /// containers go with it.
-    ///
-    /// # Errors
-    /// When it fails; with its last words.
-    pub(crate) async fn run(&self, words: &[&str], log: &Path, at_most: Duration) -> Result<String> {
+    /// Runs this executable with `args` in a child process that uses the daemon, and returns its output. The
+    /// child removes its containers when it exits.
+    pub(crate) async fn run(&self, args: &[&str], log: &Path, timeout: Duration) -> Result<String> {
         let program = std::env::current_exe()?.display().to_string();
         let host = format!("DOCKER_HOST={}", self.host);
-        let words = [&[host.as_str(), &program], words].concat();
-        let mut guest = Guest(Process::start("env", &words, log)?);
-        let status = wait_for("the end of the containers", at_most, async || guest.0.ended().transpose());
+        let args = [&[host.as_str(), &program], args].concat();
+        let mut client = DockerClient(Process::start("env", &args, log)?);
+        let status = wait_for("the container test to exit", timeout, async || client.0.ended().transpose());
         let status = status.await??;
         if !status.success() {
-            bail!("{}", guest.0.last_words());
+            bail!("{}", client.0.log_tail());
         }
         Ok(fs::read_to_string(log)?)
     }
 }
 
-/// What uses the daemon. Asked to end, it takes its containers away, and with them the control groups that would be left of
-/// them.
-struct Guest(Process);
+/// A process that uses the daemon. It gets SIGTERM on drop, so that it removes its containers and leaks no
+/// cgroups.
+struct DockerClient(Process);
 
-impl Drop for Guest {
+impl Drop for DockerClient {
     fn drop(&mut self) {
         if let Err(error) = self.0.terminate() {
             tracing::warn!("containers may have left control groups behind: {error:#}");

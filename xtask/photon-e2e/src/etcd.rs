@@ -1,6 +1,6 @@
-//! Clusters of processes that serve etcd's v3 API, for whoever speaks it: scenarios, benchmarks, other projects' tools.
+//! Clusters that serve the etcd v3 API, for scenarios, benchmarks and third-party tools.
 //!
-//! They are etcd's own, or ChainFire's; whoever is given one need not know which.
+//! A cluster runs either etcd or ChainFire behind the same interface.
 
 mod chainfire;
 mod peer;
@@ -24,22 +24,22 @@ use photon_runtime::client::{ClientTls, CredentialFiles};
 use self::chainfire::ClientPort;
 use crate::{ports, process::Process, wait::Timeout};
 
-const LEADER_AT_MOST: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a token is good that is not used. Tests of others wait for its end.
+/// The lifetime of an idle auth token. It is short because third-party tests wait for tokens to expire.
 const TOKEN_TTL_S: u32 = 2;
 
-/// Files that its nodes identify themselves with.
+/// The TLS files of a cluster's nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificates {
     /// The CA's certificate.
     pub(crate) ca: PathBuf,
-    /// Certificate and key of each node; the last one serves those that are left.
+    /// Each node's certificate and key. Any further nodes reuse the last pair.
     pub(crate) nodes: Vec<(PathBuf, PathBuf)>,
 }
 
-/// A cluster's processes; they end with this value.
+/// A running etcd or ChainFire cluster. Its processes are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Etcd {
     nodes: Vec<Node>,
@@ -55,21 +55,16 @@ struct Node {
     running: Option<Process>,
 }
 
-/// Where a node listens.
+/// A node's listen ports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ports {
-    /// For clients.
     pub(crate) client: u16,
-    /// For the other nodes.
     pub(crate) peer: u16,
-    /// For `/readyz`, where the server has that.
+    /// Serves `/readyz`. Used only by ChainFire.
     pub(crate) admin: u16,
 }
 
-/// Free ports for so many nodes.
-///
-/// # Errors
-/// When there are too few.
+/// Allocates free ports for `nodes` nodes.
 pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
     let ports = ports::free(3 * nodes)?;
     let ports = ports.chunks_exact(3);
@@ -77,70 +72,47 @@ pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
 }
 
 impl Etcd {
-    /// Starts etcd's own nodes below `folder`, in plaintext unless there are certificates, and waits for a leader.
-    ///
-    /// # Errors
-    /// When etcd is not installed, or nobody leads in time.
-    pub(crate) async fn start(
-        folder: &Path,
-        nodes: usize,
-        certificates: Option<&Certificates>,
-    ) -> Result<Self> {
-        let cluster = Self::launch(folder, &free_ports(nodes)?, certificates)?;
+    /// Starts etcd under `dir` and waits for a leader. Uses plaintext unless certificates are given.
+    pub(crate) async fn start(dir: &Path, nodes: usize, certificates: Option<&Certificates>) -> Result<Self> {
+        let cluster = Self::launch(dir, &free_ports(nodes)?, certificates)?;
         cluster.leader().await?;
         Ok(cluster)
     }
 
-    /// The same on these ports, without waiting.
-    ///
-    /// # Errors
-    /// When etcd is not installed.
-    pub(crate) fn launch(
-        folder: &Path,
-        ports: &[Ports],
-        certificates: Option<&Certificates>,
-    ) -> Result<Self> {
-        Self::run(peer::nodes(folder, ports, certificates), trusting(certificates)?)
+    /// Starts etcd on `ports` without waiting for a leader.
+    pub(crate) fn launch(dir: &Path, ports: &[Ports], certificates: Option<&Certificates>) -> Result<Self> {
+        Self::run(peer::nodes(dir, ports, certificates), client_tls(certificates)?)
     }
 
-    /// Starts ChainFire's nodes below `folder`, in plaintext for clients, and waits for a leader.
-    ///
-    /// # Errors
-    /// When ChainFire is not built, or nobody leads in time.
-    pub(crate) async fn start_chainfire(folder: &Path, ports: &[Ports]) -> Result<Self> {
-        let certificates = chainfire::certificates(folder)?;
-        let nodes = chainfire::nodes(folder, ports, &certificates, ClientPort::Plain)?;
+    /// Starts ChainFire under `dir` with plaintext client ports, and waits for a leader.
+    pub(crate) async fn start_chainfire(dir: &Path, ports: &[Ports]) -> Result<Self> {
+        let certificates = chainfire::certificates(dir)?;
+        let nodes = chainfire::nodes(dir, ports, &certificates, ClientPort::Plain)?;
         let cluster = Self::run(nodes, ClientTls::default())?;
         cluster.leader().await?;
         Ok(cluster)
     }
 
-    /// Starts ChainFire's nodes below `folder`, with TLS to clients, by these certificates, and waits for a leader.
-    ///
-    /// # Errors
-    /// When ChainFire is not built, or nobody leads in time.
-    pub(crate) async fn start_chainfire_with(
-        folder: &Path,
+    /// Starts ChainFire under `dir` with TLS client ports, and waits for a leader.
+    pub(crate) async fn start_chainfire_with_tls(
+        dir: &Path,
         ports: &[Ports],
         certificates: &Certificates,
     ) -> Result<Self> {
-        let nodes = chainfire::nodes(folder, ports, certificates, ClientPort::Tls)?;
-        let cluster = Self::run(nodes, trusting(Some(certificates))?)?;
+        let nodes = chainfire::nodes(dir, ports, certificates, ClientPort::Tls)?;
+        let cluster = Self::run(nodes, client_tls(Some(certificates))?)?;
         cluster.leader().await?;
         Ok(cluster)
     }
 
-    /// Starts ChainFire's nodes and etcd's side by side below `folder`, with TLS to clients and mutual TLS among their
-    /// nodes, by the same certificates; waits for a leader of each.
-    ///
-    /// # Errors
-    /// When ChainFire is not built, etcd is not installed, or nobody leads in time.
-    pub(crate) async fn start_both(folder: &Path, nodes: usize) -> Result<(Self, Self)> {
-        let certificates = chainfire::certificates(folder)?;
-        let planned = chainfire::nodes(folder, &free_ports(nodes)?, &certificates, ClientPort::Tls)?;
-        let ours = Self::run(planned, trusting(Some(&certificates))?)?;
-        ours.leader().await?;
-        Ok((ours, Self::start(folder, nodes, Some(&certificates)).await?))
+    /// Starts a ChainFire cluster and an etcd cluster, returned in that order, and waits for both leaders.
+    /// They share certificates, and use TLS for clients and mutual TLS between nodes.
+    pub(crate) async fn start_both(dir: &Path, nodes: usize) -> Result<(Self, Self)> {
+        let certificates = chainfire::certificates(dir)?;
+        let planned = chainfire::nodes(dir, &free_ports(nodes)?, &certificates, ClientPort::Tls)?;
+        let chainfire_cluster = Self::run(planned, client_tls(Some(&certificates))?)?;
+        chainfire_cluster.leader().await?;
+        Ok((chainfire_cluster, Self::start(dir, nodes, Some(&certificates)).await?))
     }
 
     fn run(nodes: Vec<Node>, credentials: ClientTls) -> Result<Self> {
@@ -151,40 +123,28 @@ impl Etcd {
         Ok(cluster)
     }
 
-    /// Adds TOML to the configuration of ChainFire's nodes below `folder`, for their next start.
-    ///
-    /// # Errors
-    /// When a file cannot be written.
-    pub(crate) fn configure(&self, folder: &Path, more: &str) -> Result<()> {
-        (1..=self.nodes.len()).try_for_each(|id| chainfire::configure(folder, id, more))
+    /// Appends TOML to every ChainFire node's configuration. It takes effect on the next start.
+    pub(crate) fn configure(&self, dir: &Path, extra_toml: &str) -> Result<()> {
+        (1..=self.nodes.len()).try_for_each(|id| chainfire::configure(dir, id, extra_toml))
     }
 
-    /// Starts a node that does not run.
-    ///
-    /// # Errors
-    /// When its program is not there.
+    /// Starts a stopped node.
     pub(crate) fn start_node(&mut self, node: usize) -> Result<()> {
         let node = self.nodes.get_mut(node).context("there is no such node")?;
         node.running = Some(Process::start(&node.program, &node.arguments, &node.log)?);
         Ok(())
     }
 
-    /// SIGKILL for a node.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// Kills a node with SIGKILL.
     pub(crate) fn kill_node(&mut self, node: usize) -> Result<()> {
         let node = self.nodes.get_mut(node).context("there is no such node")?;
-        node.running.take().context("the node does not run")?.kill_9()
+        node.running.take().context("the node is not running")?.kill_9()
     }
 
-    /// SIGKILL for all nodes; then they are started again, and one of them leads.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
+    /// Kills all nodes with SIGKILL, restarts them and waits for a leader.
     pub(crate) async fn crash(&mut self) -> Result<()> {
         for node in &mut self.nodes {
-            node.running.take().context("a node does not run")?.kill_9()?;
+            node.running.take().context("a node is not running")?.kill_9()?;
         }
         for node in 0..self.nodes.len() {
             self.start_node(node)?;
@@ -192,34 +152,25 @@ impl Etcd {
         self.leader().await.map(drop)
     }
 
-    /// SIGKILL for the node that leads; returns its number, and how it ended.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
+    /// Kills the leader with SIGKILL. Returns its index and a description of its exit.
     pub(crate) async fn kill_leader(&mut self) -> Result<(usize, String)> {
-        let number = self.leading().await?;
-        let mut process = self.nodes[number].running.take().context("the leader does not run")?;
+        let index = self.leader_index().await?;
+        let mut process = self.nodes[index].running.take().context("the leader is not running")?;
         process.kill_9()?;
-        let status = process.ended()?.context("it did not end")?;
-        Ok((number, format!("pid {} ended by {status}", process.pid())))
+        let status = process.ended()?.context("the leader did not exit")?;
+        Ok((index, format!("pid {} ended by {status}", process.pid())))
     }
 
-    /// The number of the node that leads.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
-    pub(crate) async fn leading(&self) -> Result<usize> {
+    /// Waits for a leader and returns its index.
+    pub(crate) async fn leader_index(&self) -> Result<usize> {
         let leader = self.leader().await?;
-        self.nodes.iter().position(|node| node.url == leader).context("a stranger leads")
+        self.nodes.iter().position(|node| node.url == leader).context("the leader is not a known node")
     }
 
     /// Sends a signal to a node.
-    ///
-    /// # Errors
-    /// When it does not run.
     pub(crate) fn signal(&self, node: usize, signal: Signal) -> Result<()> {
         let process = self.nodes.get(node).and_then(|node| node.running.as_ref());
-        let pid = process.context("the node does not run")?.pid();
+        let pid = process.context("the node is not running")?.pid();
         Ok(kill(Pid::from_raw(i32::try_from(pid)?), signal)?)
     }
 
@@ -228,31 +179,25 @@ impl Etcd {
         self.nodes.iter().map(|node| node.url.clone()).collect()
     }
 
-    /// The processes, for what they use.
+    /// All running processes.
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
         self.nodes.iter().filter_map(|node| node.running.as_ref())
     }
 
-    /// Waits until every node knows who leads, and returns the leader's client URL.
-    ///
-    /// # Errors
-    /// When nobody leads in time; with a node's last words.
+    /// Waits until every node knows the leader, and returns the leader's client URL.
     pub(crate) async fn leader(&self) -> Result<String> {
-        leader_of(&self.credentials, &self.urls()).await.with_context(|| {
-            let words = self.processes().next().map(Process::last_words).unwrap_or_default();
-            format!("the first node's last words are:\n{words}")
+        wait_for_leader(&self.credentials, &self.urls()).await.with_context(|| {
+            let log_tail = self.processes().next().map(Process::log_tail).unwrap_or_default();
+            format!("the first node's log ends with:\n{log_tail}")
         })
     }
 
-    /// What its clients show.
+    /// The TLS settings for clients of this cluster.
     pub(crate) fn credentials(&self) -> &ClientTls {
         &self.credentials
     }
 
-    /// A client of all nodes.
-    ///
-    /// # Errors
-    /// When none can be reached.
+    /// Connects a client that knows all nodes.
     pub(crate) async fn client(&self) -> Result<Client> {
         let tls = self.credentials.ca_pem().map(|ca| Tls { ca: ca.to_vec(), identity: None });
         let config = ClientConfig {
@@ -264,10 +209,7 @@ impl Etcd {
         Ok(Client::connect(config).await?)
     }
 
-    /// A service's metadata store in this cluster.
-    ///
-    /// # Errors
-    /// When no node can be reached.
+    /// Opens a service's metadata store in this cluster.
     pub(crate) async fn store(&self, namespace: Namespace) -> Result<Arc<dyn MetadataStore>> {
         let config = MetadataConfig {
             backend: Backend::Chainfire,
@@ -280,23 +222,20 @@ impl Etcd {
     }
 }
 
-/// What clients of nodes with these certificates trust.
-fn trusting(certificates: Option<&Certificates>) -> Result<ClientTls> {
+/// Returns client TLS settings that trust the certificates' CA.
+fn client_tls(certificates: Option<&Certificates>) -> Result<ClientTls> {
     let ca = certificates.map(|files| files.ca.clone());
     Ok(ClientTls::read(&CredentialFiles { ca, ..Default::default() })?)
 }
 
-/// Waits until every node of a cluster knows who leads, and returns the leader's client URL.
-///
-/// # Errors
-/// When nobody leads in time.
-pub(crate) async fn leader_of(credentials: &ClientTls, urls: &[String]) -> Result<String> {
-    let patience = Timeout::new("a leader", LEADER_AT_MOST);
+/// Waits until every node at `urls` knows the leader, and returns the leader's client URL.
+pub(crate) async fn wait_for_leader(credentials: &ClientTls, urls: &[String]) -> Result<String> {
+    let timeout = Timeout::new("a leader", LEADER_TIMEOUT);
     loop {
         if let Some(leader) = leader_now(credentials, urls).await {
             return Ok(leader);
         }
-        patience.look_again().await?;
+        timeout.tick().await?;
     }
 }
 

@@ -1,8 +1,8 @@
-//! `photon-e2e run flaredb`: a cluster of a replicated store in a network of its own, under load, broken in every way
-//! that this machine can do, and a history of it all that is checked afterwards.
+//! Fault injection tests, such as `photon-e2e run flaredb`. A replicated store runs under load in an isolated
+//! network while faults are injected, and the recorded history is checked afterwards.
 //!
-//! A run counts only if every fault was proved to have taken effect; it passes only if the checks accept the history,
-//! everything acknowledged is there, and all replicas hold the same.
+//! A run is valid only if every fault is proved to have taken effect. It passes only if the checkers accept
+//! the history, no acknowledged write is lost, and all replicas are identical.
 
 mod cell;
 mod check;
@@ -36,51 +36,46 @@ pub(crate) use self::{
     options::{Options, V3Options},
 };
 use self::{
-    cell::{blame, cells},
-    cluster::{Cluster, Disks},
+    cell::{attribute_violations, cells},
+    cluster::{Cluster, DiskKind},
     flaredb::Flaredb,
-    nemesis::{Arena, Fault, name_of},
+    nemesis::{Fault, Nemesis, fault_name},
     services::Services,
     subject::{Load as _, Subject},
     v3::{Chainfire, Etcd, V3},
 };
 use crate::isolated::Isolated;
 
-/// From so many seconds on, faults last as long as they can, the first of each kind.
-const LONG_S: u64 = 150;
-/// Requests that are noted between two kills of a leader.
+/// In runs of at least this many seconds, the first fault of each kind lasts for its maximum duration.
+const LONG_RUN_S: u64 = 150;
+/// The number of requests recorded between two leader kills.
 const REQUESTS_BETWEEN_KILLS: Range<u64> = 100..300;
 
-/// What is broken.
+/// The store under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Store {
-    /// FlareDB.
     Flaredb,
-    /// ChainFire.
     Chainfire,
-    /// etcd's own program.
+    /// Upstream etcd.
     Etcd,
-    /// The one in the services' own processes.
+    /// The store embedded in each service's process.
     Embedded,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    /// Each service under each fault.
+    /// One result per service and fault.
     pub(crate) cells: Vec<Cell>,
-    /// Its lines, for people.
+    /// Human-readable output.
     pub(crate) lines: Vec<String>,
-    /// Whether everything held.
+    /// Whether all checks passed.
     pub(crate) passed: bool,
-    /// How long it took after each kill of a leader until a write went on, where that was measured.
-    pub(crate) waits: Vec<Duration>,
+    /// The time from each leader kill to the next successful write, if measured.
+    pub(crate) failover_times: Vec<Duration>,
 }
 
-/// Runs, and prints as it goes. Logs and notes are kept when something did not hold.
-///
-/// # Errors
-/// When the folder for them cannot be made, or a name is none of a fault.
+/// Runs a fault test and prints its progress. Logs and histories are kept if it fails.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(crate) async fn run(store: Store, options: Options) -> Result<ExitCode> {
     let seed = options.seed.unwrap_or_else(rand::random);
@@ -91,111 +86,110 @@ pub(crate) async fn run(store: Store, options: Options) -> Result<ExitCode> {
         options.secs
     );
     let root = tempfile::Builder::new().prefix("photon-e2e-").tempdir()?;
-    let (passed, _) = store.play(&options, seed, root.path(), &mut |line| println!("{line}")).await?;
+    let (passed, _) = store.run_faults(&options, seed, root.path(), &mut |line| println!("{line}")).await?;
     if !passed {
-        println!("logs and notes are kept in {}", root.keep().display());
+        println!("logs and histories are kept in {}", root.keep().display());
     }
     println!("{}", if passed { "PASS" } else { "FAIL" });
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs in a folder that is there, and says what happens as it does; returns whether everything held, and each service
-/// under each fault.
-///
-/// # Errors
-/// When the cluster cannot be started, or a name is none of a fault.
-async fn play<S: Subject>(
+/// Runs a fault test in the existing directory `dir`, reporting progress through `print`. Returns whether it
+/// passed, and one result per service and fault.
+async fn run_faults<S: Subject>(
     options: &Options,
     seed: u64,
-    folder: &Path,
-    say: &mut dyn FnMut(&str),
+    dir: &Path,
+    print: &mut dyn FnMut(&str),
 ) -> Result<(bool, Vec<Cell>)> {
-    let faults = options.chosen(S::NAME, S::FAULTS)?;
-    let mut arena = arena::<S>(folder, seed).await?;
-    if let Some(home) = arena.cluster.subject().home() {
-        arena.services = Services::start(&home, folder, seed).await?;
+    let faults = options.selected_faults(S::NAME, S::FAULTS)?;
+    let mut nemesis = start_run::<S>(dir, seed).await?;
+    if let Some(backend) = nemesis.cluster.subject().metadata_backend() {
+        nemesis.services = Services::start(&backend, dir, seed).await?;
     }
-    arena.long = options.secs >= LONG_S;
+    nemesis.allows_long_faults = options.secs >= LONG_RUN_S;
     let mut tally = Tally::default();
-    let outcome = tally.break_things(&mut arena, &faults, Duration::from_secs(options.secs), say).await;
-    let broken = judged(&mut arena, outcome, say).await?;
-    say(&tally.words(&faults));
-    broken.iter().for_each(|violation| say(&format!("  BROKEN {violation}")));
-    blame(&mut tally.cells, &broken);
-    Ok((broken.is_empty(), tally.cells))
+    let outcome = tally.inject_faults(&mut nemesis, &faults, Duration::from_secs(options.secs), print).await;
+    let violations = collect_violations(&mut nemesis, outcome, print).await?;
+    print(&tally.summary(&faults));
+    violations.iter().for_each(|violation| print(&format!("  BROKEN {violation}")));
+    attribute_violations(&mut tally.cells, &violations);
+    Ok((violations.is_empty(), tally.cells))
 }
 
-/// Kills the leader so often, and notes how long it took each time until a write went on.
-async fn kill_leaders<S: Subject>(kills: usize, seed: u64, folder: &Path, report: &mut Report) -> Result<()> {
-    let mut arena = arena::<S>(folder, seed).await?;
-    let (waits, lines) = (&mut report.waits, &mut report.lines);
+/// Kills the leader `kills` times and records how long writes take to resume each time.
+async fn kill_leaders<S: Subject>(kills: usize, seed: u64, dir: &Path, report: &mut Report) -> Result<()> {
+    let mut nemesis = start_run::<S>(dir, seed).await?;
+    let failover_times = &mut report.failover_times;
+    let lines = &mut report.lines;
     let outcome = async {
         for _ in 0..kills {
-            let between = arena.random.random_range(REQUESTS_BETWEEN_KILLS);
-            arena.load.goes_on(between).await?;
-            waits.push(arena.lose_leader().await?);
+            let request_count = nemesis.rng.random_range(REQUESTS_BETWEEN_KILLS);
+            nemesis.load.wait_for_requests(request_count).await?;
+            failover_times.push(nemesis.measure_failover().await?);
         }
         Ok(())
     };
     let outcome = outcome.await;
-    let broken = judged(&mut arena, outcome, &mut |line| lines.push(line.to_owned())).await?;
-    report.passed = broken.is_empty();
-    report.lines.extend(broken);
+    let violations =
+        collect_violations(&mut nemesis, outcome, &mut |line| lines.push(line.to_owned())).await?;
+    report.passed = violations.is_empty();
+    report.lines.extend(violations);
     Ok(())
 }
 
-/// A cluster in a folder, and clients at work.
-async fn arena<S: Subject>(folder: &Path, seed: u64) -> Result<Arena<S>> {
-    let cluster = Cluster::<S>::start(folder, Disks::Small).await?;
-    S::furnish(&cluster).await?;
+/// Starts a cluster in `dir` and puts it under load.
+async fn start_run<S: Subject>(dir: &Path, seed: u64) -> Result<Nemesis<S>> {
+    let cluster = Cluster::<S>::start(dir, DiskKind::Small).await?;
+    S::initialize(&cluster).await?;
     let load = S::Load::start(&cluster, seed)?;
-    let random = StdRng::seed_from_u64(seed);
-    Ok(Arena { cluster, load, services: Services::default(), random, long: false })
+    let rng = StdRng::seed_from_u64(seed);
+    Ok(Nemesis { cluster, load, services: Services::default(), rng, allows_long_faults: false })
 }
 
-/// What does not hold after all that was done to the cluster.
-async fn judged<S: Subject>(
-    arena: &mut Arena<S>,
+/// Runs the final checks and returns all violations, including an error in `outcome`.
+async fn collect_violations<S: Subject>(
+    nemesis: &mut Nemesis<S>,
     outcome: Result<()>,
-    say: &mut dyn FnMut(&str),
+    print: &mut dyn FnMut(&str),
 ) -> Result<Vec<String>> {
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     if let Err(error) = outcome {
-        say(&format!("  BROKEN {error:#}"));
-        broken.push(format!("{error:#}"));
-        // What clients saw is looked at all the same, which takes all nodes.
-        arena.cluster.revive()?;
+        print(&format!("  BROKEN {error:#}"));
+        violations.push(format!("{error:#}"));
+        // The history is still checked, which requires all nodes to be up.
+        nemesis.cluster.restart_dead_nodes()?;
     }
-    // They come first: what the store's own clients saw is compared with everything that is there in the end.
-    broken.extend(judge_services(&mut arena.services, arena.cluster.folders().folder(), say).await);
-    match S::judge(arena).await {
+    // Finish the services first, because the store's history is compared with its final contents.
+    violations.extend(check_services(&mut nemesis.services, nemesis.cluster.dirs().root(), print).await);
+    match S::verify(nemesis).await {
         Ok(verdict) => {
-            verdict.lines.iter().for_each(|line| say(line));
-            broken.extend(verdict.violations);
+            verdict.lines.iter().for_each(|line| print(line));
+            violations.extend(verdict.violations);
         }
-        Err(error) => broken.push(format!("nothing can be said of the history: {error:#}")),
+        Err(error) => violations.push(format!("cannot check the history: {error:#}")),
     }
-    if !broken.is_empty() {
-        arena.cluster.keep_logs();
+    if !violations.is_empty() {
+        nemesis.cluster.keep_logs();
     }
-    Ok(broken)
+    Ok(violations)
 }
 
-/// What does not hold of the services, each with its name first.
-async fn judge_services(services: &mut Services, folder: &Path, say: &mut dyn FnMut(&str)) -> Vec<String> {
-    let verdicts = match services.judge(folder).await {
+/// Returns the services' violations, each prefixed with the service's name.
+async fn check_services(services: &mut Services, dir: &Path, print: &mut dyn FnMut(&str)) -> Vec<String> {
+    let verdicts = match services.verify(dir).await {
         Ok(verdicts) => verdicts,
         Err(error) => return vec![format!("{error:#}")],
     };
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     for (service, verdict) in verdicts {
-        verdict.lines.iter().for_each(|line| say(&format!("{service:13} {line}")));
-        broken.extend(verdict.violations.iter().map(|violation| format!("{service}: {violation}")));
+        verdict.lines.iter().for_each(|line| print(&format!("{service:13} {line}")));
+        violations.extend(verdict.violations.iter().map(|violation| format!("{service}: {violation}")));
     }
-    broken
+    violations
 }
 
-/// The faults that were proved.
+/// The faults that were proved to have taken effect.
 #[derive(Debug, Default)]
 struct Tally {
     proved: Vec<Fault>,
@@ -203,41 +197,43 @@ struct Tally {
 }
 
 impl Tally {
-    /// One fault after the other, in rounds of all of them, until the time is over and each has been.
-    async fn break_things<S: Subject>(
+    /// Injects the faults in shuffled rounds until `duration` has elapsed and each has occurred at least
+    /// once.
+    async fn inject_faults<S: Subject>(
         &mut self,
-        arena: &mut Arena<S>,
+        nemesis: &mut Nemesis<S>,
         faults: &[Fault],
-        time: Duration,
-        say: &mut dyn FnMut(&str),
+        duration: Duration,
+        print: &mut dyn FnMut(&str),
     ) -> Result<()> {
-        arena.load.goes_on(100).await.context("the load did not begin")?;
+        nemesis.load.wait_for_requests(100).await.context("the load did not begin")?;
         if faults.is_empty() {
-            tokio::time::sleep(time).await;
+            tokio::time::sleep(duration).await;
             return Ok(());
         }
-        let long = arena.long;
+        let is_long_run = nemesis.allows_long_faults;
         let started = Instant::now();
         let mut round = faults.to_vec();
         loop {
-            round.shuffle(&mut arena.random);
+            round.shuffle(&mut nemesis.rng);
             for &fault in &round {
-                if started.elapsed() >= time && self.has_all(faults) {
+                if started.elapsed() >= duration && self.has_all(faults) {
                     return Ok(());
                 }
-                if started.elapsed() >= time && self.proved.contains(&fault) {
+                if started.elapsed() >= duration && self.proved.contains(&fault) {
                     continue;
                 }
-                // Once at full length, then again and again.
-                arena.long = long && !self.proved.contains(&fault);
+                // Only the first occurrence of a fault has the full duration.
+                nemesis.allows_long_faults = is_long_run && !self.proved.contains(&fault);
                 let at_s = started.elapsed().as_secs_f64();
-                let before = arena.services.totals();
-                let proof = arena.suffer(fault).await;
-                self.cells.extend(cells(S::NAME, fault, &proof, (&before, &arena.services.totals())));
-                let name = name_of(fault);
+                let before = nemesis.services.totals();
+                let proof = nemesis.inject(fault).await;
+                let after = nemesis.services.totals();
+                self.cells.extend(cells(S::NAME, fault, &proof, &before, &after));
+                let name = fault_name(fault);
                 let proof = proof.with_context(|| format!("{name}, {at_s:.1} s after the start"))?;
                 self.proved.push(fault);
-                say(&format!("{at_s:7.1} s  {name:17} {}\n{:28}{}", proof.what, "", proof.effect));
+                print(&format!("{at_s:7.1} s  {name:17} {}\n{:28}{}", proof.evidence, "", proof.effect));
             }
         }
     }
@@ -246,53 +242,53 @@ impl Tally {
         faults.iter().all(|fault| self.proved.contains(fault))
     }
 
-    fn words(&self, faults: &[Fault]) -> String {
-        let mut words = format!("{} faults proved:", self.proved.len());
+    fn summary(&self, faults: &[Fault]) -> String {
+        let mut summary = format!("{} faults proved:", self.proved.len());
         for &fault in faults {
-            let times = self.proved.iter().filter(|&&proved| proved == fault).count();
-            let _infallible = write!(words, " {} {times}×", name_of(fault));
+            let count = self.proved.iter().filter(|&&proved| proved == fault).count();
+            let _infallible = write!(summary, " {} {count}×", fault_name(fault));
         }
-        words
+        summary
     }
 }
 
-/// What is done to a cluster that has a network of its own.
+/// A test of a cluster in an isolated network.
 #[derive(Clone, Debug)]
-pub(crate) enum Work {
-    /// Faults, and checks of what clients saw.
+pub(crate) enum FaultTest {
+    /// Injects faults and checks the clients' history.
     Faults(Store, Options),
-    /// ChainFire's leader is killed so often.
+    /// Kills ChainFire's leader this many times.
     LeaderKills(usize),
-    /// A dead node is replaced in a cluster that holds so many records of 4 KiB.
+    /// Replaces a dead FlareDB node.
     Replacement {
-        /// How many.
+        /// The number of 4 KiB records in the cluster.
         records: u64,
     },
 }
 
-/// Does it in a thread with namespaces of its own, for callers that live in the machine's.
-pub(crate) fn apart(work: Work, seed: u64, folder: PathBuf) -> Isolated<Report> {
+/// Runs `test` on a thread with its own namespaces, for callers in the host's namespaces.
+pub(crate) fn run_isolated(test: FaultTest, seed: u64, dir: PathBuf) -> Isolated<Report> {
     Isolated::start(move || async move {
         let mut report = Report::default();
-        work.done(seed, &folder, &mut report).await?;
+        test.run(seed, &dir, &mut report).await?;
         Ok(report)
     })
 }
 
-impl Work {
-    async fn done(&self, seed: u64, folder: &Path, report: &mut Report) -> Result<()> {
+impl FaultTest {
+    async fn run(&self, seed: u64, dir: &Path, report: &mut Report) -> Result<()> {
         let Report { lines, passed, cells, .. } = report;
-        let mut say = |line: &str| lines.push(line.to_owned());
+        let mut print = |line: &str| lines.push(line.to_owned());
         match self {
             Self::Faults(store, options) => {
-                (*passed, *cells) = store.play(options, seed, folder, &mut say).await?;
+                (*passed, *cells) = store.run_faults(options, seed, dir, &mut print).await?;
             }
             Self::Replacement { records } => {
-                flaredb::replace::play(folder, *records, &mut say).await?;
+                flaredb::replace::run(dir, *records, &mut print).await?;
                 *passed = true;
             }
             Self::LeaderKills(kills) => {
-                kill_leaders::<V3<Chainfire>>(*kills, seed, folder, report).await?;
+                kill_leaders::<V3<Chainfire>>(*kills, seed, dir, report).await?;
             }
         }
         Ok(())
@@ -300,22 +296,22 @@ impl Work {
 }
 
 impl Store {
-    async fn play(
+    async fn run_faults(
         self,
         options: &Options,
         seed: u64,
-        folder: &Path,
-        say: &mut dyn FnMut(&str),
+        dir: &Path,
+        print: &mut dyn FnMut(&str),
     ) -> Result<(bool, Vec<Cell>)> {
         match self {
-            Self::Flaredb => play::<Flaredb>(options, seed, folder, say).await,
-            Self::Chainfire => play::<V3<Chainfire>>(options, seed, folder, say).await,
-            Self::Etcd => play::<V3<Etcd>>(options, seed, folder, say).await,
-            Self::Embedded => embedded::play(options, seed, folder, say).await,
+            Self::Flaredb => run_faults::<Flaredb>(options, seed, dir, print).await,
+            Self::Chainfire => run_faults::<V3<Chainfire>>(options, seed, dir, print).await,
+            Self::Etcd => run_faults::<V3<Etcd>>(options, seed, dir, print).await,
+            Self::Embedded => embedded::run_faults(options, seed, dir, print).await,
         }
     }
 
-    /// The words after `cargo xtask e2e` that choose it.
+    /// The arguments of `cargo xtask e2e` that select this store.
     fn name(self) -> &'static str {
         match self {
             Self::Flaredb => Flaredb::NAME,

@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 
 use crate::faults::enter;
 
-/// Work that is under way; it ends with this value.
+/// A handle to work running in isolation. Dropping it cancels the work.
 #[derive(Debug)]
 pub(crate) struct Isolated<T> {
     stop: Option<oneshot::Sender<()>>,
@@ -14,31 +14,28 @@ pub(crate) struct Isolated<T> {
 }
 
 impl<T: Send + 'static> Isolated<T> {
-    /// Starts.
+    /// Spawns the thread and starts `work`.
     pub(crate) fn start<W: Future<Output = Result<T>>>(work: impl FnOnce() -> W + Send + 'static) -> Self {
         let (stop, stopped) = oneshot::channel();
         let (finished, done) = oneshot::channel();
         let thread = std::thread::spawn(move || {
-            let outcome = play(work, stopped);
-            let _nobody_waits = finished.send(());
+            let outcome = run_in_namespaces(work, stopped);
+            let _ignored = finished.send(());
             outcome
         });
         Self { stop: Some(stop), thread: Some(thread), done }
     }
 
-    /// What it came to.
-    ///
-    /// # Errors
-    /// When it failed, or could not be run.
+    /// Waits for the work's result.
     pub(crate) async fn outcome(mut self) -> Result<T> {
-        (&mut self.done).await.context("the run ended without a word")?;
+        (&mut self.done).await.context("the run ended without a result")?;
         let thread = self.thread.take().context("the run has no thread")?;
         let Ok(outcome) = thread.join() else { bail!("the run panicked") };
         outcome
     }
 }
 
-/// The thread's processes and namespaces go before this does.
+/// Cancels and joins the thread, so that its processes and namespaces are gone when the drop returns.
 impl<T> Drop for Isolated<T> {
     fn drop(&mut self) {
         drop(self.stop.take());
@@ -50,7 +47,7 @@ impl<T> Drop for Isolated<T> {
     }
 }
 
-fn play<T, W: Future<Output = Result<T>>>(
+fn run_in_namespaces<T, W: Future<Output = Result<T>>>(
     work: impl FnOnce() -> W,
     stopped: oneshot::Receiver<()>,
 ) -> Result<T> {

@@ -1,8 +1,10 @@
-//! `photon-e2e`: clusters of real processes, broken on purpose, and benchmarks beside peers.
+//! `photon-e2e`: end-to-end scenarios and fault injection on clusters of real processes, and comparative
+//! benchmarks.
 //!
-//! `cargo xtask e2e` and `cargo xtask bench` build the binaries and run this. Every scenario starts its own cloud in
-//! a temporary folder on free loopback ports, and waits on conditions, never on time. The seed is printed, and the
-//! same seed makes the same choices again. Ctrl-C drops whatever is under way, and with it every process.
+//! `cargo xtask e2e` and `cargo xtask bench` build the binaries and run this program. Every scenario starts
+//! its own cloud in a temporary directory on free loopback ports, and waits for conditions instead of
+//! sleeping. The printed seed reproduces a run's random choices. Ctrl-C cancels the run and kills its
+//! processes.
 
 #![cfg_attr(
     not(feature = "bench"),
@@ -50,40 +52,40 @@ use tokio::signal::unix::{SignalKind, signal};
 #[command(name = "photon-e2e")]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run the scenarios.
     Run(run::Options),
     /// Run one scenario; `run` starts this for each.
     #[command(hide = true)]
     Scenario(scenarios::Options),
-    /// Measure beside a peer.
+    /// Run a benchmark against comparable products.
     #[command(subcommand)]
     #[cfg(any(test, feature = "bench"))]
     Bench(bench::Bench),
-    /// See whether planted bugs are found; `cargo xtask e2e --plant` builds them.
+    /// Check that planted bugs are detected. `cargo xtask e2e --plant` builds the servers for this.
     Planted(planted_bugs::Options),
-    /// Load a DNS server from one core; a part of the DNS benchmark.
+    /// Generate DNS load from one core. Used by the DNS benchmark.
     #[command(hide = true)]
     #[cfg(any(test, feature = "bench"))]
-    DnsBlast(bench::Blast),
-    /// Answer every datagram with one record; a part of the DNS benchmark.
+    DnsBlast(bench::BlastArgs),
+    /// Respond to every datagram with a fixed record. Used by the DNS benchmark.
     #[command(hide = true)]
     DnsEcho {
-        /// Loopback port to answer on.
+        /// Loopback port to listen on.
         port: u16,
     },
-    /// Answer HTTP requests with a name; a part of the scenarios.
+    /// Run an HTTP backend that responds with its name. Used by scenarios.
     #[command(hide = true)]
     HttpMember(member::Options),
-    /// Run clusters in the containers of the daemon that `DOCKER_HOST` names; a part of the scenarios.
+    /// Run clusters in containers on the daemon at `DOCKER_HOST`. Used by scenarios.
     #[command(hide = true)]
     #[cfg(feature = "containers")]
     Containers(scenarios::containers::driver::Options),
-    /// Move records until a step, and be killed there; a part of the scenarios.
+    /// Migrate records up to a given step, to be killed there. Used by scenarios.
     #[command(hide = true)]
     Migrator(Box<scenarios::migration::crash_point::Options>),
 }
@@ -98,7 +100,7 @@ fn main() -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
-    match run(Cli::parse().verb) {
+    match run(Cli::parse().command) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -107,55 +109,55 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(verb: Verb) -> Result<ExitCode> {
-    match verb {
+fn run(command: Command) -> Result<ExitCode> {
+    match command {
         #[cfg(any(test, feature = "bench"))]
-        Verb::DnsBlast(options) => bench::blast(&options).map(|()| ExitCode::SUCCESS),
-        Verb::DnsEcho { port } => dns_echo::echo(port).map(|()| ExitCode::SUCCESS),
-        Verb::HttpMember(options) => {
+        Command::DnsBlast(options) => bench::blast(&options).map(|()| ExitCode::SUCCESS),
+        Command::DnsEcho { port } => dns_echo::echo(port).map(|()| ExitCode::SUCCESS),
+        Command::HttpMember(options) => {
             until_interrupted(async { member::serve(options).await.map(|()| ExitCode::SUCCESS) })
         }
         #[cfg(feature = "containers")]
-        Verb::Containers(options) => until_interrupted(async {
+        Command::Containers(options) => until_interrupted(async {
             scenarios::containers::driver::run(options).await.map(|()| ExitCode::SUCCESS)
         }),
-        Verb::Migrator(options) => until_interrupted(scenarios::migration::crash_point::run(*options)),
+        Command::Migrator(options) => until_interrupted(scenarios::migration::crash_point::run(*options)),
         #[cfg(any(test, feature = "bench"))]
-        Verb::Bench(bench) => {
-            // Threads inherit the network namespace of the one that starts them, so it comes before the runtime.
+        Command::Bench(bench) => {
+            // Threads inherit their parent's network namespace, so enter it before starting the runtime.
             bench::enter_namespace(&bench)?;
             until_interrupted(async { bench::run(bench).await.map(|()| ExitCode::SUCCESS) })
         }
-        Verb::Run(run::Options { what: Some(run::What::Flaredb(options)), .. }) => {
+        Command::Run(run::Options { what: Some(run::StandaloneTest::Flaredb(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Flaredb, options))
         }
-        Verb::Run(run::Options { what: Some(run::What::Chainfire(options)), .. }) => {
+        Command::Run(run::Options { what: Some(run::StandaloneTest::Chainfire(options)), .. }) => {
             faults::enter()?;
-            let (store, options) = options.chosen();
+            let (store, options) = options.into_parts();
             until_interrupted(faults::run(store, options))
         }
-        Verb::Run(run::Options { what: Some(run::What::Embedded(options)), .. }) => {
+        Command::Run(run::Options { what: Some(run::StandaloneTest::Embedded(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Embedded, options))
         }
-        Verb::Planted(options) => planted_bugs::run(&options),
-        Verb::Run(run::Options { what: Some(run::What::Gossip(options)), .. }) => {
+        Command::Planted(options) => planted_bugs::run(&options),
+        Command::Run(run::Options { what: Some(run::StandaloneTest::Gossip(options)), .. }) => {
             faults::enter()?;
             until_interrupted(gossip::run(options))
         }
-        Verb::Run(options) => run::run(&options),
-        Verb::Scenario(options) => until_interrupted(scenarios::run(options)),
+        Command::Run(options) => run::run(&options),
+        Command::Scenario(options) => until_interrupted(scenarios::run(options)),
     }
 }
 
-/// Drives `work` to its end, or drops it on Ctrl-C or SIGTERM.
+/// Runs `work` to completion, or cancels it on Ctrl-C or SIGTERM.
 fn until_interrupted(work: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            done = work => done,
+            result = work => result,
             _ = tokio::signal::ctrl_c() => bail!("interrupted"),
             _ = terminate.recv() => bail!("terminated"),
         }

@@ -1,7 +1,7 @@
-//! A server behind a load balancer: it answers every request with its name, on connections that stay. A request for `/pause/20` has it take
-//! 20 ms for each answer from then on.
+//! A load balancer backend that responds to every request with its name, over keep-alive connections. A
+//! request for `/pause/20` delays all later responses by 20 ms.
 //!
-//! It reads as much of HTTP/1.1 as requests without data need.
+//! It parses only enough HTTP/1.1 for requests without a body.
 
 use std::{
     io,
@@ -22,12 +22,12 @@ use tokio::{
     time::sleep,
 };
 
-/// Who answers, and where.
+/// Arguments of the backend.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Address and port.
+    /// Address and port to listen on.
     address: SocketAddr,
-    /// What is answered.
+    /// The response body.
     name: String,
 }
 
@@ -46,19 +46,16 @@ impl Server {
     }
 }
 
-/// Answers until the process is ended.
-///
-/// # Errors
-/// When the port is taken.
+/// Serves requests until the process is killed.
 pub(crate) async fn serve(Options { address, name }: Options) -> Result<()> {
     let listener = TcpListener::bind(address).await;
-    let listener = listener.with_context(|| format!("nobody can listen at {address}"))?;
+    let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
     let server = Arc::new(Server { name, pause_ms: AtomicU64::new(0) });
     let mut clients = JoinSet::new();
     loop {
         match listener.accept().await {
-            Ok((client, _)) => drop(clients.spawn(answer(client, Arc::clone(&server)))),
-            // A check ends its connection as soon as there is one.
+            Ok((client, _)) => drop(clients.spawn(serve_connection(client, Arc::clone(&server)))),
+            // A health check aborts its connection immediately.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => return Err(error.into()),
         }
@@ -66,11 +63,12 @@ pub(crate) async fn serve(Options { address, name }: Options) -> Result<()> {
     }
 }
 
-async fn answer(client: TcpStream, server: Arc<Server>) -> io::Result<()> {
+async fn serve_connection(client: TcpStream, server: Arc<Server>) -> io::Result<()> {
     client.set_nodelay(true)?;
     let mut client = BufReader::new(client);
     loop {
-        let (mut head, mut line_bytes) = (String::new(), usize::MAX);
+        let mut head = String::new();
+        let mut line_bytes = usize::MAX;
         // The empty line at the end of the head has two bytes.
         while line_bytes > 2 {
             line_bytes = client.read_line(&mut head).await?;
@@ -78,7 +76,7 @@ async fn answer(client: TcpStream, server: Arc<Server>) -> io::Result<()> {
         if line_bytes == 0 {
             return Ok(());
         }
-        let asked_for = |header: &str| {
+        let header_value = |header: &str| {
             let line = head.lines().find(|line| line.to_ascii_lowercase().starts_with(header));
             line.map(|line| line[header.len()..].trim()).unwrap_or_default()
         };
@@ -89,11 +87,11 @@ async fn answer(client: TcpStream, server: Arc<Server>) -> io::Result<()> {
             None => server.pause().await,
         }
         let name = &server.name;
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nX-Client: {}\r\n\r\n{name}",
             name.len(),
-            asked_for("x-forwarded-for:")
+            header_value("x-forwarded-for:")
         );
-        client.write_all(answer.as_bytes()).await?;
+        client.write_all(response.as_bytes()).await?;
     }
 }

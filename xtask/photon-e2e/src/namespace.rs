@@ -1,4 +1,5 @@
-//! Work in another network namespace than this process's. A socket stays in the one where it was made, whoever uses it later.
+//! Runs code in another network namespace. A socket stays in the namespace where it was created, whichever
+//! thread uses it later.
 
 use std::{
     fs::{self, File},
@@ -11,62 +12,51 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use nix::sched::{CloneFlags, setns};
 
-/// Where `ip netns` keeps namespaces by their names.
-const NAMED: &str = "/run/netns";
+/// The directory of the namespaces created by `ip netns`.
+const NETNS_DIR: &str = "/run/netns";
 
 /// A network namespace.
 #[derive(Debug)]
 pub(crate) struct Namespace(File);
 
 impl Namespace {
-    /// That of this thread.
-    ///
-    /// # Errors
-    /// When the kernel does not show it.
-    pub(crate) fn here() -> Result<Self> {
+    /// The calling thread's namespace.
+    pub(crate) fn current() -> Result<Self> {
         Ok(Self(File::open("/proc/thread-self/ns/net")?))
     }
 
-    /// One that `ip netns` has made.
-    ///
-    /// # Errors
-    /// When there is none of this name.
+    /// Opens a namespace created by `ip netns`.
     pub(crate) fn named(name: &str) -> Result<Self> {
-        let file = File::open(Path::new(NAMED).join(name));
-        Ok(Self(file.with_context(|| format!("there is not a network namespace {name}"))?))
+        let file = File::open(Path::new(NETNS_DIR).join(name));
+        Ok(Self(file.with_context(|| format!("cannot open network namespace {name}"))?))
     }
 
-    /// Does something on a thread that has entered the namespace, and ends.
-    ///
-    /// # Errors
-    /// When the namespace cannot be entered, or the work fails.
-    pub(crate) fn visit<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> Result<T> {
-        let visited = thread::scope(|scope| {
-            let visitor = scope.spawn(|| {
+    /// Runs `work` on a temporary thread inside the namespace.
+    pub(crate) fn run_inside<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> Result<T> {
+        let joined = thread::scope(|scope| {
+            let worker = scope.spawn(|| {
                 setns(&self.0, CloneFlags::CLONE_NEWNET)?;
                 work()
             });
-            visitor.join()
+            worker.join()
         });
-        let Ok(done) = visited else { bail!("the thread in a network namespace panicked") };
-        Ok(done?)
+        let Ok(result) = joined else { bail!("the thread in a network namespace panicked") };
+        Ok(result?)
     }
 
-    /// The ids of all processes that are in it now.
-    ///
-    /// # Errors
-    /// When the kernel does not show them.
+    /// The IDs of all processes currently in the namespace.
     pub(crate) fn processes(&self) -> io::Result<Vec<u32>> {
-        let own = self.0.metadata()?;
-        let mut found = Vec::new();
+        let target = self.0.metadata()?;
+        let mut pids = Vec::new();
         for entry in fs::read_dir("/proc")? {
             let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-            // It may have ended meanwhile.
-            let place = fs::metadata(format!("/proc/{pid}/ns/net"));
-            if place.is_ok_and(|place| (place.dev(), place.ino()) == (own.dev(), own.ino())) {
-                found.push(pid);
+            // The process may have exited meanwhile.
+            let metadata = fs::metadata(format!("/proc/{pid}/ns/net"));
+            if metadata.is_ok_and(|metadata| (metadata.dev(), metadata.ino()) == (target.dev(), target.ino()))
+            {
+                pids.push(pid);
             }
         }
-        Ok(found)
+        Ok(pids)
     }
 }

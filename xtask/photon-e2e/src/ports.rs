@@ -1,8 +1,8 @@
-//! Free ports of the loopback interface.
+//! Allocates free loopback ports.
 //!
-//! They are drawn below the range from which the kernel takes ports for outgoing connections, so that no client gets
-//! one between the draw and the server's bind, and at random, so that two runs at once do not meet. One run draws none
-//! twice: a node that is down has its ports all the same. For that reason, scenarios that run side by side draw from disjoint sets.
+//! Ports are below the kernel's ephemeral range, so no outgoing connection can take one before the server
+//! binds it. They are random, so concurrent runs rarely collide. A stopped node still owns its ports, so a
+//! process never allocates a port twice, and concurrent scenarios use disjoint sets.
 
 use std::{
     collections::BTreeSet,
@@ -17,33 +17,30 @@ use rand::RngExt as _;
 use xtask::runner::{SLOT_VARIABLE, SLOTS_MAX};
 
 /// Above the well-known services, below Linux's default `ip_local_port_range`.
-pub(crate) const DRAWN_FROM: Range<u16> = 10_000..32_000;
+pub(crate) const PORT_RANGE: Range<u16> = 10_000..32_000;
 
-/// What this process has drawn.
-static DRAWN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+/// The ports that this process has allocated.
+static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// Draws for one port before the machine counts as full.
-const DRAWS_MAX: usize = 1_000;
+/// Attempts per port before giving up.
+const ATTEMPTS_MAX: usize = 1_000;
 
-/// So many different ports that are free, for TCP and for UDP.
-///
-/// # Errors
-/// When too many ports are taken.
+/// Returns `count` distinct ports that are free for both TCP and UDP.
 pub(crate) fn free(count: usize) -> Result<Vec<u16>> {
-    let mut drawn = DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut allocated = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
     let slot: Option<u16> = env::var(SLOT_VARIABLE).ok().map(|slot| slot.parse()).transpose()?;
     let mut ports = Vec::new();
-    for _ in 0..count * DRAWS_MAX {
+    for _ in 0..count * ATTEMPTS_MAX {
         if ports.len() == count {
             break;
         }
-        let port = rand::rng().random_range(DRAWN_FROM);
-        if slot.is_none_or(|slot| port % SLOTS_MAX == slot) && !drawn.contains(&port) && is_free(port) {
-            drawn.insert(port);
+        let port = rand::rng().random_range(PORT_RANGE);
+        if slot.is_none_or(|slot| port % SLOTS_MAX == slot) && !allocated.contains(&port) && is_free(port) {
+            allocated.insert(port);
             ports.push(port);
         }
     }
-    ensure!(ports.len() == count, "there are no {count} free ports in {DRAWN_FROM:?}");
+    ensure!(ports.len() == count, "cannot find {count} free ports in {PORT_RANGE:?}");
     Ok(ports)
 }
 

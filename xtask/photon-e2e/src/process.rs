@@ -11,19 +11,16 @@ use nix::{
     unistd::{SysconfVar, sysconf},
 };
 pub(crate) use photon_up::process::Process;
-pub(crate) use xtask::process::{output, where_it_is_from};
+pub(crate) use xtask::process::{install_hint, output};
 
-/// The place of the sectors written in a block device's `stat`, and their size whatever the device's own is (the
-/// kernel's `Documentation/block/stat.rst`).
+/// The index of the written-sectors field in a block device's `stat` file. Its unit is always 512 bytes (see
+/// the kernel's `Documentation/block/stat.rst`).
 const SECTORS_WRITTEN: usize = 6;
 const SECTOR_BYTES: u64 = 512;
 
 /// CPU seconds, user and system, that the processes and their children have used so far.
-///
-/// # Errors
-/// When one of them is gone.
 pub(crate) fn cpu_s(pids: impl IntoIterator<Item = u32>) -> Result<f64> {
-    let ticks_per_s = sysconf(SysconfVar::CLK_TCK)?.context("the kernel does not say how long a tick is")?;
+    let ticks_per_s = sysconf(SysconfVar::CLK_TCK)?.context("CLK_TCK is unavailable")?;
     let mut ticks = 0;
     for pid in pids {
         ticks += ticks_of(pid)?;
@@ -32,7 +29,7 @@ pub(crate) fn cpu_s(pids: impl IntoIterator<Item = u32>) -> Result<f64> {
     Ok(ticks as f64 / ticks_per_s as f64)
 }
 
-/// The same without their children. Who is gone has used nothing.
+/// Like [`cpu_s`], but without children. A process that has exited counts as zero.
 #[expect(clippy::cast_precision_loss, reason = "a figure for a table")]
 pub(crate) fn own_cpu_s(pids: impl IntoIterator<Item = u32>) -> f64 {
     let ticks_per_s = sysconf(SysconfVar::CLK_TCK).ok().flatten().unwrap_or(100);
@@ -52,69 +49,58 @@ fn ticks_of(pid: u32) -> Result<u64> {
 fn own_ticks_of(pid: u32) -> Result<u64> {
     let stat =
         fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid} is gone"))?;
-    // The name, in parentheses, may hold anything; utime and stime are the 14th and 15th field of all.
+    // The name in parentheses may contain any character. utime and stime are fields 14 and 15 of the whole
+    // line.
     let (_, fields) = stat.rsplit_once(") ").context("/proc/PID/stat has no name")?;
     let fields: Vec<_> = fields.split(' ').collect();
     let field = |number: usize| fields.get(number).and_then(|text| text.parse::<u64>().ok());
-    let own = field(11).zip(field(12)).context("/proc/PID/stat has too few fields")?;
-    Ok(own.0 + own.1)
+    let (user, system) = field(11).zip(field(12)).context("/proc/PID/stat has too few fields")?;
+    Ok(user + system)
 }
 
-/// Lets this process have so many files and connections open.
-///
-/// # Errors
-/// When the machine does not.
-pub(crate) fn open_files(wanted: u64) -> Result<()> {
+/// Raises this process's soft limit on open files to at least `required`.
+pub(crate) fn raise_open_files_limit(required: u64) -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    ensure!(wanted <= hard, "{wanted} files have to be open, and `ulimit -Hn` allows {hard}");
-    Ok(setrlimit(Resource::RLIMIT_NOFILE, soft.max(wanted), hard)?)
+    ensure!(required <= hard, "{required} files have to be open, and `ulimit -Hn` allows {hard}");
+    Ok(setrlimit(Resource::RLIMIT_NOFILE, soft.max(required), hard)?)
 }
 
-/// The memory that a process has in RAM now, in bytes.
-///
-/// # Errors
-/// When it is gone.
+/// A process's current resident memory.
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64> {
-    kib(pid, "VmRSS:").map(|kib| kib * 1024)
+    status_kib(pid, "VmRSS:").map(|kib| kib * 1024)
 }
 
-/// The most memory that a process has had in RAM, in bytes, since that was last forgotten.
-///
-/// # Errors
-/// When it is gone.
+/// A process's peak resident memory since it was last reset.
 pub(crate) fn resident_bytes_max(process: &Process) -> Result<u64> {
-    kib(process.pid(), "VmHWM:").map(|kib| kib * 1024)
+    status_kib(process.pid(), "VmHWM:").map(|kib| kib * 1024)
 }
 
-/// Makes what a process has in RAM now the most that it has had (proc(5), `clear_refs`).
-///
-/// # Errors
-/// When it is gone, or not ours.
-pub(crate) fn forget_resident_bytes_max(process: &Process) -> Result<()> {
+/// Resets a process's peak resident memory to its current value (proc(5), `clear_refs`).
+pub(crate) fn reset_resident_bytes_max(process: &Process) -> Result<()> {
     let file = format!("/proc/{}/clear_refs", process.pid());
     fs::write(&file, "5").with_context(|| format!("{file} cannot be written"))
 }
 
-/// A number of `/proc/PID/status` (proc(5)).
-fn kib(pid: u32, name: &str) -> Result<u64> {
+/// Reads a KiB value from `/proc/PID/status` (proc(5)).
+fn status_kib(pid: u32, name: &str) -> Result<u64> {
     let file = format!("/proc/{pid}/status");
     let text = fs::read_to_string(&file).with_context(|| format!("{file} cannot be read"))?;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let kib = line.and_then(|rest| rest.split_whitespace().next()).and_then(|word| word.parse::<u64>().ok());
+    let kib =
+        line.and_then(|rest| rest.split_whitespace().next()).and_then(|field| field.parse::<u64>().ok());
     kib.with_context(|| format!("{file} has no number {name}"))
 }
 
-/// Bytes that the disk below a folder has been given so far, by whomever.
+/// The total bytes written to the block device that holds `dir`. Fails if there is no such device, as on a
+/// tmpfs.
 ///
-/// What the kernel counts for each process is no use here: one byte written into a large folio counts as all of it.
-///
-/// # Errors
-/// When the folder is on no disk, e.g. on a tmpfs.
-pub(crate) fn written_bytes(folder: &Path) -> Result<u64> {
-    let device = fs::metadata(folder)?.dev();
+/// The kernel's per-process counters are unusable here, because writing one byte of a large folio counts as
+/// the whole folio.
+pub(crate) fn written_bytes(dir: &Path) -> Result<u64> {
+    let device = fs::metadata(dir)?.dev();
     let file = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
-    let text =
-        fs::read_to_string(&file).with_context(|| format!("{} is on no disk: {file}", folder.display()))?;
-    let sectors = text.split_whitespace().nth(SECTORS_WRITTEN).and_then(|word| word.parse::<u64>().ok());
+    let text = fs::read_to_string(&file)
+        .with_context(|| format!("{} is not on a block device: {file}", dir.display()))?;
+    let sectors = text.split_whitespace().nth(SECTORS_WRITTEN).and_then(|field| field.parse::<u64>().ok());
     Ok(sectors.with_context(|| format!("{file} has too few fields"))? * SECTOR_BYTES)
 }

@@ -1,5 +1,5 @@
-//! The page that stays after a run: which service met which fault with its records where, what proves it, and what came of
-//! it; every scenario with its verdict; and links to logs and notes. One file, which needs nothing else.
+//! Writes a run's self-contained HTML report: the matrix of services, stores and faults with evidence and
+//! effects, each scenario's result, and links to logs and histories.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use xtask::summary::{Outcome, Status};
 
 use crate::faults::Cell;
 
-/// Where a scenario leaves what its services went through, below its folder.
+/// The file in a scenario's directory that holds its fault matrix cells.
 const CELLS: &str = "cells.json";
 const PAGE: &str = "report.html";
 const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;max-width:75rem;padding:0 1rem;color:#1b1f24}\
@@ -23,50 +23,41 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;m
     th{font-weight:600;background:#f4f6f8}td.n{text-align:right;white-space:nowrap}\
     .ok{color:#14692f}.no{color:#b3151b;font-weight:600}small{color:#5b6570}code{font-size:.9em}";
 
-/// How a scenario ended.
+/// The result of a scenario that was run.
 #[derive(Debug)]
-pub(crate) struct Ended {
-    /// Its name.
+pub(crate) struct ScenarioResult {
     pub(crate) name: String,
-    /// The seed of its choices.
     pub(crate) seed: u64,
-    /// How long it took.
-    pub(crate) took: Duration,
-    /// Why it failed, if it did.
+    pub(crate) duration: Duration,
+    /// The output, if the scenario failed.
     pub(crate) error: Option<String>,
-    /// Where its logs and notes are; they may be gone.
-    pub(crate) folder: PathBuf,
+    /// The directory of its logs and histories, which may have been deleted.
+    pub(crate) dir: PathBuf,
 }
 
-impl Ended {
-    /// `None`: it was skipped.
-    pub(crate) fn new(outcome: &Outcome, seed: u64, folder: PathBuf) -> Option<Self> {
+impl ScenarioResult {
+    /// Returns `None` for a skipped scenario.
+    pub(crate) fn new(outcome: &Outcome, seed: u64, dir: PathBuf) -> Option<Self> {
         let error = match &outcome.status {
             Status::Skipped(_) => return None,
             Status::Passed => None,
             Status::Failed(output) => Some(output.clone()),
         };
-        Some(Self { name: outcome.name.clone(), seed, took: outcome.wall, error, folder })
+        Some(Self { name: outcome.name.clone(), seed, duration: outcome.wall, error, dir })
     }
 }
 
-/// Leaves what services went through where the page finds it.
-///
-/// # Errors
-/// When the file cannot be written.
-pub(crate) fn note(folder: &Path, cells: &[Cell]) -> Result<()> {
-    Ok(fs::write(folder.join(CELLS), serde_json::to_vec_pretty(cells)?)?)
+/// Saves a scenario's cells for the report.
+pub(crate) fn save_cells(dir: &Path, cells: &[Cell]) -> Result<()> {
+    Ok(fs::write(dir.join(CELLS), serde_json::to_vec_pretty(cells)?)?)
 }
 
-/// Removes what a scenario that held has left, but for notes and logs of what services went through.
-///
-/// # Errors
-/// When something cannot be removed.
-pub(crate) fn forget_data(folder: &Path) -> Result<()> {
-    if !folder.join(CELLS).exists() {
-        return Ok(fs::remove_dir_all(folder)?);
+/// Deletes a passed scenario's files. Fault tests keep their logs and histories.
+pub(crate) fn remove_data(dir: &Path) -> Result<()> {
+    if !dir.join(CELLS).exists() {
+        return Ok(fs::remove_dir_all(dir)?);
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() && !path.ends_with("logs") {
             fs::remove_dir_all(path)?;
@@ -75,44 +66,41 @@ pub(crate) fn forget_data(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the page into the run's folder; returns its path.
-///
-/// # Errors
-/// When it cannot be written.
-pub(crate) fn write(root: &Path, ended: &[Ended]) -> Result<PathBuf> {
+/// Writes the report to the run's directory and returns its path.
+pub(crate) fn write(root: &Path, results: &[ScenarioResult]) -> Result<PathBuf> {
     let page = root.join(PAGE);
-    fs::write(&page, render(root, ended)?)?;
+    fs::write(&page, render(root, results)?)?;
     Ok(page)
 }
 
-/// A cell and the scenario that it is of.
-type Found<'a> = (&'a Ended, Cell);
+/// A cell and its scenario.
+type ScenarioCell<'a> = (&'a ScenarioResult, Cell);
 
-fn render(root: &Path, ended: &[Ended]) -> Result<String> {
-    let mut found = Vec::new();
-    for scenario in ended {
-        if let Ok(cells) = fs::read(scenario.folder.join(CELLS)) {
+fn render(root: &Path, results: &[ScenarioResult]) -> Result<String> {
+    let mut all_cells = Vec::new();
+    for scenario in results {
+        if let Ok(cells) = fs::read(scenario.dir.join(CELLS)) {
             let cells: Vec<Cell> = serde_json::from_slice(&cells)?;
-            found.extend(cells.into_iter().map(|cell| (scenario, cell)));
+            all_cells.extend(cells.into_iter().map(|cell| (scenario, cell)));
         }
     }
-    let failed = ended.iter().filter(|scenario| scenario.error.is_some()).count();
-    let broken = found.iter().filter(|(_, cell)| !cell.broken.is_empty()).count();
-    let seconds: u64 = ended.iter().map(|scenario| scenario.took.as_secs()).sum();
+    let failed = results.iter().filter(|scenario| scenario.error.is_some()).count();
+    let broken = all_cells.iter().filter(|(_, cell)| !cell.broken.is_empty()).count();
+    let seconds: u64 = results.iter().map(|scenario| scenario.duration.as_secs()).sum();
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>PhotonCloud under faults</title>\
          <style>{STYLE}</style><h1>PhotonCloud under faults</h1><p>{} scenarios, {}; {} cells, {}; {seconds} s</p>",
-        ended.len(),
+        results.len(),
         verdict(failed),
-        found.len(),
+        all_cells.len(),
         verdict(broken),
     );
-    let stores: BTreeSet<_> = found.iter().map(|(_, cell)| cell.store.as_str()).collect();
+    let stores: BTreeSet<_> = all_cells.iter().map(|(_, cell)| cell.store.as_str()).collect();
     for store in stores {
-        let cells: Vec<_> = found.iter().filter(|(_, cell)| cell.store == store).collect();
+        let cells: Vec<_> = all_cells.iter().filter(|(_, cell)| cell.store == store).collect();
         page += &matrix(root, store, &cells);
     }
-    page += &scenarios(root, ended);
+    page += &scenarios(root, results);
     Ok(page + "</html>\n")
 }
 
@@ -123,29 +111,30 @@ fn verdict(broken: usize) -> String {
     }
 }
 
-/// A row for each time that a fault happened, with a column for each service.
-fn matrix(root: &Path, store: &str, cells: &[&Found<'_>]) -> String {
+/// Renders one row per injected fault and one column per service.
+fn matrix(root: &Path, store: &str, cells: &[&ScenarioCell<'_>]) -> String {
     let services: BTreeSet<_> = cells.iter().map(|(_, cell)| cell.service.as_str()).collect();
-    let mut rows: BTreeMap<_, Vec<&Found<'_>>> = BTreeMap::new();
+    let mut rows: BTreeMap<_, Vec<&ScenarioCell<'_>>> = BTreeMap::new();
     for cell in cells {
-        rows.entry((cell.1.fault.as_str(), cell.1.proof.as_str(), cell.0.seed)).or_default().push(cell);
+        let (scenario, result) = &**cell;
+        rows.entry((result.fault.as_str(), result.proof.as_str(), scenario.seed)).or_default().push(cell);
     }
     let mut table = format!(
         "<h2>Records in {}</h2><p><small>Writes acknowledged meanwhile, and requests refused or not answered.</small>\
-         <table><tr><th>Fault<th>What proves it, and what came of it",
+         <table><tr><th>Fault<th>Evidence and effect",
         escaped(store)
     );
-    services.iter().for_each(|service| put(&mut table, format_args!("<th>{}", escaped(service))));
+    services.iter().for_each(|service| append(&mut table, format_args!("<th>{}", escaped(service))));
     for ((fault, proof, _), row) in rows {
         let effect = row.first().map_or("", |(_, cell)| cell.effect.as_str());
-        let name = row.first().map_or_else(String::new, |(ended, _)| link(root, &ended.folder, fault));
-        put(
+        let name = row.first().map_or_else(String::new, |(scenario, _)| link(root, &scenario.dir, fault));
+        append(
             &mut table,
             format_args!("<tr><td>{name}<td>{}<br><small>{}</small>", escaped(proof), escaped(effect)),
         );
         for service in &services {
             match row.iter().find(|(_, cell)| cell.service == *service) {
-                Some((_, cell)) => put(&mut table, format_args!("{}", figures(cell))),
+                Some((_, cell)) => append(&mut table, format_args!("{}", figures(cell))),
                 None => table.push_str("<td class=\"n\">"),
             }
         }
@@ -161,10 +150,10 @@ fn figures(cell: &Cell) -> String {
     }
 }
 
-fn scenarios(root: &Path, ended: &[Ended]) -> String {
-    let mut table = "<h2>Scenarios</h2><table><tr><th>What must hold<th>Seconds<th>Verdict".to_owned();
-    for Ended { name, seed, took, error, folder } in ended {
-        let words = link(root, folder, &name.replace('_', " "));
+fn scenarios(root: &Path, results: &[ScenarioResult]) -> String {
+    let mut table = "<h2>Scenarios</h2><table><tr><th>Scenario<th>Seconds<th>Verdict".to_owned();
+    for ScenarioResult { name, seed, duration, error, dir } in results {
+        let text = link(root, dir, &name.replace('_', " "));
         let verdict = match error {
             None => "<td class=\"ok\">holds".to_owned(),
             Some(error) => format!(
@@ -172,23 +161,26 @@ fn scenarios(root: &Path, ended: &[Ended]) -> String {
                 escaped(error)
             ),
         };
-        put(&mut table, format_args!("<tr><td>{words}<td class=\"n\">{:.1}{verdict}", took.as_secs_f64()));
+        append(
+            &mut table,
+            format_args!("<tr><td>{text}<td class=\"n\">{:.1}{verdict}", duration.as_secs_f64()),
+        );
     }
     table + "</table>"
 }
 
-/// A link to a folder beside the page, if it is still there.
-fn link(root: &Path, folder: &Path, words: &str) -> String {
-    match folder.strip_prefix(root) {
-        Ok(relative) if folder.exists() => {
-            format!("<a href=\"{}/\">{}</a>", escaped(&relative.display().to_string()), escaped(words))
+/// Renders `text` as a link to `dir` if it still exists.
+fn link(root: &Path, dir: &Path, text: &str) -> String {
+    match dir.strip_prefix(root) {
+        Ok(relative) if dir.exists() => {
+            format!("<a href=\"{}/\">{}</a>", escaped(&relative.display().to_string()), escaped(text))
         }
-        _ => escaped(words),
+        _ => escaped(text),
     }
 }
 
-fn put(page: &mut String, words: std::fmt::Arguments<'_>) {
-    let _infallible = page.write_fmt(words);
+fn append(page: &mut String, text: std::fmt::Arguments<'_>) {
+    let _infallible = page.write_fmt(text);
 }
 
 fn escaped(text: &str) -> String {
@@ -200,10 +192,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn page_tells_each_service_under_each_fault_and_links_to_what_is_left() {
+    fn report_shows_fault_matrix_and_links_existing_dirs() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("a_b");
-        fs::create_dir(&folder).unwrap();
+        let dir = root.path().join("a_b");
+        fs::create_dir(&dir).unwrap();
         let cell = |service: &str, broken: &[&str]| Cell {
             service: service.to_owned(),
             store: "flaredb".to_owned(),
@@ -212,20 +204,20 @@ mod tests {
             effect: String::new(),
             writes: 41,
             refused: 3,
-            broken: broken.iter().map(|&words| words.to_owned()).collect(),
+            broken: broken.iter().map(|&text| text.to_owned()).collect(),
         };
-        note(&folder, &[cell("fiberlb", &[]), cell("prismnet", &["a write is lost"])]).unwrap();
-        let ended = |error: Option<&str>, folder| Ended {
+        save_cells(&dir, &[cell("fiberlb", &[]), cell("prismnet", &["a write is lost"])]).unwrap();
+        let result = |error: Option<&str>, dir| ScenarioResult {
             name: "a_b".to_owned(),
             seed: 9,
-            took: Duration::from_secs(2),
+            duration: Duration::from_secs(2),
             error: error.map(str::to_owned),
-            folder,
+            dir,
         };
-        let gone = root.path().join("gone");
-        let page = write(root.path(), &[ended(Some("no"), folder), ended(None, gone)]).unwrap();
+        let missing_dir = root.path().join("gone");
+        let page = write(root.path(), &[result(Some("no"), dir), result(None, missing_dir)]).unwrap();
         let page = fs::read_to_string(page).unwrap();
-        for words in [
+        for text in [
             "2 scenarios, <span class=\"no\">1 do not hold",
             "pid 7 &lt;dead&gt;",
             "<td class=\"n ok\">41 / 3",
@@ -234,7 +226,7 @@ mod tests {
             "--repro 9/a_b",
             "<td>a b<td",
         ] {
-            assert!(page.contains(words), "{words} is not in {page}");
+            assert!(page.contains(text), "{text} is not in {page}");
         }
     }
 }

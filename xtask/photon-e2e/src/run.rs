@@ -1,4 +1,4 @@
-//! `cargo xtask e2e`: selects scenarios from the catalog, and runs each in a process of its own.
+//! `cargo xtask e2e`: selects scenarios from the catalog and runs each in its own process.
 
 use std::{
     cmp::Reverse,
@@ -20,21 +20,21 @@ use xtask::{
 
 use crate::{
     cloud::Backend,
-    report::{self, Ended},
+    report::{self, ScenarioResult},
     scenarios::{Scenario, catalog},
 };
 
-/// Which scenarios to run, and with what.
+/// Options that select and run scenarios.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Options {
-    /// Something other than the scenarios.
+    /// A standalone test to run instead of the scenarios.
     #[command(subcommand)]
-    pub(crate) what: Option<What>,
-    /// Show the scenarios with their tier, service and needs, and run none.
+    pub(crate) what: Option<StandaloneTest>,
+    /// List the scenarios with their tier, service and prerequisites instead of running them.
     #[arg(long)]
     list: bool,
-    /// By default the gate; --filter, --repro and --list look in all tiers.
+    /// The tier to run. Defaults to the gate, or to all tiers with --filter, --repro or --list.
     #[arg(long, value_enum)]
     tier: Option<Tier>,
     /// Only the scenarios of this service.
@@ -49,105 +49,106 @@ pub(crate) struct Options {
     /// The seed of all random choices. By default it is fixed in the gate, and fresh otherwise.
     #[arg(long)]
     seed: Option<u64>,
-    /// Keep the folders of the clouds, also of scenarios that passed.
+    /// Keep the scenarios' directories even if they pass.
     #[arg(long)]
     keep: bool,
     /// Fail if a scenario is skipped.
     #[arg(long)]
     strict: bool,
-    /// Scenarios at the same time; by default one for each core.
+    /// Number of concurrent scenarios. Defaults to one per core.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(runner::SLOTS_MAX)))]
     jobs: Option<u16>,
-    /// For how long new rounds begin, with `--tier soak`.
+    /// With `--tier soak`, keep starting new rounds for this many minutes.
     #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     minutes: u64,
-    /// Repeat what failed: one scenario with the same choices.
-    #[arg(long, value_name = "SEED/SCENARIO", value_parser = repro, conflicts_with_all = ["seed", "filter"])]
+    /// Reproduce a failure by running one scenario with the same seed.
+    #[arg(long, value_name = "SEED/SCENARIO", value_parser = parse_repro, conflicts_with_all = ["seed", "filter"])]
     repro: Option<(u64, String)>,
-    /// Write the outcomes here as JSON, and leave summary and verdict to `cargo xtask test`.
+    /// Write the outcomes to this JSON file, and leave the summary and exit status to `cargo xtask test`.
     #[arg(long, hide = true)]
     results: Option<PathBuf>,
 }
 
-fn repro(text: &str) -> Result<(u64, String), String> {
-    let (seed, name) =
-        text.split_once('/').ok_or("it is SEED/SCENARIO, as a run that failed has printed it")?;
-    Ok((seed.parse().map_err(|error| format!("{seed:?} is no seed: {error}"))?, name.to_owned()))
+fn parse_repro(text: &str) -> Result<(u64, String), String> {
+    let (seed, name) = text.split_once('/').ok_or("expected SEED/SCENARIO, as printed by a failed run")?;
+    Ok((seed.parse().map_err(|error| format!("invalid seed {seed:?}: {error}"))?, name.to_owned()))
 }
 
-/// What can be run beside the scenarios.
+/// Tests that are not part of the scenario catalog.
 #[derive(Clone, Debug, Subcommand)]
-pub(crate) enum What {
-    /// Break a FlareDB cluster under load in every way, and check what its clients saw.
+pub(crate) enum StandaloneTest {
+    /// Inject faults into a FlareDB cluster under load and check the clients' history.
     Flaredb(crate::faults::Options),
-    /// Do the same to a ChainFire cluster, or to one of etcd.
+    /// Inject faults into a ChainFire or etcd cluster under load and check the clients' history.
     Chainfire(crate::faults::V3Options),
-    /// Do the same to services that keep their records in their own processes.
+    /// Inject faults into services that use the embedded metadata store.
     Embedded(crate::faults::Options),
-    /// Kill nodes of ChainFire's gossip and of Serf's, and measure how soon the others know.
+    /// Compare gossip failure detection times in ChainFire and Serf.
     Gossip(crate::gossip::Options),
 }
 
 impl Options {
     fn tier(&self) -> Tier {
-        let looks_everywhere = self.list || self.repro.is_some() || !self.filter.is_empty();
-        self.tier.unwrap_or(if looks_everywhere { Tier::Full } else { Tier::Gate })
+        let searches_all_tiers = self.list || self.repro.is_some() || !self.filter.is_empty();
+        self.tier.unwrap_or(if searches_all_tiers { Tier::Full } else { Tier::Gate })
     }
 
     fn first_seed(&self) -> u64 {
-        let given = self.repro.as_ref().map(|(seed, _)| *seed).or(self.seed);
-        given.unwrap_or_else(|| if self.tier() == Tier::Gate { GATE_SEED } else { rand::random() })
+        let explicit = self.repro.as_ref().map(|(seed, _)| *seed).or(self.seed);
+        explicit.unwrap_or_else(|| if self.tier() == Tier::Gate { GATE_SEED } else { rand::random() })
     }
 
-    fn chosen(&self) -> Vec<(Service, &'static Scenario)> {
-        let is_chosen = |(service, scenario): &(Service, &Scenario)| {
+    fn selected_scenarios(&self) -> Vec<(Service, &'static Scenario)> {
+        let is_selected = |(service, scenario): &(Service, &Scenario)| {
             scenario.runs_in(self.tier())
-                && self.service.is_none_or(|chosen| chosen == *service)
+                && self.service.is_none_or(|selected| selected == *service)
                 && self.backend.is_none_or(|backend| backend == scenario.backend)
                 && self.repro.as_ref().is_none_or(|(_, name)| name == scenario.name)
                 && (self.filter.is_empty() || self.filter.iter().any(|part| scenario.name.contains(part)))
         };
-        catalog::all().filter(is_chosen).collect()
+        catalog::all().filter(is_selected).collect()
     }
 }
 
-/// Runs or lists the chosen scenarios.
-///
-/// # Errors
-/// When none matches, or their folders cannot be created.
+/// Runs or lists the selected scenarios.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let mut chosen = options.chosen();
+    let mut selected = options.selected_scenarios();
     ensure!(
-        !chosen.is_empty() || options.results.is_some(),
+        !selected.is_empty() || options.results.is_some(),
         "no scenario matches; see cargo xtask e2e --list"
     );
     if options.list {
-        println!("{}", list(&chosen));
+        println!("{}", list(&selected));
         return Ok(ExitCode::SUCCESS);
     }
-    chosen.sort_by_key(|(_, scenario)| Reverse(scenario.usual_s));
+    selected.sort_by_key(|(_, scenario)| Reverse(scenario.usual_s));
     let root = tempfile::Builder::new().prefix("photon-e2e-").tempdir()?.keep();
-    let (mut outcomes, mut ended) = (Vec::new(), Vec::new());
-    let (mut seed, started) = (options.first_seed(), Instant::now());
+    let mut outcomes = Vec::new();
+    let mut results = Vec::new();
+    let mut seed = options.first_seed();
+    let started = Instant::now();
     loop {
-        println!("{} scenarios with seed {seed}", chosen.len());
-        let jobs = chosen.iter().map(|(_, scenario)| job(scenario, options, seed, &root));
+        println!("{} scenarios with seed {seed}", selected.len());
+        let jobs = selected.iter().map(|(_, scenario)| job(scenario, options, seed, &root));
         let slots = options.jobs.unwrap_or_else(runner::default_slots);
         for outcome in runner::run(jobs.collect::<Result<_>>()?, slots, announce) {
-            ended.extend(Ended::new(&outcome, seed, folder(&root, seed, &outcome.name)));
+            results.extend(ScenarioResult::new(&outcome, seed, scenario_dir(&root, seed, &outcome.name)));
             outcomes.push(outcome);
         }
         if options.tier() != Tier::Soak
-            || ended.is_empty()
+            || results.is_empty()
             || started.elapsed() >= Duration::from_mins(options.minutes)
         {
             break;
         }
         seed = rand::random();
     }
-    if ended.iter().any(|ended| ended.error.is_some() || ended.folder.exists()) {
-        println!("the report is {}, with logs and notes beside it", report::write(&root, &ended)?.display());
+    if results.iter().any(|result| result.error.is_some() || result.dir.exists()) {
+        println!(
+            "the report is {}, with logs and histories beside it",
+            report::write(&root, &results)?.display()
+        );
     } else {
         fs::remove_dir_all(root)?;
     }
@@ -168,47 +169,50 @@ fn list(scenarios: &[(Service, &Scenario)]) -> String {
     [header].into_iter().chain(rows).collect()
 }
 
-fn folder(root: &Path, seed: u64, name: &str) -> PathBuf {
+fn scenario_dir(root: &Path, seed: u64, name: &str) -> PathBuf {
     root.join(format!("{seed}-{name}"))
 }
 
 fn job(scenario: &Scenario, options: &Options, seed: u64, root: &Path) -> Result<Job> {
-    let (name, tier, folder) = (scenario.name, options.tier(), folder(root, seed, scenario.name));
+    let name = scenario.name;
+    let tier = options.tier();
+    let dir = scenario_dir(root, seed, scenario.name);
     let needs: Vec<_> = scenario.needs.split_whitespace().map(str::to_owned).collect();
     let mut path: Vec<_> = env::split_paths(&needs::search_path()).collect();
     if tier == Tier::Gate {
         path.insert(0, shadow_undeclared(&needs, root.join("undeclared").join(name))?);
     }
     let mut command = Command::new(env::current_exe()?);
-    command.args(["scenario", name, &seed.to_string()]).arg(&folder).args(options.keep.then_some("--keep"));
+    command.args(["scenario", name, &seed.to_string()]).arg(&dir).args(options.keep.then_some("--keep"));
     command.env(TIER_VARIABLE, tier.to_string()).env("PATH", env::join_paths(path)?);
     let profile = if cfg!(debug_assertions) { "" } else { " --release" };
-    let tier_again = if tier == Tier::Soak { Tier::Full } else { tier };
+    let repro_tier = if tier == Tier::Soak { Tier::Full } else { tier };
     Ok(Job {
         name: name.to_owned(),
         command,
         needs,
         deadline: scenario.deadline(),
         exclusive: scenario.is_exclusive || tier == Tier::Perf,
-        log: folder.with_extension("log"),
-        repeat: format!("cargo xtask e2e{profile} --tier {tier_again} --repro {seed}/{name}"),
+        log: dir.with_extension("log"),
+        repeat: format!("cargo xtask e2e{profile} --tier {repro_tier} --repro {seed}/{name}"),
     })
 }
 
-/// Fills a folder for the front of `PATH`, in which each program that a scenario has not declared fails. Otherwise a forgotten need
-/// would pass in CI, which has everything, and fail for a newcomer.
-fn shadow_undeclared(declared: &[String], folder: PathBuf) -> Result<PathBuf> {
-    fs::create_dir_all(&folder)?;
+/// Creates a directory of failing stubs for the programs that a scenario has not declared, to be placed first
+/// in `PATH`. Otherwise a missing prerequisite would pass in CI, which has everything installed, and fail for
+/// a newcomer.
+fn shadow_undeclared(declared: &[String], dir: PathBuf) -> Result<PathBuf> {
+    fs::create_dir_all(&dir)?;
     for (program, package) in needs::PROGRAMS.iter().filter(|(program, _)| !program.starts_with('/')) {
         if !declared.iter().any(|need| needs::package(need) == Some(package)) {
-            let file = folder.join(program);
+            let file = dir.join(program);
             let script =
                 format!("#!/bin/sh\necho 'add {program} to the needs of this scenario' >&2\nexit 127\n");
             fs::write(&file, script).with_context(|| format!("cannot write {}", file.display()))?;
             fs::set_permissions(file, fs::Permissions::from_mode(0o755))?;
         }
     }
-    Ok(folder)
+    Ok(dir)
 }
 
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
@@ -234,14 +238,14 @@ mod tests {
     }
 
     fn names(line: &str) -> Vec<&'static str> {
-        parse(line).chosen().iter().map(|(_, scenario)| scenario.name).collect()
+        parse(line).selected_scenarios().iter().map(|(_, scenario)| scenario.name).collect()
     }
 
     #[test]
-    fn what_a_failure_prints_repeats_it() {
+    fn printed_repro_command_selects_same_scenario_and_seed() {
         let root = tempfile::tempdir().unwrap();
         for options in ["", "--tier full", "--tier perf"].map(parse) {
-            let (_, scenario) = options.chosen()[0];
+            let (_, scenario) = options.selected_scenarios()[0];
             let command = job(scenario, &options, 7, root.path()).unwrap().repeat;
             let line = &command[command.find("--tier").unwrap()..];
             assert_eq!(
@@ -249,12 +253,12 @@ mod tests {
                 (vec![scenario.name], 7, options.tier())
             );
         }
-        assert!(repro("a_b").is_err() && repro("x/a_b").is_err());
+        assert!(parse_repro("a_b").is_err() && parse_repro("x/a_b").is_err());
     }
 
     #[test]
     fn list_shows_every_scenario_with_its_tier_and_service() {
-        let text = list(&parse("--list").chosen());
+        let text = list(&parse("--list").selected_scenarios());
         assert_eq!(text.lines().skip(1).count(), catalog::all().count());
         for (line, (service, scenario)) in text.lines().skip(1).zip(catalog::all()) {
             let columns: Vec<_> = line.split_whitespace().collect();

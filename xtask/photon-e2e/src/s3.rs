@@ -1,6 +1,6 @@
-//! S3 over the wire: signed requests and whole answers, on connections that last as long as their user likes.
+//! A minimal S3 client that signs requests and leaves connection lifetimes to the caller.
 //!
-//! Nothing is tried again, so whoever asks knows what came of each request.
+//! It never retries, so the caller sees the outcome of every request.
 
 mod connection;
 mod written;
@@ -13,86 +13,77 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 
 pub(crate) use self::{
-    connection::{Answer, Connection},
-    written::{WRITTEN, data, listed, written},
+    connection::{Connection, HttpResponse},
+    written::{WRITE_ID_HEADER, data, parse_listing, verified_write_id},
 };
 use crate::{
     cloud::Cloud,
-    scenarios::suites::{done, kept},
+    scenarios::suites::{cached_dir, run_in_dir},
 };
 
-/// What is signed in place of the data's hash by those who do not know it yet.
+/// The payload hash for a request whose body is not signed.
 pub(crate) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
-/// An access key and where it is good, as `photon storage key create` prints them.
+/// An access key with its endpoint and region, as printed by `photon storage key create`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Key {
-    /// `http://127.0.0.1:9000`
+    /// For example, `http://127.0.0.1:9000`.
     pub(crate) endpoint: String,
     pub(crate) region: String,
     pub(crate) access_key: String,
     pub(crate) secret_key: String,
 }
 
-/// What is asked for.
+/// An unsigned S3 request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct S3Request<'a> {
     pub(crate) method: &'a str,
-    /// Encoded, as the query is.
+    /// Must be percent-encoded, like `query`.
     pub(crate) path: &'a str,
     pub(crate) query: &'a str,
-    /// Names in lower case.
+    /// Names must be lowercase.
     pub(crate) headers: &'a [(&'a str, &'a str)],
     pub(crate) data: &'a [u8],
 }
 
-impl<'a> Asked<'a> {
-    /// A request with nothing but a path.
+impl<'a> S3Request<'a> {
+    /// Creates a request without a query, headers or body.
     pub(crate) fn new(method: &'a str, path: &'a str) -> Self {
         Self { method, path, query: "", headers: &[], data: &[] }
     }
 }
 
 impl Key {
-    /// A new one.
-    ///
-    /// # Errors
-    /// When the cloud does not make it.
+    /// Creates an access key in `cloud`.
     pub(crate) fn create(cloud: &Cloud) -> Result<Self> {
-        let created =
-            cloud.photon(&["--output", "json", "storage", "key", "create", "--comment", "tests"])?;
-        serde_json::from_str(&created).with_context(|| created.clone())
+        let json = cloud.photon(&["--output", "json", "storage", "key", "create", "--comment", "tests"])?;
+        serde_json::from_str(&json).with_context(|| json.clone())
     }
 
-    /// The same key at another process.
-    pub(crate) fn at(&self, endpoint: String) -> Self {
+    pub(crate) fn with_endpoint(&self, endpoint: String) -> Self {
         Self { endpoint, ..self.clone() }
     }
 
-    /// Connects. Whoever cannot has asked for nothing yet.
-    ///
-    /// # Errors
-    /// When nobody listens.
+    /// Connects to the endpoint. After an error here, no request has been sent.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         Connection::open(self.host()).await
     }
 
-    /// Asks for one thing; the connection ends with the answer.
-    ///
-    /// # Errors
-    /// When there is no whole answer. Then nobody knows what came of the request.
-    pub(crate) async fn ask(&self, mut connection: Connection, asked: &Asked<'_>) -> Result<Answer> {
-        connection.ask(self, asked).await
+    /// Sends one request and closes the connection. After an error, the request's outcome is unknown.
+    pub(crate) async fn send_once(
+        &self,
+        mut connection: Connection,
+        request: &S3Request<'_>,
+    ) -> Result<HttpResponse> {
+        connection.request(self, request).await
     }
 
-    /// Everything of a request but its data, good for 15 minutes. `bytes` and `hash` are what it says of the data, whatever is
-    /// sent then. All headers that are given are signed.
-    ///
-    /// # Errors
-    /// When path or query are not encoded.
-    pub(crate) fn sign(&self, asked: &Asked<'_>, bytes: usize, hash: &str) -> Result<String> {
-        let Asked { method, path, query, headers, .. } = *asked;
-        let (host, endpoint) = (self.host(), Endpoint::s3(&self.region));
+    /// Returns the signed request head, which is valid for 15 minutes. `bytes` and `hash` are declared as the
+    /// body's length and hash, whatever is actually sent. All given headers are signed.
+    pub(crate) fn sign(&self, request: &S3Request<'_>, bytes: usize, hash: &str) -> Result<String> {
+        let S3Request { method, path, query, headers, .. } = *request;
+        let host = self.host();
+        let endpoint = Endpoint::s3(&self.region);
         let signer = Signer {
             access_key: &self.access_key,
             secret_key: &self.secret_key,
@@ -102,13 +93,14 @@ impl Key {
         };
         let mut signed = vec![("host", host.as_bytes())];
         signed.extend(headers.iter().map(|(name, value)| (*name, value.as_bytes())));
-        let added = signer.sign_headers(&Request { method, path, query, headers: &signed }, hash)?;
-        let given = headers.iter().copied();
-        let all = given.chain(added.iter().map(|(name, value)| (*name, value.as_str())));
-        let all: String = all.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-        let mark = if query.is_empty() { "" } else { "?" };
+        let auth_headers = signer.sign_headers(&Request { method, path, query, headers: &signed }, hash)?;
+        let user_headers = headers.iter().copied();
+        let header_lines =
+            user_headers.chain(auth_headers.iter().map(|(name, value)| (*name, value.as_str())));
+        let header_lines: String = header_lines.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let separator = if query.is_empty() { "" } else { "?" };
         Ok(format!(
-            "{method} {path}{mark}{query} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {bytes}\r\n{all}\r\n"
+            "{method} {path}{separator}{query} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {bytes}\r\n{header_lines}\r\n"
         ))
     }
 
@@ -117,13 +109,13 @@ impl Key {
     }
 }
 
-/// A folder whose `bin` has MinIO and SeaweedFS. They are fetched from conda-forge once.
-pub(crate) fn other_stores() -> Result<PathBuf> {
+/// Returns a directory with MinIO and SeaweedFS in `bin`, installing them from conda-forge on first use.
+pub(crate) fn install_peer_stores() -> Result<PathBuf> {
     let create = "create --yes --quiet --prefix ./env --channel conda-forge minio-server=2025.01.20.14.49.07 seaweedfs=4.18";
-    let fetched = kept("minio-2025.01.20-seaweedfs-4.18", |folder| {
-        done(folder, Command::new("micromamba").args(create.split(' '))).map(drop)
+    let cache_dir = cached_dir("minio-2025.01.20-seaweedfs-4.18", |dir| {
+        run_in_dir(dir, Command::new("micromamba").args(create.split(' '))).map(drop)
     });
-    Ok(fetched?.join("env"))
+    Ok(cache_dir?.join("env"))
 }
 
 #[cfg(test)]
@@ -133,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sent_is_what_was_signed() {
+    fn signed_request_passes_verification() {
         let text = |text: &str| text.to_owned();
         let key = Key {
             endpoint: text("http://127.0.0.1:9000"),
@@ -141,16 +133,16 @@ mod tests {
             access_key: text("AK"),
             secret_key: text("secret"),
         };
-        let headers = [("if-none-match", "*"), (WRITTEN, "3-17")];
-        let asked = Asked { query: "list-type=2", headers: &headers, ..Asked::new("PUT", "/b/k") };
-        let head = key.sign(&asked, 1, &Digest::of(b"x").to_string()).unwrap();
+        let headers = [("if-none-match", "*"), (WRITE_ID_HEADER, "3-17")];
+        let unsigned = S3Request { query: "list-type=2", headers: &headers, ..S3Request::new("PUT", "/b/k") };
+        let head = key.sign(&unsigned, 1, &Digest::of(b"x").to_string()).unwrap();
         let mut lines = head.strip_suffix("\r\n\r\n").unwrap().split("\r\n");
         assert_eq!(lines.next(), Some("PUT /b/k?list-type=2 HTTP/1.1"));
         let headers: Vec<_> = lines.map(|line| line.split_once(": ").unwrap()).collect();
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_bytes())).collect();
         let request = Request { method: "PUT", path: "/b/k", query: "list-type=2", headers: &headers };
         let caller = authenticate(&request, &Endpoint::s3("us-east-1"), OffsetDateTime::now_utc()).unwrap();
-        let Caller::Signed(claim) = caller else { panic!("taken for a request that nobody signed") };
+        let Caller::Signed(claim) = caller else { panic!("the request was treated as anonymous") };
         let mut body = claim.verify(&SigningKey::derive("secret", claim.scope())).unwrap();
         assert_eq!(body.decode(&mut &b"x"[..]).unwrap(), Some(&b"x"[..]));
         body.finish().unwrap();

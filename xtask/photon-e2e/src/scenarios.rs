@@ -1,4 +1,4 @@
-//! The scenarios: each starts a cloud of its own, says in its name what must hold, and fails when it does not.
+//! End-to-end scenarios. Each starts its own cloud, and its name states the property that it checks.
 
 mod backends;
 mod balancing;
@@ -64,16 +64,16 @@ use xtask::selection::Tier;
 
 use crate::{budget, cloud::Backend, report};
 
-/// What a scenario is given.
+/// The context passed to a scenario.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
-    /// Seed of every choice that the scenario makes.
+    /// The seed for all of the scenario's random choices.
     pub(crate) seed: u64,
-    /// A folder of its own.
-    pub(crate) folder: PathBuf,
+    /// The scenario's private directory.
+    pub(crate) dir: PathBuf,
 }
 
-type Running = Pin<Box<dyn Future<Output = Result<()>>>>;
+type ScenarioFuture = Pin<Box<dyn Future<Output = Result<()>>>>;
 
 /// A row of the [`catalog`].
 #[derive(Debug)]
@@ -82,15 +82,15 @@ pub(crate) struct Scenario {
     /// [`Tier::Gate`] or [`Tier::Full`].
     pub(crate) tier: Tier,
     pub(crate) backend: Backend,
-    /// About how long it takes on two cores. The longest start first.
+    /// The typical duration on two cores. The longest scenarios start first.
     pub(crate) usual_s: u64,
     /// Its [prerequisites](xtask::needs), separated by spaces.
     pub(crate) needs: &'static str,
     /// Whether it has a [`budget`], and so also runs in the perf tier.
     pub(crate) is_timed: bool,
-    /// Whether no other scenario may run beside it.
+    /// Whether the scenario must run alone.
     pub(crate) is_exclusive: bool,
-    start: fn(Run) -> Running,
+    start: fn(Run) -> ScenarioFuture,
 }
 
 impl Scenario {
@@ -110,13 +110,13 @@ impl Scenario {
         }
     }
 
-    /// Leaves room for a busy machine, and for the first download of a client.
+    /// The time limit, which allows for a busy host and for downloading a client on first use.
     pub(crate) fn deadline(&self) -> Duration {
         Duration::from_secs(300 + 4 * self.usual_s)
     }
 }
 
-/// What the runner tells the process of one scenario.
+/// The arguments that the runner passes to a scenario's process.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     name: String,
@@ -126,28 +126,26 @@ pub(crate) struct Options {
     keep: bool,
 }
 
-/// Runs one scenario in this process. If it passes, only its notes for the report stay.
-///
-/// # Errors
-/// When it fails.
-pub(crate) async fn run(Options { name, seed, folder, keep }: Options) -> Result<ExitCode> {
+/// Runs one scenario in this process. If it passes, its files are deleted, except those that the report
+/// needs.
+pub(crate) async fn run(Options { name, seed, folder: dir, keep }: Options) -> Result<ExitCode> {
     set_pdeathsig(Signal::SIGTERM)?;
     let (_, scenario) =
         catalog::all().find(|(_, scenario)| scenario.name == name).context("unknown scenario")?;
-    fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    (scenario.start)(Run { seed, folder: folder.clone() }).await?;
+    fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    (scenario.start)(Run { seed, dir: dir.clone() }).await?;
     ensure!(
         scenario.is_timed || !budget::was_used(),
         "its budget is never enforced; mark it `timed` in the catalog"
     );
     if !keep {
-        report::forget_data(&folder)?;
+        report::remove_data(&dir)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// A figure that a scenario found.
+/// Prints a measurement below the scenario's result.
 #[expect(clippy::print_stdout, reason = "the report is this command's result")]
-fn say(figure: &str) {
-    println!("       {figure}");
+fn print_note(message: &str) {
+    println!("       {message}");
 }

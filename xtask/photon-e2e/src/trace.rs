@@ -1,4 +1,4 @@
-//! System calls of a node that fail or take long: `strace` attached to it, which also tells what it did.
+//! Injects errors and delays into a node's system calls with `strace`, and records those calls.
 
 use std::{
     fs,
@@ -10,78 +10,67 @@ use anyhow::{Context as _, Result};
 
 use crate::{process::Process, wait::wait_for};
 
-const ATTACHED_AT_MOST: Duration = Duration::from_secs(15);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The calls by which data goes to the disk.
+/// The system calls that flush data to disk.
 pub(crate) const SYNCS: &str = "fdatasync,fsync";
-/// A sync that waits for longer than a process lives that is about to be killed.
-pub(crate) const HELD: &str = "delay_enter=60000000";
-/// What strace appends to a call that it made wait.
+/// An injection that blocks syncs for a minute, by which time the process has been killed.
+pub(crate) const BLOCK_SYNCS: &str = "delay_enter=60000000";
+/// The marker that strace appends to a delayed call.
 pub(crate) const DELAYED: &str = "(DELAYED)";
 
-/// What makes each sync take so much longer.
-pub(crate) fn delay(longer: Duration) -> String {
-    format!("delay_enter={}", longer.as_micros())
+/// Returns the injection that delays each sync by `duration`.
+pub(crate) fn delay(duration: Duration) -> String {
+    format!("delay_enter={}", duration.as_micros())
 }
 
-/// A tracer; the node goes on undisturbed when it is gone.
+/// An attached `strace`. The node continues normally once this is dropped.
 #[derive(Debug)]
 pub(crate) struct Tracer {
     strace: Process,
-    calls: PathBuf,
+    trace_file: PathBuf,
 }
 
 impl Tracer {
-    /// Attaches to all threads of a process. What `inject` says (strace(1)) happens to its syncs from then on;
-    /// `calls` are told besides those.
-    ///
-    /// # Errors
-    /// When strace is missing, or cannot attach.
-    pub(crate) async fn attach(pid: u32, logs: &Path, inject: &str, calls: &str) -> Result<Self> {
+    /// Attaches to all threads of a process and applies `inject` (see strace(1)) to its syncs. `extra_calls`
+    /// lists more calls to trace, each with a leading comma.
+    pub(crate) async fn attach(pid: u32, logs: &Path, inject: &str, extra_calls: &str) -> Result<Self> {
         let pid = pid.to_string();
-        let (told, words) = (logs.join(format!("calls-{pid}")), logs.join(format!("strace-{pid}.log")));
-        forget(&told)?;
-        forget(&words)?;
-        let trace = format!("trace={SYNCS}{calls}");
+        let trace_file = logs.join(format!("calls-{pid}"));
+        let log = logs.join(format!("strace-{pid}.log"));
+        remove_if_exists(&trace_file)?;
+        remove_if_exists(&log)?;
+        let trace = format!("trace={SYNCS}{extra_calls}");
         let inject = format!("inject={SYNCS}:{inject}");
-        let output = told.display().to_string();
-        // With paths instead of bare descriptors, and nothing of what is written.
+        let output = trace_file.display().to_string();
+        // Print paths instead of file descriptors, and omit the written data.
         let arguments = ["-f", "-y", "-s", "0", "-e", &trace, "-e", &inject, "-p", &pid, "-o", &output];
-        let strace = Process::start("strace", &arguments, &words)?;
-        let attached = async || fs::read_to_string(&words).ok()?.contains("attached").then_some(());
-        let done = wait_for("strace to attach", ATTACHED_AT_MOST, attached).await;
-        done.with_context(|| format!("it says:\n{}", strace.last_words()))?;
-        Ok(Self { strace, calls: told })
+        let strace = Process::start("strace", &arguments, &log)?;
+        let attached = async || fs::read_to_string(&log).ok()?.contains("attached").then_some(());
+        let result = wait_for("strace to attach", ATTACH_TIMEOUT, attached).await;
+        result.with_context(|| format!("strace printed:\n{}", strace.log_tail()))?;
+        Ok(Self { strace, trace_file })
     }
 
-    /// What the node has called so far, one call in each line.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the calls traced so far, one per line.
     pub(crate) fn calls(&self) -> Result<String> {
-        fs::read_to_string(&self.calls).context("what strace told cannot be read")
+        fs::read_to_string(&self.trace_file).context("cannot read the trace")
     }
 
-    /// Lets the node go; returns what it called.
-    ///
-    /// # Errors
-    /// When strace does not end.
+    /// Detaches from the node and returns the trace.
     pub(crate) fn detach(mut self) -> Result<String> {
         self.strace.terminate()?;
         self.calls()
     }
 
-    /// Ends at once, also while it makes a call wait; returns what the node called.
-    ///
-    /// # Errors
-    /// When it cannot be waited for.
+    /// Kills strace, which works even while it is delaying a call, and returns the trace.
     pub(crate) fn kill(mut self) -> Result<String> {
         self.strace.kill_9()?;
         self.calls()
     }
 }
 
-fn forget(file: &Path) -> Result<()> {
+fn remove_if_exists(file: &Path) -> Result<()> {
     if file.exists() {
         fs::remove_file(file)?;
     }

@@ -1,6 +1,6 @@
-//! Level-triggered waits: a condition is asked until it holds or its time is over.
+//! Polls a condition until it holds or times out.
 //!
-//! Callers state what a quiet machine needs at most. Outside the perf tier, the wait lasts until [`budget::deadline`] of that.
+//! Callers pass the time limit for an idle host. Outside the perf tier, [`budget::deadline`] extends it.
 
 use std::time::{Duration, Instant};
 
@@ -11,59 +11,54 @@ use crate::budget;
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Backs off, so that polling does not compete with what it waits for. The perf tier measures by polling, and does not.
+/// Backs off, so that polling does not compete with the awaited work. The perf tier measures by polling, so
+/// it never backs off.
 async fn pause(backoff: Duration) {
     tokio::time::sleep(if budget::is_enforced() { PAUSE_MIN } else { backoff.clamp(PAUSE_MIN, PAUSE_MAX) })
         .await;
 }
 
-/// Asks `condition` until it answers `Some`; a look that outlasts the deadline is given up.
-///
-/// # Errors
-/// When it never did; `what` is named in the message.
+/// Polls `condition` until it returns `Some`. A poll that outlasts the deadline is cancelled. `description`
+/// appears in the timeout error.
 pub(crate) async fn wait_for<T>(
-    what: &str,
-    at_most: Duration,
+    description: &str,
+    limit: Duration,
     mut condition: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T> {
-    let at_most = budget::deadline(at_most);
-    let holds = async {
+    let limit = budget::deadline(limit);
+    let polling = async {
         loop {
-            let asked = Instant::now();
-            if let Some(found) = condition().await {
-                return found;
+            let start = Instant::now();
+            if let Some(value) = condition().await {
+                return value;
             }
-            pause(3 * asked.elapsed()).await;
+            pause(3 * start.elapsed()).await;
         }
     };
-    tokio::time::timeout(at_most, holds).await.map_err(|_elapsed| in_vain(what, at_most))
+    tokio::time::timeout(limit, polling).await.map_err(|_elapsed| timeout_error(description, limit))
 }
 
-fn in_vain(what: &str, at_most: Duration) -> Error {
-    anyhow!("waited {:.1} s in vain for {what}", at_most.as_secs_f64())
+fn timeout_error(description: &str, limit: Duration) -> Error {
+    anyhow!("timed out after {:.1} s waiting for {description}", limit.as_secs_f64())
 }
 
-/// The time that a condition has, for loops of their own.
+/// A deadline for hand-written polling loops.
 #[derive(Debug)]
 pub(crate) struct Timeout<'a> {
-    what: &'a str,
-    at_most: Duration,
+    description: &'a str,
+    limit: Duration,
     started: Instant,
 }
 
 impl<'a> Timeout<'a> {
-    /// Starts now.
-    pub(crate) fn new(what: &'a str, at_most: Duration) -> Self {
-        Self { what, at_most: budget::deadline(at_most), started: Instant::now() }
+    pub(crate) fn new(description: &'a str, limit: Duration) -> Self {
+        Self { description, limit: budget::deadline(limit), started: Instant::now() }
     }
 
-    /// Returns when it is time for the next look.
-    ///
-    /// # Errors
-    /// When the time is over.
-    pub(crate) async fn look_again(&self) -> Result<()> {
-        if self.started.elapsed() > self.at_most {
-            return Err(in_vain(self.what, self.at_most));
+    /// Sleeps until the next poll. Fails once the deadline has passed.
+    pub(crate) async fn tick(&self) -> Result<()> {
+        if self.started.elapsed() > self.limit {
+            return Err(timeout_error(self.description, self.limit));
         }
         pause(self.started.elapsed() / 50).await;
         Ok(())

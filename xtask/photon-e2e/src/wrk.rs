@@ -1,4 +1,4 @@
-//! `wrk`, which loads servers of HTTP: it is cheap, and none of ours.
+//! Generates HTTP load with `wrk`, which is cheap to run and independent of our code.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::{process::Process, wait::wait_for};
 
-/// Has `wrk` print what it saw for programs, in its last line.
+/// Makes `wrk` print its results as JSON on the last line.
 pub(crate) const SCRIPT: &str = r#"
 function done(summary, latency, requests)
     local errors = summary.errors
@@ -21,14 +21,14 @@ function done(summary, latency, requests)
         summary.requests, summary.duration, latency:percentile(50), latency:percentile(99), failed))
 end
 "#;
-/// Has each connection wait for so many milliseconds before a request, so that there is time left for others.
+/// Delays each request by 20 ms, to leave CPU time for other processes.
 const PAUSE: &str = "function delay() return 20 end\n";
-/// It stops at once, and then counts.
-const ENDED_AT_MOST: Duration = Duration::from_secs(10);
+/// On SIGINT, `wrk` stops at once and prints its results.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What `wrk` saw.
+/// The results of a `wrk` run.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct WrkSummary {
     pub(crate) requests: f64,
     pub(crate) us: f64,
     pub(crate) p50_us: f64,
@@ -36,20 +36,18 @@ pub(crate) struct Seen {
     failed: u64,
 }
 
-impl Seen {
-    /// Reads what `wrk` has printed with [`SCRIPT`].
-    ///
-    /// # Errors
-    /// When a request has failed, or there was none.
-    pub(crate) fn read(printed: &str) -> Result<Self> {
-        let last = printed.lines().last().unwrap_or_default();
-        let seen: Self = serde_json::from_str(last).with_context(|| format!("wrk has printed {printed}"))?;
-        ensure!(seen.failed == 0 && seen.requests > 0.0, "requests failed: {printed}");
-        Ok(seen)
+impl WrkSummary {
+    /// Parses the output of [`SCRIPT`]. Fails if any request failed or none was sent.
+    pub(crate) fn parse(output: &str) -> Result<Self> {
+        let last = output.lines().last().unwrap_or_default();
+        let summary: Self =
+            serde_json::from_str(last).with_context(|| format!("wrk has printed {output}"))?;
+        ensure!(summary.failed == 0 && summary.requests > 0.0, "requests failed: {output}");
+        Ok(summary)
     }
 }
 
-/// `wrk` at work beside something else.
+/// `wrk` running in the background.
 #[derive(Debug)]
 pub(crate) struct Load {
     process: Process,
@@ -57,31 +55,26 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Begins to ask for a URL. Its files have this name.
-    ///
-    /// # Errors
-    /// When `wrk` is not installed.
-    pub(crate) fn start(folder: &Path, name: &str, url: &str) -> Result<Self> {
-        let (script, log) = (folder.join(format!("{name}.lua")), folder.join(format!("{name}.log")));
+    /// Starts sending requests to `url`. The script and the log are named after `name`.
+    pub(crate) fn start(dir: &Path, name: &str, url: &str) -> Result<Self> {
+        let script = dir.join(format!("{name}.lua"));
+        let log = dir.join(format!("{name}.log"));
         fs::write(&script, [PAUSE, SCRIPT].concat())?;
         let script = script.display().to_string();
         #[rustfmt::skip]
-        let words = [
+        let args = [
             "--threads", "1", "--connections", "16", "--timeout", "10s", "--duration", "600s", "--script", &script, url,
         ];
-        Ok(Self { process: Process::start("wrk", &words, &log)?, log })
+        Ok(Self { process: Process::start("wrk", &args, &log)?, log })
     }
 
-    /// Ends the work.
-    ///
-    /// # Errors
-    /// When a request has failed.
-    pub(crate) async fn end(mut self) -> Result<Seen> {
+    /// Stops `wrk` and returns its results. Fails if any request did.
+    pub(crate) async fn finish(mut self) -> Result<WrkSummary> {
         self.process.signal(Signal::SIGINT)?;
-        let ended = async || self.process.ended().transpose();
-        let status = wait_for("wrk to end", ENDED_AT_MOST, ended).await??;
-        let printed = fs::read_to_string(&self.log)?;
-        ensure!(status.success(), "wrk ended with {status}: {printed}");
-        Seen::read(&printed)
+        let exit_status = async || self.process.ended().transpose();
+        let status = wait_for("wrk to exit", EXIT_TIMEOUT, exit_status).await??;
+        let output = fs::read_to_string(&self.log)?;
+        ensure!(status.success(), "wrk exited with {status}: {output}");
+        WrkSummary::parse(&output)
     }
 }

@@ -1,8 +1,9 @@
-//! FiberLB beside HAProxy, nginx and Envoy: HTTP, HTTPS and TCP, each balancer in front of the same server, loaded in turn.
+//! Compares FiberLB with HAProxy, nginx and Envoy for HTTP, HTTPS and TCP. The balancers share one backend
+//! and are loaded one at a time.
 //!
-//! Each balancer has one thread for its clients, on a core that it shares with nobody who works at that time. The load has the other core,
-//! with the server. What counts is the balancer's CPU time for a request: when something else disturbs the machine, that hardly changes,
-//! and the rate does.
+//! Each balancer has one worker thread on an otherwise idle core. The load generator and the backend share
+//! the other core. The main figure is the balancer's CPU time per request, which is much less sensitive to
+//! noise on the host than throughput.
 
 mod downloads;
 mod packets;
@@ -15,17 +16,17 @@ mod shared;
 use anyhow::{Context as _, Result};
 
 use self::{peers::Server, secured::Connections};
-use super::{Options, Row, Side};
-use crate::proxies::{Speech, envoy};
+use super::{Measurement, Options, Row};
+use crate::proxies::{FrontendProtocol, envoy};
 
-/// What clients do.
+/// The client workload.
 #[derive(Clone, Copy, Debug)]
 enum Load {
-    /// They ask in the clear, with these options of `wrk`.
+    /// Plaintext requests, with these extra `wrk` options.
     Requests(&'static [&'static str]),
-    /// They ask over TLS.
-    Secured(Connections),
-    /// They get long files.
+    /// Requests over TLS.
+    Tls(Connections),
+    /// Downloads of large files.
     Downloads,
 }
 
@@ -34,72 +35,70 @@ const HTTP: [(&str, Load); 2] =
     [("http keep-alive 1 KiB", Load::Requests(&[])), ("http new connections 1 KiB", Load::Requests(CLOSE))];
 const LOGGED: [(&str, Load); 1] = [("http keep-alive 1 KiB, access log", Load::Requests(&[]))];
 const HTTPS: [(&str, Load); 2] = [
-    ("https keep-alive 1 KiB", Load::Secured(Connections::Kept)),
-    ("https full handshakes 1 KiB", Load::Secured(Connections::New)),
+    ("https keep-alive 1 KiB", Load::Tls(Connections::KeepAlive)),
+    ("https full handshakes 1 KiB", Load::Tls(Connections::New)),
 ];
 const TCP: [(&str, Load); 2] =
     [("tcp new connections 1 KiB", Load::Requests(CLOSE)), ("tcp downloads, each MiB", Load::Downloads)];
 
-/// Measures everything that is asked for, all balancers in turn.
-///
-/// # Errors
-/// When one does not start, or any request fails.
+/// Measures the selected operations on all balancers. Any failed request is an error.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let folder = tempfile::tempdir()?;
-    let identity = secured::identity(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let identity = secured::create_identity(dir.path())?;
     let mut rows = Vec::new();
-    for (name, speech, has_log, operations) in [
-        ("http", Speech::Http, false, &HTTP[..]),
-        ("logged", Speech::Http, true, &LOGGED),
-        ("https", Speech::Https(&identity), false, &HTTPS),
-        ("tcp", Speech::Tcp, false, &TCP),
+    for (name, protocol, has_log, operations) in [
+        ("http", FrontendProtocol::Http, false, &HTTP[..]),
+        ("logged", FrontendProtocol::Http, true, &LOGGED),
+        ("https", FrontendProtocol::Https(&identity), false, &HTTPS),
+        ("tcp", FrontendProtocol::Tcp, false, &TCP),
     ] {
-        let is_wanted = |(name, _): &(&str, Load)| name.contains(&options.filter);
-        let wanted: Vec<_> = operations.iter().copied().filter(is_wanted).collect();
-        if wanted.is_empty() {
+        let is_selected = |(name, _): &(&str, Load)| name.contains(&options.filter);
+        let selected: Vec<_> = operations.iter().copied().filter(is_selected).collect();
+        if selected.is_empty() {
             continue;
         }
-        let (_behind, servers) = peers::start_all(&folder.path().join(name), speech, has_log).await?;
-        for (name, load) in wanted {
+        let (_backend, servers) = peers::start_all(&dir.path().join(name), protocol, has_log).await?;
+        for (name, load) in selected {
             let clients: &[u32] =
-                if matches!(load, Load::Downloads) { &[downloads::AT_ONCE] } else { &options.clients };
+                if matches!(load, Load::Downloads) { &[downloads::CONCURRENCY] } else { &options.clients };
             for &clients in clients {
-                rows.extend(in_turn(name, load, clients, &servers, options).await?);
+                rows.extend(compare_balancers(name, load, clients, &servers, options).await?);
             }
         }
     }
-    rows.extend(shared::measure(folder.path(), &identity, options).await?);
+    rows.extend(shared::measure(dir.path(), &identity, options).await?);
     rows.extend(packets::measure(options).await?);
     Ok(rows)
 }
 
-/// Rows of one operation, in which all balancers have each round in turn.
-async fn in_turn(
+/// Measures one operation, alternating between the balancers in each round. Returns one row per peer.
+async fn compare_balancers(
     name: &str,
     load: Load,
     clients: u32,
     servers: &[Server],
     options: &Options,
 ) -> Result<Vec<Row>> {
-    let mut sides: Vec<Vec<Side>> = vec![Vec::new(); servers.len()];
+    let mut samples: Vec<Vec<Measurement>> = vec![Vec::new(); servers.len()];
     for round in 0..options.rounds {
-        for (server, sides) in servers.iter().zip(&mut sides) {
+        for (server, samples) in servers.iter().zip(&mut samples) {
             tracing::info!(op = name, clients, round, server = server.name, "measuring");
-            let side = load.once(server, clients, options.seconds).await;
-            sides.push(side.with_context(|| server.name)?);
+            let sample = load.run_round(server, clients, options.seconds).await;
+            samples.push(sample.with_context(|| server.name)?);
         }
     }
-    let (ours, theirs) = sides.split_first().context("no balancer was started")?;
-    let peers = servers.iter().skip(1).zip(theirs);
-    Ok(peers.map(|(server, side)| Row::of(name, server.name, clients, ours, side)).collect())
+    let (our_samples, peer_samples) = samples.split_first().context("no balancer was started")?;
+    let peers = servers.iter().skip(1).zip(peer_samples);
+    Ok(peers
+        .map(|(server, sample)| Row::from_rounds(name, server.name, clients, our_samples, sample))
+        .collect())
 }
 
 impl Load {
-    /// One round against a balancer.
-    async fn once(self, server: &Server, clients: u32, seconds: u64) -> Result<Side> {
+    async fn run_round(self, server: &Server, clients: u32, seconds: u64) -> Result<Measurement> {
         match self {
             Self::Requests(options) => requests::load(server, options, clients, seconds).await,
-            Self::Secured(connections) => secured::load(server, connections, clients, seconds).await,
+            Self::Tls(connections) => secured::load(server, connections, clients, seconds).await,
             Self::Downloads => downloads::load(server).await,
         }
     }

@@ -1,107 +1,110 @@
-//! ChainFire beside etcd: one driver for both, since both speak etcd's v3 API. Both speak TLS to clients and
-//! mutual TLS among their nodes, by the same certificates.
+//! Compares ChainFire with etcd, using the same etcd v3 client for both. Both use TLS for clients and mutual
+//! TLS between nodes, with the same certificates.
 //!
-//! The clients are those of the other database benchmark. Watchers have a stream each; a put is sent when every watcher
-//! has received the one before.
+//! The workload is shared with the FlareDB benchmark. Each watcher has its own stream, and a put is sent only
+//! after every watcher has received the previous one.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
 use super::{
-    Options, Row, Side,
-    etcd::Speakers,
+    Measurement, Options, Row,
+    etcd::EtcdConnector,
     load, watchers,
     workload::{Operation, Round, usage},
 };
 use crate::{etcd::Etcd, process::Process};
 
-/// What is measured under load.
 const OPERATIONS: [(Operation, &str); 3] = [
     (Operation::Put, "put"),
     (Operation::Get, "get linearizable"),
     (Operation::ReadAndSwap, "get and swap in a txn"),
 ];
-/// Watchers of one key.
+/// The numbers of watchers on a single key to measure.
 const WATCHERS: [u32; 2] = [100, 1_000];
 const WATCH: &str = "watch, put to receipt";
 
 /// One cluster under load.
 struct Cluster {
-    speakers: Speakers,
+    connector: EtcdConnector,
     pids: Vec<u32>,
     _servers: Etcd,
 }
 
-/// The two clusters.
-struct Sides {
-    ours: Cluster,
-    theirs: Cluster,
+struct Comparison {
+    chainfire: Cluster,
+    etcd: Cluster,
     seconds: u64,
-    /// Where both keep their data.
-    disk: PathBuf,
+    /// The directory that holds both clusters' data.
+    data_dir: PathBuf,
 }
 
-/// Measures everything that is asked for, the two sides in turn.
-///
-/// # Errors
-/// When a cluster cannot be reached or any operation fails.
+/// Measures the selected operations, alternating between the two clusters.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let folder = tempfile::tempdir()?;
-    let sides = Sides::start(folder.path(), options).await?;
+    let dir = tempfile::tempdir()?;
+    let comparison = Comparison::start(dir.path(), options).await?;
     let Options { filter, clients, rounds, .. } = options;
     let mut rows = Vec::new();
     for (operation, name) in OPERATIONS.into_iter().filter(|(_, name)| name.contains(filter.as_str())) {
         for clients in clients {
-            rows.push(sides.row(Some(operation), name, *clients, *rounds).await?);
+            rows.push(comparison.measure_row(Some(operation), name, *clients, *rounds).await?);
         }
     }
     for watchers in WATCHERS.into_iter().filter(|_| WATCH.contains(filter.as_str())) {
-        rows.push(sides.row(None, WATCH, watchers, *rounds).await?);
+        rows.push(comparison.measure_row(None, WATCH, watchers, *rounds).await?);
     }
     Ok(rows)
 }
 
-impl Sides {
-    async fn start(folder: &Path, options: &Options) -> Result<Self> {
-        let (ours, theirs) = Etcd::start_both(folder, options.nodes).await?;
-        let (ours, theirs) = (Cluster::of(ours, options).await?, Cluster::of(theirs, options).await?);
-        Ok(Self { ours, theirs, seconds: options.seconds, disk: folder.to_owned() })
+impl Comparison {
+    async fn start(dir: &Path, options: &Options) -> Result<Self> {
+        let (chainfire, etcd) = Etcd::start_both(dir, options.nodes).await?;
+        let chainfire = Cluster::prepare(chainfire, options).await?;
+        let etcd = Cluster::prepare(etcd, options).await?;
+        Ok(Self { chainfire, etcd, seconds: options.seconds, data_dir: dir.to_owned() })
     }
 
-    /// The medians of some rounds; without an operation, of watchers.
-    async fn row(&self, operation: Option<Operation>, name: &str, clients: u32, rounds: u32) -> Result<Row> {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    /// Runs all rounds and returns their medians. Measures watch fan-out if `operation` is `None`.
+    async fn measure_row(
+        &self,
+        operation: Option<Operation>,
+        name: &str,
+        clients: u32,
+        rounds: u32,
+    ) -> Result<Row> {
+        let mut our_samples = Vec::new();
+        let mut peer_samples = Vec::new();
         for number in 0..rounds {
             tracing::info!(op = name, clients, round = number, "measuring");
-            theirs.push(self.once(&self.theirs, operation, clients, number).await?);
-            ours.push(self.once(&self.ours, operation, clients, number).await?);
+            peer_samples.push(self.run_round(&self.etcd, operation, clients, number).await?);
+            our_samples.push(self.run_round(&self.chainfire, operation, clients, number).await?);
         }
-        Ok(Row::of(name, "etcd", clients, &ours, &theirs))
+        Ok(Row::from_rounds(name, "etcd", clients, &our_samples, &peer_samples))
     }
 
-    async fn once(
+    async fn run_round(
         &self,
         cluster: &Cluster,
         operation: Option<Operation>,
         clients: u32,
         number: u32,
-    ) -> Result<Side> {
-        let usage = || usage(&self.disk, &cluster.pids);
+    ) -> Result<Measurement> {
+        let usage = || usage(&self.data_dir, &cluster.pids);
         let Some(operation) = operation else {
-            return watchers::run(&cluster.speakers, clients, self.seconds, usage).await;
+            return watchers::run(&cluster.connector, clients, self.seconds, usage).await;
         };
-        let speakers = cluster.speakers.clients(Round { operation, clients, number }).await?;
-        load::run(speakers, self.seconds, usage).await
+        let load_clients = cluster.connector.clients(Round { operation, clients, number }).await?;
+        load::run(load_clients, self.seconds, usage).await
     }
 }
 
 impl Cluster {
-    /// A cluster that runs, with every key of the load.
-    async fn of(servers: Etcd, options: &Options) -> Result<Self> {
-        let speakers = Speakers::of(&servers, options.endpoints).await?;
-        speakers.fill().await?;
+    /// Connects to a running cluster and writes all of the workload's keys.
+    async fn prepare(servers: Etcd, options: &Options) -> Result<Self> {
+        let connector = EtcdConnector::for_cluster(&servers, options.endpoints).await?;
+        connector.fill().await?;
         let pids = servers.processes().map(Process::pid).collect();
-        Ok(Self { speakers, pids, _servers: servers })
+        Ok(Self { connector, pids, _servers: servers })
     }
 }

@@ -1,4 +1,4 @@
-//! Clients of etcd's v3 API under load, the same for whoever serves it.
+//! Load clients for the etcd v3 API, used against both etcd and ChainFire.
 
 use std::time::Duration;
 
@@ -15,95 +15,84 @@ use photon_runtime::client::ClientTls;
 use tonic::transport::Channel;
 
 use super::{
-    Reach,
+    EndpointSelection,
     load::{Client, KEYS},
-    workload::{BATCH, CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, batch, is_write, key, shared},
+    workload::{
+        BATCH, CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key,
+    },
 };
 use crate::etcd::Etcd;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Batches at a time with which the keys of the load are written.
-pub(super) const FILLERS: usize = 8;
+/// The number of concurrent batch writes while the keys are preloaded.
+pub(super) const FILL_CONCURRENCY: usize = 8;
 
-/// Where clients of one cluster come from.
+/// Creates clients for one cluster.
 #[derive(Debug)]
-pub(super) struct Speakers {
+pub(super) struct EtcdConnector {
     /// Each node's URL.
     pub(super) urls: Vec<String>,
-    /// The leader's.
+    /// The leader's URL.
     pub(super) leader: String,
-    /// What they show.
     pub(super) credentials: ClientTls,
-    /// Where many of them connect to.
-    pub(super) reach: Reach,
+    /// The nodes to use when there are several clients.
+    pub(super) endpoints: EndpointSelection,
 }
 
-/// The first keys of the batches that write all keys of the load.
+/// Returns the first key of each batch needed to write the whole key space.
 pub(super) fn batches() -> impl Iterator<Item = u64> {
     (0..KEYS).step_by(usize::try_from(BATCH).unwrap_or(1))
 }
 
-impl Speakers {
-    /// Of a cluster of etcd.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
-    pub(super) async fn of(etcd: &Etcd, reach: Reach) -> Result<Self> {
+impl EtcdConnector {
+    /// Waits for the cluster to elect a leader and records its endpoints.
+    pub(super) async fn for_cluster(etcd: &Etcd, endpoints: EndpointSelection) -> Result<Self> {
         let credentials = etcd.credentials().clone();
-        Ok(Self { urls: etcd.urls(), leader: etcd.leader().await?, credentials, reach })
+        Ok(Self { urls: etcd.urls(), leader: etcd.leader().await?, credentials, endpoints })
     }
 
-    /// The clients of a round.
-    ///
-    /// # Errors
-    /// When a node cannot be reached.
-    pub(super) async fn clients(&self, round: Round) -> Result<Vec<Speaker>> {
+    /// Creates the clients for a round.
+    pub(super) async fn clients(&self, round: Round) -> Result<Vec<EtcdLoadClient>> {
         let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
-        let client = |(channel, keys)| Speaker {
+        let client = |(channel, keys)| EtcdLoadClient {
             operation: round.operation,
             kv: KvClient::new(channel),
             value: value.clone(),
             keys,
         };
-        Ok(shared(&self.channels(round.clients).await?, round).map(client).collect())
+        let channels = self.channels(round.clients).await?;
+        Ok(assign_connections(&channels, round).map(client).collect())
     }
 
-    /// Connections for so many clients; a single one has the leader.
-    ///
-    /// # Errors
-    /// When a node cannot be reached.
+    /// Opens the connections that `clients` clients share. A single client connects to the leader.
     pub(super) async fn channels(&self, clients: u32) -> Result<Vec<Channel>> {
-        let many = clients > 1 && self.reach == Reach::All;
-        let urls = if many { self.urls.clone() } else { vec![self.leader.clone()] };
-        let mut open = Vec::new();
+        let uses_all_nodes = clients > 1 && self.endpoints == EndpointSelection::All;
+        let urls = if uses_all_nodes { self.urls.clone() } else { vec![self.leader.clone()] };
+        let mut channels = Vec::new();
         for (_, url) in (0..CONNECTIONS.min(clients)).zip(urls.iter().cycle()) {
-            open.push(self.credentials.endpoint(url)?.timeout(CALL_TIMEOUT).connect().await?);
+            channels.push(self.credentials.endpoint(url)?.timeout(CALL_TIMEOUT).connect().await?);
         }
-        Ok(open)
+        Ok(channels)
     }
 
-    /// Writes every key of the load.
-    ///
-    /// # Errors
-    /// When a write fails.
+    /// Writes every key of the workload.
     pub(super) async fn fill(&self) -> Result<()> {
         let round = Round { operation: Operation::Batch, clients: 1, number: 0 };
-        let speaker = self.clients(round).await?.pop().context("one client was asked for")?;
-        let writes = stream::iter(batches()).map(|first| speaker.batch(first));
-        writes.buffer_unordered(FILLERS).try_collect().await
+        let client = self.clients(round).await?.pop().context("expected one client")?;
+        let writes = stream::iter(batches()).map(|first| client.batch(first));
+        writes.buffer_unordered(FILL_CONCURRENCY).try_collect().await
     }
 }
 
-/// One client.
 #[derive(Debug)]
-pub(super) struct Speaker {
+pub(super) struct EtcdLoadClient {
     operation: Operation,
     kv: KvClient<Channel>,
     value: Bytes,
     keys: OwnKeys,
 }
 
-impl Client for Speaker {
+impl Client for EtcdLoadClient {
     async fn operate(&mut self, number: u64) -> Result<()> {
         match self.operation {
             Operation::Put => self.put(number).await,
@@ -117,69 +106,67 @@ impl Client for Speaker {
     }
 }
 
-impl Speaker {
-    /// One that writes.
+impl EtcdLoadClient {
+    /// Creates a client that only sends puts.
     pub(super) fn writer(channel: Channel) -> Self {
         let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
-        let (operation, keys) = (Operation::Put, OwnKeys::of(String::new()));
+        let operation = Operation::Put;
+        let keys = OwnKeys::new(String::new());
         Self { operation, kv: KvClient::new(channel), value, keys }
     }
 
-    fn write(&self, key: Vec<u8>) -> PutRequest {
+    fn put_request(&self, key: Vec<u8>) -> PutRequest {
         PutRequest { key: key.into(), value: self.value.clone(), ..PutRequest::default() }
     }
 
-    /// Writes a key.
-    ///
-    /// # Errors
-    /// When it was not written.
     pub(super) async fn put(&self, number: u64) -> Result<()> {
-        self.kv.clone().put(self.write(key(number))).await?;
+        self.kv.clone().put(self.put_request(key(number))).await?;
         Ok(())
     }
 
     async fn get(&self, number: u64) -> Result<()> {
-        let found = self.kv.clone().range(read(key(number))).await?.into_inner().kvs.len();
-        ensure!(found == 1, "{found} records were found under a key that is there");
+        let count = self.kv.clone().range(range_request(key(number))).await?.into_inner().kvs.len();
+        ensure!(count == 1, "expected one record for an existing key, found {count}");
         Ok(())
     }
 
     /// Writes several keys atomically.
     async fn batch(&self, number: u64) -> Result<()> {
-        let put = |number| operation(Request::RequestPut(self.write(key(number))));
+        let put = |number| operation(Request::RequestPut(self.put_request(key(number))));
         let request = TxnRequest { success: batch(number).map(put).collect(), ..TxnRequest::default() };
-        let done = self.kv.clone().txn(request).await?.into_inner();
-        ensure!(done.succeeded, "an unconditional batch was refused");
+        let response = self.kv.clone().txn(request).await?.into_inner();
+        ensure!(response.succeeded, "an unconditional batch was refused");
         Ok(())
     }
 
     async fn read_and_swap(&mut self, number: u64) -> Result<()> {
         let (key, _) = self.keys.pick(number);
-        self.swap(number, vec![operation(Request::RequestRange(read(key)))]).await
+        self.swap(number, vec![operation(Request::RequestRange(range_request(key)))]).await
     }
 
-    /// Writes an own key if it is as this client left it, after these operations of the same transaction.
+    /// Compares and swaps one of this client's keys. The operations in `success` run first in the same
+    /// transaction.
     async fn swap(&mut self, number: u64, mut success: Vec<RequestOp>) -> Result<()> {
-        let (key, known) = self.keys.pick(number);
-        let known = i64::try_from(known).context("a revision outside its range")?;
-        success.push(operation(Request::RequestPut(self.write(key.clone()))));
+        let (key, expected_revision) = self.keys.pick(number);
+        let expected_revision = i64::try_from(expected_revision).context("revision out of range")?;
+        success.push(operation(Request::RequestPut(self.put_request(key.clone()))));
         let compare = Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
             key: key.clone().into(),
-            target_union: Some(TargetUnion::ModRevision(known)),
+            target_union: Some(TargetUnion::ModRevision(expected_revision)),
             ..Compare::default()
         };
         let request = TxnRequest { compare: vec![compare], success, failure: Vec::new() };
-        let done = self.kv.txn(request).await?.into_inner();
-        ensure!(done.succeeded, "a swap that nobody contended was refused");
-        let revision = done.header.map_or(0, |header| header.revision);
-        self.keys.learned(key, u64::try_from(revision).context("a negative revision")?);
+        let response = self.kv.txn(request).await?.into_inner();
+        ensure!(response.succeeded, "an uncontended swap failed");
+        let revision = response.header.map_or(0, |header| header.revision);
+        self.keys.set_version(key, u64::try_from(revision).context("a negative revision")?);
         Ok(())
     }
 }
 
-fn read(key: Vec<u8>) -> RangeRequest {
+fn range_request(key: Vec<u8>) -> RangeRequest {
     RangeRequest { key: key.into(), ..RangeRequest::default() }
 }
 

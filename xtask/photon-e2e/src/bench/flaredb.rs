@@ -1,9 +1,11 @@
-//! FlareDB beside etcd: the same clients, keys, values and number of nodes, both syncing before they answer.
+//! Compares FlareDB with etcd, using the same keys, values and numbers of clients and nodes. Both sync to
+//! disk before they respond.
 //!
-//! Both speak TLS to clients and mutual TLS among their nodes, by the same certificates, since FlareDB's nodes refuse
-//! anything less; ours also checks a bearer token on every call, which etcd does not. Clients of both are in this
-//! process, on at most 16 connections, and know every node: ours is `flaredb-client`, which goes to the leader; many
-//! clients of etcd are spread over all nodes, as etcd's own client does it. Every get meets a record that is there.
+//! Both use TLS for clients and mutual TLS between nodes, with the same certificates, because FlareDB
+//! requires it. FlareDB also checks a bearer token on every call; etcd does not. All clients run in this
+//! process, share at most 16 connections and know every node. `flaredb-client` sends requests to the leader,
+//! while etcd clients are spread over all nodes, as etcd's own client does. Every get reads an existing
+//! record.
 
 use std::path::{Path, PathBuf};
 
@@ -14,11 +16,13 @@ use flaredb_proto::v1::{CommitRequest, Write, write::Op as WriteOp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
-    Options, Row, Side,
-    etcd::{self, Speakers},
+    Measurement, Options, Row,
+    etcd::{self, EtcdConnector},
     load::{self, Client},
     start,
-    workload::{CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, batch, is_write, key, shared, usage},
+    workload::{
+        CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key, usage,
+    },
 };
 use crate::{
     cloud::{Cloud, Layout},
@@ -26,10 +30,9 @@ use crate::{
     process::Process,
 };
 
-/// Where our records are.
+/// The FlareDB namespace that holds the benchmark's records.
 pub(super) const NAMESPACE: &str = "bench";
 
-/// What is measured under load.
 const OPERATIONS: [(Operation, &str); 5] = [
     (Operation::Put, "put"),
     (Operation::Get, "get linearizable"),
@@ -38,98 +41,97 @@ const OPERATIONS: [(Operation, &str); 5] = [
     (Operation::Batch, "batch of 32 puts"),
 ];
 
-/// The two clusters.
-struct Sides {
-    ours: Cloud,
-    theirs: Etcd,
-    speakers: Speakers,
+struct Comparison {
+    flaredb: Cloud,
+    etcd: Etcd,
+    connector: EtcdConnector,
     seconds: u64,
-    /// Where both keep their data.
-    disk: PathBuf,
+    /// The directory that holds both clusters' data.
+    data_dir: PathBuf,
 }
 
-/// Measures everything that is asked for, the two sides in turn.
-///
-/// # Errors
-/// When a cluster does not start or any operation fails.
+/// Measures the selected operations, alternating between the two clusters.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let mut rows = Vec::new();
     if start::NAME.contains(&options.filter) {
-        rows.push(start::measure(folder.path(), options.rounds).await?);
+        rows.push(start::measure(dir.path(), options.rounds).await?);
     }
-    let wanted = OPERATIONS.iter().filter(|(_, name)| name.contains(&options.filter));
-    let wanted: Vec<_> =
-        wanted.flat_map(|row| options.clients.iter().map(move |clients| (row, *clients))).collect();
-    if wanted.is_empty() {
+    let selected = OPERATIONS.iter().filter(|(_, name)| name.contains(&options.filter));
+    let selected: Vec<_> =
+        selected.flat_map(|row| options.clients.iter().map(move |clients| (row, *clients))).collect();
+    if selected.is_empty() {
         return Ok(rows);
     }
-    let sides = Sides::start(folder.path(), options).await?;
-    for ((operation, name), clients) in wanted {
-        rows.push(sides.row(*operation, name, clients, options.rounds).await?);
+    let comparison = Comparison::start(dir.path(), options).await?;
+    for ((operation, name), clients) in selected {
+        rows.push(comparison.measure_row(*operation, name, clients, options.rounds).await?);
     }
     Ok(rows)
 }
 
-impl Sides {
-    /// Two clusters with every key of the load.
-    async fn start(folder: &Path, options: &Options) -> Result<Self> {
+impl Comparison {
+    /// Starts both clusters and preloads the keys.
+    async fn start(dir: &Path, options: &Options) -> Result<Self> {
         let layout = Layout { nodes: options.nodes, dns: false, ..Layout::default() };
-        let ours = Cloud::start(&folder.join("flaredb"), layout).await?;
-        ours.create_namespace(NAMESPACE).await?;
-        let theirs = Etcd::start(folder, options.nodes, Some(&ours.certificates(options.nodes))).await?;
-        let speakers = Speakers::of(&theirs, options.endpoints).await?;
-        let sides = Self { ours, theirs, speakers, seconds: options.seconds, disk: folder.to_owned() };
-        sides.fill().await?;
-        Ok(sides)
+        let flaredb = Cloud::start(&dir.join("flaredb"), layout).await?;
+        flaredb.create_namespace(NAMESPACE).await?;
+        let etcd = Etcd::start(dir, options.nodes, Some(&flaredb.certificates(options.nodes))).await?;
+        let connector = EtcdConnector::for_cluster(&etcd, options.endpoints).await?;
+        let comparison =
+            Self { flaredb, etcd, connector, seconds: options.seconds, data_dir: dir.to_owned() };
+        comparison.fill().await?;
+        Ok(comparison)
     }
 
-    async fn row(&self, operation: Operation, name: &str, clients: u32, rounds: u32) -> Result<Row> {
-        let (mut our_rounds, mut their_rounds) = (Vec::new(), Vec::new());
+    async fn measure_row(&self, operation: Operation, name: &str, clients: u32, rounds: u32) -> Result<Row> {
+        let mut our_samples = Vec::new();
+        let mut peer_samples = Vec::new();
         for number in 0..rounds {
             tracing::info!(op = name, clients, round = number, "measuring");
             let round = Round { operation, clients, number };
-            their_rounds.push(self.theirs_once(round).await?);
-            our_rounds.push(self.ours_once(round).await?);
+            peer_samples.push(self.run_etcd_round(round).await?);
+            our_samples.push(self.run_flaredb_round(round).await?);
         }
-        Ok(Row::of(name, "etcd", clients, &our_rounds, &their_rounds))
+        Ok(Row::from_rounds(name, "etcd", clients, &our_samples, &peer_samples))
     }
 
-    /// Writes every key of the load on both sides.
+    /// Writes every key of the workload to both clusters.
     async fn fill(&self) -> Result<()> {
-        self.speakers.fill().await?;
+        self.connector.fill().await?;
         let round = Round { operation: Operation::Batch, clients: 1, number: 0 };
-        let Some(ours) = self.ours(round).await?.pop() else { return Ok(()) };
-        let writes = stream::iter(etcd::batches()).map(|first| ours.batch(first));
-        writes.buffer_unordered(etcd::FILLERS).try_collect().await
+        let Some(client) = self.flaredb_clients(round).await?.pop() else { return Ok(()) };
+        let writes = stream::iter(etcd::batches()).map(|first| client.batch(first));
+        writes.buffer_unordered(etcd::FILL_CONCURRENCY).try_collect().await
     }
 
-    async fn theirs_once(&self, round: Round) -> Result<Side> {
-        let clients = self.speakers.clients(round).await?;
-        let pids = pids(self.theirs.processes());
-        load::run(clients, self.seconds, || usage(&self.disk, &pids)).await
+    async fn run_etcd_round(&self, round: Round) -> Result<Measurement> {
+        let clients = self.connector.clients(round).await?;
+        let pids = pids(self.etcd.processes());
+        load::run(clients, self.seconds, || usage(&self.data_dir, &pids)).await
     }
 
-    async fn ours_once(&self, round: Round) -> Result<Side> {
-        let (clients, pids) = (self.ours(round).await?, pids(self.ours.processes()));
-        load::run(clients, self.seconds, || usage(&self.disk, &pids)).await
+    async fn run_flaredb_round(&self, round: Round) -> Result<Measurement> {
+        let clients = self.flaredb_clients(round).await?;
+        let pids = pids(self.flaredb.processes());
+        load::run(clients, self.seconds, || usage(&self.data_dir, &pids)).await
     }
 
-    async fn ours(&self, round: Round) -> Result<Vec<Ours>> {
+    async fn flaredb_clients(&self, round: Round) -> Result<Vec<FlareDbLoadClient>> {
         let mut connections = Vec::new();
         for _ in 0..CONNECTIONS.min(round.clients) {
-            let client = self.ours.rdb().await?;
-            // Its first call teaches it where the leader is, as in any program that lives longer than a call.
+            let client = self.flaredb.rdb().await?;
+            // The first call discovers the leader, which any long-lived client already knows.
             client.get(NAMESPACE, key(0)).await?;
             connections.push(client);
         }
-        let client = |(client, keys)| Ours {
+        let client = |(client, keys)| FlareDbLoadClient {
             operation: round.operation,
             keys,
             value: Bytes::from(vec![b'v'; VALUE_BYTES]),
             client,
         };
-        Ok(shared(&connections, round).map(client).collect())
+        Ok(assign_connections(&connections, round).map(client).collect())
     }
 }
 
@@ -137,16 +139,15 @@ fn pids<'a>(processes: impl Iterator<Item = &'a Process>) -> Vec<u32> {
     processes.map(Process::pid).collect()
 }
 
-/// One of our clients.
 #[derive(Debug)]
-struct Ours {
+struct FlareDbLoadClient {
     operation: Operation,
     keys: OwnKeys,
     value: Bytes,
     client: RdbClient,
 }
 
-impl Client for Ours {
+impl Client for FlareDbLoadClient {
     async fn operate(&mut self, number: u64) -> Result<()> {
         match self.operation {
             Operation::Put => self.commit([number].into_iter()).await,
@@ -159,7 +160,7 @@ impl Client for Ours {
     }
 }
 
-impl Ours {
+impl FlareDbLoadClient {
     async fn batch(&self, number: u64) -> Result<()> {
         self.commit(batch(number)).await
     }
@@ -172,22 +173,22 @@ impl Ours {
     }
 
     async fn get(&self, number: u64) -> Result<()> {
-        let read = self.client.get(NAMESPACE, key(number)).await?;
-        ensure!(read.record.is_some(), "FlareDB did not find a record that is there");
+        let response = self.client.get(NAMESPACE, key(number)).await?;
+        ensure!(response.record.is_some(), "FlareDB did not find an existing record");
         Ok(())
     }
 
     async fn swap(&mut self, number: u64) -> Result<()> {
         let (key, expected) = self.keys.pick(number);
         match self.client.cas_put(NAMESPACE, key.clone(), self.value.clone(), expected).await? {
-            Swap::Done(version) => self.keys.learned(key, version),
-            Swap::Conflict { .. } => bail!("FlareDB refused a swap that nobody contended"),
+            Swap::Done(version) => self.keys.set_version(key, version),
+            Swap::Conflict { .. } => bail!("FlareDB rejected an uncontended swap"),
         }
         Ok(())
     }
 }
 
-/// Writes a key of the load.
+/// Builds a put for the workload key with this number.
 pub(super) fn put(number: u64, value: Bytes) -> Write {
     Write { key: key(number).into(), op: Some(WriteOp::Put(value)) }
 }

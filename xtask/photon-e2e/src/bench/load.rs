@@ -1,4 +1,4 @@
-//! A closed loop of clients, the same for both sides: each sends its next request when the last was answered.
+//! A closed-loop load generator: each client sends its next request when the previous one completes.
 
 use std::{
     sync::{
@@ -12,56 +12,62 @@ use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
-use super::{Side, Usage};
+use super::{Measurement, Usage};
 
-/// How long clients run before their figures count.
+/// How long clients run before measurement starts.
 pub(super) const WARM_UP: Duration = Duration::from_secs(1);
-/// Keys that the clients spread over.
+/// The size of the key space.
 pub(crate) const KEYS: u64 = 100_000;
 const MIB: f64 = 1_048_576.0;
 const WARMING: u8 = 0;
 const MEASURING: u8 = 1;
 const STOPPED: u8 = 2;
 
-/// One client of one side, which can do one operation after the other.
+/// A client that runs operations sequentially.
 pub(crate) trait Client: Send + 'static {
-    /// Does one operation on the key with this number.
+    /// Runs one operation on the key with this number.
     fn operate(&mut self, key: u64) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// Loads a side's servers and returns what they did; `usage` reads what they have used so far.
+/// Runs the clients for `seconds` after the warm-up. `usage` reads the servers' cumulative resource usage.
 ///
-/// # Errors
-/// When any operation failed: a rate of errors is no rate.
+/// Any failed operation is an error, because it would invalidate the rate.
 pub(crate) async fn run<C: Client>(
     clients: Vec<C>,
     seconds: u64,
     usage: impl Fn() -> Result<Usage>,
-) -> Result<Side> {
+) -> Result<Measurement> {
     let phase = Arc::new(AtomicU8::new(WARMING));
     let mut tasks = JoinSet::new();
     for (number, client) in (0_u64..).zip(clients) {
         tasks.spawn(drive(client, number, Arc::clone(&phase)));
     }
     tokio::time::sleep(WARM_UP).await;
-    let (before, started) = (usage()?, Instant::now());
+    let before = usage()?;
+    let started = Instant::now();
     phase.store(MEASURING, Ordering::Relaxed);
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     phase.store(STOPPED, Ordering::Relaxed);
-    let (elapsed_s, after) = (started.elapsed().as_secs_f64(), usage()?);
+    let elapsed_s = started.elapsed().as_secs_f64();
+    let after = usage()?;
     let mut latencies = histogram()?;
-    while let Some(finished) = tasks.join_next().await {
-        latencies.add(finished??)?;
+    while let Some(result) = tasks.join_next().await {
+        latencies.add(result??)?;
     }
     ensure!(!latencies.is_empty(), "no operation finished in {elapsed_s:.1} s");
-    Ok(side(&latencies, elapsed_s, before, after))
+    Ok(summarize(&latencies, elapsed_s, before, after))
 }
 
-/// The figures of so many operations.
+/// Computes a round's figures from its latencies and the change in resource usage.
 #[expect(clippy::cast_precision_loss, reason = "figures for a table; 52 bits are plenty")]
-pub(super) fn side(latencies: &Histogram<u64>, elapsed_s: f64, before: Usage, after: Usage) -> Side {
+pub(super) fn summarize(
+    latencies: &Histogram<u64>,
+    elapsed_s: f64,
+    before: Usage,
+    after: Usage,
+) -> Measurement {
     let operations = latencies.len() as f64;
-    Side {
+    Measurement {
         rate: operations / elapsed_s,
         p50_us: latencies.value_at_quantile(0.5) as f64,
         p99_us: latencies.value_at_quantile(0.99) as f64,
@@ -80,7 +86,7 @@ async fn drive<C: Client>(mut client: C, number: u64, phase: Arc<AtomicU8>) -> R
     let mut state = 0x9E37_79B9_7F4A_7C15 ^ (number + 1).wrapping_mul(0x0123_4567);
     loop {
         let started = Instant::now();
-        client.operate(next(&mut state) % KEYS).await?;
+        client.operate(xorshift(&mut state) % KEYS).await?;
         match phase.load(Ordering::Relaxed) {
             WARMING => {}
             MEASURING => {
@@ -92,8 +98,8 @@ async fn drive<C: Client>(mut client: C, number: u64, phase: Arc<AtomicU8>) -> R
     }
 }
 
-/// Marsaglia's xorshift64: the same keys in the same order on both sides.
-fn next(state: &mut u64) -> u64 {
+/// Marsaglia's xorshift64, so that both products see the same key sequence.
+fn xorshift(state: &mut u64) -> u64 {
     *state ^= *state << 13;
     *state ^= *state >> 7;
     *state ^= *state << 17;

@@ -1,6 +1,7 @@
-//! PrismNET beside OVN, a bridge with netfilter and routed nftables: how soon changes are in force on three machines, and what packets cost.
+//! Compares PrismNET with OVN, a bridge with netfilter and routed nftables: how fast changes reach three
+//! nodes, and the CPU cost per packet.
 //!
-//! Each part has network namespaces of its own, in which everything ends with it.
+//! Each part runs in its own network namespaces, which are destroyed when it ends.
 
 mod changes;
 mod control;
@@ -12,18 +13,16 @@ use anyhow::Result;
 
 use super::{Options, Row};
 
-/// Measures everything that is asked for.
-///
-/// # Errors
-/// When this is not root, OVN is not installed, or anything does not work that is said to.
+/// Measures the selected operations. Requires root and OVN.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let mut rows = changes::measure(options).await?;
     rows.extend(packets::measure(options).await?);
     Ok(rows)
 }
 
-/// Whom the rule with this number lets in, and at which port of TCP. Nobody of them is there.
-fn let_in(rule: u32) -> (Ipv4Addr, u32) {
+/// Returns the source address and TCP port that filler rule number `rule` allows. No host has these
+/// addresses.
+fn filler_rule_match(rule: u32) -> (Ipv4Addr, u32) {
     const FIRST: Ipv4Addr = Ipv4Addr::new(172, 16, 0, 0);
     (Ipv4Addr::from_bits(FIRST.to_bits() + rule), 1_024 + rule * 7 % 60_000)
 }

@@ -1,8 +1,8 @@
-//! PlasmaVMC beside QEMU alone and libvirt: what a start costs until the guest's processor runs, and until the guest is there; what that of a clone costs,
-//! alone and with many others; and how long a list of many guests takes, with what each does.
+//! Compares PlasmaVMC with plain QEMU and libvirt. It measures the time until a guest's vCPU runs and until
+//! the guest is ready, the start of one and of many clones, and listing many guests with their states.
 //!
-//! All three start the same kernel with the same disk, and without a network. QEMU alone is what the others cannot be quicker than: what they take beyond
-//! that is their own share.
+//! All three boot the same kernel and disk without a network. Plain QEMU is the lower bound: any time beyond
+//! it is the manager's overhead.
 
 mod clones;
 mod libvirt;
@@ -21,14 +21,14 @@ use hdrhistogram::Histogram;
 
 use self::{libvirt::Libvirt, ours::Plasmavmc, qemu::Qemu};
 use super::{
-    Options, Row, Side, Usage,
-    load::{histogram, side},
+    Measurement, Options, Row, Usage,
+    load::{histogram, summarize},
 };
 use crate::{
     isolated::Isolated,
     namespace::Namespace,
     process::{output, own_cpu_s, resident_bytes},
-    scenarios::instances::guest::{Files, READY},
+    scenarios::instances::guest::{GuestFiles, READY},
     wait::wait_for,
 };
 
@@ -37,187 +37,204 @@ const CONSOLE: &str = "start, until it is ready";
 const CLONE: &str = "clone, until it answers";
 const CLONES: &str = "20 clones at once";
 const LIST: &str = "list of 100, paused";
-/// Starts of a round that follow each other.
+/// Sequential starts per round.
 const STARTS: usize = 3;
-const LISTED: usize = 100;
-/// Lists of a round.
+const LISTED_GUESTS: usize = 100;
+/// List calls per round.
 const LISTS: usize = 300;
-/// One that is listed does nothing.
+/// Memory of each listed guest. These guests are paused and need little.
 const PAUSED_MIB: u32 = 64;
-const READY_WITHIN: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Whoever starts guests. Each has a number.
+/// Starts and destroys guests, which are identified by number.
 trait Starter {
-    /// Starts a guest; returns when its processor runs.
+    /// Starts a guest and waits until its vCPU runs.
     async fn start(&mut self, guest: usize) -> Result<()>;
 
-    /// Returns when it has said that it is ready.
-    async fn until_ready(&mut self, guest: usize) -> Result<()>;
+    /// Waits until the guest reports readiness on its console.
+    async fn wait_until_ready(&mut self, guest: usize) -> Result<()>;
 
-    /// Switches it off, and forgets it.
-    async fn end(&mut self, guest: usize) -> Result<()>;
+    /// Powers off and deletes the guest.
+    async fn destroy(&mut self, guest: usize) -> Result<()>;
 }
 
-/// Whoever knows of many.
+/// A VM manager that can list its guests.
 trait Lister {
-    /// Has one more guest, which is paused.
-    async fn pause(&mut self, guest: usize) -> Result<()>;
+    async fn add_paused_guest(&mut self, guest: usize) -> Result<()>;
 
-    /// Lists all, with what they do; returns how long that has taken.
+    /// Lists all guests with their states, and returns how long that took.
     async fn list(&mut self) -> Result<Duration>;
 
-    /// The process that is asked.
+    /// The ID of the process that serves the list.
     fn pid(&self) -> u32;
 }
 
-/// What a guest is made of.
+/// The files needed to boot a guest.
 #[derive(Clone, Debug)]
-struct Parts {
-    folder: PathBuf,
+struct BootFiles {
+    dir: PathBuf,
     kernel: PathBuf,
     initramfs: PathBuf,
-    /// The same system, which boots from there.
+    /// A bootable disk image of the same system.
     disk: PathBuf,
-    /// As empty as PlasmaVMC's disk for cloud-init is here.
+    /// An empty cloud-init seed disk, matching the one that PlasmaVMC attaches.
     seed: PathBuf,
 }
 
-/// Measures everything that is asked for.
-///
-/// # Errors
-/// When this is not root, libvirt is not installed, or a guest does not start.
+/// Measures the selected operations. Requires root and libvirt.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let is_wanted = |name: &&str| name.contains(&options.filter);
-    let wanted: Vec<_> = [START, CONSOLE, CLONE, CLONES, LIST].into_iter().filter(is_wanted).collect();
-    if wanted.is_empty() {
+    let is_selected = |name: &&str| name.contains(&options.filter);
+    let selected: Vec<_> = [START, CONSOLE, CLONE, CLONES, LIST].into_iter().filter(is_selected).collect();
+    if selected.is_empty() {
         return Ok(Vec::new());
     }
-    let folder = tempfile::tempdir()?;
-    let files = Files::make(folder.path().join("guest"))?;
-    let (disk, Files { kernel, initramfs, .. }) = (files.disk()?, files);
-    let seed = folder.path().join("seed.img");
+    let dir = tempfile::tempdir()?;
+    let files = GuestFiles::build(dir.path().join("guest"))?;
+    let disk = files.build_disk()?;
+    let GuestFiles { kernel, initramfs, .. } = files;
+    let seed = dir.path().join("seed.img");
     fs::File::create(&seed)?.set_len(1 << 20)?;
     output(Command::new("mformat").arg("-i").arg(&seed).args(["-v", "CIDATA", "::"]))?;
-    let parts = Parts { folder: folder.path().to_owned(), kernel, initramfs, disk, seed };
+    let boot_files = BootFiles { dir: dir.path().to_owned(), kernel, initramfs, disk, seed };
     let rounds = options.rounds;
-    Isolated::start(move || compare(parts, wanted, rounds)).outcome().await
+    Isolated::start(move || compare(boot_files, selected, rounds)).outcome().await
 }
 
-async fn compare(parts: Parts, wanted: Vec<&'static str>, rounds: u32) -> Result<Vec<Row>> {
-    let place = Namespace::here()?;
-    let mut ours = Plasmavmc::begin(&parts).await?;
-    let mut libvirt = Libvirt::begin(&parts).await?;
+async fn compare(boot_files: BootFiles, selected: Vec<&'static str>, rounds: u32) -> Result<Vec<Row>> {
+    let namespace = Namespace::current()?;
+    let mut plasmavmc = Plasmavmc::set_up(&boot_files).await?;
+    let mut libvirt = Libvirt::set_up(&boot_files).await?;
     let mut rows = Vec::new();
-    let is_wanted = |names: &[&str]| names.iter().any(|name| wanted.contains(name));
-    if is_wanted(&[CLONE, CLONES]) {
-        ours.boot_template(&parts).await?;
+    let is_selected = |names: &[&str]| names.iter().any(|name| selected.contains(name));
+    if is_selected(&[CLONE, CLONES]) {
+        plasmavmc.boot_template(&boot_files).await?;
     }
-    if is_wanted(&[START, CONSOLE, CLONE]) {
-        let mut qemu = Qemu::new(parts);
-        let (mut here, mut alone, mut there, mut cloned) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    if is_selected(&[START, CONSOLE, CLONE]) {
+        let mut qemu = Qemu::new(boot_files);
+        let mut our_samples = Vec::new();
+        let mut qemu_samples = Vec::new();
+        let mut libvirt_samples = Vec::new();
+        let mut clone_samples = Vec::new();
         for round in 0..rounds {
             tracing::info!(op = START, round, "measuring");
-            here.push(starts(&mut ours, &place).await.context("plasmavmc")?);
-            alone.push(starts(&mut qemu, &place).await.context("qemu")?);
-            there.push(starts(&mut libvirt, &place).await.context("libvirt")?);
-            if wanted.contains(&CLONE) {
-                cloned.push(clones::one_by_one(&mut ours, &place).await.context("a clone")?);
+            our_samples.push(measure_starts(&mut plasmavmc, &namespace).await.context("plasmavmc")?);
+            qemu_samples.push(measure_starts(&mut qemu, &namespace).await.context("qemu")?);
+            libvirt_samples.push(measure_starts(&mut libvirt, &namespace).await.context("libvirt")?);
+            if selected.contains(&CLONE) {
+                clone_samples
+                    .push(clones::measure_sequential(&mut plasmavmc, &namespace).await.context("a clone")?);
             }
         }
-        for (part, name) in [START, CONSOLE].into_iter().enumerate() {
-            let of = |sides: &[[Side; 2]]| sides.iter().map(|sides| sides[part]).collect::<Vec<_>>();
-            rows.push(Row::of(name, "qemu", 1, &of(&here), &of(&alone)));
-            rows.push(Row::of(name, "libvirt", 1, &of(&here), &of(&there)));
+        for (phase, name) in [START, CONSOLE].into_iter().enumerate() {
+            let phase_samples = |samples: &[[Measurement; 2]]| {
+                samples.iter().map(|samples| samples[phase]).collect::<Vec<_>>()
+            };
+            rows.push(Row::from_rounds(
+                name,
+                "qemu",
+                1,
+                &phase_samples(&our_samples),
+                &phase_samples(&qemu_samples),
+            ));
+            rows.push(Row::from_rounds(
+                name,
+                "libvirt",
+                1,
+                &phase_samples(&our_samples),
+                &phase_samples(&libvirt_samples),
+            ));
         }
-        let ready = there.iter().map(|[_, ready]| *ready).collect::<Vec<_>>();
-        rows.push(Row::of(CLONE, "libvirt", 1, &cloned, &ready));
+        let ready = libvirt_samples.iter().map(|[_, ready]| *ready).collect::<Vec<_>>();
+        rows.push(Row::from_rounds(CLONE, "libvirt", 1, &clone_samples, &ready));
     }
-    if wanted.contains(&CLONES) {
-        rows.push(clones::compare((&ours, &mut libvirt), &place, rounds).await?);
+    if selected.contains(&CLONES) {
+        rows.push(clones::compare(&plasmavmc, &mut libvirt, &namespace, rounds).await?);
     }
-    if wanted.contains(&LIST) {
+    if selected.contains(&LIST) {
         tracing::info!(op = LIST, "preparing");
-        for guest in 0..LISTED {
-            ours.pause(guest).await.context("plasmavmc")?;
-            libvirt.pause(guest).await.context("libvirt")?;
+        for guest in 0..LISTED_GUESTS {
+            plasmavmc.add_paused_guest(guest).await.context("plasmavmc")?;
+            libvirt.add_paused_guest(guest).await.context("libvirt")?;
         }
-        let (mut here, mut there) = (Vec::new(), Vec::new());
+        let mut our_samples = Vec::new();
+        let mut libvirt_samples = Vec::new();
         for round in 0..rounds {
             tracing::info!(op = LIST, round, "measuring");
-            here.push(lists(&mut ours).await.context("plasmavmc")?);
-            there.push(lists(&mut libvirt).await.context("libvirt")?);
+            our_samples.push(measure_lists(&mut plasmavmc).await.context("plasmavmc")?);
+            libvirt_samples.push(measure_lists(&mut libvirt).await.context("libvirt")?);
         }
-        rows.push(Row::of(LIST, "libvirt", 1, &here, &there));
+        rows.push(Row::from_rounds(LIST, "libvirt", 1, &our_samples, &libvirt_samples));
     }
-    rows.retain(|row| wanted.contains(&row.op.as_str()));
+    rows.retain(|row| selected.contains(&row.op.as_str()));
     Ok(rows)
 }
 
-/// Starts guests one after the other: the figures until each runs, and until each is ready.
-async fn starts(starter: &mut impl Starter, place: &Namespace) -> Result<[Side; 2]> {
-    let mut until = [(histogram()?, Usage::default()), (histogram()?, Usage::default())];
+/// Starts guests sequentially. Returns the figures up to the running state and up to readiness.
+async fn measure_starts(starter: &mut impl Starter, namespace: &Namespace) -> Result<[Measurement; 2]> {
+    let mut phases = [(histogram()?, Usage::default()), (histogram()?, Usage::default())];
     for guest in 0..STARTS {
-        let (before, began) = (used(place)?, Instant::now());
+        let before = namespace_usage(namespace)?;
+        let started = Instant::now();
         starter.start(guest).await?;
-        let [running, ready] = &mut until;
-        note(running, began, before, used(place)?);
-        starter.until_ready(guest).await?;
-        note(ready, began, before, used(place)?);
-        starter.end(guest).await?;
+        let [running, ready] = &mut phases;
+        accumulate(running, started, before, namespace_usage(namespace)?);
+        starter.wait_until_ready(guest).await?;
+        accumulate(ready, started, before, namespace_usage(namespace)?);
+        starter.destroy(guest).await?;
     }
-    Ok(until.map(|(latencies, used)| figures(&latencies, used)))
+    Ok(phases.map(|(latencies, usage)| summarize_sequential(&latencies, usage)))
 }
 
-fn note(to: &mut (Histogram<u64>, Usage), began: Instant, before: Usage, now: Usage) {
-    let (latencies, used) = to;
-    record(latencies, began.elapsed());
-    used.cpu_s += now.cpu_s - before.cpu_s;
-    used.resident_bytes = used.resident_bytes.max(now.resident_bytes);
+fn accumulate(totals: &mut (Histogram<u64>, Usage), started: Instant, before: Usage, after: Usage) {
+    let (latencies, usage) = totals;
+    record(latencies, started.elapsed());
+    usage.cpu_s += after.cpu_s - before.cpu_s;
+    usage.resident_bytes = usage.resident_bytes.max(after.resident_bytes);
 }
 
-fn record(latencies: &mut Histogram<u64>, took: Duration) {
-    latencies.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX).max(1));
+fn record(latencies: &mut Histogram<u64>, elapsed: Duration) {
+    latencies.saturating_record(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX).max(1));
 }
 
-/// Of operations that follow each other without a pause. Nobody has counted what was written.
-fn figures(latencies: &Histogram<u64>, used: Usage) -> Side {
+/// Summarizes back-to-back operations. Disk writes are not measured.
+fn summarize_sequential(latencies: &Histogram<u64>, usage: Usage) -> Measurement {
     #[expect(clippy::cast_precision_loss, reason = "a figure for a table")]
     let elapsed_s = latencies.mean() * latencies.len() as f64 / 1e6;
-    Side { written_bytes: None, ..side(latencies, elapsed_s, Usage::default(), used) }
+    Measurement { written_bytes: None, ..summarize(latencies, elapsed_s, Usage::default(), usage) }
 }
 
-async fn lists(lister: &mut impl Lister) -> Result<Side> {
-    let (mut latencies, pid) = (histogram()?, lister.pid());
+async fn measure_lists(lister: &mut impl Lister) -> Result<Measurement> {
+    let mut latencies = histogram()?;
+    let pid = lister.pid();
     let before_s = own_cpu_s([pid]);
     for _ in 0..LISTS {
         record(&mut latencies, lister.list().await?);
     }
     let cpu_s = own_cpu_s([pid]) - before_s;
-    let used = Usage { cpu_s, resident_bytes: resident_bytes(pid)?, ..Usage::default() };
-    Ok(figures(&latencies, used))
+    let usage = Usage { cpu_s, resident_bytes: resident_bytes(pid)?, ..Usage::default() };
+    Ok(summarize_sequential(&latencies, usage))
 }
 
-/// What all processes here have used so far, and the memory of the largest QEMU.
-fn used(place: &Namespace) -> Result<Usage> {
-    let resident = qemus(place)?.into_iter().filter_map(|pid| resident_bytes(pid).ok());
+/// Returns the total CPU time of the namespace's processes and the resident memory of its largest QEMU.
+fn namespace_usage(namespace: &Namespace) -> Result<Usage> {
+    let resident = qemu_pids(namespace)?.into_iter().filter_map(|pid| resident_bytes(pid).ok());
     Ok(Usage {
         resident_bytes: resident.max().unwrap_or_default(),
-        cpu_s: own_cpu_s(place.processes()?),
+        cpu_s: own_cpu_s(namespace.processes()?),
         ..Usage::default()
     })
 }
 
-/// The processes of all guests here.
-fn qemus(place: &Namespace) -> Result<Vec<u32>> {
+fn qemu_pids(namespace: &Namespace) -> Result<Vec<u32>> {
     let is_qemu = |pid: &u32| {
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("qemu-system"))
     };
-    Ok(place.processes()?.into_iter().filter(is_qemu).collect())
+    Ok(namespace.processes()?.into_iter().filter(is_qemu).collect())
 }
 
-/// Waits until a guest has said in this file that it is ready.
-async fn until_said(console: &Path) -> Result<()> {
+/// Waits until the console log contains the guest's ready message.
+async fn wait_for_ready_message(console: &Path) -> Result<()> {
     let is_ready = async || fs::read_to_string(console).ok()?.contains(READY).then_some(());
-    wait_for("a guest to be ready", READY_WITHIN, is_ready).await
+    wait_for("a guest to be ready", READY_TIMEOUT, is_ready).await
 }

@@ -1,57 +1,64 @@
-//! What a benchmark prints: each side's figures, medians over the rounds, and ratios of ours over theirs.
+//! Benchmark results: each product's medians over the rounds, and the ratios of our figures to the peer's.
 
 use serde::Serialize;
 
-/// One side's figures in one row.
+/// One product's figures, for a single round or as medians over several.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Side {
-    /// Operations a second.
+pub(crate) struct Measurement {
+    /// Operations per second.
     pub(crate) rate: f64,
     /// Median latency.
     pub(crate) p50_us: f64,
     /// 99th percentile of the latency.
     pub(crate) p99_us: f64,
-    /// CPU time of the servers for each operation.
+    /// Server CPU time per operation.
     pub(crate) cpu_us: f64,
-    /// What the largest server keeps in memory at the end, in MiB.
+    /// Resident memory of the largest server at the end, in MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resident_mib: Option<f64>,
-    /// What the disk was given for each operation, by all servers together.
+    /// Bytes written to disk per operation, summed over all servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) written_bytes: Option<f64>,
 }
 
-/// What a side's servers have used so far.
+/// The cumulative resource usage of a product's servers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
-    /// CPU seconds of all.
+    /// Total CPU seconds.
     pub(crate) cpu_s: f64,
-    /// Bytes that the disk was given.
+    /// Bytes written to disk.
     pub(crate) written_bytes: u64,
-    /// The memory of the largest.
+    /// Resident memory of the largest server.
     pub(crate) resident_bytes: u64,
 }
 
-/// One operation, measured on both sides.
+/// One operation, measured on our product and on one peer.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
-    /// What was done.
+    /// The operation's name.
     pub(crate) op: String,
-    /// Who the other side is.
+    /// The product compared against.
     pub(crate) peer: String,
-    /// Clients at once.
+    /// The number of concurrent clients.
     pub(crate) clients: u32,
-    pub(crate) ours: Side,
-    pub(crate) theirs: Side,
+    pub(crate) ours: Measurement,
+    pub(crate) theirs: Measurement,
     pub(crate) rate_ratio: f64,
     pub(crate) p99_ratio: f64,
     pub(crate) cpu_ratio: f64,
 }
 
 impl Row {
-    /// Puts the medians of both sides' rounds beside each other.
-    pub(crate) fn of(op: &str, peer: &str, clients: u32, ours: &[Side], theirs: &[Side]) -> Self {
-        let (ours, theirs) = (median(ours), median(theirs));
+    /// Builds a row from the medians of both products' rounds.
+    pub(crate) fn from_rounds(
+        op: &str,
+        peer: &str,
+        clients: u32,
+        ours: &[Measurement],
+        theirs: &[Measurement],
+    ) -> Self {
+        let ours = median(ours);
+        let theirs = median(theirs);
         Self {
             op: op.to_owned(),
             peer: peer.to_owned(),
@@ -65,42 +72,49 @@ impl Row {
     }
 }
 
-/// The median of each figure on its own.
-fn median(sides: &[Side]) -> Side {
-    let middle = |figure: fn(&Side) -> Option<f64>| {
-        let mut figures: Vec<f64> = sides.iter().filter_map(figure).collect();
+/// Takes the median of each figure independently.
+fn median(samples: &[Measurement]) -> Measurement {
+    let median_of = |figure: fn(&Measurement) -> Option<f64>| {
+        let mut figures: Vec<f64> = samples.iter().filter_map(figure).collect();
         figures.sort_by(f64::total_cmp);
         figures.get(figures.len() / 2).copied()
     };
-    Side {
-        rate: middle(|side| Some(side.rate)).unwrap_or(f64::NAN),
-        p50_us: middle(|side| Some(side.p50_us)).unwrap_or(f64::NAN),
-        p99_us: middle(|side| Some(side.p99_us)).unwrap_or(f64::NAN),
-        cpu_us: middle(|side| Some(side.cpu_us)).unwrap_or(f64::NAN),
-        resident_mib: middle(|side| side.resident_mib),
-        written_bytes: middle(|side| side.written_bytes),
+    Measurement {
+        rate: median_of(|sample| Some(sample.rate)).unwrap_or(f64::NAN),
+        p50_us: median_of(|sample| Some(sample.p50_us)).unwrap_or(f64::NAN),
+        p99_us: median_of(|sample| Some(sample.p99_us)).unwrap_or(f64::NAN),
+        cpu_us: median_of(|sample| Some(sample.cpu_us)).unwrap_or(f64::NAN),
+        resident_mib: median_of(|sample| sample.resident_mib),
+        written_bytes: median_of(|sample| sample.written_bytes),
     }
 }
 
-/// Prints the table for people: speed, and below it what was kept in memory and written, where that was measured.
+/// Prints the speed table, followed by memory and disk writes where they were measured.
 #[expect(clippy::print_stdout, reason = "the table is this command's result")]
 pub(crate) fn print(rows: &[Row]) {
-    let speeds = format!("{:>9} {:>9} {:>9} {:>8}", "rate/s", "p50 us", "p99 us", "cpu us");
+    let speed_titles = format!("{:>9} {:>9} {:>9} {:>8}", "rate/s", "p50 us", "p99 us", "cpu us");
     let ratios = format!(" | {:>6} {:>6} {:>6}  (ours/theirs)", "rate", "p99", "cpu");
-    println!("{}", table(rows, &(speeds + &ratios), speed, ratio));
-    let weighed: Vec<_> = rows.iter().filter(|row| row.ours.resident_mib.is_some()).cloned().collect();
-    if !weighed.is_empty() {
-        let weights = format!("{:>12} {:>15}", "MiB resident", "bytes written");
-        println!("\n{}", table(&weighed, &weights, weight, |_| String::new()));
+    println!("{}", table(rows, &(speed_titles + &ratios), format_speed, format_ratios));
+    let rows_with_footprint: Vec<_> =
+        rows.iter().filter(|row| row.ours.resident_mib.is_some()).cloned().collect();
+    if !rows_with_footprint.is_empty() {
+        let footprint_titles = format!("{:>12} {:>15}", "MiB resident", "bytes written");
+        println!("\n{}", table(&rows_with_footprint, &footprint_titles, format_footprint, |_| String::new()));
     }
 }
 
-/// A line for each server. Ours has one for all rows of an operation that follow each other, and the ratios are those to each peer.
-fn table(rows: &[Row], titles: &str, figures: fn(&Side) -> String, ratios: fn(&Row) -> String) -> String {
-    let wide = rows.iter().map(|row| row.op.len()).max().unwrap_or_default();
+/// Renders one line per server. Consecutive rows for the same operation share one line for our product, and
+/// each peer's line carries the ratios.
+fn table(
+    rows: &[Row],
+    titles: &str,
+    figures: fn(&Measurement) -> String,
+    ratios: fn(&Row) -> String,
+) -> String {
+    let op_width = rows.iter().map(|row| row.op.len()).max().unwrap_or_default();
     let server_width = rows.iter().map(|row| row.peer.len()).fold(8, usize::max);
     let line = |op: &str, clients: &str, server: &str, rest: &str| {
-        format!("{op:wide$} {clients:>7}  {server:server_width$} {rest}").trim_end().to_owned()
+        format!("{op:op_width$} {clients:>7}  {server:server_width$} {rest}").trim_end().to_owned()
     };
     let mut lines = vec![line("op", "clients", "server", titles)];
     for rows in rows.chunk_by(|one, next| one.op == next.op && one.clients == next.clients) {
@@ -111,17 +125,17 @@ fn table(rows: &[Row], titles: &str, figures: fn(&Side) -> String, ratios: fn(&R
     lines.join("\n")
 }
 
-fn speed(side: &Side) -> String {
-    format!("{:>9.0} {:>9.0} {:>9.0} {:>8.2}", side.rate, side.p50_us, side.p99_us, side.cpu_us)
+fn format_speed(sample: &Measurement) -> String {
+    format!("{:>9.0} {:>9.0} {:>9.0} {:>8.2}", sample.rate, sample.p50_us, sample.p99_us, sample.cpu_us)
 }
 
-fn ratio(row: &Row) -> String {
+fn format_ratios(row: &Row) -> String {
     format!(" | {:>5.2}x {:>5.2}x {:>5.2}x", row.rate_ratio, row.p99_ratio, row.cpu_ratio)
 }
 
-fn weight(side: &Side) -> String {
+fn format_footprint(sample: &Measurement) -> String {
     let figure = |figure: Option<f64>| figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.0}"));
-    format!("{:>12} {:>15}", figure(side.resident_mib), figure(side.written_bytes))
+    format!("{:>12} {:>15}", figure(sample.resident_mib), figure(sample.written_bytes))
 }
 
 #[cfg(test)]
@@ -129,21 +143,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn medians_are_of_each_figure_on_its_own_and_ratios_are_ours_over_theirs() {
-        let side = |rate, p99_us| Side { rate, p50_us: 1.0, p99_us, cpu_us: 2.0, ..Side::default() };
-        let ours = [side(10.0, 3.0), side(30.0, 9.0), side(20.0, 6.0)];
-        let row = Row::of("put", "etcd", 64, &ours, &[side(10.0, 12.0)]);
+    fn row_has_per_figure_medians_and_ratios() {
+        let sample =
+            |rate, p99_us| Measurement { rate, p50_us: 1.0, p99_us, cpu_us: 2.0, ..Measurement::default() };
+        let ours = [sample(10.0, 3.0), sample(30.0, 9.0), sample(20.0, 6.0)];
+        let row = Row::from_rounds("put", "etcd", 64, &ours, &[sample(10.0, 12.0)]);
         assert_eq!((row.ours.rate, row.ours.p99_us), (20.0, 6.0));
         assert_eq!((row.rate_ratio, row.p99_ratio, row.cpu_ratio), (2.0, 0.5, 1.0));
     }
 
     #[test]
     fn server_with_several_peers_has_one_line() {
-        let side = |cpu_us| [Side { cpu_us, ..Side::default() }];
-        let of = |op, peer, cpu_us| Row::of(op, peer, 64, &side(2.0), &side(cpu_us));
-        let rows = [of("get", "haproxy", 4.0), of("get", "nginx", 1.0), of("put", "nginx", 8.0)];
-        let cpu = |side: &Side| side.cpu_us.to_string();
-        let printed = table(&rows, "cpu", cpu, |row| format!(" {}x", row.cpu_ratio));
+        let sample = |cpu_us| [Measurement { cpu_us, ..Measurement::default() }];
+        let new_row = |op, peer, cpu_us| Row::from_rounds(op, peer, 64, &sample(2.0), &sample(cpu_us));
+        let rows =
+            [new_row("get", "haproxy", 4.0), new_row("get", "nginx", 1.0), new_row("put", "nginx", 8.0)];
+        let cpu = |sample: &Measurement| sample.cpu_us.to_string();
+        let rendered = table(&rows, "cpu", cpu, |row| format!(" {}x", row.cpu_ratio));
         let expected = [
             "op  clients  server   cpu",
             "get      64  ours     2",
@@ -152,6 +168,6 @@ mod tests {
             "put      64  ours     2",
             "             nginx    8 0.25x",
         ];
-        assert_eq!(printed, expected.join("\n"));
+        assert_eq!(rendered, expected.join("\n"));
     }
 }

@@ -1,7 +1,6 @@
-//! From the start of a single node on an empty disk until its first write is committed.
+//! Measures the time from starting a single node on an empty disk to its first committed write.
 //!
-//! Ours counts the namespace that the write needs. Both are asked again as soon as they have refused, by clients that
-//! add no pause of their own.
+//! FlareDB's time includes creating the namespace. Clients of both products retry without backoff.
 
 use std::{
     path::Path,
@@ -13,8 +12,8 @@ use bytes::Bytes;
 use flaredb_proto::v1::{CommitRequest, kv_cas_client::KvCasClient};
 
 use super::{
-    Row, Side,
-    etcd::Speaker,
+    Measurement, Row,
+    etcd::EtcdLoadClient,
     flaredb::{NAMESPACE, put},
     workload::VALUE_BYTES,
 };
@@ -24,50 +23,48 @@ use crate::{
     process::{self, Process},
 };
 
-/// What this is called in the table.
+/// The operation's name in the results.
 pub(super) const NAME: &str = "start to first write";
 
-const STARTED_AT_MOST: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-const ASKED_AGAIN_AFTER: Duration = Duration::from_millis(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Starts either side so many times, in turn, each on a new disk.
-///
-/// # Errors
-/// When one does not commit a write in time.
-pub(super) async fn measure(folder: &Path, rounds: u32) -> Result<Row> {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+/// Starts etcd and FlareDB alternately, `rounds` times each, with a fresh data directory.
+pub(super) async fn measure(dir: &Path, rounds: u32) -> Result<Row> {
+    let mut our_samples = Vec::new();
+    let mut peer_samples = Vec::new();
     for round in 0..rounds {
         tracing::info!(op = NAME, round, "measuring");
-        let folder = folder.join(format!("start-{round}"));
+        let dir = dir.join(format!("start-{round}"));
         let layout = Layout { dns: false, ..Layout::default() };
-        let mut cloud = Cloud::prepare(&folder, layout)?;
-        theirs.push(etcd(&cloud, &folder).await?);
-        ours.push(flaredb(&mut cloud).await?);
+        let mut cloud = Cloud::prepare(&dir, layout)?;
+        peer_samples.push(measure_etcd(&cloud, &dir).await?);
+        our_samples.push(measure_flaredb(&mut cloud).await?);
     }
-    Ok(Row::of(NAME, "etcd", 1, &ours, &theirs))
+    Ok(Row::from_rounds(NAME, "etcd", 1, &our_samples, &peer_samples))
 }
 
-async fn etcd(cloud: &Cloud, folder: &Path) -> Result<Side> {
+async fn measure_etcd(cloud: &Cloud, dir: &Path) -> Result<Measurement> {
     let started = Instant::now();
-    let etcd = Etcd::launch(folder, &free_ports(1)?, Some(&cloud.certificates(1)))?;
+    let etcd = Etcd::launch(dir, &free_ports(1)?, Some(&cloud.certificates(1)))?;
     let url = etcd.urls().pop().context("etcd has no node")?;
-    until_done(started, async || first_put(cloud, &url).await).await?;
-    side(started, etcd.processes())
+    retry_until_ok(started, async || first_put(cloud, &url).await).await?;
+    measurement_since(started, etcd.processes())
 }
 
 async fn first_put(cloud: &Cloud, url: &str) -> Result<()> {
     let channel = cloud.endpoint(url, CALL_TIMEOUT)?.connect().await?;
-    Speaker::writer(channel).put(0).await
+    EtcdLoadClient::writer(channel).put(0).await
 }
 
-async fn flaredb(cloud: &mut Cloud) -> Result<Side> {
+async fn measure_flaredb(cloud: &mut Cloud) -> Result<Measurement> {
     let started = Instant::now();
     cloud.start_node(0)?;
     let cloud = &*cloud;
-    until_done(started, async || cloud.create_namespace(NAMESPACE).await).await?;
-    until_done(started, async || first_commit(cloud).await).await?;
-    side(started, cloud.processes())
+    retry_until_ok(started, async || cloud.create_namespace(NAMESPACE).await).await?;
+    retry_until_ok(started, async || first_commit(cloud).await).await?;
+    measurement_since(started, cloud.processes())
 }
 
 async fn first_commit(cloud: &Cloud) -> Result<()> {
@@ -78,19 +75,28 @@ async fn first_commit(cloud: &Cloud) -> Result<()> {
     Ok(())
 }
 
-/// Asks again and again until it is done.
-async fn until_done(started: Instant, mut ask: impl AsyncFnMut() -> Result<()>) -> Result<()> {
-    while let Err(error) = ask().await {
-        if started.elapsed() > STARTED_AT_MOST {
+async fn retry_until_ok(started: Instant, mut attempt: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    while let Err(error) = attempt().await {
+        if started.elapsed() > START_TIMEOUT {
             return Err(error);
         }
-        tokio::time::sleep(ASKED_AGAIN_AFTER).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
     Ok(())
 }
 
-fn side<'a>(started: Instant, processes: impl IntoIterator<Item = &'a Process>) -> Result<Side> {
+fn measurement_since<'a>(
+    started: Instant,
+    processes: impl IntoIterator<Item = &'a Process>,
+) -> Result<Measurement> {
     let elapsed_s = started.elapsed().as_secs_f64();
-    let (took_us, cpu_us) = (elapsed_s * 1e6, process::cpu_s(processes.into_iter().map(Process::pid))? * 1e6);
-    Ok(Side { rate: 1.0 / elapsed_s, p50_us: took_us, p99_us: took_us, cpu_us, ..Side::default() })
+    let elapsed_us = elapsed_s * 1e6;
+    let cpu_us = process::cpu_s(processes.into_iter().map(Process::pid))? * 1e6;
+    Ok(Measurement {
+        rate: 1.0 / elapsed_s,
+        p50_us: elapsed_us,
+        p99_us: elapsed_us,
+        cpu_us,
+        ..Measurement::default()
+    })
 }

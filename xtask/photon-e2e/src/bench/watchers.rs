@@ -24,43 +24,40 @@ use tokio::{
 use tonic::{Streaming, transport::Channel};
 
 use super::{
-    Side, Usage,
-    etcd::Speakers,
+    Measurement, Usage,
+    etcd::EtcdConnector,
     load::{self, WARM_UP, histogram},
 };
 
 const KEY: &[u8] = b"/watched";
-/// How long one put may take to reach everybody.
-const RECEIVED_AT_MOST: Duration = Duration::from_secs(20);
+/// The time allowed for a put to reach every watcher.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What putter and watchers share.
+/// Timing state shared by the writer and the watchers.
 #[derive(Debug)]
 struct Clock {
     started: Instant,
-    /// When the put under way was sent, in microseconds from the start; 0: it does not count.
+    /// When the current put was sent, in microseconds since `started`. Zero during the warm-up.
     sent_us: AtomicU64,
-    /// One for each receipt.
+    /// Gains one permit per delivered event.
     received: Semaphore,
 }
 
 /// One watcher's stream.
-struct Watching {
-    answers: Streaming<WatchResponse>,
-    /// Dropped, it ends the stream.
+struct WatchStream {
+    responses: Streaming<WatchResponse>,
+    /// Dropping this closes the request stream.
     _requests: oneshot::Sender<()>,
 }
 
-/// Puts a watched key again and again; an operation is one receipt.
-///
-/// # Errors
-/// When a watch ends or a put does not reach everybody in time.
+/// Repeatedly puts a watched key. Each event delivered to a watcher counts as one operation.
 pub(super) async fn run(
-    speakers: &Speakers,
+    connector: &EtcdConnector,
     watchers: u32,
     seconds: u64,
     usage: impl Fn() -> Result<Usage>,
-) -> Result<Side> {
-    let channels = speakers.channels(watchers).await?;
+) -> Result<Measurement> {
+    let channels = connector.channels(watchers).await?;
     let clock =
         Arc::new(Clock { started: Instant::now(), sent_us: AtomicU64::new(0), received: Semaphore::new(0) });
     let mut tasks = JoinSet::new();
@@ -69,63 +66,65 @@ pub(super) async fn run(
     for (_, channel) in (0..watchers).zip(channels.iter().cycle()) {
         let (stop, stopped) = oneshot::channel();
         stops.push(stop);
-        let watching = watch(channel.clone()).await?;
-        tasks.spawn(receive(watching, Arc::clone(&clock), stopped, latencies.clone()));
+        let watch_stream = watch(channel.clone()).await?;
+        tasks.spawn(receive(watch_stream, Arc::clone(&clock), stopped, latencies.clone()));
     }
     drop(latencies);
     let mut kv = KvClient::new(channels.first().context("there is no connection")?.clone());
     put_for(&mut kv, &clock, watchers, WARM_UP, false).await?;
-    let (before, started) = (usage()?, Instant::now());
+    let before = usage()?;
+    let started = Instant::now();
     put_for(&mut kv, &clock, watchers, Duration::from_secs(seconds), true).await?;
-    let (elapsed_s, after) = (started.elapsed().as_secs_f64(), usage()?);
+    let elapsed_s = started.elapsed().as_secs_f64();
+    let after = usage()?;
     drop(stops);
-    let mut all = histogram()?;
+    let mut merged = histogram()?;
     while let Some(latencies) = recorded.recv().await {
-        all.add(latencies)?;
+        merged.add(latencies)?;
     }
-    while let Some(ended) = tasks.join_next().await {
-        ended??;
+    while let Some(result) = tasks.join_next().await {
+        result??;
     }
-    ensure!(!all.is_empty(), "nothing was received in {elapsed_s:.1} s");
-    Ok(load::side(&all, elapsed_s, before, after))
+    ensure!(!merged.is_empty(), "nothing was received in {elapsed_s:.1} s");
+    Ok(load::summarize(&merged, elapsed_s, before, after))
 }
 
-/// Opens a watch, and waits until it is there.
-async fn watch(channel: Channel) -> Result<Watching> {
+/// Opens a watch and waits for the server to confirm it.
+async fn watch(channel: Channel) -> Result<WatchStream> {
     let create = WatchCreateRequest { key: Bytes::from_static(KEY), ..WatchCreateRequest::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let (requests, end) = oneshot::channel::<()>();
-    // Nothing else is asked, but the stream has to stay open.
-    let open = stream::once(end).filter_map(|_ended| std::future::ready(None));
-    let requests_in = stream::iter([create]).chain(open);
-    let mut answers = WatchClient::new(channel).watch(requests_in).await?.into_inner();
-    let first = answers.message().await?.context("a watch ended at once")?;
+    // No more requests follow, but the stream must stay open.
+    let keep_open = stream::once(end).filter_map(|_ended| std::future::ready(None));
+    let requests_in = stream::iter([create]).chain(keep_open);
+    let mut responses = WatchClient::new(channel).watch(requests_in).await?.into_inner();
+    let first = responses.message().await?.context("a watch ended before it was confirmed")?;
     ensure!(first.created && !first.canceled, "a watch was not created: {}", first.cancel_reason);
-    Ok(Watching { answers, _requests: requests })
+    Ok(WatchStream { responses, _requests: requests })
 }
 
-/// Notes each receipt, until it is stopped.
+/// Records each event's latency until stopped.
 async fn receive(
-    mut watching: Watching,
+    mut watch_stream: WatchStream,
     clock: Arc<Clock>,
     mut stopped: oneshot::Receiver<()>,
     latencies: mpsc::Sender<Histogram<u64>>,
 ) -> Result<()> {
-    let mut own = histogram()?;
+    let mut samples = histogram()?;
     loop {
-        let answer = tokio::select! {
-            answer = watching.answers.message() => answer?.context("a watch ended")?,
+        let response = tokio::select! {
+            response = watch_stream.responses.message() => response?.context("a watch ended")?,
             _ = &mut stopped => break,
         };
-        for _ in &answer.events {
+        for _ in &response.events {
             let sent_us = clock.sent_us.load(Ordering::Acquire);
             if sent_us > 0 {
-                own.saturating_record(clock.now_us().saturating_sub(sent_us).max(1));
+                samples.saturating_record(clock.now_us().saturating_sub(sent_us).max(1));
             }
             clock.received.add_permits(1);
         }
     }
-    latencies.send(own).await.context("nobody wants the latencies")
+    latencies.send(samples).await.context("the latency receiver was dropped")
 }
 
 impl Clock {
@@ -134,22 +133,23 @@ impl Clock {
     }
 }
 
-/// One put after the other, each when everybody has the one before.
+/// Sends puts for `duration`, each after all watchers have received the previous one.
 async fn put_for(
     kv: &mut KvClient<Channel>,
     clock: &Clock,
     watchers: u32,
-    time: Duration,
-    counts: bool,
+    duration: Duration,
+    is_measured: bool,
 ) -> Result<()> {
-    let (began, value) = (Instant::now(), Bytes::from_static(&[b'v'; super::workload::VALUE_BYTES]));
-    while began.elapsed() < time {
-        clock.sent_us.store(if counts { clock.now_us().max(1) } else { 0 }, Ordering::Release);
+    let started = Instant::now();
+    let value = Bytes::from_static(&[b'v'; super::workload::VALUE_BYTES]);
+    while started.elapsed() < duration {
+        clock.sent_us.store(if is_measured { clock.now_us().max(1) } else { 0 }, Ordering::Release);
         let put = PutRequest { key: Bytes::from_static(KEY), value: value.clone(), ..PutRequest::default() };
         kv.put(put).await?;
-        match timeout(RECEIVED_AT_MOST, clock.received.acquire_many(watchers)).await {
+        match timeout(DELIVERY_TIMEOUT, clock.received.acquire_many(watchers)).await {
             Ok(received) => received?.forget(),
-            Err(_elapsed) => bail!("a put did not reach every watcher in {} s", RECEIVED_AT_MOST.as_secs()),
+            Err(_elapsed) => bail!("a put did not reach every watcher in {} s", DELIVERY_TIMEOUT.as_secs()),
         }
     }
     Ok(())

@@ -1,5 +1,4 @@
-//! What the clients of both sides of a database benchmark do: their operations, keys and connections, and how the use of
-//! the machine is counted.
+//! The workload shared by the database benchmarks: operations, keys, connections and resource accounting.
 
 use std::{collections::HashMap, path::Path};
 
@@ -8,36 +7,35 @@ use anyhow::Result;
 use super::{Usage, load::KEYS};
 use crate::process;
 
-/// Bytes of a value.
 pub(super) const VALUE_BYTES: usize = 256;
 const KEY_BYTES: usize = 64;
-/// Connections of all clients of a side together, at most.
+/// The maximum number of connections that a product's clients share.
 pub(super) const CONNECTIONS: u32 = 16;
 /// Keys that each client swaps.
 const OWN_KEYS: u64 = 64;
-/// Writes of one batch.
+/// Writes per batch.
 pub(super) const BATCH: u64 = 32;
-/// In a mix, one operation in so many is a write.
+/// In the mixed workload, one in this many operations is a write.
 const WRITES_ONE_IN: u64 = 10;
 
 /// One operation of the benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
-    /// Writes a key, whatever is there.
+    /// Writes a key unconditionally.
     Put,
     /// Reads a key, linearizably.
     Get,
     /// Nine reads for each write.
     Mix,
-    /// Compares and swaps a key of the client's own.
+    /// Compares and swaps a key that is private to the client.
     Swap,
     /// Writes several keys atomically.
     Batch,
-    /// Reads a key of the client's own and swaps it, in one transaction.
+    /// Reads and swaps a private key in one transaction.
     ReadAndSwap,
 }
 
-/// The load's key with this number, padded to 64 bytes.
+/// Returns the workload key with this number, padded to 64 bytes.
 pub(super) fn key(number: u64) -> Vec<u8> {
     padded(format!("/load/{number:016x}"))
 }
@@ -48,17 +46,17 @@ fn padded(key: String) -> Vec<u8> {
     key
 }
 
-/// The numbers of the keys in the batch that begins with this one.
+/// Returns the key numbers of the batch that starts at `first`.
 pub(super) fn batch(first: u64) -> impl Iterator<Item = u64> {
     (first..first + BATCH).map(|number| number % KEYS)
 }
 
-/// Whether the operation of a mix that met this number is a write.
+/// Whether the mixed workload writes, rather than reads, this key number.
 pub(super) fn is_write(number: u64) -> bool {
     number.is_multiple_of(WRITES_ONE_IN)
 }
 
-/// Keys that only one client writes, with the version that its last write made.
+/// Keys that only one client writes, with their latest versions.
 #[derive(Debug)]
 pub(super) struct OwnKeys {
     owner: String,
@@ -66,38 +64,35 @@ pub(super) struct OwnKeys {
 }
 
 impl OwnKeys {
-    /// None written yet.
-    pub(super) fn of(owner: String) -> Self {
+    pub(super) fn new(owner: String) -> Self {
         Self { owner, versions: HashMap::new() }
     }
 
-    /// The own key behind a number, and the version it is at; 0: it was never written.
+    /// Maps `number` to a private key and its version, which is 0 if the key was never written.
     pub(super) fn pick(&self, number: u64) -> (Vec<u8>, u64) {
         let key = padded(format!("/cas/{}/{:x}", self.owner, number % OWN_KEYS));
         let version = self.versions.get(&key).copied().unwrap_or(0);
         (key, version)
     }
 
-    /// Remembers the version that a swap made.
-    pub(super) fn learned(&mut self, key: Vec<u8>, version: u64) {
+    pub(super) fn set_version(&mut self, key: Vec<u8>, version: u64) {
         self.versions.insert(key, version);
     }
 }
 
-/// One measurement: what, by how many clients, for which time.
+/// The parameters of one measurement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Round {
-    /// What.
     pub(super) operation: Operation,
-    /// By how many clients.
     pub(super) clients: u32,
-    /// Of which round.
+    /// The round's index.
     pub(super) number: u32,
 }
 
-/// What the servers of a side have used so far; both sides take turns on the same disk.
-pub(super) fn usage(disk: &Path, pids: &[u32]) -> Result<Usage> {
-    let mut usage = Usage { written_bytes: process::written_bytes(disk)?, ..Usage::default() };
+/// Returns the servers' cumulative usage. Disk writes are counted per device, which works because the
+/// products run one at a time.
+pub(super) fn usage(data_dir: &Path, pids: &[u32]) -> Result<Usage> {
+    let mut usage = Usage { written_bytes: process::written_bytes(data_dir)?, ..Usage::default() };
     for pid in pids {
         usage.cpu_s += process::cpu_s([*pid])?;
         usage.resident_bytes = usage.resident_bytes.max(process::resident_bytes(*pid)?);
@@ -105,9 +100,12 @@ pub(super) fn usage(disk: &Path, pids: &[u32]) -> Result<Usage> {
     Ok(usage)
 }
 
-/// A connection, shared evenly, and keys of its own for each client.
-pub(super) fn shared<C: Clone>(connections: &[C], round: Round) -> impl Iterator<Item = (C, OwnKeys)> {
+/// Assigns each client a connection, round-robin, and a set of private keys.
+pub(super) fn assign_connections<C: Clone>(
+    connections: &[C],
+    round: Round,
+) -> impl Iterator<Item = (C, OwnKeys)> {
     let Round { clients, number, .. } = round;
-    let keys = (0..clients).map(move |client| OwnKeys::of(format!("{clients}-{number}-{client}")));
+    let keys = (0..clients).map(move |client| OwnKeys::new(format!("{clients}-{number}-{client}")));
     connections.iter().cloned().cycle().zip(keys)
 }

@@ -1,4 +1,4 @@
-//! FiberLB's processes: what they are told, where they are reached, and what they say of their members.
+//! Configuration, endpoints and member metrics of a cloud's FiberLB processes.
 
 use std::{fs, path::PathBuf};
 
@@ -16,7 +16,7 @@ use super::{
 };
 
 impl Cloud {
-    /// Where one of FiberLB's processes speaks Octavia's API.
+    /// The Octavia endpoint of the first FiberLB process.
     pub(crate) fn octavia_endpoint(&self) -> String {
         let balancer = self.layout.balancers.first();
         format!("http://127.0.0.1:{}", balancer.map_or(0, |balancer| balancer.octavia_port))
@@ -28,11 +28,8 @@ impl Cloud {
         self.layout.config(&name)
     }
 
-    /// Has one of FiberLB's processes serve the API alone, from its next start on.
-    ///
-    /// # Errors
-    /// When its configuration is not as it was written.
-    pub(crate) fn without_machine(&self, process: usize) -> Result<()> {
+    /// Removes the `[node]` section, so that a FiberLB process serves only the API after its next start.
+    pub(crate) fn make_balancer_api_only(&self, process: usize) -> Result<()> {
         let config = self.balancer_config(process);
         let text = fs::read_to_string(&config)?;
         let (before, node) =
@@ -41,32 +38,24 @@ impl Cloud {
         Ok(fs::write(config, format!("{before}[{after}"))?)
     }
 
-    /// FiberLB's control API at the first process, for all of its services, and the operator's token.
-    ///
-    /// # Errors
-    /// When FiberLB is not a part of this cloud.
+    /// Returns a channel to the first FiberLB process's control API, and the operator's token.
     pub(crate) fn balancer_api(&self) -> Result<(Channel, BearerToken)> {
         let balancer = self.layout.balancers.first().context("FiberLB is not a part of this cloud")?;
         self.channel(&format!("https://127.0.0.1:{}", balancer.port), CALL_TIMEOUT)
     }
 
-    /// Members of FiberLB's pools, as the operator, at the first process.
-    ///
-    /// # Errors
-    /// When FiberLB is not a part of this cloud.
+    /// Returns an operator client for pool members on the first FiberLB process.
     pub(crate) fn members(&self) -> Result<MembersClient<Authorized>> {
         let (channel, token) = self.balancer_api()?;
         Ok(MembersClient::with_interceptor(channel, token))
     }
 
-    /// How many members are in a state, such as `down`, as a process of the cloud tells Prometheus.
-    ///
-    /// # Errors
-    /// When it does not answer.
-    pub(crate) async fn members_in_state(&self, number: usize, state: &str) -> Result<u64> {
-        let (planned, _running) = self.processes.get(number).context("there is no such process")?;
-        let told = timeout(PROBE_TIMEOUT, probe(planned.admin_port, "/metrics")).await;
-        Ok(members_in_state(&told.context("nothing in time")??, state))
+    /// Returns the number of members in a state such as `down`, according to a process's metrics.
+    pub(crate) async fn members_in_state(&self, index: usize, state: &str) -> Result<u64> {
+        let (planned, _running) = self.processes.get(index).context("there is no such process")?;
+        let response = timeout(PROBE_TIMEOUT, probe(planned.admin_port, "/metrics")).await;
+        let metrics = response.context("the metrics request timed out")??;
+        Ok(members_in_state(&metrics, state))
     }
 }
 

@@ -20,16 +20,13 @@ use super::Cloud;
 
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-/// A zone file of the benchmark's size is parsed and committed within it, also by a build without optimization.
+/// Long enough for a debug build to import the benchmark's zone.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A channel that sends the operator's token with every call.
 pub(super) type Authorized = InterceptedService<Channel, BearerToken>;
 
-/// FlareDB's client, by TLS.
-///
-/// # Errors
-/// When its configuration is refused.
+/// Connects a FlareDB client over TLS.
 pub(crate) async fn database(
     endpoints: Vec<String>,
     credentials: &ClientTls,
@@ -49,41 +46,31 @@ pub(crate) async fn database(
 
 impl Cloud {
     /// The operator's credentials.
-    ///
-    /// # Errors
-    /// When their files cannot be read.
     pub(crate) fn operator(&self) -> Result<ClientTls> {
-        let (ca, token) = (Some(self.layout.ca()), Some(self.layout.admin_token()));
+        let ca = Some(self.layout.ca());
+        let token = Some(self.layout.admin_token());
         Ok(ClientTls::read(&CredentialFiles { ca, token, identity: None })?)
     }
 
     /// A service's credentials.
     fn service(&self, service: &str) -> Result<ClientTls> {
-        let (ca, identity) = (Some(self.layout.ca()), Some(self.layout.certificate(service, "1")));
+        let ca = Some(self.layout.ca());
+        let identity = Some(self.layout.certificate(service, "1"));
         Ok(ClientTls::read(&CredentialFiles { ca, identity, token: None })?)
     }
 
-    /// FlareDB's client, as the operator.
-    ///
-    /// # Errors
-    /// When its configuration is refused.
+    /// Returns a FlareDB client with the operator's token.
     pub(crate) async fn rdb(&self) -> Result<RdbClient> {
         let credentials = self.operator()?;
         self.connect(&credentials, credentials.token().map(str::to_owned)).await
     }
 
-    /// FlareDB's client, with a token that may be anything.
-    ///
-    /// # Errors
-    /// When its configuration is refused.
+    /// Returns a FlareDB client with an arbitrary token.
     pub(crate) async fn rdb_with_token(&self, token: &str) -> Result<RdbClient> {
         self.connect(&self.operator()?, Some(token.to_owned())).await
     }
 
-    /// FlareDB's client, as a service.
-    ///
-    /// # Errors
-    /// When its configuration is refused.
+    /// Returns a FlareDB client with a service's certificate.
     pub(crate) async fn rdb_as(&self, service: &str) -> Result<RdbClient> {
         self.connect(&self.service(service)?, None).await
     }
@@ -92,36 +79,24 @@ impl Cloud {
         database(self.layout.database_endpoints(), credentials, token).await
     }
 
-    /// FlareDB's calls as they are, at the first node, with this token or none.
-    ///
-    /// # Errors
-    /// When the CA cannot be read.
+    /// Returns a raw gRPC client for the first FlareDB node, with an optional token.
     pub(crate) fn kv_cas(&self, token: Option<Token>) -> Result<KvCasClient<Authorized>> {
         self.kv_cas_at(0, token)
     }
 
-    /// The same at any node.
-    ///
-    /// # Errors
-    /// When the CA cannot be read.
+    /// Returns a raw gRPC client for a FlareDB node, with an optional token.
     pub(crate) fn kv_cas_at(&self, node: usize, token: Option<Token>) -> Result<KvCasClient<Authorized>> {
         let credentials = ClientTls { token, ..self.operator()? };
         let channel = credentials.endpoint(&self.database_url(node))?.timeout(CALL_TIMEOUT).connect_lazy();
         Ok(KvCasClient::with_interceptor(channel, credentials.bearer()))
     }
 
-    /// A service's metadata store in FlareDB.
-    ///
-    /// # Errors
-    /// When the database does not let the service have its namespace.
+    /// Opens a service's metadata store in FlareDB.
     pub(crate) async fn store(&self, namespace: Namespace) -> Result<Arc<dyn MetadataStore>> {
         self.store_at(metadata_store::Backend::Flaredb, self.database_urls(), namespace).await
     }
 
-    /// A service's metadata store in any cluster, with the service's credentials of this one.
-    ///
-    /// # Errors
-    /// When the cluster does not let the service have its records.
+    /// Opens a service's metadata store at `endpoints`, with the service's credentials from this cloud.
     pub(crate) async fn store_at(
         &self,
         backend: metadata_store::Backend,
@@ -134,58 +109,48 @@ impl Cloud {
         Ok(metadata_store::open(&config, namespace, credentials).await?)
     }
 
-    /// Creates a Strong namespace that takes any key.
-    ///
-    /// # Errors
-    /// When the database refuses.
+    /// Creates a Strong namespace that accepts any key.
     pub(crate) async fn create_namespace(&self, name: &str) -> Result<()> {
-        let wanted = flaredb::CreateNamespaceRequest {
+        let request = flaredb::CreateNamespaceRequest {
             name: name.to_owned(),
             mode: NamespaceMode::Strong.into(),
             ..Default::default()
         };
-        // By the client library: any node may lead by now.
-        let created = self.rdb().await?.namespaces().create(wanted).await;
-        created.with_context(|| format!("namespace {name} was not created"))?;
+        // Use the client library, because any node may be the leader by now.
+        let result = self.rdb().await?.namespaces().create(request).await;
+        result.with_context(|| format!("namespace {name} was not created"))?;
         Ok(())
     }
 
-    /// The node that says of itself that it leads.
+    /// Returns the node that currently reports itself as leader.
     pub(super) async fn leader_now(&self) -> Option<usize> {
-        for (number, endpoint) in self.layout.database_endpoints().iter().enumerate() {
+        for (index, endpoint) in self.layout.database_endpoints().iter().enumerate() {
             let regions = self.regions(endpoint, STATUS_TIMEOUT).await;
             if regions.is_ok_and(|regions| regions.iter().any(|region| region.role == "leader")) {
-                return Some(number);
+                return Some(index);
             }
         }
         None
     }
 
-    /// The highest term that a node knows.
-    ///
-    /// # Errors
-    /// When no node answers.
+    /// Returns the highest Raft term across all nodes.
     pub(crate) async fn term(&self) -> Result<u64> {
         let mut terms = Vec::new();
         for endpoint in &self.layout.database_endpoints() {
-            let regions =
-                self.regions(endpoint, CALL_TIMEOUT).await.context("a node does not tell its term")?;
+            let regions = self.regions(endpoint, CALL_TIMEOUT).await.context("cannot read a node's term")?;
             terms.extend(regions.iter().map(|region| region.term));
         }
         terms.into_iter().max().context("no node has a region")
     }
 
-    /// What a node says of its replicas.
+    /// Returns the status of a node's replicas.
     async fn regions(&self, endpoint: &str, timeout: Duration) -> Result<Vec<flaredb::RegionStatus>> {
         let (channel, token) = self.channel(endpoint, timeout)?;
         let status = ClusterClient::with_interceptor(channel, token).status(flaredb::StatusRequest {}).await;
         Ok(status?.into_inner().regions)
     }
 
-    /// An endpoint of this cloud with the operator's credentials; calls are to end within `timeout`.
-    ///
-    /// # Errors
-    /// When the credentials cannot be used.
+    /// Returns an endpoint with the operator's credentials and a per-call `timeout`.
     pub(crate) fn endpoint(&self, url: &str, timeout: Duration) -> Result<Endpoint> {
         Ok(self.operator()?.endpoint(url)?.timeout(timeout))
     }
@@ -204,10 +169,7 @@ impl Cloud {
         Ok((self.endpoint(url, timeout)?.connect_lazy(), self.operator()?.bearer()))
     }
 
-    /// Where the first process of a service has its control API.
-    ///
-    /// # Errors
-    /// When the service is not a part of this cloud.
+    /// The control API URL of a service's first process.
     pub(crate) fn api_url(&self, service: &str) -> Result<&str> {
         let process = self.processes.iter().find(|(planned, _)| planned.binary == service);
         let (planned, _) = process.with_context(|| format!("{service} is not a part of this cloud"))?;
@@ -215,9 +177,6 @@ impl Cloud {
     }
 
     /// FlashDNS's gRPC endpoint.
-    ///
-    /// # Errors
-    /// When FlashDNS is not a part of this cloud.
     pub(crate) fn dns_url(&self) -> Result<String> {
         self.layout.dns_endpoint().context("FlashDNS is not a part of this cloud")
     }
@@ -226,19 +185,13 @@ impl Cloud {
         self.channel(&self.dns_url()?, timeout)
     }
 
-    /// FlashDNS's record sets, as the operator.
-    ///
-    /// # Errors
-    /// When FlashDNS is not a part of this cloud.
+    /// Returns an operator client for FlashDNS's record sets.
     pub(crate) fn record_sets(&self) -> Result<RecordSetsClient<Authorized>> {
         let (channel, token) = self.dns_channel(CALL_TIMEOUT)?;
         Ok(RecordSetsClient::with_interceptor(channel, token))
     }
 
     /// Creates or replaces a zone from a zone file.
-    ///
-    /// # Errors
-    /// What FlashDNS refuses it for.
     pub(crate) async fn import_zone(&self, name: &str, zone_file: String) -> Result<()> {
         let (channel, token) = self.dns_channel(IMPORT_TIMEOUT)?;
         let mut zones = ZonesClient::with_interceptor(channel, token);

@@ -1,4 +1,5 @@
-//! Starts ChainFire nodes with mutual TLS between peers, and plaintext (for third-party tools) or TLS for clients.
+//! Starts ChainFire nodes with mutual TLS between peers, and plaintext (for third-party tools) or TLS for
+//! clients.
 
 use std::{
     fs::{self, File},
@@ -12,31 +13,24 @@ use photon_up::layout::CLUSTER;
 use super::{Certificates, Node, Ports, TOKEN_TTL_S};
 use crate::cloud::{Backend, Cloud, Layout, binary};
 
-/// What clients meet.
+/// The transport security of the client port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientPort {
-    /// Plaintext.
     Plain,
-    /// The node's certificate.
+    /// TLS with the node's certificate.
     Tls,
 }
 
-/// Makes what the nodes of a cluster below `folder` identify themselves with.
-///
-/// # Errors
-/// When `photon` is not built, or a file cannot be written.
-pub(super) fn certificates(folder: &Path) -> Result<Certificates> {
+/// Creates the CA and the node certificate under `dir`.
+pub(super) fn certificates(dir: &Path) -> Result<Certificates> {
     let layout =
         Layout { backend: Backend::Embedded, dns: false, services: &["chainfire"], ..Layout::default() };
-    Ok(Cloud::prepare(folder, layout)?.certificates_of("chainfire"))
+    Ok(Cloud::prepare(dir, layout)?.certificates_of("chainfire"))
 }
 
-/// The nodes of a cluster below `folder`, with their configurations.
-///
-/// # Errors
-/// When ChainFire is not built, or a file cannot be written.
+/// Writes each node's configuration under `dir` and returns the nodes, not yet started.
 pub(super) fn nodes(
-    folder: &Path,
+    dir: &Path,
     ports: &[Ports],
     certificates: &Certificates,
     client: ClientPort,
@@ -47,23 +41,20 @@ pub(super) fn nodes(
         let tls = certificates.nodes.iter().map(|(cert, key)| {
             format!("[tls]\ncert = {cert:?}\nkey = {key:?}\nca = {:?}\n", certificates.ca)
         });
-        let config = config(folder, id, *ports, &tls.collect::<String>(), client, &members);
-        nodes.push(node(folder, id, *ports, client, &config)?);
+        let config = config(dir, id, *ports, &tls.collect::<String>(), client, &members);
+        nodes.push(node(dir, id, *ports, client, &config)?);
     }
     Ok(nodes)
 }
 
-/// Adds to the configuration of a node below `folder`.
-///
-/// # Errors
-/// When there is none, or it cannot be written.
-pub(super) fn configure(folder: &Path, id: usize, more: &str) -> Result<()> {
-    let mut config = File::options().append(true).open(folder.join(format!("chainfire-{id}.toml")))?;
-    Ok(config.write_all(more.as_bytes())?)
+/// Appends TOML to a node's configuration.
+pub(super) fn configure(dir: &Path, id: usize, extra_toml: &str) -> Result<()> {
+    let mut config = File::options().append(true).open(dir.join(format!("chainfire-{id}.toml")))?;
+    Ok(config.write_all(extra_toml.as_bytes())?)
 }
 
-fn node(folder: &Path, id: u64, ports: Ports, client: ClientPort, config: &str) -> Result<Node> {
-    let file = |ending: &str| folder.join(format!("chainfire-{id}.{ending}"));
+fn node(dir: &Path, id: u64, ports: Ports, client: ClientPort, config: &str) -> Result<Node> {
+    let file = |extension: &str| dir.join(format!("chainfire-{id}.{extension}"));
     fs::write(file("toml"), config)?;
     let scheme = if client == ClientPort::Tls { "https" } else { "http" };
     Ok(Node {
@@ -79,11 +70,11 @@ fn member(id: u64, ports: Ports) -> String {
     format!("    {{ id = {id}, endpoint = \"https://127.0.0.1:{}\" }},\n", ports.peer)
 }
 
-fn config(folder: &Path, id: u64, ports: Ports, tls: &str, client_port: ClientPort, members: &str) -> String {
+fn config(dir: &Path, id: u64, ports: Ports, tls: &str, client_port: ClientPort, members: &str) -> String {
     let Ports { client, peer, admin } = ports;
     let client_tls = if client_port == ClientPort::Tls { "server" } else { "off" };
-    let data: PathBuf = folder.join(format!("chainfire-{id}"));
-    let tokens = folder.join("pki/tokens.toml");
+    let data: PathBuf = dir.join(format!("chainfire-{id}"));
+    let tokens = dir.join("pki/tokens.toml");
     format!(
         "[server]\nlisten = \"127.0.0.1:{peer}\"\nadmin_listen = \"127.0.0.1:{admin}\"\n\n{tls}\n\
          [auth]\ncluster = \"{CLUSTER}\"\ntokens_file = {tokens:?}\n\n\

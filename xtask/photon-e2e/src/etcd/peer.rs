@@ -4,19 +4,19 @@ use std::path::Path;
 
 use super::{Certificates, Node, Ports, TOKEN_TTL_S};
 
-/// What the nodes of a cluster have in common.
+/// Settings shared by all nodes of a cluster.
 struct Plan<'a> {
-    folder: &'a Path,
+    dir: &'a Path,
     certificates: Option<&'a Certificates>,
     scheme: &'static str,
     cluster: String,
 }
 
-/// The nodes of a cluster below `folder`.
-pub(super) fn nodes(folder: &Path, ports: &[Ports], certificates: Option<&Certificates>) -> Vec<Node> {
+/// Returns the nodes of a cluster under `dir`, not yet started.
+pub(super) fn nodes(dir: &Path, ports: &[Ports], certificates: Option<&Certificates>) -> Vec<Node> {
     let scheme = if certificates.is_some() { "https" } else { "http" };
     let members = (1..).zip(ports).map(|(number, ports)| format!("n{number}={}", url(scheme, ports.peer)));
-    let plan = Plan { folder, certificates, scheme, cluster: members.collect::<Vec<_>>().join(",") };
+    let plan = Plan { dir, certificates, scheme, cluster: members.collect::<Vec<_>>().join(",") };
     ports.iter().enumerate().map(|(number, ports)| plan.node(number, *ports)).collect()
 }
 
@@ -26,13 +26,15 @@ fn url(scheme: &str, port: u16) -> String {
 
 impl Plan<'_> {
     fn node(&self, number: usize, ports: Ports) -> Node {
-        let (name, client) = (format!("n{}", number + 1), url(self.scheme, ports.client));
-        let (peer, token_ttl_s) = (url(self.scheme, ports.peer), TOKEN_TTL_S.to_string());
-        let data = self.folder.join(format!("etcd-{name}")).display().to_string();
+        let name = format!("n{}", number + 1);
+        let client = url(self.scheme, ports.client);
+        let peer = url(self.scheme, ports.peer);
+        let token_ttl_s = TOKEN_TTL_S.to_string();
+        let data = self.dir.join(format!("etcd-{name}")).display().to_string();
         #[rustfmt::skip]
-        let words = [
+        let flags = [
             "--name", &name, "--data-dir", &data, "--quota-backend-bytes", "4294967296",
-            // As large as the batches of the metadata store may be.
+            // Large enough for the metadata store's largest batch.
             "--max-txn-ops", "4096", "--max-request-bytes", "16777216",
             "--listen-client-urls", &client, "--advertise-client-urls", &client,
             "--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer,
@@ -40,19 +42,19 @@ impl Plan<'_> {
             "--auth-token-ttl", &token_ttl_s,
             "--logger", "zap", "--log-level", "error",
         ];
-        let mut arguments: Vec<String> = words.into_iter().map(str::to_owned).collect();
+        let mut arguments: Vec<String> = flags.into_iter().map(str::to_owned).collect();
         arguments.extend(self.certificates.map(|files| files.arguments(number)).unwrap_or_default());
-        let log = self.folder.join(format!("etcd-{name}.log"));
+        let log = self.dir.join(format!("etcd-{name}.log"));
         Node { url: client, program: "etcd".to_owned(), arguments, log, running: None }
     }
 }
 
 impl Certificates {
     fn arguments(&self, node: usize) -> Vec<String> {
-        let words = |path: &Path| path.display().to_string();
-        let ca = words(&self.ca);
+        let path_text = |path: &Path| path.display().to_string();
+        let ca = path_text(&self.ca);
         let files = self.nodes.get(node).or_else(|| self.nodes.last());
-        let (cert, key) = files.map(|(cert, key)| (words(cert), words(key))).unwrap_or_default();
+        let (cert, key) = files.map(|(cert, key)| (path_text(cert), path_text(key))).unwrap_or_default();
         #[rustfmt::skip]
         let arguments = [
             "--cert-file", &cert, "--key-file", &key,

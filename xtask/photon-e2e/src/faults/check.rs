@@ -1,7 +1,9 @@
-//! Invariants of a history under any faults. Pure: each check lists all violations.
+//! Checkers for invariants that a history must satisfy under any fault. Each is a pure function that returns
+//! all violations.
 //!
-//! The revisions that the database itself tells (its whole history, read back by a watch) are the common thread: the
-//! replay holds the clients' notes against them and against time, porcupine decides each key without them.
+//! The reference is the database's revision log, read back through a watch. [`replay`] checks the clients'
+//! operations against that log and against real time. [`linear`] checks each key with porcupine, without
+//! trusting the log's order.
 
 pub(super) mod dated;
 pub(super) mod eventual;
@@ -11,53 +13,51 @@ pub(super) mod mvcc;
 pub(super) mod replay;
 pub(super) mod watch;
 
-/// A revision of a namespace, whole.
+/// One revision of a namespace, with all its changes.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Revision {
-    /// Its number.
     pub(super) revision: u64,
-    /// What it changed, by key.
+    /// The changes, ordered by key.
     pub(super) events: Vec<Event>,
 }
 
-/// One change.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Event {
-    /// The key.
     pub(super) key: String,
-    /// `None`: deleted.
+    /// The new value, or `None` for a delete.
     pub(super) value: Option<String>,
-    /// The version before; 0: there was none.
+    /// The key's previous version, or 0 if it did not exist.
     pub(super) previous: u64,
-    /// What etcd's model of data adds to a write.
+    /// Present for puts in stores with etcd's data model.
     pub(super) meta: Option<Meta>,
 }
 
-/// What etcd's model of data adds to a write.
+/// The key metadata of etcd's data model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Meta {
     /// The revision that created the key.
     pub(super) create_revision: u64,
-    /// How often it was written since then.
+    /// The number of writes since the key was created.
     pub(super) version: u64,
-    /// The lease that it is tied to; 0: none.
+    /// The attached lease, or 0.
     pub(super) lease: i64,
 }
 
-/// Places where something does not hold.
+/// Descriptions of violated invariants.
 pub(super) type Violations = Vec<String>;
 
 #[cfg(test)]
 pub(super) mod examples {
-    //! Histories in few words, for the tests of the checks.
+    //! Short constructors of histories for the checkers' tests.
 
     use super::{Event, Revision};
-    use crate::faults::history::{Did, NEVER, Operation, Outcome};
+    use crate::faults::history::{Action, NEVER, Operation, Outcome};
 
-    /// What a client did between two moments; a return of 0 is never.
-    pub(crate) fn operation(did: Did, outcome: Outcome, called: u64, returned: u64) -> Operation {
+    /// An operation with its call and return times. `returned == 0` means that it never returned.
+    pub(crate) fn operation(action: Action, outcome: Outcome, called: u64, returned: u64) -> Operation {
         let returned = if returned == 0 { NEVER } else { returned };
-        Operation { client: 1, key: "k".to_owned(), did, outcome, called, returned, at_ms: 0 }
+        Operation { client: 1, key: "k".to_owned(), did: action, outcome, called, returned, at_ms: 0 }
     }
 
     /// A swap that took effect.
@@ -68,14 +68,14 @@ pub(super) mod examples {
         called: u64,
         returned: u64,
     ) -> Operation {
-        let did = Did::Swap(expected, value.to_owned());
-        operation(did, Outcome::Done(revision), called, returned)
+        let action = Action::Swap(expected, value.to_owned());
+        operation(action, Outcome::Done(revision), called, returned)
     }
 
     /// A read of the key.
     pub(crate) fn read(version: u64, value: &str, revision: u64, called: u64, returned: u64) -> Operation {
         let found = Outcome::Found(version, value.to_owned(), revision);
-        operation(Did::Get, found, called, returned)
+        operation(Action::Get, found, called, returned)
     }
 
     /// A revision that changed the key.

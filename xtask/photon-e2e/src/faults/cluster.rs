@@ -1,7 +1,6 @@
-//! Nodes of a store as real processes, each in a slot of the network with a small disk of its own.
+//! Runs a store's nodes as real processes. Each occupies a slot: a network namespace with its own small disk.
 //!
-//! Slots outlive nodes: when a node is removed from the cluster, another one with a new id takes its slot, since an id
-//! is never given twice.
+//! Slots outlive nodes. IDs are never reused, so a removed node's slot goes to a node with a new ID.
 
 mod disk;
 mod folders;
@@ -16,8 +15,8 @@ use nix::{
 };
 
 pub(super) use self::{
-    disk::{Disk, Disks},
-    folders::{Folders, Member},
+    disk::{Disk, DiskKind},
+    folders::{Member, RunDirs},
     plan::{CLUSTER, Plan, url},
 };
 use super::{
@@ -29,88 +28,77 @@ use crate::{
     wait::{Timeout, wait_for},
 };
 
-/// Where the members of the first cluster are; one more slot is spare.
+/// The size of the initial cluster.
 pub(super) const MEMBERS: usize = 3;
-/// All slots.
+/// One slot per member, and a spare.
 pub(super) const SLOTS: usize = MEMBERS + 1;
 
-const READY_AT_MOST: Duration = Duration::from_secs(30);
-const OBEYS_WITHIN: Duration = Duration::from_secs(2);
-/// How the kernel shows a process that SIGSTOP stopped.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The state in `/proc/PID/stat` after SIGSTOP.
 const STOPPED: char = 'T';
 
-/// A running cluster; its processes, disks and network go with it, in this order.
+/// A running cluster. Field order matters: processes are dropped first, then disks, then the network.
 #[derive(Debug)]
 pub(super) struct Cluster<S> {
     slots: Vec<Slot>,
     subject: S,
-    folders: Folders,
+    dirs: RunDirs,
     network: Network,
     next_id: u64,
 }
 
-/// What is in a slot.
+/// A disk and the node that uses it, if any.
 #[derive(Debug)]
 pub(super) struct Slot {
     process: Option<Process>,
-    /// The node's id; `None`: the slot is spare.
+    /// The node's ID, or `None` if the slot is spare.
     pub(super) id: Option<u64>,
-    /// Its disk.
     pub(super) disk: Disk,
-    /// The words that start its node.
-    words: Vec<String>,
+    /// The node's command line.
+    command: Vec<String>,
 }
 
 impl<S: Subject> Cluster<S> {
-    /// Makes what the store needs, network and disks below `folder`, starts the first members and waits until they are ready.
-    ///
-    /// # Errors
-    /// When something that is needed is missing, or a node does not become ready; with its last words.
-    pub(super) async fn start(folder: &Path, disks: Disks) -> Result<Self> {
-        let folders = Folders::new(folder)?;
-        let subject = S::new(&folders, disks)?;
+    /// Sets up the store's files, network and disks under `dir`, starts the initial members and waits until
+    /// they are ready.
+    pub(super) async fn start(dir: &Path, disks: DiskKind) -> Result<Self> {
+        let dirs = RunDirs::new(dir)?;
+        let subject = S::new(&dirs, disks)?;
         let network = Network::new(SLOTS)?;
         let mut slots = Vec::new();
         for slot in 0..SLOTS {
-            let disk = Disk::new(folders.disk(slot), disks)?;
-            slots.push(Slot { process: None, id: None, disk, words: Vec::new() });
+            let disk = Disk::new(dirs.disk(slot), disks)?;
+            slots.push(Slot { process: None, id: None, disk, command: Vec::new() });
         }
-        let mut cluster = Self { slots, subject, folders, network, next_id: 1 };
+        let mut cluster = Self { slots, subject, dirs, network, next_id: 1 };
         let members: Vec<Member> = (0..MEMBERS).zip(1..).map(|(slot, id)| Member { id, slot }).collect();
         for member in &members {
-            cluster.settle(member.slot, &members)?;
+            cluster.provision(member.slot, &members)?;
         }
         cluster.ready().await?;
         Ok(cluster)
     }
 
-    /// Puts a node with a new id into a spare slot and starts it. Without members, it waits to be added.
-    ///
-    /// # Errors
-    /// When it cannot be started.
-    pub(super) fn settle(&mut self, slot: usize, members: &[Member]) -> Result<u64> {
+    /// Starts a node with a new ID in a spare slot. If `members` is empty, the node waits to be added to the
+    /// cluster.
+    pub(super) fn provision(&mut self, slot: usize, members: &[Member]) -> Result<u64> {
         let id = self.next_id;
-        self.settle_as(id, slot, members)?;
+        self.provision_with_id(id, slot, members)?;
         Ok(id)
     }
 
-    /// The same with an id that was given to it.
-    ///
-    /// # Errors
-    /// When it cannot be started.
-    pub(super) fn settle_as(&mut self, id: u64, slot: usize, members: &[Member]) -> Result<()> {
+    /// Like [`Cluster::provision`], but with the given ID.
+    pub(super) fn provision_with_id(&mut self, id: u64, slot: usize, members: &[Member]) -> Result<()> {
         self.next_id = self.next_id.max(id.saturating_add(1));
-        let words = self.subject.prepare(&self.folders, Member { id, slot }, members)?;
-        let settled = self.slot_mut(slot)?;
-        settled.id = Some(id);
-        settled.words = words;
+        let argv = self.subject.prepare(&self.dirs, Member { id, slot }, members)?;
+        let entry = self.slot_mut(slot)?;
+        entry.id = Some(id);
+        entry.command = argv;
         self.run(slot, &[])
     }
 
-    /// Ends what is in a slot for good, and empties its disk.
-    ///
-    /// # Errors
-    /// When the disk cannot be emptied.
+    /// Kills a slot's node permanently and erases its disk.
     pub(super) fn vacate(&mut self, slot: usize) -> Result<()> {
         let slot = self.slot_mut(slot)?;
         slot.process = None;
@@ -118,55 +106,39 @@ impl<S: Subject> Cluster<S> {
         slot.disk.erase()
     }
 
-    /// Starts a slot's node, with more words before its command.
-    ///
-    /// # Errors
-    /// When it cannot be started.
-    pub(super) fn run(&mut self, slot: usize, before: &[String]) -> Result<()> {
-        let words = [before, &self.slot(slot)?.words].concat();
-        let process = self.start_beside(slot, &words, &self.folders.log(self.id(slot)?))?;
+    /// Starts a slot's node, with `wrapper` prepended to its command line.
+    pub(super) fn run(&mut self, slot: usize, wrapper: &[String]) -> Result<()> {
+        let argv = [wrapper, &self.slot(slot)?.command].concat();
+        let process = self.spawn_in_slot(slot, &argv, &self.dirs.log(self.id(slot)?))?;
         self.slot_mut(slot)?.process = Some(process);
         Ok(())
     }
 
     /// Starts a command in a slot's namespace.
-    ///
-    /// # Errors
-    /// When it cannot be started.
-    pub(super) fn start_beside(&self, slot: usize, command: &[String], log: &Path) -> Result<Process> {
-        let words = [&self.network.wrapper(slot)?, command].concat();
-        let (program, arguments) = words.split_first().context("there is nothing to start")?;
+    pub(super) fn spawn_in_slot(&self, slot: usize, command: &[String], log: &Path) -> Result<Process> {
+        let argv = [&self.network.wrapper(slot)?, command].concat();
+        let (program, arguments) = argv.split_first().context("there is nothing to start")?;
         Process::start(program, arguments, log)
     }
 
-    /// What a command prints in a slot's namespace.
-    ///
-    /// # Errors
-    /// When it does not end with 0.
+    /// Runs a command in a slot's namespace and returns its output.
     pub(super) fn output_in(&self, slot: usize, command: &[&str]) -> Result<String> {
         let wrapper = self.network.wrapper(slot)?;
-        let words: Vec<&str> = wrapper.iter().map(String::as_str).chain(command.iter().copied()).collect();
-        let (program, arguments) = words.split_first().context("there is nothing to start")?;
+        let argv: Vec<&str> = wrapper.iter().map(String::as_str).chain(command.iter().copied()).collect();
+        let (program, arguments) = argv.split_first().context("there is nothing to start")?;
         output(program, arguments)
     }
 
-    /// The slots with nodes of the cluster.
+    /// The occupied slots.
     pub(super) fn members(&self) -> Vec<usize> {
-        (0..).zip(&self.slots).filter(|(_, slot)| slot.id.is_some()).map(|(number, _)| number).collect()
+        (0..).zip(&self.slots).filter(|(_, slot)| slot.id.is_some()).map(|(index, _)| index).collect()
     }
 
-    /// The slot without a node.
-    ///
-    /// # Errors
-    /// When there is none.
+    /// The unoccupied slot.
     pub(super) fn spare(&self) -> Result<usize> {
         self.slots.iter().position(|slot| slot.id.is_none()).context("there is no spare slot")
     }
 
-    /// A slot.
-    ///
-    /// # Errors
-    /// When there is none of that number.
     pub(super) fn slot(&self, slot: usize) -> Result<&Slot> {
         self.slots.get(slot).context("there is no such slot")
     }
@@ -175,20 +147,16 @@ impl<S: Subject> Cluster<S> {
         self.slots.get_mut(slot).context("there is no such slot")
     }
 
-    /// A slot's node.
-    ///
-    /// # Errors
-    /// When the slot is spare.
+    /// The ID of a slot's node.
     pub(super) fn id(&self, slot: usize) -> Result<u64> {
         self.slot(slot)?.id.context("the slot is spare")
     }
 
-    /// Where things are.
-    pub(super) fn folders(&self) -> &Folders {
-        &self.folders
+    pub(super) fn dirs(&self) -> &RunDirs {
+        &self.dirs
     }
 
-    /// The store.
+    /// The store under test.
     pub(super) fn subject(&self) -> &S {
         &self.subject
     }
@@ -198,171 +166,145 @@ impl<S: Subject> Cluster<S> {
         self.next_id
     }
 
-    /// Copies what a node has logged on its disk to where it outlives the disks.
+    /// Copies the logs that nodes wrote to their own disks into the run's log directory.
     pub(super) fn keep_logs(&self) {
-        let Some(name) = S::KEPT else { return };
+        let Some(name) = S::ON_DISK_LOG else { return };
         for slot in self.members() {
-            let log = self.folders.disk(slot).join(name);
-            let kept = self.folders.logs().join(format!("kept-in-slot-{slot}.log"));
-            if let Err(error) = std::fs::copy(&log, kept) {
-                tracing::warn!("{} is not kept: {error}", log.display());
+            let log = self.dirs.disk(slot).join(name);
+            let copy = self.dirs.logs().join(format!("kept-in-slot-{slot}.log"));
+            if let Err(error) = std::fs::copy(&log, copy) {
+                tracing::warn!("cannot copy {}: {error}", log.display());
             }
         }
     }
 
-    /// Starts every node again that does not run.
-    ///
-    /// # Errors
-    /// When one cannot be started.
-    pub(super) fn revive(&mut self) -> Result<()> {
+    pub(super) fn restart_dead_nodes(&mut self) -> Result<()> {
         for slot in self.members() {
             let process = self.slot_mut(slot)?.process.as_mut();
-            let runs = process.is_some_and(|process| process.ended().is_ok_and(|ended| ended.is_none()));
-            if !runs {
+            let is_running =
+                process.is_some_and(|process| process.ended().is_ok_and(|status| status.is_none()));
+            if !is_running {
                 self.run(slot, &[])?;
             }
         }
         Ok(())
     }
 
-    /// SIGKILL; returns how the process ended.
-    ///
-    /// # Errors
-    /// When it does not run, or did not end by the signal.
+    /// Kills a node with SIGKILL and returns a description of its exit.
     pub(super) fn kill_9(&mut self, slot: usize) -> Result<String> {
-        let mut process = self.slot_mut(slot)?.process.take().context("it does not run")?;
+        let mut process = self.slot_mut(slot)?.process.take().context("the node is not running")?;
         let pid = process.pid();
         process.kill_9()?;
-        let status = process.ended()?.context("it did not end")?;
+        let status = process.ended()?.context("the node did not exit")?;
         Ok(format!("pid {pid} ended by {status}"))
     }
 
-    /// SIGKILL, without waiting for the end: what is traced ends only when its tracer has seen it.
-    ///
-    /// # Errors
-    /// When it does not run.
-    pub(super) fn strike(&self, slot: usize) -> Result<()> {
-        Ok(kill(Pid::from_raw(i32::try_from(self.pid(slot)?)?), Signal::SIGKILL)?)
+    /// Sends SIGKILL without waiting, because a traced process cannot be reaped until its tracer has handled
+    /// the exit.
+    pub(super) fn kill_without_waiting(&self, slot: usize) -> Result<()> {
+        let pid = Pid::from_raw(i32::try_from(self.pid(slot)?)?);
+        Ok(kill(pid, Signal::SIGKILL)?)
     }
 
-    /// SIGTERM, and waits for the end.
-    ///
-    /// # Errors
-    /// When it does not run, does not end in time, or does not end well.
+    /// Sends SIGTERM and waits for a clean exit.
     pub(super) fn stop(&mut self, slot: usize) -> Result<()> {
-        let mut process = self.slot_mut(slot)?.process.take().context("it does not run")?;
+        let mut process = self.slot_mut(slot)?.process.take().context("the node is not running")?;
         let status = process.terminate()?;
-        ensure!(S::ended_well(status), "after SIGTERM it ended with {status}: {}", process.last_words());
+        ensure!(
+            S::is_clean_exit(status),
+            "the node exited with {status} after SIGTERM: {}",
+            process.log_tail()
+        );
         Ok(())
     }
 
-    /// How a slot's node ended, if it has; it then no longer counts as running.
-    ///
-    /// # Errors
-    /// When it did not run.
-    pub(super) fn ended(&mut self, slot: usize) -> Result<Option<ExitStatus>> {
+    /// If a slot's node has exited, marks it as stopped and returns its exit status.
+    pub(super) fn try_wait(&mut self, slot: usize) -> Result<Option<ExitStatus>> {
         let slot = self.slot_mut(slot)?;
-        let status = slot.process.as_mut().context("it does not run")?.ended()?;
+        let status = slot.process.as_mut().context("the node is not running")?.ended()?;
         if status.is_some() {
             slot.process = None;
         }
         Ok(status)
     }
 
-    /// Stops a node where it is. A thread that is on a CPU stops a moment after the signal was sent: this returns
-    /// when the kernel shows the process as stopped.
-    ///
-    /// # Errors
-    /// When it does not run, or does not stop in time.
+    /// Suspends a node with SIGSTOP. A running thread stops with some delay, so this waits until the kernel
+    /// reports the process as stopped.
     pub(super) async fn freeze(&self, slot: usize) -> Result<()> {
         let pid = self.pid(slot)?;
         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGSTOP)?;
-        let patience = Timeout::new("the process to be stopped", OBEYS_WITHIN);
+        let timeout = Timeout::new("the process to be stopped", SIGNAL_TIMEOUT);
         while state_of(pid)? != STOPPED {
-            patience.look_again().await?;
+            timeout.tick().await?;
         }
         Ok(())
     }
 
-    /// Lets a stopped node run on.
-    ///
-    /// # Errors
-    /// When it was not stopped any more, or does not run on in time.
+    /// Resumes a suspended node. Fails if it was not suspended.
     pub(super) async fn thaw(&self, slot: usize) -> Result<()> {
         let pid = self.pid(slot)?;
         let before = state_of(pid)?;
         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGCONT)?;
-        ensure!(before == STOPPED, "it should have been stopped, but was in state {before}");
-        let patience = Timeout::new("the process to run on", OBEYS_WITHIN);
+        ensure!(before == STOPPED, "the node should have been stopped, but was in state {before}");
+        let timeout = Timeout::new("the process to resume", SIGNAL_TIMEOUT);
         while state_of(pid)? == STOPPED {
-            patience.look_again().await?;
+            timeout.tick().await?;
         }
         Ok(())
     }
 
     /// The process id of a slot's node.
-    ///
-    /// # Errors
-    /// When it does not run.
     pub(super) fn pid(&self, slot: usize) -> Result<u32> {
-        Ok(self.slot(slot)?.process.as_ref().context("it does not run")?.pid())
+        Ok(self.slot(slot)?.process.as_ref().context("the node is not running")?.pid())
     }
 
-    /// The most memory that a slot's node has had in RAM.
-    ///
-    /// # Errors
-    /// When it does not run.
+    /// The peak resident memory of a slot's node.
     pub(super) fn resident_bytes_max(&self, slot: usize) -> Result<u64> {
-        resident_bytes_max(self.slot(slot)?.process.as_ref().context("it does not run")?)
+        resident_bytes_max(self.slot(slot)?.process.as_ref().context("the node is not running")?)
     }
 
-    /// Waits until every node of the cluster says that it is ready.
-    ///
-    /// # Errors
-    /// When one has ended or is not ready in time; with its last words.
+    /// Waits until every member is ready. An error includes the end of the node's log.
     pub(super) async fn ready(&mut self) -> Result<()> {
         for slot in self.members() {
-            self.ready_in(slot).await?;
+            self.wait_for_slot(slot).await?;
         }
         Ok(())
     }
 
-    async fn ready_in(&mut self, number: usize) -> Result<()> {
-        let patience = Timeout::new("it to be ready", READY_AT_MOST);
+    async fn wait_for_slot(&mut self, index: usize) -> Result<()> {
+        let timeout = Timeout::new("the node to be ready", READY_TIMEOUT);
         loop {
-            let doubts = self.subject.doubts(number).await;
-            if doubts.as_ref().is_ok_and(String::is_empty) {
+            let problems = self.subject.readiness_problems(index).await;
+            if problems.as_ref().is_ok_and(String::is_empty) {
                 return Ok(());
             }
-            let process = self.slot_mut(number)?.process.as_mut().context("it does not run")?;
-            if let Some(ended) = process.ended()? {
-                bail!("node in slot {number} ended with {ended}; its last words:\n{}", process.last_words());
+            let process = self.slot_mut(index)?.process.as_mut().context("the node is not running")?;
+            if let Some(status) = process.ended()? {
+                bail!(
+                    "node in slot {index} exited with {status}; its log ends with:\n{}",
+                    process.log_tail()
+                );
             }
-            patience.look_again().await.with_context(|| {
-                format!("slot {number} says {doubts:?}; its last words:\n{}", process.last_words())
+            timeout.tick().await.with_context(|| {
+                format!("slot {index} reports {problems:?}; its log ends with:\n{}", process.log_tail())
             })?;
         }
     }
 
-    /// What a slot's node says of its replica.
-    ///
-    /// # Errors
-    /// When it does not answer in time.
-    pub(super) async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
-        self.subject.standing(slot).await
+    /// Returns the Raft status of a slot's node.
+    pub(super) async fn replica_status(&self, slot: usize) -> Result<ReplicaReport> {
+        self.subject.replica_status(slot).await
     }
 
-    /// The slot that leads with the highest term, by its own word, and the term; other than `not`.
-    ///
-    /// # Errors
-    /// When there is none in time.
-    pub(super) async fn leader_but(&self, not: &[usize]) -> Result<(usize, u64)> {
-        wait_for("a leader", READY_AT_MOST, async || {
+    /// Waits for a leader outside `excluded`, and returns its slot and term. If several nodes claim
+    /// leadership, the highest term wins.
+    pub(super) async fn leader_excluding(&self, excluded: &[usize]) -> Result<(usize, u64)> {
+        wait_for("a leader", READY_TIMEOUT, async || {
             let mut newest = None;
-            for slot in self.members().into_iter().filter(|slot| !not.contains(slot)) {
-                let Ok(standing) = self.standing(slot).await else { continue };
-                if standing.role == Role::Leader && newest.is_none_or(|(_, term)| term < standing.term) {
-                    newest = Some((slot, standing.term));
+            for slot in self.members().into_iter().filter(|slot| !excluded.contains(slot)) {
+                let Ok(report) = self.replica_status(slot).await else { continue };
+                if report.role == Role::Leader && newest.is_none_or(|(_, term)| term < report.term) {
+                    newest = Some((slot, report.term));
                 }
             }
             newest
@@ -370,12 +312,9 @@ impl<S: Subject> Cluster<S> {
         .await
     }
 
-    /// The slot that leads, and the term.
-    ///
-    /// # Errors
-    /// When there is none in time.
+    /// Waits for a leader and returns its slot and term.
     pub(super) async fn leader(&self) -> Result<(usize, u64)> {
-        self.leader_but(&[]).await
+        self.leader_excluding(&[]).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! FlareDB under test: how its nodes are asked, and what only its clients and its faults know of.
+//! The [`Subject`] implementation for FlareDB, with its own workload and faults.
 
 mod eventual_cut;
 mod foreign_nodes;
@@ -17,37 +17,37 @@ use metadata_store::Backend;
 use photon_runtime::client::ClientTls;
 
 use super::{
-    cluster::{Cluster, Disks, Folders, Member, Plan, SLOTS, url},
-    nemesis::{Arena, Fault, Proof, name_of},
-    services::Home,
+    cluster::{Cluster, DiskKind, Member, Plan, RunDirs, SLOTS, url},
+    nemesis::{Fault, Nemesis, Proof, fault_name},
+    services::MetadataBackend,
     subject::{ReplicaReport, Role, Subject},
     verdict::Verdict,
 };
 
-/// The namespace of compared writes.
+/// The namespace for compare-and-swap writes.
 const STRONG: &str = "strong";
-/// The namespace of timestamped writes.
+/// The namespace for last-write-wins writes.
 const EVENTUAL: &str = "eventual";
 
-/// Much is cut from the log and much is kept of history, so that short absences need snapshots and every revision can
-/// be read back.
-const SMALL: &str = "[storage]\nlog_entries_kept = 200\ncheckpoint_interval_ms = 1000\n\
+/// Keeps a short Raft log, so that brief outages require a snapshot, and a long history, so that every
+/// revision can be read back.
+const SMALL_DISK_CONFIG: &str = "[storage]\nlog_entries_kept = 200\ncheckpoint_interval_ms = 1000\n\
                        history_revisions_max = 10000000\nhistory_age_min_ms = 86400000\naudit_interval_ms = 5000\n";
 
-/// The log is cut soon, so that a new node needs a snapshot; everything else is as users have it.
-const LARGE: &str = "[storage]\nlog_entries_kept = 100\ncheckpoint_interval_ms = 1000\n";
+/// Keeps a short Raft log, so that a new node requires a snapshot. Other settings are the defaults.
+const LARGE_DISK_CONFIG: &str = "[storage]\nlog_entries_kept = 100\ncheckpoint_interval_ms = 1000\n";
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// FlareDB.
+/// FlareDB as the store under test.
 #[derive(Debug)]
 pub(super) struct Flaredb {
     plan: Plan,
     credentials: ClientTls,
-    /// One client for each slot, which asks that node and no other.
-    status: Vec<RdbClient>,
+    /// One client per slot, pinned to that slot's node.
+    status_clients: Vec<RdbClient>,
 }
 
 impl Subject for Flaredb {
@@ -78,47 +78,52 @@ impl Subject for Flaredb {
         Fault::LaggingLearner,
         Fault::EventualCut,
     ];
-    const KEPT: Option<&'static str> = Some("node/state/LOG");
+    const ON_DISK_LOG: Option<&'static str> = Some("node/state/LOG");
 
-    fn new(folders: &Folders, disks: Disks) -> Result<Self> {
+    fn new(dirs: &RunDirs, disks: DiskKind) -> Result<Self> {
         let storage: fn(Member) -> String = match disks {
-            Disks::Small => |_| SMALL.to_owned(),
-            Disks::Large => |_| LARGE.to_owned(),
+            DiskKind::Small => |_| SMALL_DISK_CONFIG.to_owned(),
+            DiskKind::Large => |_| LARGE_DISK_CONFIG.to_owned(),
         };
-        let plan = Plan::new(folders, "flaredb", storage)?;
+        let plan = Plan::new(dirs, "flaredb", storage)?;
         let credentials = plan.credentials()?;
         let client = |slot| connect(&credentials, vec![url(slot)], STATUS_TIMEOUT);
-        let status = (0..SLOTS).map(client).collect::<Result<_>>()?;
-        Ok(Self { plan, credentials, status })
+        let status_clients = (0..SLOTS).map(client).collect::<Result<_>>()?;
+        Ok(Self { plan, credentials, status_clients })
     }
 
-    fn prepare(&self, _folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>> {
+    fn prepare(&self, _dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>> {
         self.plan.prepare(node, members)
     }
 
-    fn home(&self) -> Option<Home> {
+    fn metadata_backend(&self) -> Option<MetadataBackend> {
         let endpoints = (0..SLOTS).map(url).collect();
-        Some(Home { plan: self.plan.clone(), backend: Backend::Flaredb, endpoints, folder: None })
+        Some(MetadataBackend {
+            plan: self.plan.clone(),
+            backend: Backend::Flaredb,
+            endpoints,
+            data_dir: None,
+        })
     }
 
     /// Creates the two namespaces.
-    async fn furnish(cluster: &Cluster<Self>) -> Result<()> {
+    async fn initialize(cluster: &Cluster<Self>) -> Result<()> {
         let namespaces = cluster.admin()?.namespaces();
         for (name, mode) in [(STRONG, NamespaceMode::Strong), (EVENTUAL, NamespaceMode::Eventual)] {
-            let wanted =
+            let request =
                 CreateNamespaceRequest { name: name.to_owned(), mode: mode.into(), ..Default::default() };
-            namespaces.create(wanted).await.with_context(|| format!("namespace {name} was not created"))?;
+            namespaces.create(request).await.with_context(|| format!("namespace {name} was not created"))?;
         }
         Ok(())
     }
 
-    async fn doubts(&self, slot: usize) -> Result<String> {
+    async fn readiness_problems(&self, slot: usize) -> Result<String> {
         let status = self.status(slot).await?;
-        let doubts: Vec<_> = status.conditions.iter().filter(|condition| !condition.ok).collect();
-        Ok(if doubts.is_empty() { String::new() } else { format!("{doubts:?}") })
+        let failing: Vec<_> = status.conditions.iter().filter(|condition| !condition.ok).collect();
+        Ok(if failing.is_empty() { String::new() } else { format!("{failing:?}") })
     }
 
-    async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
+    async fn replica_status(&self, slot: usize) -> Result<ReplicaReport> {
         let region =
             self.status(slot).await?.regions.into_iter().next().context("a node without a region")?;
         let role = match region.role.as_str() {
@@ -140,9 +145,9 @@ impl Subject for Flaredb {
         cluster.client(&[slot], timeout)?.get(STRONG, "probe").await.map(drop).map_err(Into::into)
     }
 
-    async fn refused_for_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String> {
+    async fn probe_no_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String> {
         let client = cluster.client(&cluster.members(), timeout).ok()?;
-        // It creates nothing even if there is room: the key is never at this version.
+        // The key never has this version, so nothing is written even if there is space.
         match client.cas_put(STRONG, "probe", "probe", u64::MAX - 1).await {
             Err(Error::NoSpace { message, .. }) => Some(message),
             _ => None,
@@ -153,18 +158,18 @@ impl Subject for Flaredb {
         Ok(Some(cluster.client(&[slot], CLOCK_TIMEOUT)?.maintenance().examine().await?.clock_ms))
     }
 
-    /// What a leader has purged proves it.
-    async fn snapshots(_cluster: &Cluster<Self>, _slot: usize) -> Result<Option<u64>> {
+    /// No counter is needed: the leader's purged index proves that a snapshot was sent.
+    async fn installed_snapshots(_cluster: &Cluster<Self>, _slot: usize) -> Result<Option<u64>> {
         Ok(None)
     }
 
-    async fn hand_over(cluster: &Cluster<Self>, slot: usize) -> Result<()> {
+    async fn transfer_leadership(cluster: &Cluster<Self>, slot: usize) -> Result<()> {
         cluster.admin()?.cluster().transfer_leader(cluster.id(slot)?).await?;
         Ok(())
     }
 
-    async fn welcome(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64> {
-        membership::welcome(cluster, slot).await
+    async fn add_learner(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64> {
+        membership::add_learner(cluster, slot).await
     }
 
     async fn promote(cluster: &Cluster<Self>, id: u64) -> Result<()> {
@@ -176,47 +181,40 @@ impl Subject for Flaredb {
     }
 
     async fn voters(cluster: &Cluster<Self>) -> Result<Vec<u64>> {
-        let members = cluster.admin()?.cluster().members().await.context("the members are not told")?;
+        let members = cluster.admin()?.cluster().members().await.context("cannot list the members")?;
         Ok(members.into_iter().filter(|member| member.voter).map(|member| member.node_id).collect())
     }
 
-    async fn suffer(arena: &mut Arena<Self>, fault: Fault) -> Result<Proof> {
+    async fn inject(nemesis: &mut Nemesis<Self>, fault: Fault) -> Result<Proof> {
         match fault {
-            Fault::ForeignNode => arena.foreign_node().await,
-            Fault::TwinNode => arena.twin_node().await,
-            Fault::LaggingLearner => arena.lagging_learner().await,
-            Fault::EventualCut => arena.eventual_cut().await,
-            _ => bail!("{} has no {} of its own", Self::NAME, name_of(fault)),
+            Fault::ForeignNode => nemesis.foreign_node().await,
+            Fault::TwinNode => nemesis.twin_node().await,
+            Fault::LaggingLearner => nemesis.lagging_learner().await,
+            Fault::EventualCut => nemesis.eventual_cut().await,
+            _ => bail!("{} does not implement the fault {}", Self::NAME, fault_name(fault)),
         }
     }
 
-    async fn judge(arena: &mut Arena<Self>) -> Result<Verdict> {
-        verdict::judge(arena).await
+    async fn verify(nemesis: &mut Nemesis<Self>) -> Result<Verdict> {
+        verdict::verify(nemesis).await
     }
 }
 
 impl Flaredb {
-    /// What a slot's node says of itself.
     async fn status(&self, slot: usize) -> Result<StatusResponse> {
-        let client = self.status.get(slot).context("there is no such slot")?;
+        let client = self.status_clients.get(slot).context("there is no such slot")?;
         let status = client.cluster().status().await;
-        status.with_context(|| format!("slot {slot} does not tell its status"))
+        status.with_context(|| format!("cannot read the status of slot {slot}"))
     }
 }
 
 impl Cluster<Flaredb> {
-    /// A client of these slots.
-    ///
-    /// # Errors
-    /// When its configuration is refused.
+    /// Returns a client that uses only the nodes in `slots`.
     fn client(&self, slots: &[usize], timeout: Duration) -> Result<RdbClient> {
         connect(self.credentials(), slots.iter().map(|&slot| url(slot)).collect(), timeout)
     }
 
-    /// A client for changes of the cluster.
-    ///
-    /// # Errors
-    /// When its configuration is refused.
+    /// Returns a client for administrative calls, which uses all members.
     fn admin(&self) -> Result<RdbClient> {
         self.client(&self.members(), ADMIN_TIMEOUT)
     }

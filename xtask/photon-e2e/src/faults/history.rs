@@ -1,7 +1,7 @@
 //! The operation history, recorded before each request and after its response.
 //!
-//! Time is a counter that every note advances, so that "returned before called" is never a matter of clocks. What was
-//! not answered has no return: it may take effect at any time after its call, or never.
+//! Time is a logical counter that every call and return advances, so their order never depends on clocks. An
+//! unanswered request has no return time: it may take effect at any time after its call, or never.
 
 use std::{
     io::Write as _,
@@ -16,23 +16,23 @@ use std::{
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-/// The time of what was never answered.
+/// The return time of a request whose outcome is unknown.
 pub(super) const NEVER: u64 = u64::MAX;
 
-/// Keys with requests that are decided key by key start so.
-pub(super) const REGISTERS: &str = "register/";
+/// The prefix of the register keys, which are checked for linearizability one by one.
+pub(super) const REGISTER_PREFIX: &str = "register/";
 
-/// Keys that belong to leases start so; who deletes them is the store.
-pub(super) const LEASED: &str = "lease/";
+/// The prefix of keys attached to leases. The store itself deletes them.
+pub(super) const LEASE_PREFIX: &str = "lease/";
 
-/// A request to keys with versions.
+/// A request on versioned keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Did {
-    /// Reads.
+pub(super) enum Action {
+    /// Reads the key.
     Get,
-    /// Reads all keys that begin with the key.
+    /// Reads all keys that have the key as their prefix.
     List,
-    /// Writes, whatever is there.
+    /// Writes unconditionally.
     Put(String),
     /// Writes if the record is at the version.
     Swap(u64, String),
@@ -40,139 +40,129 @@ pub(super) enum Did {
     Delete(u64),
     /// Writes the same value to this and the other key, atomically.
     Pair(String, String),
-    /// Writes these, this key among them, if each of them is at its version.
+    /// Atomically writes several keys, including this one, if each is at its expected version.
     SwapAll(Vec<Swap>),
 }
 
-/// One write of several that are one.
+/// One conditional write of an atomic batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Swap {
-    /// The key.
     pub(super) key: String,
-    /// The version that it must be at.
+    /// The expected version.
     pub(super) expected: u64,
-    /// What it becomes.
+    /// The new value.
     pub(super) value: String,
 }
 
-/// What came of it.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Outcome {
     /// A read: version (0: absent), value, and the namespace's revision.
     Found(u64, String, u64),
-    /// A read of the record alone: version (0: absent) and value. As of which revision is not told.
+    /// A read that does not report the namespace's revision: version (0 if absent) and value.
     Saw(u64, String),
-    /// What a list found: keys with their versions, and the revision that it is of.
+    /// A list: the keys with their versions, and the revision that was read.
     Listed(Vec<(String, u64)>, u64),
     /// A write took effect at this revision.
     Done(u64),
     /// The record was at this version instead.
     Conflict(u64),
-    /// It certainly had no effect.
+    /// The request definitely had no effect.
     Failed(String),
-    /// It may or may not have had one.
+    /// The request may or may not have taken effect.
     Unknown(String),
 }
 
-/// One request.
+/// A recorded request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Operation {
-    /// Who asked.
     pub(super) client: u32,
-    /// The key.
     pub(super) key: String,
-    /// What was asked for.
-    pub(super) did: Did,
-    /// What came of it.
+    /// The requested action.
+    pub(super) did: Action,
     pub(super) outcome: Outcome,
-    /// When it was sent.
+    /// The logical time of the call.
     pub(super) called: u64,
-    /// When it was answered; [`NEVER`] when the outcome is unknown.
+    /// The logical time of the response, or [`NEVER`] if the outcome is unknown.
     pub(super) returned: u64,
-    /// Milliseconds since the start of the run when it was sent, for people.
+    /// The time of the call in milliseconds since the start of the run.
     pub(super) at_ms: u64,
 }
 
 impl Operation {
-    /// The value that it writes, if it writes one and no more.
+    /// The written value, if the operation writes exactly one.
     pub(super) fn value(&self) -> Option<&str> {
         match &self.did {
-            Did::Put(value) | Did::Swap(_, value) | Did::Pair(_, value) => Some(value),
-            Did::Get | Did::List | Did::Delete(_) | Did::SwapAll(_) => None,
+            Action::Put(value) | Action::Swap(_, value) | Action::Pair(_, value) => Some(value),
+            Action::Get | Action::List | Action::Delete(_) | Action::SwapAll(_) => None,
         }
     }
 
-    /// Every value that it writes.
+    /// All written values.
     pub(super) fn values(&self) -> impl Iterator<Item = &str> {
-        let swaps = if let Did::SwapAll(swaps) = &self.did { swaps.as_slice() } else { &[] };
+        let swaps = if let Action::SwapAll(swaps) = &self.did { swaps.as_slice() } else { &[] };
         self.value().into_iter().chain(swaps.iter().map(|swap| swap.value.as_str()))
     }
 
-    /// Whether it may have changed something.
+    /// Whether the operation is a write that was, or may have been, committed.
     pub(super) fn may_have_written(&self) -> bool {
-        !matches!(self.did, Did::Get | Did::List)
+        !matches!(self.did, Action::Get | Action::List)
             && matches!(self.outcome, Outcome::Done(_) | Outcome::Unknown(_))
     }
 }
 
-/// A request of an Eventual namespace. Values are unique.
+/// A request to an Eventual namespace. Values are unique.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) enum RawDid {
-    /// Writes a value.
+pub(super) enum RawAction {
     Put(String),
-    /// Deletes.
     Delete,
-    /// Reads at this slot, with everything that the client had seen.
+    /// Reads from the node in this slot, within the client's session.
     Get(usize),
 }
 
-/// What came of it.
+/// The outcome of a request to an Eventual namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) enum RawOutcome {
     /// A write took effect with this timestamp.
     Done(u64),
-    /// A read found this timestamp and value; `None`: no record.
+    /// The timestamp and value that were read, or `None` if the record is absent.
     Found(Option<(u64, String)>),
-    /// It certainly had no effect.
+    /// The request definitely had no effect.
     Failed(String),
-    /// It may or may not have had one.
+    /// The request may or may not have taken effect.
     Unknown(String),
 }
 
-/// One request of an Eventual namespace; a client's requests follow one another.
+/// A recorded request to an Eventual namespace. Each client's requests are sequential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct RawOperation {
-    /// Who asked.
     pub(super) client: u32,
-    /// The key.
     pub(super) key: String,
-    /// What was asked for.
-    pub(super) did: RawDid,
-    /// What came of it.
+    /// The requested action.
+    pub(super) did: RawAction,
     pub(super) outcome: RawOutcome,
-    /// Milliseconds since the start of the run when it was sent.
+    /// The time of the call in milliseconds since the start of the run.
     pub(super) at_ms: u64,
 }
 
-/// Takes notes.
+/// Collects the operations of all clients.
 #[derive(Debug)]
 pub(super) struct Recorder {
     started: Instant,
     tick: AtomicU64,
     operations: Mutex<Vec<Operation>>,
     raw: Mutex<Vec<RawOperation>>,
-    /// Writes that were acknowledged, of both kinds.
+    /// Acknowledged writes, in both Strong and Eventual namespaces.
     acknowledged: AtomicU64,
-    /// Requests that were not answered, or refused.
+    /// Requests that failed or have an unknown outcome.
     failed: AtomicU64,
     /// When the latest acknowledged write of a Strong namespace was sent, by [`Recorder::now_ms`].
     acknowledged_call_ms: AtomicU64,
-    /// From when to when something was broken.
-    broken_ms: Mutex<Vec<(u64, u64)>>,
+    /// The start and end of each fault.
+    fault_windows_ms: Mutex<Vec<(u64, u64)>>,
 }
 
 impl Recorder {
-    /// Nothing yet.
     pub(super) fn new() -> Self {
         Self {
             started: Instant::now(),
@@ -182,7 +172,7 @@ impl Recorder {
             acknowledged: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             acknowledged_call_ms: AtomicU64::new(0),
-            broken_ms: Mutex::default(),
+            fault_windows_ms: Mutex::default(),
         }
     }
 
@@ -191,19 +181,19 @@ impl Recorder {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The time of a note.
+    /// Returns the logical time and advances it.
     pub(super) fn tick(&self) -> u64 {
         self.tick.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// How many requests were answered, and not refused.
-    pub(super) fn answered(&self) -> u64 {
+    /// The number of requests that completed without an error.
+    pub(super) fn completed_count(&self) -> u64 {
         let failed = self.failed.load(Ordering::SeqCst);
-        let noted = lock(&self.operations).len() + lock(&self.raw).len();
-        (noted as u64).saturating_sub(failed)
+        let recorded = lock(&self.operations).len() + lock(&self.raw).len();
+        (recorded as u64).saturating_sub(failed)
     }
 
-    /// How many writes were acknowledged, and how many requests were not answered or refused.
+    /// Returns the numbers of acknowledged writes and of failed requests.
     pub(super) fn totals(&self) -> (u64, u64) {
         (self.acknowledged.load(Ordering::SeqCst), self.failed.load(Ordering::SeqCst))
     }
@@ -213,8 +203,8 @@ impl Recorder {
         self.acknowledged_call_ms.load(Ordering::SeqCst)
     }
 
-    /// Notes a request with its outcome; its return is now.
-    pub(super) fn note(&self, mut operation: Operation) {
+    /// Records an operation that has just returned.
+    pub(super) fn record(&self, mut operation: Operation) {
         operation.returned = self.tick();
         match operation.outcome {
             Outcome::Done(_) => {
@@ -233,8 +223,8 @@ impl Recorder {
         lock(&self.operations).push(operation);
     }
 
-    /// Notes a request of an Eventual namespace with its outcome.
-    pub(super) fn note_raw(&self, operation: RawOperation) {
+    /// Records an operation on an Eventual namespace.
+    pub(super) fn record_raw(&self, operation: RawOperation) {
         match operation.outcome {
             RawOutcome::Done(_) => {
                 self.acknowledged.fetch_add(1, Ordering::SeqCst);
@@ -247,37 +237,34 @@ impl Recorder {
         lock(&self.raw).push(operation);
     }
 
-    /// Notes that something was broken from then until now.
-    pub(super) fn note_broken(&self, since_ms: u64) {
-        lock(&self.broken_ms).push((since_ms, self.now_ms()));
+    /// Records a fault that lasted from `since_ms` until now.
+    pub(super) fn record_fault(&self, since_ms: u64) {
+        lock(&self.fault_windows_ms).push((since_ms, self.now_ms()));
     }
 
-    /// From when to when something was broken.
-    pub(super) fn broken(&self) -> Vec<(u64, u64)> {
-        lock(&self.broken_ms).clone()
+    /// The start and end of each fault, in milliseconds.
+    pub(super) fn fault_windows(&self) -> Vec<(u64, u64)> {
+        lock(&self.fault_windows_ms).clone()
     }
 
-    /// Everything that was noted, by the time of its call.
+    /// All recorded operations, in call order.
     pub(super) fn operations(&self) -> Vec<Operation> {
         let mut operations = lock(&self.operations).clone();
         operations.sort_by_key(|operation| operation.called);
         operations
     }
 
-    /// Everything that was noted of Eventual namespaces, each client's in its order.
+    /// All operations on Eventual namespaces. Each client's operations are in order.
     pub(super) fn raw_operations(&self) -> Vec<RawOperation> {
         lock(&self.raw).clone()
     }
 }
 
-fn lock<T>(notes: &Mutex<Vec<T>>) -> std::sync::MutexGuard<'_, Vec<T>> {
-    notes.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(entries: &Mutex<Vec<T>>) -> std::sync::MutexGuard<'_, Vec<T>> {
+    entries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes values as one JSON text per line.
-///
-/// # Errors
-/// When the file cannot be written.
+/// Writes `values` as JSON Lines.
 pub(super) fn save<T: Serialize>(path: &Path, values: &[T]) -> Result<()> {
     let mut file = std::io::BufWriter::new(std::fs::File::create(path)?);
     for value in values {

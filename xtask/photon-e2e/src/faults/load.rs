@@ -1,8 +1,8 @@
-//! Clients that ask and watch all the time, whatever happens, and note what came of it: what they do is the same for
-//! each store, how it is asked is the store's.
+//! Clients that send requests and watch continuously during faults, and record the outcomes. The workload is
+//! the same for every store; only the transport differs.
 //!
-//! A register key is used for so many requests and then left for a fresh one, which keeps each key's history small
-//! enough to be decided.
+//! Each register key is retired after a fixed number of requests, which keeps its history small enough for
+//! the linearizability check.
 
 pub(super) mod strong;
 pub(super) mod watchers;
@@ -22,40 +22,38 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{check::watch::Watched, history::Recorder};
+use super::{check::watch::WatchHistory, history::Recorder};
 
-/// Clients of the registers; with the readers of single faults, no key has many more.
+/// The number of register clients. Some faults add a few readers per key.
 pub(super) const STRONG_CLIENTS: u32 = 8;
-/// Watches.
 pub(super) const WATCHERS: usize = 3;
-/// A client's pause between two requests, so that the machine is not the bottleneck.
+/// The interval between a client's requests, which keeps the host from becoming the bottleneck.
 pub(super) const PACE: Duration = Duration::from_millis(12);
-/// How long a client waits for an answer.
+/// The request timeout.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long one waits for one node, where no other may be asked.
+/// The timeout for requests that are pinned to one node.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Until every watch has what was written last.
-const DELIVERED_AT_MOST: Duration = Duration::from_secs(30);
+/// The time allowed for every watch to receive the final write.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What all clients have in common.
+/// State shared by all clients.
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// The notes.
     pub(super) recorder: Recorder,
-    /// A client's pause between two requests.
+    /// The interval between a client's requests.
     pub(super) pace: Duration,
     stop: AtomicBool,
     /// Requests to register keys so far.
     tickets: AtomicU64,
-    /// The last revision there will be, once the clients have stopped.
+    /// The final revision, or `u64::MAX` until the clients have stopped.
     last_revision: AtomicU64,
-    /// The slots with nodes of the cluster.
+    /// The slots of the current cluster members.
     members: Mutex<Vec<usize>>,
 }
 
 impl Shared {
-    /// For clients that read at these slots, and ask once in so long.
+    /// Creates the state for clients that read from the slots in `members` and send one request per `pace`.
     pub(super) fn new(members: Vec<usize>, pace: Duration) -> Self {
         Self {
             recorder: Recorder::new(),
@@ -67,47 +65,43 @@ impl Shared {
         }
     }
 
-    /// Whether clients go on.
-    pub(super) fn runs(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         !self.stop.load(Ordering::SeqCst)
     }
 
     /// Stops the clients, and waits for them.
-    ///
-    /// # Errors
-    /// When one panicked.
     pub(super) async fn stop(&self, clients: &mut JoinSet<()>) -> Result<()> {
         self.stop.store(true, Ordering::SeqCst);
-        while let Some(ended) = clients.join_next().await {
-            ended?;
+        while let Some(result) = clients.join_next().await {
+            result?;
         }
         Ok(())
     }
 
-    /// Tells the watches which revision is the last, and waits until they have it.
-    ///
-    /// # Errors
-    /// When one panicked, or does not get it.
-    pub(super) async fn end(&self, last: u64, watchers: &mut JoinSet<Watched>) -> Result<Vec<Watched>> {
+    /// Announces the final revision and waits until every watcher has received it.
+    pub(super) async fn finish_watches(
+        &self,
+        last: u64,
+        watchers: &mut JoinSet<WatchHistory>,
+    ) -> Result<Vec<WatchHistory>> {
         self.last_revision.store(last, Ordering::SeqCst);
-        let (mut watched, until) = (Vec::new(), Instant::now() + DELIVERED_AT_MOST);
-        while let Some(ended) = timeout_at(until, watchers.join_next())
-            .await
-            .with_context(|| format!("{} watches do not get revision {last}, the last one", watchers.len()))?
-        {
-            watched.push(ended?);
+        let mut histories = Vec::new();
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        while let Some(result) = timeout_at(deadline, watchers.join_next()).await.with_context(|| {
+            format!("{} watches did not receive the final revision {last}", watchers.len())
+        })? {
+            histories.push(result?);
         }
-        Ok(watched)
+        Ok(histories)
     }
 
-    /// Reads are for these nodes from now on.
-    pub(super) fn members_are(&self, members: Vec<usize>) {
+    /// Sets the slots that reads are sent to.
+    pub(super) fn set_members(&self, members: Vec<usize>) {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
-    /// The slot of one of the nodes.
-    pub(super) fn any_slot(&self, random: &mut StdRng) -> usize {
+    pub(super) fn random_slot(&self, rng: &mut StdRng) -> usize {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
-        members.get(random.random_range(0..members.len().max(1))).copied().unwrap_or(0)
+        members.get(rng.random_range(0..members.len().max(1))).copied().unwrap_or(0)
     }
 }

@@ -1,5 +1,5 @@
-//! The faults. Each is done to a cluster under load, is proved to have taken effect (a process that was seen dead, a
-//! packet that was counted as dropped, a disk that had no byte left), and is undone; then the cluster must work again.
+//! Fault injection. Each fault is applied to a cluster under load, proved to have taken effect (by an exit
+//! status, a packet drop counter or the free space on a disk), and healed. The cluster must then recover.
 
 mod clock;
 mod crash;
@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use rand::{RngExt as _, rngs::StdRng};
 
-pub(super) use self::{lag::CAUGHT_UP_AT_MOST, links::both_ways, membership::CHANGED_AT_MOST};
+pub(super) use self::{lag::CATCH_UP_TIMEOUT, links::isolation_rules, membership::MEMBERSHIP_TIMEOUT};
 use super::{
     cluster::Cluster,
     history::Recorder,
@@ -25,124 +25,121 @@ use super::{
     subject::{Load as _, Subject},
 };
 
-/// Requests that must be answered, after a fault, before the next one.
+/// The number of requests that must succeed between two faults.
 const REQUESTS_BETWEEN: u64 = 40;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Fault {
-    /// SIGKILL for the leader.
+    /// Kill the leader with SIGKILL.
     KillLeader,
-    /// SIGKILL for any node.
+    /// Kill a random node with SIGKILL.
     KillAny,
-    /// SIGKILL for all nodes at once.
+    /// Kill all nodes with SIGKILL.
     KillAll,
-    /// SIGSTOP for the leader; it wakes as one that was deposed.
+    /// Suspend the leader with SIGSTOP and resume it after it has been deposed.
     PauseLeader,
-    /// The leader is cut off from its peers, from clients as well or not.
+    /// Partition the leader from its peers, and sometimes also from the clients.
     IsolateLeader,
     /// Packets pass in one direction only.
     OneWay,
     /// One packet in five is lost.
     Loss,
-    /// One node's disk has no room.
+    /// Fill one node's disk.
     DiskFullOne,
-    /// All disks have no room.
+    /// Fill all disks.
     DiskFullAll,
-    /// Syncs end with EIO.
+    /// Make syncs fail with EIO.
     SyncError,
-    /// Syncs take long.
+    /// Delay syncs.
     SlowDisk,
     /// A power cut in the middle of a write to the log.
     TornTail,
-    /// A power cut takes what was written to the log and not synced.
+    /// A power cut that loses the unsynced end of the log.
     LostTail,
-    /// A power cut of all nodes: what was not synced is gone everywhere.
+    /// A power cut on all nodes that loses all unsynced log writes.
     Blackout,
     /// A wall clock jumps by an hour, forward or back.
     Clock,
-    /// Every node is stopped and started again, one after the other.
+    /// Restart the nodes one at a time.
     RollingRestart,
-    /// A follower is away until the log no longer has what it lacks.
+    /// Partition a follower until it needs a snapshot to catch up.
     SnapshotCatchUp,
-    /// A node of another cluster takes part.
+    /// A node from another cluster tries to join.
     ForeignNode,
-    /// Two processes have one identity.
+    /// Two processes use the same node ID.
     TwinNode,
-    /// A node is added, gets a vote, and another one is removed.
+    /// Add and promote a node, and remove another.
     Membership,
-    /// The same, and the node that is added is cut off for a while: it must not get a vote before it has caught up.
+    /// Like `membership`, but partition the new node and check that it is not promoted before it has caught
+    /// up.
     LaggingLearner,
-    /// A follower is cut off while clients read timestamped records there.
+    /// Partition a follower while clients read an Eventual namespace from it.
     EventualCut,
 }
 
 /// A fault's name on the command line.
-pub(super) fn name_of(fault: Fault) -> String {
+pub(super) fn fault_name(fault: Fault) -> String {
     fault.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// That a fault took effect, and what came of it.
+/// Evidence that a fault took effect, and its consequences.
 #[derive(Clone, Debug)]
 pub(super) struct Proof {
-    /// What proves that it happened.
-    pub(super) what: String,
-    /// What it did to clients.
+    pub(super) evidence: String,
+    /// The effect on clients.
     pub(super) effect: String,
 }
 
-/// Where the faults happen.
+/// Injects faults into a cluster under load.
 #[derive(Debug)]
-pub(super) struct Arena<S: Subject> {
-    /// The nodes.
+pub(super) struct Nemesis<S: Subject> {
     pub(super) cluster: Cluster<S>,
-    /// The clients.
     pub(super) load: S::Load,
-    /// The services whose records are there.
+    /// The services that store their metadata in the cluster.
     pub(super) services: Services,
-    /// Makes the choices.
-    pub(super) random: StdRng,
-    /// Whether there is time for faults of their full length.
-    pub(super) long: bool,
+    pub(super) rng: StdRng,
+    /// Whether faults may last longer than their minimum duration.
+    pub(super) allows_long_faults: bool,
 }
 
-impl<S: Subject> Arena<S> {
-    /// Does one fault while a process of a service dies, undoes it, and waits until every node is ready and clients are served.
-    ///
-    /// # Errors
-    /// When the fault had no effect, or the cluster did not get over it.
-    pub(super) async fn suffer(&mut self, fault: Fault) -> Result<Proof> {
-        // It begins anew while the store is broken.
-        self.services.lose_process()?;
-        self.get_over(async |arena| arena.strike(fault).await).await
+impl<S: Subject> Nemesis<S> {
+    /// Crashes one service process, injects and heals `fault`, and waits for recovery. Fails if the fault had
+    /// no effect or the cluster does not recover.
+    pub(super) async fn inject(&mut self, fault: Fault) -> Result<Proof> {
+        // The service process must restart while the store is degraded.
+        self.services.crash_oldest_processes()?;
+        self.disrupt_and_recover(async |nemesis| nemesis.dispatch(fault).await).await
     }
 
-    /// Does something, and waits until every node is ready and clients are served.
-    async fn get_over<T>(&mut self, breaking: impl AsyncFnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    /// Runs `disrupt`, then waits until every node is ready and clients are served again.
+    async fn disrupt_and_recover<T>(
+        &mut self,
+        disrupt: impl AsyncFnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let since_ms = self.now_ms();
-        let done = breaking(self).await;
+        let result = disrupt(self).await;
         let ready = self.cluster.ready().await;
-        self.load.recorder().note_broken(since_ms);
-        let done = done?;
+        self.load.recorder().record_fault(since_ms);
+        let result = result?;
         ready.context("not every node was ready again")?;
-        let since = self.now_ms();
-        self.load.resumed(since).await.context("writes did not go on")?;
-        self.load.goes_on(REQUESTS_BETWEEN).await?;
-        self.services.go_on().await?;
-        Ok(done)
+        let healed_ms = self.now_ms();
+        self.load.wait_for_new_write(healed_ms).await.context("writes did not resume")?;
+        self.load.wait_for_requests(REQUESTS_BETWEEN).await?;
+        self.services.wait_for_progress().await?;
+        Ok(result)
     }
 
-    /// Kills the leader; returns how long it took from its end until a write was acknowledged that was sent after it.
-    ///
-    /// # Errors
-    /// When there was no election, or the cluster did not get over it.
-    pub(super) async fn lose_leader(&mut self) -> Result<Duration> {
-        self.get_over(async |arena| arena.leader_dies().await).await.map(|(_, resumed)| resumed)
+    /// Kills the leader and returns the time until a write sent after its death is acknowledged.
+    pub(super) async fn measure_failover(&mut self) -> Result<Duration> {
+        self.disrupt_and_recover(async |nemesis| nemesis.kill_leader().await)
+            .await
+            .map(|(_, failover_time)| failover_time)
     }
 
-    async fn strike(&mut self, fault: Fault) -> Result<Proof> {
+    async fn dispatch(&mut self, fault: Fault) -> Result<Proof> {
         match fault {
-            Fault::KillLeader => self.leader_dies().await.map(|(proof, _)| proof),
+            Fault::KillLeader => self.kill_leader().await.map(|(proof, _)| proof),
             Fault::KillAny => self.kill_any().await,
             Fault::KillAll => self.kill_all().await,
             Fault::PauseLeader => self.pause_leader().await,
@@ -156,17 +153,16 @@ impl<S: Subject> Arena<S> {
             Fault::TornTail => self.torn_tail().await,
             Fault::LostTail => self.lost_tail().await,
             Fault::Blackout => self.blackout().await,
-            Fault::Clock => self.clock().await,
+            Fault::Clock => self.shift_clock().await,
             Fault::RollingRestart => self.rolling_restart().await,
             Fault::SnapshotCatchUp => self.snapshot_catch_up().await,
             Fault::Membership => self.membership().await,
             Fault::ForeignNode | Fault::TwinNode | Fault::LaggingLearner | Fault::EventualCut => {
-                S::suffer(self, fault).await
+                S::inject(self, fault).await
             }
         }
     }
 
-    /// The notes of the clients.
     pub(super) fn recorder(&self) -> &Recorder {
         self.load.recorder()
     }
@@ -176,21 +172,20 @@ impl<S: Subject> Arena<S> {
         self.load.recorder().now_ms()
     }
 
-    /// One of the nodes.
-    fn any_member(&mut self) -> Result<usize> {
+    fn random_member(&mut self) -> Result<usize> {
         let members = self.cluster.members();
-        members.get(self.random.random_range(0..members.len())).copied().context("there are no nodes")
+        members.get(self.rng.random_range(0..members.len())).copied().context("there are no nodes")
     }
 
-    /// A node that does not lead, and the leader.
-    pub(super) async fn any_follower(&mut self) -> Result<(usize, usize)> {
+    /// Returns the slots of a random follower and of the leader.
+    pub(super) async fn random_follower(&mut self) -> Result<(usize, usize)> {
         let (leader, _) = self.cluster.leader().await?;
         let followers: Vec<_> = self.others(leader);
-        let picked = followers.get(self.random.random_range(0..followers.len()));
-        Ok((*picked.context("there are no followers")?, leader))
+        let follower = followers.get(self.rng.random_range(0..followers.len()));
+        Ok((*follower.context("there are no followers")?, leader))
     }
 
-    /// All nodes but one.
+    /// All member slots except `slot`.
     pub(super) fn others(&self, slot: usize) -> Vec<usize> {
         self.cluster.members().into_iter().filter(|&other| other != slot).collect()
     }
@@ -200,14 +195,14 @@ impl<S: Subject> Arena<S> {
         self.cluster.id(slot).map_or_else(|_spare| format!("slot {slot}"), |id| format!("node {id}"))
     }
 
-    /// Lets a fault last.
-    pub(super) async fn last(&self, duration: Duration) {
+    /// Keeps the current fault in place for `duration`.
+    pub(super) async fn hold(&self, duration: Duration) {
         tokio::time::sleep(duration).await;
     }
 
-    /// A random length; a short run takes the shortest.
-    fn length(&mut self, shortest_ms: u64, longest_ms: u64) -> Duration {
-        let longest_ms = if self.long { longest_ms } else { shortest_ms };
-        Duration::from_millis(self.random.random_range(shortest_ms..=longest_ms))
+    /// Returns a random duration in the range, or the shortest unless long faults are allowed.
+    fn fault_duration(&mut self, shortest_ms: u64, longest_ms: u64) -> Duration {
+        let longest_ms = if self.allows_long_faults { longest_ms } else { shortest_ms };
+        Duration::from_millis(self.rng.random_range(shortest_ms..=longest_ms))
     }
 }

@@ -1,9 +1,10 @@
-//! A network of the test's own: each node in a network namespace, joined by veth pairs to a bridge in this process's.
+//! A private test network: each node has a network namespace, connected by a veth pair to a bridge in this
+//! process's namespace.
 //!
-//! This process leaves the machine's namespace before it makes the bridge, because where dockerd runs the machine's
-//! firewall drops what bridges forward. Faults are nftables rules in the bridge's own table; each rule counts what it
-//! drops, which proves that it took effect. The nodes' namespaces carry this process's id in their names, so that they
-//! are removed by name, also by a later run when this one was killed.
+//! The process leaves the host's namespace before it creates the bridge, because on hosts that run dockerd
+//! the firewall drops bridged traffic. Faults are nftables rules in a bridge table, and their drop counters
+//! prove that they took effect. Namespace names contain this process's ID, so a later run can remove them if
+//! this one is killed.
 
 use std::{
     fmt::Write as _,
@@ -18,28 +19,25 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::process;
 
-/// Names of namespaces start so; the process's id and a number follow.
+/// The prefix of namespace names. The PID and a counter follow.
 const PREFIX: &str = "photon-e2e-";
-/// How many namespaces this process has made: scenarios that run side by side share the names.
-static MADE: AtomicUsize = AtomicUsize::new(0);
+/// Keeps the names unique among scenarios that run concurrently in this process.
+static NAMESPACE_COUNTER: AtomicUsize = AtomicUsize::new(0);
 const BRIDGE: &str = "br0";
 const TABLE: &str = "faults";
-/// The clients' own host number; the nodes' are their slots.
+/// The last octet of the clients' address. A node's is its slot plus one.
 const CLIENTS_HOST: u8 = 254;
 
-/// Moves this thread, and those that it starts from now on, into namespaces of their own for the network and for
-/// mounts, so that whatever is made there is gone when they are, however they end.
-///
-/// # Errors
-/// When this is not root.
+/// Moves the calling thread, and the threads it spawns later, into new network and mount namespaces. The
+/// kernel cleans these up however the threads exit. Requires root.
 pub(crate) fn enter() -> Result<()> {
     let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
-    unshare(flags).context("no network namespace can be made (are you root?)")?;
+    unshare(flags).context("cannot create a network namespace (are you root?)")?;
     output("mount", &["--make-rprivate", "/"])?;
     ip(&["link", "set", "lo", "up"])
 }
 
-/// The nodes' namespaces; they go with the value.
+/// The nodes' namespaces, which are deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Network {
     namespaces: Vec<String>,
@@ -54,71 +52,59 @@ pub(crate) enum End {
     Clients,
 }
 
-/// What is dropped: packets of one direction, all or a part.
+/// A rule that drops packets in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Drops {
-    /// Who sends.
+pub(crate) struct DropRule {
     pub(crate) from: End,
-    /// Who does not receive.
     pub(crate) to: End,
-    /// How many of a hundred packets.
+    /// The percentage of packets to drop.
     pub(crate) percent: u8,
 }
 
-/// Rules that are in force until they are healed or dropped.
+/// Active drop rules. They are removed by [`Cut::heal`] or on drop.
 #[derive(Debug)]
 pub(crate) struct Cut(());
 
 impl Network {
-    /// Makes a bridge here, and so many namespaces on it. What killed runs have left is removed.
-    ///
-    /// # Errors
-    /// When `ip` is missing or refuses.
+    /// Creates the bridge with `slots` attached namespaces, after removing those leaked by killed runs.
     pub(crate) fn new(slots: usize) -> Result<Self> {
-        sweep()?;
+        remove_leaked_namespaces()?;
         ip(&["link", "add", BRIDGE, "type", "bridge"])?;
         ip(&["address", "add", &format!("{}/24", address(End::Clients)), "dev", BRIDGE])?;
         ip(&["link", "set", BRIDGE, "up"])?;
         let mut network = Self { namespaces: Vec::new() };
         for slot in 0..slots {
             network.add()?;
-            network.join(slot)?;
+            network.attach_to_bridge(slot)?;
         }
         Ok(network)
     }
 
-    /// Makes one more namespace, which is not on the bridge; returns its name.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Creates a namespace that is not attached to the bridge, and returns its name.
     pub(crate) fn add(&mut self) -> Result<String> {
-        let name = format!("{PREFIX}{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
+        let name =
+            format!("{PREFIX}{}-{}", std::process::id(), NAMESPACE_COUNTER.fetch_add(1, Ordering::Relaxed));
         ip(&["netns", "add", &name])?;
         self.namespaces.push(name.clone());
         ip(&["-n", &name, "link", "set", "lo", "up"])?;
         Ok(name)
     }
 
-    fn join(&self, slot: usize) -> Result<()> {
-        let (name, veth) = (self.namespace(slot)?, interface(End::Node(slot)));
+    fn attach_to_bridge(&self, slot: usize) -> Result<()> {
+        let name = self.namespace(slot)?;
+        let veth = interface(End::Node(slot));
         ip(&["link", "add", &veth, "type", "veth", "peer", "name", "eth0", "netns", name])?;
         ip(&["link", "set", &veth, "master", BRIDGE, "up"])?;
         ip(&["-n", name, "address", "add", &format!("{}/24", address(End::Node(slot))), "dev", "eth0"])?;
         ip(&["-n", name, "link", "set", "eth0", "up"])
     }
 
-    /// What `ip netns` calls a slot.
-    ///
-    /// # Errors
-    /// When there is no such slot.
+    /// The name of a slot's namespace.
     pub(crate) fn namespace(&self, slot: usize) -> Result<&str> {
         self.namespaces.get(slot).map(String::as_str).context("there is no such slot")
     }
 
-    /// The words that start a command in a slot's namespace, as the same process.
-    ///
-    /// # Errors
-    /// When there is no such slot.
+    /// The command prefix that executes a program in a slot's namespace without forking.
     pub(crate) fn wrapper(&self, slot: usize) -> Result<[String; 2]> {
         Ok(["nsenter".to_owned(), format!("--net=/run/netns/{}", self.namespace(slot)?)])
     }
@@ -128,11 +114,11 @@ impl Drop for Network {
     fn drop(&mut self) {
         for name in &self.namespaces {
             if let Err(error) = ip(&["netns", "delete", name]) {
-                tracing::warn!("namespace {name} is left behind: {error:#}");
+                tracing::warn!("cannot delete namespace {name}: {error:#}");
             }
         }
         if let Err(error) = ip(&["link", "delete", BRIDGE]) {
-            tracing::warn!("the bridge is left behind: {error:#}");
+            tracing::warn!("cannot delete the bridge: {error:#}");
         }
     }
 }
@@ -153,10 +139,10 @@ fn interface(end: End) -> String {
     }
 }
 
-/// Removes namespaces of processes that are gone.
-fn sweep() -> Result<()> {
-    let listed = output("ip", &["netns", "list"])?;
-    for name in listed.lines().filter_map(|line| line.split_whitespace().next()) {
+/// Removes namespaces whose owning process has exited.
+fn remove_leaked_namespaces() -> Result<()> {
+    let listing = output("ip", &["netns", "list"])?;
+    for name in listing.lines().filter_map(|line| line.split_whitespace().next()) {
         let pid = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next());
         if pid.is_some_and(|pid| !Path::new("/proc").join(pid).exists()) {
             ip(&["netns", "delete", name])?;
@@ -165,29 +151,20 @@ fn sweep() -> Result<()> {
     Ok(())
 }
 
-/// Drops packets from now on. There is one cut at a time.
-///
-/// # Errors
-/// When nft is missing or refuses.
-pub(crate) fn cut(drops: &[Drops]) -> Result<Cut> {
+/// Installs drop rules. Only one cut can be active at a time.
+pub(crate) fn cut(drops: &[DropRule]) -> Result<Cut> {
     let cut = Cut(());
     output("nft", &[&rules(drops)])?;
     Ok(cut)
 }
 
 impl Cut {
-    /// How many packets were dropped so far.
-    ///
-    /// # Errors
-    /// When the rules are gone.
+    /// The number of packets dropped so far.
     pub(super) fn dropped(&self) -> Result<u64> {
-        counted(&output("nft", &["-j", "list", "table", "bridge", TABLE])?)
+        sum_counters(&output("nft", &["-j", "list", "table", "bridge", TABLE])?)
     }
 
-    /// Lets everything through again; returns how many packets were dropped.
-    ///
-    /// # Errors
-    /// When the rules are gone.
+    /// Removes the rules and returns the number of dropped packets.
     pub(crate) fn heal(self) -> Result<u64> {
         self.dropped()
     }
@@ -201,16 +178,13 @@ impl Drop for Cut {
     }
 }
 
-/// Loopback ports that nobody reaches and that answer nobody, until this is healed or dropped. For processes that are not
-/// in namespaces of their own, where this one is.
+/// Blocks TCP ports on loopback until it is healed or dropped. Used for processes that share the caller's
+/// isolated namespace.
 #[derive(Debug)]
 pub(crate) struct PortCut(());
 
 impl PortCut {
-    /// Drops packets to and from these ports from now on. There is one such cut at a time.
-    ///
-    /// # Errors
-    /// When nft is missing or refuses.
+    /// Drops packets to and from `ports`. Only one port cut can be active at a time.
     pub(crate) fn new(ports: &[u16]) -> Result<Self> {
         let cut = Self(());
         let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
@@ -225,12 +199,9 @@ impl PortCut {
         Ok(cut)
     }
 
-    /// Lets everything through again; returns how many packets were dropped.
-    ///
-    /// # Errors
-    /// When the rules are gone.
+    /// Removes the rules and returns the number of dropped packets.
     pub(crate) fn heal(self) -> Result<u64> {
-        counted(&output("nft", &["-j", "list", "table", "ip", TABLE])?)
+        sum_counters(&output("nft", &["-j", "list", "table", "ip", TABLE])?)
     }
 }
 
@@ -242,21 +213,21 @@ impl Drop for PortCut {
     }
 }
 
-/// Each direction of each link passes exactly one of the hooks: between nodes it is forwarded, to and from the
-/// bridge's own address it is input and output.
-fn rules(drops: &[Drops]) -> String {
+/// Renders the ruleset. Each direction of a link passes exactly one hook: `forward` between nodes, and
+/// `input` or `output` for the bridge's own address.
+fn rules(drops: &[DropRule]) -> String {
     let mut text = format!("table bridge {TABLE} {{\n");
     for hook in ["forward", "input", "output"] {
         let _infallible = writeln!(text, " chain {hook} {{\n  type filter hook {hook} priority 0");
         for rule in drops.iter().filter(|drops| hook_of(drops) == hook) {
-            text.push_str(&rule_of(rule));
+            text.push_str(&render_rule(rule));
         }
         text.push_str(" }\n");
     }
     text + "}\n"
 }
 
-fn hook_of(drops: &Drops) -> &'static str {
+fn hook_of(drops: &DropRule) -> &'static str {
     match (drops.from, drops.to) {
         (End::Clients, _) => "output",
         (_, End::Clients) => "input",
@@ -264,11 +235,11 @@ fn hook_of(drops: &Drops) -> &'static str {
     }
 }
 
-fn rule_of(drops: &Drops) -> String {
+fn render_rule(drops: &DropRule) -> String {
     let mut rule = "  ".to_owned();
-    for (word, end) in [("iifname", drops.from), ("oifname", drops.to)] {
+    for (keyword, end) in [("iifname", drops.from), ("oifname", drops.to)] {
         if let End::Node(_) = end {
-            let _infallible = write!(rule, "{word} \"{}\" ", interface(end));
+            let _infallible = write!(rule, "{keyword} \"{}\" ", interface(end));
         }
     }
     if drops.percent < 100 {
@@ -277,10 +248,10 @@ fn rule_of(drops: &Drops) -> String {
     rule + "counter drop\n"
 }
 
-/// The sum of all counters in what `nft -j` lists.
-fn counted(listed: &str) -> Result<u64> {
-    let listed: serde_json::Value = serde_json::from_str(listed)?;
-    let items = listed["nftables"].as_array().context("nft lists no rules")?;
+/// Sums all counters in the output of `nft -j`.
+fn sum_counters(listing: &str) -> Result<u64> {
+    let listing: serde_json::Value = serde_json::from_str(listing)?;
+    let items = listing["nftables"].as_array().context("nft lists no rules")?;
     let terms = items.iter().filter_map(|item| item["rule"]["expr"].as_array()).flatten();
     Ok(terms.filter_map(|term| term["counter"]["packets"].as_u64()).sum())
 }
@@ -289,10 +260,7 @@ fn ip(arguments: &[&str]) -> Result<()> {
     output("ip", arguments).map(drop)
 }
 
-/// What a command printed.
-///
-/// # Errors
-/// When it is not installed or does not end with 0; with what it said.
+/// Runs a command and returns its stdout.
 pub(super) fn output(program: &str, arguments: &[&str]) -> Result<String> {
     process::output(Command::new(program).args(arguments))
 }
@@ -302,8 +270,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_direction_is_dropped_where_it_passes() {
-        let drops = |from, to, percent| Drops { from, to, percent };
+    fn each_direction_uses_its_hook() {
+        let drops = |from, to, percent| DropRule { from, to, percent };
         let text = rules(&[
             drops(End::Node(0), End::Node(1), 100),
             drops(End::Node(2), End::Clients, 100),
@@ -321,7 +289,7 @@ mod tests {
     #[test]
     fn packets_of_all_rules_are_counted() {
         let rule = |packets| serde_json::json!({"rule": {"expr": [{"counter": {"packets": packets}}, {"drop": null}]}});
-        let listed = serde_json::json!({"nftables": [{"metainfo": {}}, rule(3), rule(4)]});
-        assert_eq!(counted(&listed.to_string()).unwrap(), 7);
+        let listing = serde_json::json!({"nftables": [{"metainfo": {}}, rule(3), rule(4)]});
+        assert_eq!(sum_counters(&listing.to_string()).unwrap(), 7);
     }
 }

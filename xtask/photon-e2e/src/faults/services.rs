@@ -1,5 +1,5 @@
-//! The services of this cloud as they are, with their records in the store under test. The clients of each have notes of their own, which are checked
-//! like those of the store's own clients.
+//! Runs the real cloud services with their metadata in the store under test. Each service's clients record
+//! their own history, which is checked like that of the store's direct clients.
 
 mod access;
 mod backend;
@@ -22,13 +22,13 @@ use metadata_store::Backend;
 use tokio::task::JoinSet;
 
 use self::{
-    access::Access,
-    forms::{Form, Writer},
-    records::Records,
+    access::ServiceClient,
+    forms::{ServiceKind, ServiceSchema},
+    records::ServiceStore,
 };
-pub(super) use self::{backend::Home, program::Program};
+pub(super) use self::{backend::MetadataBackend, program::Program};
 use super::{
-    check::watch::Watched,
+    check::watch::WatchHistory,
     load::{
         Shared,
         strong::{self, Requests as _},
@@ -36,56 +36,52 @@ use super::{
     },
     verdict::Verdict,
 };
-use crate::{dns::Asking, wait::wait_for};
+use crate::{dns::QueryLoop, wait::wait_for};
 
-/// Of each service, for single records and for bonds.
+/// The number of register clients per service, and of cross-record clients where those apply.
 const CLIENTS: u32 = 2;
 const WATCHERS: usize = 2;
 const PACE: Duration = Duration::from_millis(50);
-/// Writes of each service that must be acknowledged after a fault.
-const WRITES_AFTER: u64 = 5;
-const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
+/// The number of writes that each service must acknowledge after a fault.
+const RECOVERY_WRITES: u64 = 5;
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// All services of a run.
 #[derive(Debug, Default)]
 pub(super) struct Services(Vec<Service>);
 
-/// One at work.
+/// A running service and its clients.
 #[derive(Debug)]
 struct Service {
-    form: Form,
-    home: Home,
-    access: Access,
+    schema: ServiceSchema,
+    metadata: MetadataBackend,
+    access: ServiceClient,
     programs: Vec<Program>,
-    asking: Option<Asking>,
+    dns_queries: Option<QueryLoop>,
     shared: Arc<Shared>,
     clients: JoinSet<()>,
-    watchers: JoinSet<Watched>,
+    watchers: JoinSet<WatchHistory>,
 }
 
-/// Of each service, how many writes were acknowledged, and how many requests refused or not answered.
+/// Each service's name, with its numbers of acknowledged writes and failed requests.
 pub(super) type Totals = Vec<(&'static str, (u64, u64))>;
 
 impl Services {
-    /// Starts them all.
-    ///
-    /// # Errors
-    /// When the store does not let one have its records, or a process does not serve.
-    pub(super) async fn start(home: &Home, folder: &Path, seed: u64) -> Result<Self> {
-        let mut started = Vec::new();
-        for form in forms::forms() {
-            let service = Service::start(home, form, folder, seed).await;
-            started.push(service.with_context(|| format!("{} does not begin", form.namespace.name))?);
+    /// Starts all services and their clients.
+    pub(super) async fn start(metadata: &MetadataBackend, dir: &Path, seed: u64) -> Result<Self> {
+        let mut services = Vec::new();
+        for schema in forms::schemas() {
+            let service = Service::start(metadata, schema, dir, seed).await;
+            services.push(service.with_context(|| format!("cannot start {}", schema.namespace.name))?);
         }
-        Ok(Self(started))
+        Ok(Self(services))
     }
 
-    /// Each service with what its clients came to so far.
     pub(super) fn totals(&self) -> Totals {
         self.0.iter().map(|service| (service.name(), service.shared.recorder.totals())).collect()
     }
 
-    /// The processes of services, by name.
+    /// All service processes, each with its service's name.
     pub(super) fn programs(&mut self) -> impl Iterator<Item = (&'static str, &mut Program)> {
         self.0.iter_mut().flat_map(|service| {
             let name = service.name();
@@ -93,61 +89,53 @@ impl Services {
         })
     }
 
-    /// Of each service that has tenants, kills the process that has lived for longest, and starts it again. The other one goes on.
-    ///
-    /// # Errors
-    /// When it had ended by itself, or cannot be started.
-    pub(super) fn lose_process(&mut self) -> Result<()> {
-        for service in self.0.iter_mut().filter(|service| !service.access.wanted().is_empty()) {
+    /// Kills and restarts the oldest process of each service that has tenant clients. The other process keeps
+    /// serving.
+    pub(super) fn crash_oldest_processes(&mut self) -> Result<()> {
+        for service in self.0.iter_mut().filter(|service| !service.access.tenant_kinds().is_empty()) {
             if let Some(program) = service.programs.first_mut() {
-                program.lives()?;
+                program.ensure_running()?;
                 program.kill_9()?;
-                program.run()?;
+                program.restart()?;
             }
             service.programs.rotate_left(1);
         }
         Ok(())
     }
 
-    /// Waits until each service goes on.
-    ///
-    /// # Errors
-    /// When one does not in time.
-    pub(super) async fn go_on(&self) -> Result<()> {
+    /// Waits until each service has acknowledged more writes.
+    pub(super) async fn wait_for_progress(&self) -> Result<()> {
         for service in &self.0 {
             let recorder = &service.shared.recorder;
-            let wanted = recorder.totals().0 + WRITES_AFTER;
-            let reached = async || (recorder.totals().0 >= wanted).then_some(());
-            let went_on = wait_for("more acknowledged writes", PROGRESS_AT_MOST, reached).await;
-            went_on.with_context(|| format!("{} does not go on", service.name()))?;
+            let target = recorder.totals().0 + RECOVERY_WRITES;
+            let has_progressed = async || (recorder.totals().0 >= target).then_some(());
+            let result = wait_for("more acknowledged writes", PROGRESS_TIMEOUT, has_progressed).await;
+            result.with_context(|| format!("{} makes no progress", service.name()))?;
         }
         Ok(())
     }
 
-    /// Ends them, and holds what each has against its notes, which are written to the folder.
-    ///
-    /// # Errors
-    /// When a history cannot be read back.
-    pub(super) async fn judge(&mut self, folder: &Path) -> Result<Vec<(&'static str, Verdict)>> {
+    /// Stops the services and checks each one's history, which is also saved in `dir`.
+    pub(super) async fn verify(&mut self, dir: &Path) -> Result<Vec<(&'static str, Verdict)>> {
         let mut verdicts = Vec::new();
         for mut service in std::mem::take(&mut self.0) {
             let name = service.name();
-            let verdict = service.judge(folder).await;
-            verdicts.push((name, verdict.with_context(|| format!("{name}: nothing can be said of it"))?));
+            let verdict = service.verify(dir).await;
+            verdicts.push((name, verdict.with_context(|| format!("{name}: cannot check the history"))?));
         }
         Ok(verdicts)
     }
 }
 
 impl Service {
-    async fn start(home: &Home, form: Form, folder: &Path, seed: u64) -> Result<Self> {
-        let (programs, access) = Access::open(home, form, folder).await?;
-        let is_embedded = home.backend == Backend::Embedded;
+    async fn start(metadata: &MetadataBackend, schema: ServiceSchema, dir: &Path, seed: u64) -> Result<Self> {
+        let (programs, access) = ServiceClient::open(metadata, schema, dir).await?;
+        let is_embedded = metadata.backend == Backend::Embedded;
         let mut service = Self {
-            form,
-            home: home.clone(),
-            // Where the process is killed as well, there are no answers for a while.
-            asking: (form.writer == Writer::FlashDns && !is_embedded).then(dns::ask_always),
+            schema,
+            metadata: metadata.clone(),
+            // With the embedded store the faults kill FlashDNS itself, so some queries would fail.
+            dns_queries: (schema.kind == ServiceKind::FlashDns && !is_embedded).then(dns::start_soa_queries),
             access,
             programs,
             shared: Arc::new(Shared::new(Vec::new(), PACE)),
@@ -155,38 +143,39 @@ impl Service {
             watchers: JoinSet::new(),
         };
         service.start_clients(seed);
-        // Nobody else can look into the store of a process.
+        // An embedded store cannot be watched from outside its process.
         let watchers = if is_embedded { 0 } else { WATCHERS };
         for number in 0..watchers {
-            service.watch(home.records(form).await?, number, seed);
+            service.watch(metadata.records(schema).await?, number, seed);
         }
         Ok(service)
     }
 
     fn start_clients(&mut self, seed: u64) {
-        let (shared, access) = (&self.shared, &self.access);
+        let shared = &self.shared;
+        let access = &self.access;
         for number in 0..CLIENTS {
             self.clients.spawn(strong::run(Arc::clone(shared), access.clone(), number, seed));
             if access.writes_pairs() {
                 self.clients.spawn(invariants::run(Arc::clone(shared), access.clone(), number, seed));
             }
         }
-        if self.form.writer == Writer::LightningStor {
+        if self.schema.kind == ServiceKind::LightningStor {
             self.clients.spawn(objects::list(Arc::clone(shared), access.clone()));
         }
-        let wanted = access.wanted();
-        let tenants = if wanted.is_empty() { 0 } else { resources::TENANTS };
+        let kinds = access.tenant_kinds();
+        let tenants = if kinds.is_empty() { 0 } else { resources::TENANTS };
         for number in 0..tenants {
-            self.clients.spawn(resources::run(Arc::clone(shared), access.clone(), wanted, number, seed));
+            self.clients.spawn(resources::run(Arc::clone(shared), access.clone(), kinds, number, seed));
         }
     }
 
-    fn watch(&mut self, records: Records, number: usize, seed: u64) {
-        let watcher = Watcher::new(records, number, self.form.part());
+    fn watch(&mut self, records: ServiceStore, number: usize, seed: u64) {
+        let watcher = Watcher::new(records, number, self.schema.watch_prefix());
         self.watchers.spawn(watcher.run(Arc::clone(&self.shared), seed));
     }
 
     fn name(&self) -> &'static str {
-        self.form.namespace.name
+        self.schema.namespace.name
     }
 }

@@ -1,5 +1,5 @@
-//! The interface of a store under test: startup, leadership, membership, workload and invariants. Network, nemesis, history, checks and
-//! report are shared.
+//! The interface of a store under test: startup, leadership, membership, workload and invariants. Network,
+//! nemesis, history, checks and report are shared.
 
 use std::{fmt::Debug, process::ExitStatus, time::Duration};
 
@@ -7,207 +7,148 @@ use anyhow::{Result, bail};
 use tokio::sync::watch;
 
 use super::{
-    cluster::{Cluster, Disks, Folders, Member},
+    cluster::{Cluster, DiskKind, Member, RunDirs},
     history::Recorder,
-    nemesis::{Arena, Fault, Proof, name_of},
-    services::Home,
+    nemesis::{Fault, Nemesis, Proof, fault_name},
+    services::MetadataBackend,
     verdict::Verdict,
 };
 use crate::wait::wait_for;
 
-const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A replicated store under test.
 pub(super) trait Subject: Debug + Sized {
-    /// Its clients.
+    /// The store's workload.
     type Load: Load<Self>;
 
-    /// The words after `cargo xtask e2e` that choose it.
+    /// The arguments of `cargo xtask e2e` that select this store.
     const NAME: &'static str;
-    /// The faults that it is put to.
+    /// The supported faults.
     const FAULTS: &'static [Fault];
-    /// What is worth keeping from a node's disk when something did not hold: a file below its slot's.
-    const KEPT: Option<&'static str>;
+    /// A log file on each node's disk to preserve when a run fails.
+    const ON_DISK_LOG: Option<&'static str>;
 
-    /// Whether a node that was asked to end did so in order.
-    fn ended_well(status: ExitStatus) -> bool {
+    /// Whether `status` is a clean exit after SIGTERM.
+    fn is_clean_exit(status: ExitStatus) -> bool {
         status.success()
     }
 
-    /// Makes what all nodes have in common, e.g. certificates.
-    ///
-    /// # Errors
-    /// When something that is needed is missing.
-    fn new(folders: &Folders, disks: Disks) -> Result<Self>;
+    /// Creates the files shared by all nodes, such as certificates.
+    fn new(dirs: &RunDirs, disks: DiskKind) -> Result<Self>;
 
-    /// The words that start a node; without members, it waits to be added or is added already.
-    ///
-    /// # Errors
-    /// When a file that it needs cannot be written.
-    fn prepare(&self, folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>>;
+    /// Prepares a node and returns its command line. If `members` is empty, the node joins an existing
+    /// cluster.
+    fn prepare(&self, dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>>;
 
-    /// Where services keep their records in it; `None`: it is not for them.
-    fn home(&self) -> Option<Home>;
+    /// The store as a metadata backend, or `None` if services are not tested on it.
+    fn metadata_backend(&self) -> Option<MetadataBackend>;
 
-    /// Makes what the clients need in a new cluster.
-    ///
-    /// # Errors
-    /// When the cluster refuses.
-    async fn furnish(cluster: &Cluster<Self>) -> Result<()>;
+    /// Prepares a new cluster for the workload.
+    async fn initialize(cluster: &Cluster<Self>) -> Result<()>;
 
-    /// Why the node in a slot is not ready, in its own words; empty: it is.
-    ///
-    /// # Errors
-    /// When it does not answer in time.
-    async fn doubts(&self, slot: usize) -> Result<String>;
+    /// Returns the node's reasons for not being ready, or an empty string if it is ready.
+    async fn readiness_problems(&self, slot: usize) -> Result<String>;
 
-    /// What the node in a slot says of its replica.
-    ///
-    /// # Errors
-    /// When it does not answer in time, or has none.
-    async fn standing(&self, slot: usize) -> Result<ReplicaReport>;
+    /// Returns the Raft status of the node in `slot`.
+    async fn replica_status(&self, slot: usize) -> Result<ReplicaReport>;
 
-    /// A linearizable read at this slot and no other.
-    ///
-    /// # Errors
-    /// When it is not answered in time.
+    /// Sends a linearizable read to the node in `slot` only.
     async fn read(cluster: &Cluster<Self>, slot: usize, timeout: Duration) -> Result<()>;
 
-    /// The words with which a write is refused for lack of space; `None`: it was not, or for another reason. It must
-    /// change nothing if there is room.
-    async fn refused_for_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String>;
+    /// Attempts a write, and returns the error message if it is rejected for lack of space. The write must
+    /// have no effect if there is space.
+    async fn probe_no_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String>;
 
-    /// What a node's wall clock tells, in milliseconds since 1970; `None`: it does not say.
-    ///
-    /// # Errors
-    /// When it does not answer in time.
+    /// Returns a node's Unix time in milliseconds, or `None` if the store does not report it.
     async fn clock_ms(cluster: &Cluster<Self>, slot: usize) -> Result<Option<u64>>;
 
-    /// How many snapshots of its leader a node has installed since it was started; `None`: it does not say.
-    ///
-    /// # Errors
-    /// When it does not answer.
-    async fn snapshots(cluster: &Cluster<Self>, slot: usize) -> Result<Option<u64>>;
+    /// Returns the number of snapshots that a node has installed since it started, or `None` if the store
+    /// does not report it.
+    async fn installed_snapshots(cluster: &Cluster<Self>, slot: usize) -> Result<Option<u64>>;
 
-    /// Asks the leader to let the node in this slot lead; what comes of it is looked at by the caller.
-    ///
-    /// # Errors
-    /// When it is refused for now.
-    async fn hand_over(cluster: &Cluster<Self>, slot: usize) -> Result<()>;
+    /// Requests a leadership transfer to the node in `slot`. The caller checks the result.
+    async fn transfer_leadership(cluster: &Cluster<Self>, slot: usize) -> Result<()>;
 
-    /// Starts a new node in a spare slot, and makes it a learner; returns its id.
-    ///
-    /// # Errors
-    /// When it is refused for too long.
-    async fn welcome(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64>;
+    /// Starts a node in a spare slot, adds it as a learner and returns its ID.
+    async fn add_learner(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64>;
 
-    /// Gives a learner a vote.
-    ///
-    /// # Errors
-    /// When it is refused for too long.
+    /// Promotes a learner to voter.
     async fn promote(cluster: &Cluster<Self>, id: u64) -> Result<()>;
 
     /// Removes a member.
-    ///
-    /// # Errors
-    /// When it is refused for too long.
     async fn remove(cluster: &Cluster<Self>, id: u64) -> Result<()>;
 
-    /// The ids of those that vote.
-    ///
-    /// # Errors
-    /// When they are not told in time.
+    /// Returns the voters' IDs.
     async fn voters(cluster: &Cluster<Self>) -> Result<Vec<u64>>;
 
-    /// A fault that means something to this store only.
-    ///
-    /// # Errors
-    /// When it had no effect, or the store did not do what it must.
-    async fn suffer(_arena: &mut Arena<Self>, fault: Fault) -> Result<Proof> {
-        bail!("{} is not put to {}", Self::NAME, name_of(fault))
+    /// Injects a fault that is specific to this store.
+    async fn inject(_nemesis: &mut Nemesis<Self>, fault: Fault) -> Result<Proof> {
+        bail!("{} does not support the fault {}", Self::NAME, fault_name(fault))
     }
 
-    /// Stops the clients, lets the replicas settle, and holds everything that is there against the notes, which are
-    /// written to the run's folder.
-    ///
-    /// # Errors
-    /// When the cluster does not let itself be read back.
-    async fn judge(arena: &mut Arena<Self>) -> Result<Verdict>;
+    /// Stops the clients, waits for the replicas to converge, and checks their data against the history. The
+    /// history is saved in the run's directory.
+    async fn verify(nemesis: &mut Nemesis<Self>) -> Result<Verdict>;
 }
 
-/// What a node says of its replica.
+/// A node's report of its Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReplicaReport {
-    /// What it does.
     pub(super) role: Role,
-    /// The term.
     pub(super) term: u64,
-    /// The last entry of its log.
     pub(super) last_log_index: u64,
-    /// Entries up to here are no longer in its log; `None`: it does not say.
+    /// The last entry removed from the log, or `None` if the store does not report it.
     pub(super) purged_index: Option<u64>,
-    /// Entries up to here are committed, as far as it knows.
+    /// The commit index known to this node.
     pub(super) committed_index: u64,
-    /// Entries up to here are in its state.
     pub(super) applied_index: u64,
 }
 
-/// What a replica does.
+/// A replica's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It leads.
     Leader,
-    /// It follows, with a vote or without.
+    /// A follower or a learner.
     Follower,
-    /// Something else, e.g. it asks for votes.
+    /// Any other role, such as candidate.
     Other,
 }
 
 /// The running clients.
 pub(super) trait Load<S: Subject>: Debug + Sized {
-    /// Starts them.
-    ///
-    /// # Errors
-    /// When a client's configuration is refused.
+    /// Starts the clients.
     fn start(cluster: &Cluster<S>, seed: u64) -> Result<Self>;
 
-    /// The notes.
     fn recorder(&self) -> &Recorder;
 
-    /// Reads are for these nodes from now on.
-    fn members_are(&self, members: Vec<usize>);
+    /// Sets the slots that reads are sent to.
+    fn set_members(&self, members: Vec<usize>);
 
-    /// Has so many clients of one slot, with this patience, connect, which then read once each when they are told to go: what is
-    /// sent over an open connection arrives also where nobody listens at the moment.
+    /// Connects clients to the node in `slot`, each of which sends one read when `start_signal` becomes true.
+    /// `readers` is their number and request timeout.
     ///
-    /// # Errors
-    /// When one cannot connect.
-    async fn read_at(
+    /// They connect in advance, because data on an open connection reaches even a suspended process.
+    async fn prepare_reads(
         &mut self,
         cluster: &Cluster<S>,
         slot: usize,
         readers: (u32, Duration),
-        go: &watch::Receiver<bool>,
+        start_signal: &watch::Receiver<bool>,
     ) -> Result<()>;
 
-    /// How long from `since_ms` until a write was acknowledged that was sent later than that.
-    ///
-    /// # Errors
-    /// When there was none in time.
-    async fn resumed(&self, since_ms: u64) -> Result<Duration> {
+    /// Waits until a write sent after `since_ms` is acknowledged, and returns the time since `since_ms`.
+    async fn wait_for_new_write(&self, since_ms: u64) -> Result<Duration> {
         let recorder = self.recorder();
-        let sent_later = async || (recorder.acknowledged_call_ms() > since_ms).then_some(());
-        wait_for("an acknowledged write", PROGRESS_AT_MOST, sent_later).await?;
+        let has_new_write = async || (recorder.acknowledged_call_ms() > since_ms).then_some(());
+        wait_for("an acknowledged write", PROGRESS_TIMEOUT, has_new_write).await?;
         Ok(Duration::from_millis(recorder.now_ms().saturating_sub(since_ms)))
     }
 
-    /// Waits until so many more requests were answered.
-    ///
-    /// # Errors
-    /// When they were not in time.
-    async fn goes_on(&self, requests: u64) -> Result<()> {
-        let wanted = self.recorder().answered() + requests;
-        let reached = async || (self.recorder().answered() >= wanted).then_some(());
-        wait_for("more answered requests", PROGRESS_AT_MOST, reached).await
+    /// Waits until `requests` more requests have succeeded.
+    async fn wait_for_requests(&self, requests: u64) -> Result<()> {
+        let target = self.recorder().completed_count() + requests;
+        let has_progressed = async || (self.recorder().completed_count() >= target).then_some(());
+        wait_for("more answered requests", PROGRESS_TIMEOUT, has_progressed).await
     }
 }

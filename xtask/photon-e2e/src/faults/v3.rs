@@ -1,5 +1,5 @@
-//! Stores that speak etcd's v3 API under test: how they are asked is the same for each, how a node is started is the
-//! program's.
+//! The [`Subject`] implementation for stores with the etcd v3 API. The clients are shared, and each
+//! [`Program`] defines how its nodes are started.
 
 mod chainfire;
 mod etcd;
@@ -22,73 +22,64 @@ use tonic::transport::{Channel, Endpoint};
 
 pub(super) use self::{chainfire::Chainfire, etcd::Etcd};
 use super::{
-    cluster::{Cluster, Disks, Folders, Member, Plan, SLOTS},
-    nemesis::{Arena, Fault},
-    services::Home,
+    cluster::{Cluster, DiskKind, Member, Plan, RunDirs, SLOTS},
+    nemesis::{Fault, Nemesis},
+    services::MetadataBackend,
     subject::{ReplicaReport, Role, Subject},
     verdict::Verdict,
 };
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
-const CONNECT_AT_MOST: Duration = Duration::from_millis(500);
-/// A connection on which nothing comes for so long is asked whether it lives, and has as long to say so.
-const PING_EVERY: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The HTTP/2 keepalive interval, which is also the keepalive timeout.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A program that speaks the API.
+/// A server that implements the etcd v3 API.
 pub(super) trait Program: Debug + Sized + 'static {
-    /// The words after `cargo xtask e2e` that choose it.
+    /// The arguments of `cargo xtask e2e` that select this server.
     const NAME: &'static str;
-    /// The faults that it is put to.
+    /// The supported faults.
     const FAULTS: &'static [Fault];
-    /// As [`Subject::KEPT`].
-    const KEPT: Option<&'static str>;
+    /// See [`Subject::ON_DISK_LOG`].
+    const ON_DISK_LOG: Option<&'static str>;
 
-    /// As [`Subject::ended_well`].
-    fn ended_well(status: ExitStatus) -> bool {
+    /// See [`Subject::is_clean_exit`].
+    fn is_clean_exit(status: ExitStatus) -> bool {
         status.success()
     }
 
-    /// Makes what all nodes have in common.
-    ///
-    /// # Errors
-    /// When something that is needed is missing.
-    fn new(folders: &Folders) -> Result<Self>;
+    /// Creates the files shared by all nodes.
+    fn new(dirs: &RunDirs) -> Result<Self>;
 
-    /// As [`Subject::prepare`].
-    ///
-    /// # Errors
-    /// When a file that the node needs cannot be written.
-    fn prepare(&self, folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>>;
+    /// See [`Subject::prepare`].
+    fn prepare(&self, dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>>;
 
-    /// What makes certificates for services that keep their records in it; `None`: it is not for them.
+    /// The issuer of the services' certificates, or `None` if services are not tested on this server.
     fn plan(&self) -> Option<&Plan>;
 
-    /// As [`Subject::snapshots`].
-    ///
-    /// # Errors
-    /// When the node does not answer.
-    fn snapshots(cluster: &Cluster<V3<Self>>, slot: usize) -> Result<Option<u64>>;
+    /// See [`Subject::installed_snapshots`].
+    fn installed_snapshots(cluster: &Cluster<V3<Self>>, slot: usize) -> Result<Option<u64>>;
 
-    /// Where clients reach the node in a slot.
+    /// The client URL of the node in `slot`.
     fn url(slot: usize) -> String;
 
-    /// Where its peers do.
+    /// The peer URL of the node in `slot`.
     fn peer_url(slot: usize) -> String;
 
-    /// The id of a node that was just added to the members; `next` is free.
-    fn id_of_new(listed: &Listed, next: u64) -> u64;
+    /// The node ID for a newly added member. `next` is the harness's next unused ID.
+    fn new_node_id(member: &Listed, next: u64) -> u64;
 
-    /// Whether that member is the node with this id.
-    fn is_node(listed: &Listed, id: u64) -> bool;
+    /// Whether `member` is the node with this ID.
+    fn is_node(member: &Listed, id: u64) -> bool;
 }
 
-/// A store that speaks etcd's v3 API.
+/// A store under test with the etcd v3 API.
 #[derive(Debug)]
 pub(super) struct V3<P> {
     program: P,
-    /// One connection for each slot, for asking the node about itself.
-    status: Vec<Channel>,
+    /// One channel per slot, for status requests.
+    status_channels: Vec<Channel>,
 }
 
 impl<P: Program> Subject for V3<P> {
@@ -96,50 +87,51 @@ impl<P: Program> Subject for V3<P> {
 
     const NAME: &'static str = P::NAME;
     const FAULTS: &'static [Fault] = P::FAULTS;
-    const KEPT: Option<&'static str> = P::KEPT;
+    const ON_DISK_LOG: Option<&'static str> = P::ON_DISK_LOG;
 
-    fn ended_well(status: ExitStatus) -> bool {
-        P::ended_well(status)
+    fn is_clean_exit(status: ExitStatus) -> bool {
+        P::is_clean_exit(status)
     }
 
-    fn new(folders: &Folders, disks: Disks) -> Result<Self> {
-        ensure!(disks == Disks::Small, "{} is tested with small disks only", P::NAME);
-        let status = (0..SLOTS).map(|slot| channel::<P>(slot, STATUS_TIMEOUT)).collect::<Result<_>>()?;
-        Ok(Self { program: P::new(folders)?, status })
+    fn new(dirs: &RunDirs, disks: DiskKind) -> Result<Self> {
+        ensure!(disks == DiskKind::Small, "{} is tested with small disks only", P::NAME);
+        let status_channels =
+            (0..SLOTS).map(|slot| channel::<P>(slot, STATUS_TIMEOUT)).collect::<Result<_>>()?;
+        Ok(Self { program: P::new(dirs)?, status_channels })
     }
 
-    fn prepare(&self, folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>> {
-        self.program.prepare(folders, node, members)
+    fn prepare(&self, dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>> {
+        self.program.prepare(dirs, node, members)
     }
 
-    fn home(&self) -> Option<Home> {
+    fn metadata_backend(&self) -> Option<MetadataBackend> {
         let endpoints = (0..SLOTS).map(P::url).collect();
         let plan = self.program.plan()?.clone();
-        Some(Home { plan, backend: Backend::Chainfire, endpoints, folder: None })
+        Some(MetadataBackend { plan, backend: Backend::Chainfire, endpoints, data_dir: None })
     }
 
-    async fn furnish(_cluster: &Cluster<Self>) -> Result<()> {
+    async fn initialize(_cluster: &Cluster<Self>) -> Result<()> {
         Ok(())
     }
 
-    async fn doubts(&self, slot: usize) -> Result<String> {
+    async fn readiness_problems(&self, slot: usize) -> Result<String> {
         let status = self.status(slot).await?;
         if status.leader == 0 {
-            return Ok("it knows no leader".to_owned());
+            return Ok("no known leader".to_owned());
         }
         if !status.errors.is_empty() {
             return Ok(status.errors.join("; "));
         }
-        let read = client(&[P::url(slot)], STATUS_TIMEOUT)?.range(one("probe")).await;
-        Ok(read.err().map(|error| format!("it does not answer reads: {}", chain(&error))).unwrap_or_default())
+        let read = client(&[P::url(slot)], STATUS_TIMEOUT)?.range(get_request("probe")).await;
+        Ok(read.err().map(|error| format!("reads fail: {}", chain(&error))).unwrap_or_default())
     }
 
-    async fn standing(&self, slot: usize) -> Result<ReplicaReport> {
+    async fn replica_status(&self, slot: usize) -> Result<ReplicaReport> {
         let status = self.status(slot).await?;
-        let own = status.header.context("a status without a header")?.member_id;
+        let member_id = status.header.context("a status without a header")?.member_id;
         let role = match status.leader {
             0 => Role::Other,
-            leader if leader == own => Role::Leader,
+            leader if leader == member_id => Role::Leader,
             _ => Role::Follower,
         };
         Ok(ReplicaReport {
@@ -153,13 +145,13 @@ impl<P: Program> Subject for V3<P> {
     }
 
     async fn read(_cluster: &Cluster<Self>, slot: usize, timeout: Duration) -> Result<()> {
-        client(&[P::url(slot)], timeout)?.range(one("probe")).await?;
+        client(&[P::url(slot)], timeout)?.range(get_request("probe")).await?;
         Ok(())
     }
 
-    async fn refused_for_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String> {
+    async fn probe_no_space(cluster: &Cluster<Self>, timeout: Duration) -> Option<String> {
         let urls: Vec<_> = cluster.members().into_iter().map(P::url).collect();
-        // It creates nothing even if there is room: the key is never at this revision.
+        // The key never has this revision, so nothing is written even if there is space.
         match client(&urls, timeout).ok()?.txn(swap("probe", i64::MAX, put("probe", "probe"))).await {
             Err(chainfire_client::Error::NoSpace { message }) => Some(message),
             _ => None,
@@ -170,11 +162,11 @@ impl<P: Program> Subject for V3<P> {
         Ok(None)
     }
 
-    async fn snapshots(cluster: &Cluster<Self>, slot: usize) -> Result<Option<u64>> {
-        P::snapshots(cluster, slot)
+    async fn installed_snapshots(cluster: &Cluster<Self>, slot: usize) -> Result<Option<u64>> {
+        P::installed_snapshots(cluster, slot)
     }
 
-    async fn hand_over(cluster: &Cluster<Self>, slot: usize) -> Result<()> {
+    async fn transfer_leadership(cluster: &Cluster<Self>, slot: usize) -> Result<()> {
         let (leader, _) = cluster.leader().await?;
         let status = cluster.subject().status(slot).await?;
         let target_id = status.header.context("a status without a header")?.member_id;
@@ -183,8 +175,8 @@ impl<P: Program> Subject for V3<P> {
         Ok(())
     }
 
-    async fn welcome(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64> {
-        membership::welcome(cluster, slot).await
+    async fn add_learner(cluster: &mut Cluster<Self>, slot: usize) -> Result<u64> {
+        membership::add_learner(cluster, slot).await
     }
 
     async fn promote(cluster: &Cluster<Self>, id: u64) -> Result<()> {
@@ -199,45 +191,44 @@ impl<P: Program> Subject for V3<P> {
         membership::voters(cluster).await
     }
 
-    async fn judge(arena: &mut Arena<Self>) -> Result<Verdict> {
-        verdict::judge(arena).await
+    async fn verify(nemesis: &mut Nemesis<Self>) -> Result<Verdict> {
+        verdict::verify(nemesis).await
     }
 }
 
 impl<P> V3<P> {
     async fn status(&self, slot: usize) -> Result<StatusResponse> {
-        let channel = self.status.get(slot).context("there is no such slot")?.clone();
+        let channel = self.status_channels.get(slot).context("there is no such slot")?.clone();
         let status = MaintenanceClient::new(channel).status(StatusRequest {}).await;
-        Ok(status.with_context(|| format!("slot {slot} does not tell its status"))?.into_inner())
+        Ok(status.with_context(|| format!("cannot read the status of slot {slot}"))?.into_inner())
     }
 }
 
-/// A connection to a slot, made with its first call.
+/// A lazily connected channel to the node in `slot`.
 fn channel<P: Program>(slot: usize, timeout: Duration) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(P::url(slot))?;
-    let endpoint = endpoint.timeout(timeout).connect_timeout(CONNECT_AT_MOST);
-    let endpoint = endpoint.http2_keep_alive_interval(PING_EVERY).keep_alive_timeout(PING_EVERY);
+    let endpoint = endpoint.timeout(timeout).connect_timeout(CONNECT_TIMEOUT);
+    let endpoint =
+        endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_timeout(KEEPALIVE_INTERVAL);
     Ok(endpoint.connect_lazy())
 }
 
-/// A client of these nodes.
 fn client(urls: &[String], timeout: Duration) -> Result<Client> {
     let config = ClientConfig {
         endpoints: urls.to_vec(),
         request_timeout: timeout,
-        connect_timeout: CONNECT_AT_MOST,
+        connect_timeout: CONNECT_TIMEOUT,
         ..ClientConfig::default()
     };
     Ok(Client::new(config)?)
 }
 
-/// A client of every slot.
-fn client_of_all<P: Program>(timeout: Duration) -> Result<Client> {
+/// A client that uses the endpoints of all slots.
+fn cluster_client<P: Program>(timeout: Duration) -> Result<Client> {
     client(&(0..SLOTS).map(P::url).collect::<Vec<_>>(), timeout)
 }
 
-/// Reads one key.
-fn one(key: &str) -> RangeRequest {
+fn get_request(key: &str) -> RangeRequest {
     RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() }
 }
 
@@ -247,8 +238,9 @@ fn put(key: &str, value: &str) -> RequestOp {
     RequestOp { request: Some(request_op::Request::RequestPut(put)) }
 }
 
-/// Does it if the key was last changed by this revision (0: it is not there), and reads the key if not.
-fn swap(key: &str, mod_revision: i64, then: RequestOp) -> TxnRequest {
+/// Builds a transaction that runs `operation` if the key is at `mod_revision` (0 for absent), and reads the
+/// key otherwise.
+fn swap(key: &str, mod_revision: i64, operation: RequestOp) -> TxnRequest {
     let compare = Compare {
         result: compare::CompareResult::Equal.into(),
         target: compare::CompareTarget::Mod.into(),
@@ -256,6 +248,6 @@ fn swap(key: &str, mod_revision: i64, then: RequestOp) -> TxnRequest {
         target_union: Some(compare::TargetUnion::ModRevision(mod_revision)),
         ..Compare::default()
     };
-    let read = RequestOp { request: Some(request_op::Request::RequestRange(one(key))) };
-    TxnRequest { compare: vec![compare], success: vec![then], failure: vec![read] }
+    let read = RequestOp { request: Some(request_op::Request::RequestRange(get_request(key))) };
+    TxnRequest { compare: vec![compare], success: vec![operation], failure: vec![read] }
 }

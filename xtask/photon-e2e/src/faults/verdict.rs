@@ -7,76 +7,89 @@ use std::{
 
 use super::{
     check::{Revision, Violations, linear, replay, watch},
-    history::{Operation, REGISTERS},
+    history::{Operation, REGISTER_PREFIX},
 };
 
-/// So many violations are told; the rest is counted.
-const TOLD: usize = 12;
+/// The number of violations listed per check. The rest are only counted.
+const REPORTED_MAX: usize = 12;
 
 /// The records of a store: key → version and value.
 pub(super) type Records = BTreeMap<String, (u64, String)>;
 
-/// What the checks found.
+/// The results of a run's checks.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    /// For people.
+    /// One summary line per check.
     pub(super) lines: Vec<String>,
-    /// What does not hold.
     pub(super) violations: Violations,
 }
 
 impl Verdict {
-    /// Adds what one check found; `what` says what it looked at.
-    pub(super) fn add(&mut self, check: &str, what: &str, found: Violations) {
-        let outcome =
-            if found.is_empty() { "holds".to_owned() } else { format!("{} VIOLATIONS", found.len()) };
-        self.lines.push(format!("{check:16} {outcome}: {what}"));
-        let more = found.len().saturating_sub(TOLD);
-        self.violations.extend(found.into_iter().take(TOLD).map(|violation| format!("{check}: {violation}")));
-        if more > 0 {
-            self.violations.push(format!("{check}: and {more} more"));
+    /// Adds one check's violations. `scope` describes the data that it examined.
+    pub(super) fn add(&mut self, check: &str, scope: &str, violations: Violations) {
+        let outcome = if violations.is_empty() {
+            "holds".to_owned()
+        } else {
+            format!("{} VIOLATIONS", violations.len())
+        };
+        self.lines.push(format!("{check:16} {outcome}: {scope}"));
+        let omitted = violations.len().saturating_sub(REPORTED_MAX);
+        self.violations.extend(
+            violations.into_iter().take(REPORTED_MAX).map(|violation| format!("{check}: {violation}")),
+        );
+        if omitted > 0 {
+            self.violations.push(format!("{check}: and {omitted} more"));
         }
     }
 
-    /// Holds the notes against the whole history.
-    pub(super) fn strong(&mut self, operations: &[Operation], log: &[Revision]) {
-        let found = replay::check(operations, log);
-        let (all, revisions) = (operations.len(), log.len());
-        self.add("revisions", &format!("{all} notes against {revisions} revisions"), found);
-        let is_register = |operation: &&Operation| operation.key.starts_with(REGISTERS);
+    /// Runs the replay and linearizability checks.
+    pub(super) fn check_operations(&mut self, operations: &[Operation], log: &[Revision]) {
+        let violations = replay::check(operations, log);
+        let operation_count = operations.len();
+        let revisions = log.len();
+        self.add(
+            "revisions",
+            &format!("{operation_count} operations against {revisions} revisions"),
+            violations,
+        );
+        let is_register = |operation: &&Operation| operation.key.starts_with(REGISTER_PREFIX);
         let registers: Vec<Operation> = operations.iter().filter(is_register).cloned().collect();
         let started = Instant::now();
-        let (keys, found) = linear::check(&registers, log);
-        let took = started.elapsed().as_secs_f64();
+        let (keys, violations) = linear::check(&registers, log);
+        let elapsed_s = started.elapsed().as_secs_f64();
         self.add(
             "linearizability",
-            &format!("{} requests of {keys} keys, in {took:.1} s", registers.len()),
-            found,
+            &format!("{} requests of {keys} keys, in {elapsed_s:.1} s", registers.len()),
+            violations,
         );
     }
 
-    /// Holds what watches delivered against the whole history.
-    pub(super) fn watches(&mut self, watched: &[watch::Watched], log: &[Revision]) {
-        let found = watched.iter().flat_map(|watched| watch::check(watched, log)).collect();
-        let resumed: u32 = watched.iter().map(|watched| watched.resumed).sum();
-        let delivered: usize = watched.iter().map(|watched| watched.delivered.len()).sum();
-        self.add("watches", &format!("{delivered} deliveries, resumed {resumed} times"), found);
+    /// Checks the watches' deliveries against the log.
+    pub(super) fn check_watches(&mut self, watches: &[watch::WatchHistory], log: &[Revision]) {
+        let violations = watches.iter().flat_map(|history| watch::check(history, log)).collect();
+        let resumed: u32 = watches.iter().map(|history| history.resumed).sum();
+        let delivered: usize = watches.iter().map(|history| history.delivered.len()).sum();
+        self.add("watches", &format!("{delivered} deliveries, resumed {resumed} times"), violations);
     }
 
-    /// Holds the records that are there in the end against the history: each is what that says, and no other is there.
-    pub(super) fn durable(&mut self, found: &Records, log: &[Revision]) {
-        let expected = &ending(log);
-        let keys: BTreeSet<_> = expected.keys().chain(found.keys()).collect();
-        let different = keys.iter().filter(|key| expected.get(**key) != found.get(**key));
-        let violations = different.map(|key| {
-            format!("{key}: the history ends with {:?}, there is {:?}", expected.get(*key), found.get(*key))
+    /// Checks that the store's final records are exactly those that the log produces.
+    pub(super) fn check_durability(&mut self, actual: &Records, log: &[Revision]) {
+        let expected = &final_records(log);
+        let keys: BTreeSet<_> = expected.keys().chain(actual.keys()).collect();
+        let mismatches = keys.iter().filter(|key| expected.get(**key) != actual.get(**key));
+        let violations = mismatches.map(|key| {
+            format!(
+                "{key}: the history ends with {:?}, but the store has {:?}",
+                expected.get(*key),
+                actual.get(*key)
+            )
         });
-        self.add("durability", &format!("{} records read back", found.len()), violations.collect());
+        self.add("durability", &format!("{} records read back", actual.len()), violations.collect());
     }
 }
 
-/// What the history comes to.
-fn ending(log: &[Revision]) -> Records {
+/// Replays the log.
+fn final_records(log: &[Revision]) -> Records {
     let mut records = Records::new();
     for (revision, event) in
         log.iter().flat_map(|entry| entry.events.iter().map(|event| (entry.revision, event)))

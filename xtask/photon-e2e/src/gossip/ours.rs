@@ -1,4 +1,5 @@
-//! Three ChainFire servers and two agents, with an instance of a service on each machine, and what the registry says.
+//! Runs three ChainFire servers and two agents with one registered service instance each, and reads the
+//! registry's verdicts.
 
 use std::{
     collections::BTreeSet,
@@ -18,118 +19,119 @@ use photon_runtime::{
 
 use super::{
     NODES,
-    swarm::{Node, Swarm, Words},
+    swarm::{LogPatterns, Node, Swarm},
 };
 use crate::faults::network::{End, Network, address};
 
-/// Those of the nodes that are servers.
+/// The first three nodes are servers.
 const SERVERS: usize = 3;
 const CLUSTER: &str = "photon";
-const GOSSIP: u16 = 7946;
-const PEERS: u16 = 2380;
-const CLIENTS: u16 = 2379;
-/// 32 bytes.
+const GOSSIP_PORT: u16 = 7946;
+const PEER_PORT: u16 = 2380;
+const CLIENT_PORT: u16 = 2379;
+/// A 32-byte gossip key in Base64.
 const KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=\n";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-const WORDS: Words = Words {
-    there: |line, node| {
+const LOG_PATTERNS: LogPatterns = LogPatterns {
+    joined: |line, node| {
         let joined = line.contains("a node joined") && line.contains(&format!("\"{}\"", node.address));
-        joined || (line.contains("a node returned") && names(line, node))
+        joined || (line.contains("a node returned") && mentions(line, node))
     },
-    failed: |line, node| line.contains(FAILED) && names(line, node),
+    failed: |line, node| line.contains(FAILED) && mentions(line, node),
     any_failed: FAILED,
 };
 const FAILED: &str = "a node failed, by what is heard";
 
-fn names(line: &str, node: &Node) -> bool {
+fn mentions(line: &str, node: &Node) -> bool {
     line.contains(&format!("\"name\":\"{}\"", node.name))
 }
 
-/// The five, and a client of theirs.
+/// The ChainFire nodes and a registry client.
 #[derive(Debug)]
-pub(super) struct Ours {
+pub(super) struct ChainfireCluster {
     pub(super) swarm: Swarm,
     client: Client,
     registry: Registry,
 }
 
-impl Ours {
-    /// Starts them in the first slots.
-    ///
-    /// # Errors
-    /// When they cannot be started, or do not meet.
-    pub(super) async fn start(network: &Network, folder: &Path) -> Result<Self> {
+impl ChainfireCluster {
+    /// Starts the nodes in the first slots and waits until they have discovered each other.
+    pub(super) async fn start(network: &Network, dir: &Path) -> Result<Self> {
         let ca = pki::create_ca(CLUSTER, Validity::days(1)?)?;
-        fs::write(folder.join("ca.crt"), &ca.cert_pem)?;
-        let nodes = (0..NODES).map(|number| node(network, folder, &ca, number)).collect::<Result<_>>()?;
-        let swarm = Swarm::start(nodes, WORDS).await?;
-        let endpoints = (0..SERVERS).map(|slot| format!("http://{}:{CLIENTS}", address(End::Node(slot))));
+        fs::write(dir.join("ca.crt"), &ca.cert_pem)?;
+        let nodes = (0..NODES).map(|number| node(network, dir, &ca, number)).collect::<Result<_>>()?;
+        let swarm = Swarm::start(nodes, LOG_PATTERNS).await?;
+        let endpoints = (0..SERVERS).map(|slot| format!("http://{}:{CLIENT_PORT}", address(End::Node(slot))));
         let config = ClientConfig { endpoints: endpoints.collect(), ..ClientConfig::default() };
         let client = Client::new(config)?;
-        let ours = Self { swarm, registry: Registry::new(client.clone()), client };
+        let cluster = Self { swarm, registry: Registry::new(client.clone()), client };
         for number in 0..NODES {
-            ours.register(number).await?;
+            cluster.register(number).await?;
         }
-        Ok(ours)
+        Ok(cluster)
     }
 
     async fn register(&self, number: usize) -> Result<()> {
-        let (name, address) = (name(number), address(End::Node(number)).to_string());
+        let name = name(number);
+        let address = address(End::Node(number)).to_string();
         let record = serde_json::to_vec(&Instance::new("demo", name.clone(), name.clone(), address))?;
         let key = format!("/registry/demo/{name}");
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            // Without a lease: what is registered stays, whoever dies.
+            // No lease, so that the registration survives any node's failure.
             let put =
                 PutRequest { key: key.clone().into(), value: record.clone().into(), ..PutRequest::default() };
             match self.client.put(put).await {
                 Ok(_) => return Ok(()),
-                Err(error) if begun.elapsed() > TIMEOUT => return Err(error.into()),
+                Err(error) if started.elapsed() > TIMEOUT => return Err(error.into()),
                 Err(error) => tracing::debug!("{name} is not registered yet: {error}"),
             }
         }
     }
 
-    /// Waits until there are verdicts on exactly these nodes.
-    pub(super) async fn until_judged(&self, wanted: &[usize]) -> Result<()> {
-        let wanted: BTreeSet<String> = wanted.iter().map(|number| name(*number)).collect();
-        let begun = Instant::now();
+    /// Waits until exactly the `expected` nodes have verdicts.
+    pub(super) async fn wait_for_verdicts(&self, expected: &[usize]) -> Result<()> {
+        let expected: BTreeSet<String> = expected.iter().map(|number| name(*number)).collect();
+        let started = Instant::now();
         loop {
-            let judged = self.judged().await;
-            if judged.as_ref().is_ok_and(|judged| *judged == wanted) {
+            let failed_nodes = self.nodes_with_verdicts().await;
+            if failed_nodes.as_ref().is_ok_and(|failed_nodes| *failed_nodes == expected) {
                 return Ok(());
             }
-            if begun.elapsed() > TIMEOUT {
-                bail!("waited in vain for verdicts on {wanted:?}; there are {judged:?}");
+            if started.elapsed() > TIMEOUT {
+                bail!("timed out waiting for verdicts on {expected:?}; there are {failed_nodes:?}");
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Sees to it that there is no verdict for a while.
-    pub(super) async fn unjudged_for(&self, time: Duration) -> Result<()> {
-        let begun = Instant::now();
-        while begun.elapsed() < time {
-            let judged = self.judged().await.context("the registry cannot be read")?;
-            ensure!(judged.is_empty(), "there are verdicts on {judged:?}, who live");
+    /// Checks that no verdict appears during `duration`.
+    pub(super) async fn ensure_no_verdicts(&self, duration: Duration) -> Result<()> {
+        let started = Instant::now();
+        while started.elapsed() < duration {
+            let failed_nodes = self.nodes_with_verdicts().await.context("the registry cannot be read")?;
+            ensure!(failed_nodes.is_empty(), "there are verdicts on live nodes: {failed_nodes:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
     }
 
-    /// How often a verdict was committed so far.
-    pub(super) fn committed(&self) -> Result<usize> {
+    pub(super) fn committed_verdict_count(&self) -> Result<usize> {
         self.swarm.lines_with("a verdict was committed")
     }
 
-    async fn judged(&self) -> Result<BTreeSet<String>> {
+    async fn nodes_with_verdicts(&self) -> Result<BTreeSet<String>> {
         let catalog = self.registry.everything().await?;
         ensure!(catalog.instances().count() == NODES, "an instance is missing");
-        let judged = catalog.verdicts().map(|verdict| verdict.node.clone()).collect::<BTreeSet<_>>();
+        let failed_nodes = catalog.verdicts().map(|verdict| verdict.node.clone()).collect::<BTreeSet<_>>();
         let hidden = catalog.instances().filter(|instance| !catalog.is_available(instance)).count();
-        ensure!(hidden == judged.len(), "{hidden} instances are hidden by {} verdicts", judged.len());
-        Ok(judged)
+        ensure!(
+            hidden == failed_nodes.len(),
+            "{hidden} instances are hidden by {} verdicts",
+            failed_nodes.len()
+        );
+        Ok(failed_nodes)
     }
 }
 
@@ -137,9 +139,10 @@ fn name(number: usize) -> String {
     format!("n{}", number + 1)
 }
 
-fn node(network: &Network, folder: &Path, ca: &Issued, number: usize) -> Result<Node> {
-    let (host, name) = (address(End::Node(number)), name(number));
-    let (verb, service) =
+fn node(network: &Network, dir: &Path, ca: &Issued, number: usize) -> Result<Node> {
+    let host = address(End::Node(number));
+    let name = name(number);
+    let (subcommand, service) =
         if number < SERVERS { ("serve", "chainfire") } else { ("agent", "chainfire-agent") };
     let leaf = Leaf {
         identity: Identity::new(CLUSTER, service, &name)?,
@@ -147,49 +150,58 @@ fn node(network: &Network, folder: &Path, ca: &Issued, number: usize) -> Result<
         addresses: vec![IpAddr::V4(host)],
         validity: Validity::days(1)?,
     };
-    let issued = pki::issue(ca, &leaf)?;
-    let file = |ending: &str| folder.join(format!("{name}.{ending}"));
-    fs::write(file("crt"), &issued.cert_pem)?;
-    fs::write(file("key"), &issued.key_pem)?;
+    let certificate = pki::issue(ca, &leaf)?;
+    let file = |extension: &str| dir.join(format!("{name}.{extension}"));
+    fs::write(file("crt"), &certificate.cert_pem)?;
+    fs::write(file("key"), &certificate.key_pem)?;
     fs::write(file("keys"), KEY)?;
-    fs::write(file("toml"), configuration(folder, number))?;
-    let mut words = network.wrapper(number)?.to_vec();
+    fs::write(file("toml"), configuration(dir, number))?;
+    let mut command = network.wrapper(number)?.to_vec();
     let binary = binary()?.display().to_string();
-    words.extend([binary, verb.to_owned(), "--config".to_owned(), file("toml").display().to_string()]);
-    Ok(Node::new(name.clone(), format!("{host}:{GOSSIP}"), words, file("log")))
+    command.extend([
+        binary,
+        subcommand.to_owned(),
+        "--config".to_owned(),
+        file("toml").display().to_string(),
+    ]);
+    Ok(Node::new(name.clone(), format!("{host}:{GOSSIP_PORT}"), command, file("log")))
 }
 
-fn configuration(folder: &Path, number: usize) -> String {
-    let at = |number: usize, port: u16| format!("{}:{port}", address(End::Node(number)));
-    let (name, folder) = (name(number), folder.display());
-    let join =
-        (0..SERVERS).map(|server| format!("\"{}\"", at(server, GOSSIP))).collect::<Vec<_>>().join(", ");
-    let both = format!(
+fn configuration(dir: &Path, number: usize) -> String {
+    let endpoint = |number: usize, port: u16| format!("{}:{port}", address(End::Node(number)));
+    let name = name(number);
+    let dir = dir.display();
+    let join = (0..SERVERS)
+        .map(|server| format!("\"{}\"", endpoint(server, GOSSIP_PORT)))
+        .collect::<Vec<_>>()
+        .join(", ");
+    let common = format!(
         "[server]\nlisten = \"{}\"\n\n[auth]\ncluster = \"{CLUSTER}\"\n\n[log]\nformat = \"json\"\n\n\
-         [tls]\ncert = \"{folder}/{name}.crt\"\nkey = \"{folder}/{name}.key\"\nca = \"{folder}/ca.crt\"\n\n\
-         [gossip]\nlisten = \"{}\"\nname = \"{name}\"\nkey_file = \"{folder}/{name}.keys\"\njoin = [{join}]\n\n",
-        at(number, PEERS),
-        at(number, GOSSIP)
+         [tls]\ncert = \"{dir}/{name}.crt\"\nkey = \"{dir}/{name}.key\"\nca = \"{dir}/ca.crt\"\n\n\
+         [gossip]\nlisten = \"{}\"\nname = \"{name}\"\nkey_file = \"{dir}/{name}.keys\"\njoin = [{join}]\n\n",
+        endpoint(number, PEER_PORT),
+        endpoint(number, GOSSIP_PORT)
     );
     if number >= SERVERS {
-        return both;
+        return common;
     }
-    let member = |id: usize| format!("{{ id = {}, endpoint = \"https://{}\" }}", id + 1, at(id, PEERS));
+    let member =
+        |id: usize| format!("{{ id = {}, endpoint = \"https://{}\" }}", id + 1, endpoint(id, PEER_PORT));
     let members = (0..SERVERS).map(member).collect::<Vec<_>>().join(", ");
     format!(
-        "{both}[node]\nid = {}\nendpoint = \"https://{}\"\ndata_dir = \"{folder}/{name}\"\n\n\
+        "{common}[node]\nid = {}\nendpoint = \"https://{}\"\ndata_dir = \"{dir}/{name}\"\n\n\
          [client]\nlisten = \"{}\"\ntls = \"off\"\n\n[cluster]\ninitial_members = [{members}]\n\n\
          [storage]\nmemory_bytes = 67108864\nspace_low_bytes = 0\n",
         number + 1,
-        at(number, PEERS),
-        at(number, CLIENTS)
+        endpoint(number, PEER_PORT),
+        endpoint(number, CLIENT_PORT)
     )
 }
 
-/// The binary that lies beside this one.
+/// The `chainfire` binary next to this executable.
 fn binary() -> Result<PathBuf> {
-    let own = std::env::current_exe()?;
-    let binary = own.parent().context("this program is in no folder")?.join("chainfire");
+    let current_exe = std::env::current_exe()?;
+    let binary = current_exe.parent().context("the executable has no parent directory")?.join("chainfire");
     ensure!(binary.exists(), "{} is not built; cargo xtask e2e builds it", binary.display());
     Ok(binary)
 }

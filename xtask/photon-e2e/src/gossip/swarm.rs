@@ -1,4 +1,5 @@
-//! Five processes that gossip, whoever wrote them: started, killed, stopped, and known by what their logs say.
+//! Starts, kills and pauses the processes of a gossip cluster of either product, and observes membership
+//! through their logs.
 
 use std::{
     fs::File,
@@ -15,65 +16,60 @@ use nix::{
 
 use crate::process::Process;
 
-/// How long anything may take that works.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Between two looks at the logs.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What a node's log says of another one.
+/// Recognizes membership events in a product's log lines.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Words {
-    /// That it is there, for the first time or again.
-    pub(super) there: fn(&str, &Node) -> bool,
-    /// That it failed.
+pub(super) struct LogPatterns {
+    /// Whether a line reports that the node joined or returned.
+    pub(super) joined: fn(&str, &Node) -> bool,
+    /// Whether a line reports that the node failed.
     pub(super) failed: fn(&str, &Node) -> bool,
-    /// Words of every line that says that anybody failed.
+    /// Text that appears in every failure report.
     pub(super) any_failed: &'static str,
 }
 
-/// One of them.
+/// One gossip process.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// What the others call it.
     pub(super) name: String,
-    /// Where it gossips.
+    /// The gossip address.
     pub(super) address: String,
-    /// The words that start it.
-    pub(super) words: Vec<String>,
-    /// What it says.
+    pub(super) command: Vec<String>,
     pub(super) log: PathBuf,
     process: Option<Process>,
 }
 
-/// All of them.
+/// A gossip cluster.
 #[derive(Debug)]
 pub(super) struct Swarm {
     pub(super) nodes: Vec<Node>,
-    words: Words,
+    patterns: LogPatterns,
 }
 
 impl Node {
-    pub(super) fn new(name: String, address: String, words: Vec<String>, log: PathBuf) -> Self {
-        Self { name, address, words, log, process: None }
+    pub(super) fn new(name: String, address: String, command: Vec<String>, log: PathBuf) -> Self {
+        Self { name, address, command, log, process: None }
     }
 
     fn run(&mut self) -> Result<()> {
-        let (program, arguments) = self.words.split_first().context("there is nothing to start")?;
+        let (program, arguments) = self.command.split_first().context("there is nothing to start")?;
         self.process = Some(Process::start(program, arguments, &self.log)?);
         Ok(())
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let process = self.process.as_ref().context("it does not run")?;
+        let process = self.process.as_ref().context("the node is not running")?;
         Ok(kill(Pid::from_raw(i32::try_from(process.pid())?), signal)?)
     }
 
-    fn length(&self) -> Result<u64> {
+    fn log_length(&self) -> Result<u64> {
         Ok(std::fs::metadata(&self.log)?.len())
     }
 
-    /// What it has said since its log had this length.
-    fn said_since(&self, start: u64) -> Result<String> {
+    /// Reads the log from byte offset `start`.
+    fn log_since(&self, start: u64) -> Result<String> {
         let mut file = File::open(&self.log)?;
         file.seek(SeekFrom::Start(start))?;
         let mut text = Vec::new();
@@ -83,75 +79,84 @@ impl Node {
 }
 
 impl Swarm {
-    /// Starts all and waits until each has said that it knows each other.
-    pub(super) async fn start(mut nodes: Vec<Node>, words: Words) -> Result<Self> {
+    /// Starts the nodes and waits until each has logged that all others joined.
+    pub(super) async fn start(mut nodes: Vec<Node>, patterns: LogPatterns) -> Result<Self> {
         for node in &mut nodes {
             node.run()?;
         }
-        let swarm = Self { nodes, words };
-        for about in 0..swarm.nodes.len() {
-            let from = vec![0; swarm.nodes.len()];
-            swarm.all_say(about, &from, words.there).await.context("they do not meet")?;
+        let swarm = Self { nodes, patterns };
+        for subject in 0..swarm.nodes.len() {
+            let offsets = vec![0; swarm.nodes.len()];
+            swarm
+                .wait_for_all_to_log(subject, &offsets, patterns.joined)
+                .await
+                .context("the nodes did not discover each other")?;
         }
         Ok(swarm)
     }
 
-    /// SIGKILL; returns once all others have said that it failed, with the time that it took.
+    /// Kills a node with SIGKILL and returns the time until all others have logged its failure.
     pub(super) async fn kill(&mut self, victim: usize) -> Result<Duration> {
-        let from = self.lengths()?;
+        let offsets = self.log_lengths()?;
         let killed_at = Instant::now();
-        self.nodes[victim].process.take().context("it does not run")?.kill_9()?;
-        self.all_say(victim, &from, self.words.failed).await?;
+        self.nodes[victim].process.take().context("the node is not running")?.kill_9()?;
+        self.wait_for_all_to_log(victim, &offsets, self.patterns.failed).await?;
         Ok(killed_at.elapsed())
     }
 
-    /// Starts one again and waits until all others have said that it is there.
-    pub(super) async fn bring_back(&mut self, node: usize) -> Result<()> {
-        let from = self.lengths()?;
+    /// Restarts a node and waits until all others have logged its return.
+    pub(super) async fn restart(&mut self, node: usize) -> Result<()> {
+        let offsets = self.log_lengths()?;
         self.nodes[node].run()?;
-        self.all_say(node, &from, self.words.there).await
+        self.wait_for_all_to_log(node, &offsets, self.patterns.joined).await
     }
 
-    /// SIGSTOP, and after a while SIGCONT.
-    pub(super) async fn stop_for(&self, node: usize, moment: Duration) -> Result<()> {
+    /// Suspends a node for `duration`.
+    pub(super) async fn stop_for(&self, node: usize, duration: Duration) -> Result<()> {
         self.nodes[node].signal(Signal::SIGSTOP)?;
-        tokio::time::sleep(moment).await;
+        tokio::time::sleep(duration).await;
         self.nodes[node].signal(Signal::SIGCONT)
     }
 
-    /// How often anybody has said that anybody failed.
+    /// Counts the failure reports in all logs.
     pub(super) fn failures(&self) -> Result<usize> {
-        self.lines_with(self.words.any_failed)
+        self.lines_with(self.patterns.any_failed)
     }
 
-    /// Lines with these words, in all logs.
-    pub(super) fn lines_with(&self, words: &str) -> Result<usize> {
-        let logs = self.nodes.iter().map(|node| node.said_since(0));
-        logs.map(|log| Ok(log?.lines().filter(|line| line.contains(words)).count())).sum()
+    /// Counts the lines in all logs that contain `text`.
+    pub(super) fn lines_with(&self, text: &str) -> Result<usize> {
+        let logs = self.nodes.iter().map(|node| node.log_since(0));
+        logs.map(|log| Ok(log?.lines().filter(|line| line.contains(text)).count())).sum()
     }
 
-    fn lengths(&self) -> Result<Vec<u64>> {
-        self.nodes.iter().map(Node::length).collect()
+    fn log_lengths(&self) -> Result<Vec<u64>> {
+        self.nodes.iter().map(Node::log_length).collect()
     }
 
-    /// Waits until all others have said something of one.
-    async fn all_say(&self, about: usize, from: &[u64], says: fn(&str, &Node) -> bool) -> Result<()> {
-        let (begun, whom) = (Instant::now(), &self.nodes[about]);
-        let mut waiting: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != about).collect();
+    /// Waits until every other node has logged a matching line about `subject` after its offset.
+    async fn wait_for_all_to_log(
+        &self,
+        subject: usize,
+        offsets: &[u64],
+        is_match: fn(&str, &Node) -> bool,
+    ) -> Result<()> {
+        let started = Instant::now();
+        let subject_node = &self.nodes[subject];
+        let mut waiting: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != subject).collect();
         while !waiting.is_empty() {
             let mut silent = Vec::new();
             for node in waiting {
-                let said = self.nodes[node].said_since(from[node])?;
-                if !said.lines().any(|line| says(line, whom)) {
+                let log = self.nodes[node].log_since(offsets[node])?;
+                if !log.lines().any(|line| is_match(line, subject_node)) {
                     silent.push(node);
                 }
             }
             waiting = silent;
-            if begun.elapsed() > TIMEOUT {
+            if started.elapsed() > TIMEOUT {
                 let names: Vec<_> = waiting.iter().map(|node| self.nodes[*node].name.as_str()).collect();
-                bail!("of {}, nothing is said by {}", whom.name, names.join(", "));
+                bail!("no event about {} was logged by {}", subject_node.name, names.join(", "));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

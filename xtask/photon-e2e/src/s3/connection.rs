@@ -1,6 +1,6 @@
-//! A connection that is kept from one request to the next: as much of HTTP/1.1 as S3's answers need, but for those to `HEAD`.
+//! A keep-alive connection with just enough HTTP/1.1 for S3 responses. `HEAD` is not supported.
 //!
-//! A library would do more than that, on the cores that the servers need, and would not send what no client should.
+//! An HTTP library would take more CPU from the servers under test, and could not send malformed requests.
 
 use std::time::Duration;
 
@@ -13,30 +13,26 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Asked, Key, written::element};
+use super::{Key, S3Request, written::element};
 
-/// A server gives up clients that are silent for a minute, and has time to say so.
-const SILENT_AT_MOST: Duration = Duration::from_secs(90);
-const SILENCE: &str = "the server neither takes nor sends anything";
+/// Longer than the server's one-minute idle timeout, so that its error response arrives first.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+const IDLE_MESSAGE: &str = "timed out waiting for the server";
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// One client's connection.
 #[derive(Debug)]
 pub(crate) struct Connection(BufReader<TcpStream>);
 
-/// What was answered.
+/// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(super) head: String,
     pub(crate) data: Vec<u8>,
 }
 
 impl Connection {
-    /// Connects.
-    ///
-    /// # Errors
-    /// When nobody listens.
     pub(crate) async fn open(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address).await;
         let stream = stream.with_context(|| format!("{address} cannot be reached"))?;
@@ -44,81 +40,71 @@ impl Connection {
         Ok(Self(BufReader::with_capacity(BUFFER_BYTES, stream)))
     }
 
-    /// Sends a request and reads its answer.
-    ///
-    /// # Errors
-    /// When there is no whole answer.
-    pub(crate) async fn ask(&mut self, key: &Key, asked: &Asked<'_>) -> Result<Answer> {
-        let head = key.sign(asked, asked.data.len(), &Digest::of(asked.data).to_string())?;
-        // Whoever is refused before all of it was taken is told why all the same.
-        self.send(Buf::chain(head.as_bytes(), asked.data)).await.ok();
-        self.answer().await
+    /// Signs and sends a request, and reads the response.
+    pub(crate) async fn request(&mut self, key: &Key, request: &S3Request<'_>) -> Result<HttpResponse> {
+        let head = key.sign(request, request.data.len(), &Digest::of(request.data).to_string())?;
+        // Ignore send errors: a server that rejects a request before reading its body still sends a response.
+        self.send(Buf::chain(head.as_bytes(), request.data)).await.ok();
+        self.read_response().await
     }
 
-    /// Sends a request that must succeed. What is answered is shown piece by piece and not kept; returns how many bytes it has.
-    ///
-    /// # Errors
-    /// When the status is not 200, or the answer breaks off.
-    pub(crate) async fn read(&mut self, request: impl Buf, look: impl FnMut(&[u8])) -> Result<usize> {
+    /// Sends a raw request that must return 200, and streams the body to `on_chunk`. Returns the body's
+    /// length.
+    pub(crate) async fn request_streaming(
+        &mut self,
+        request: impl Buf,
+        on_chunk: impl FnMut(&[u8]),
+    ) -> Result<usize> {
         self.send(request).await?;
-        let answer = self.head().await?;
-        if answer.status != 200 {
-            bail!("answered with {}", self.whole(answer).await?.words());
+        let response = self.read_head().await?;
+        if response.status != 200 {
+            bail!("answered with {}", self.read_body(response).await?.describe());
         }
-        let bytes = answer.bytes()?;
-        self.rest(bytes, look).await?;
+        let bytes = response.content_length()?;
+        self.stream_body(bytes, on_chunk).await?;
         Ok(bytes)
     }
 
-    /// Sends a request or a part of it, as it is.
-    ///
-    /// # Errors
-    /// When the server does not take it. It may have answered all the same.
+    /// Sends raw bytes. The server may have responded even if this fails.
     pub(crate) async fn send(&mut self, mut bytes: impl Buf) -> Result<()> {
-        // All parts in one system call, and so in as few packets as possible.
-        Ok(timeout(SILENT_AT_MOST, self.0.write_all_buf(&mut bytes)).await.context(SILENCE)??)
+        // A vectored write sends all parts in as few packets as possible.
+        Ok(timeout(IDLE_TIMEOUT, self.0.write_all_buf(&mut bytes)).await.context(IDLE_MESSAGE)??)
     }
 
-    /// Says that nothing more will be sent.
-    ///
-    /// # Errors
-    /// When the connection has ended.
-    pub(crate) async fn end(&mut self) -> Result<()> {
+    /// Shuts down the sending side.
+    pub(crate) async fn shutdown_write(&mut self) -> Result<()> {
         Ok(self.0.shutdown().await?)
     }
 
-    /// Reads an answer.
-    ///
-    /// # Errors
-    /// When it is not whole.
-    pub(crate) async fn answer(&mut self) -> Result<Answer> {
-        let answer = self.head().await?;
-        self.whole(answer).await
+    /// Reads a complete response.
+    pub(crate) async fn read_response(&mut self) -> Result<HttpResponse> {
+        let response = self.read_head().await?;
+        self.read_body(response).await
     }
 
-    async fn head(&mut self) -> Result<Answer> {
+    async fn read_head(&mut self) -> Result<HttpResponse> {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
-            let read = timeout(SILENT_AT_MOST, self.0.read_line(&mut head)).await.context(SILENCE)??;
+            let read = timeout(IDLE_TIMEOUT, self.0.read_line(&mut head)).await.context(IDLE_MESSAGE)??;
             ensure!(read > 0, "the connection was closed");
         }
-        let status: u16 = head.split(' ').nth(1).context("the answer has no status")?.parse()?;
-        Ok(Answer { status, head, data: Vec::new() })
+        let status: u16 = head.split(' ').nth(1).context("the response has no status")?.parse()?;
+        Ok(HttpResponse { status, head, data: Vec::new() })
     }
 
-    async fn whole(&mut self, mut answer: Answer) -> Result<Answer> {
-        let bytes = answer.bytes()?;
-        self.rest(bytes, |piece| answer.data.extend_from_slice(piece)).await?;
-        Ok(answer)
+    async fn read_body(&mut self, mut response: HttpResponse) -> Result<HttpResponse> {
+        let bytes = response.content_length()?;
+        self.stream_body(bytes, |chunk| response.data.extend_from_slice(chunk)).await?;
+        Ok(response)
     }
 
-    async fn rest(&mut self, mut bytes: usize, mut look: impl FnMut(&[u8])) -> Result<()> {
+    async fn stream_body(&mut self, mut bytes: usize, mut on_chunk: impl FnMut(&[u8])) -> Result<()> {
         while bytes > 0 {
-            let arrived = timeout(SILENT_AT_MOST, self.0.fill_buf()).await.context(SILENCE)??;
-            ensure!(!arrived.is_empty(), "the answer broke off {bytes} bytes before its end");
-            let piece = &arrived[..arrived.len().min(bytes)];
-            look(piece);
-            let read = piece.len();
+            let buffered = timeout(IDLE_TIMEOUT, self.0.fill_buf()).await.context(IDLE_MESSAGE)??;
+            ensure!(!buffered.is_empty(), "the response was cut off {bytes} bytes before its end");
+            let chunk = &buffered[..buffered.len().min(bytes)];
+            on_chunk(chunk);
+            let read = chunk.len();
             self.0.consume(read);
             bytes -= read;
         }
@@ -126,41 +112,37 @@ impl Connection {
     }
 }
 
-impl Answer {
-    /// The answer, if it has this status.
-    ///
-    /// # Errors
-    /// What it says, if it has another one.
-    pub(crate) fn must_be(self, status: u16) -> Result<Self> {
-        ensure!(self.status == status, "answered with {}", self.words());
+impl HttpResponse {
+    /// Returns the response if it has this status, and otherwise an error that includes its body.
+    pub(crate) fn expect_status(self, status: u16) -> Result<Self> {
+        ensure!(self.status == status, "answered with {}", self.describe());
         Ok(self)
     }
 
     /// The value of a header.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| {
-            let (found, value) = line.split_once(':')?;
-            found.eq_ignore_ascii_case(name).then(|| value.trim())
+            let (header_name, value) = line.split_once(':')?;
+            header_name.eq_ignore_ascii_case(name).then(|| value.trim())
         })
     }
 
-    /// What stands in an element of its XML, the first of this name.
+    /// The text of the body's first XML element with this name.
     pub(crate) fn element(&self, name: &str) -> Option<String> {
         element(std::str::from_utf8(&self.data).ok()?, name)
     }
 
-    /// What it says, for people.
-    pub(crate) fn words(&self) -> String {
+    /// The status and body, for error messages.
+    pub(crate) fn describe(&self) -> String {
         format!("{}: {}", self.status, String::from_utf8_lossy(&self.data))
     }
 
-    /// How much data it has.
-    fn bytes(&self) -> Result<usize> {
+    fn content_length(&self) -> Result<usize> {
         match self.header("content-length") {
             Some(length) => Ok(length.parse()?),
-            // "No Content" does not say that there is none (RFC 9110 §8.6).
+            // A 204 response has no Content-Length (RFC 9110 §8.6).
             None if self.status == 204 => Ok(0),
-            None => bail!("an answer does not say how long it is: {}", self.head),
+            None => bail!("the response has no Content-Length: {}", self.head),
         }
     }
 }
@@ -171,23 +153,24 @@ mod tests {
 
     use super::*;
 
-    async fn answered(sent: &[u8]) -> Result<Answer> {
+    async fn receive(raw: &[u8]) -> Result<HttpResponse> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let mut client = Connection::open(&listener.local_addr()?.to_string()).await?;
-        listener.accept().await?.0.write_all(sent).await?;
-        client.answer().await
+        listener.accept().await?.0.write_all(raw).await?;
+        client.read_response().await
     }
 
     #[tokio::test]
-    async fn answer_that_broke_off_is_none() {
-        let whole = b"HTTP/1.1 200 OK\r\nETag: \"a\"\r\ncontent-length: 2\r\n\r\nok";
-        let answer = answered(whole).await.unwrap();
+    async fn truncated_response_is_an_error() {
+        let complete = b"HTTP/1.1 200 OK\r\nETag: \"a\"\r\ncontent-length: 2\r\n\r\nok";
+        let response = receive(complete).await.unwrap();
         assert_eq!(
-            (answer.status, answer.header("etag"), &answer.data[..]),
+            (response.status, response.header("etag"), &response.data[..]),
             (200, Some("\"a\""), &b"ok"[..])
         );
-        for broken in [&b""[..], b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\no"] {
-            answered(broken).await.unwrap_err();
+        for truncated in [&b""[..], b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\no"]
+        {
+            receive(truncated).await.unwrap_err();
         }
     }
 }

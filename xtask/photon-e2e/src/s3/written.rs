@@ -1,45 +1,43 @@
-//! Objects that say which write they come from: in their own metadata, and all through their data. So whoever reads one knows
-//! whether both are of one write, and whole.
+//! Self-verifying test objects. Both the user metadata and the body carry a write ID, so a reader can check
+//! that they are complete and come from the same write.
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::Answer;
+use super::HttpResponse;
 
-/// The object's own metadata.
-pub(crate) const WRITTEN: &str = "x-amz-meta-written";
-/// Makes more data than fits beside the metadata (8 KiB), so that it is on disks.
-const REPEATED: usize = 4_000;
+/// The user metadata header that holds the write ID.
+pub(crate) const WRITE_ID_HEADER: &str = "x-amz-meta-written";
+/// Enough repetitions to exceed the 8 KiB inline limit, so that the body is stored on disk.
+const REPETITIONS: usize = 4_000;
 
-/// The data of a write. That of one in five is on disks.
-pub(crate) fn data(written: &str) -> Vec<u8> {
-    let times = if written.ends_with(['0', '5']) { REPEATED } else { 1 };
-    format!("{written};").repeat(times).into_bytes()
+/// The body for a write ID. One in five is too large to be stored inline.
+pub(crate) fn data(write_id: &str) -> Vec<u8> {
+    let repetitions = if write_id.ends_with(['0', '5']) { REPETITIONS } else { 1 };
+    format!("{write_id};").repeat(repetitions).into_bytes()
 }
 
-/// Which write an object comes from.
-///
-/// # Errors
-/// When it does not say so, or its data is another one's.
-pub(crate) fn written(object: &Answer) -> Result<String> {
-    let written = object.header(WRITTEN).context("the object has lost its own metadata")?;
+/// Returns an object's write ID after checking that its body matches.
+pub(crate) fn verified_write_id(object: &HttpResponse) -> Result<String> {
+    let write_id = object.header(WRITE_ID_HEADER).context("the object has lost its user metadata")?;
     let bytes = object.data.len();
-    ensure!(object.data == data(written), "the object of {written} has {bytes} bytes that are not its own");
-    Ok(written.to_owned())
+    ensure!(
+        object.data == data(write_id),
+        "the object of {write_id} has {bytes} bytes that do not match its write ID"
+    );
+    Ok(write_id.to_owned())
 }
 
-/// The keys of a list of at most a page, each with its ETag.
-///
-/// # Errors
-/// When it goes on, or is no list.
-pub(crate) fn listed(list: &Answer) -> Result<Vec<(String, String)>> {
+/// Parses a list response into keys and ETags. Fails if the list is truncated.
+pub(crate) fn parse_listing(list: &HttpResponse) -> Result<Vec<(String, String)>> {
     let text = std::str::from_utf8(&list.data)?;
-    ensure!(text.contains("<IsTruncated>false</IsTruncated>"), "this is no whole list: {text}");
+    ensure!(text.contains("<IsTruncated>false</IsTruncated>"), "incomplete list: {text}");
     let objects = text.split("<Contents>").skip(1);
-    let named = |object| Some((element(object, "Key")?, element(object, "ETag")?.replace("&quot;", "\"")));
-    objects.map(|object| named(object).context("an object of a list has no name")).collect()
+    let key_and_etag =
+        |object| Some((element(object, "Key")?, element(object, "ETag")?.replace("&quot;", "\"")));
+    objects.map(|object| key_and_etag(object).context("an object of a list has no name")).collect()
 }
 
-/// What stands in an element of XML.
+/// The text of the first XML element with this name.
 pub(super) fn element(text: &str, name: &str) -> Option<String> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     Some(rest.split_once("</")?.0.to_owned())
@@ -49,16 +47,16 @@ pub(super) fn element(text: &str, name: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn answer(written: &str, data: Vec<u8>) -> Answer {
-        Answer { status: 200, head: format!("HTTP/1.1 200 OK\r\n{WRITTEN}: {written}"), data }
+    fn response(write_id: &str, data: Vec<u8>) -> HttpResponse {
+        HttpResponse { status: 200, head: format!("HTTP/1.1 200 OK\r\n{WRITE_ID_HEADER}: {write_id}"), data }
     }
 
     #[test]
-    fn object_is_of_one_write() {
+    fn body_must_match_write_id() {
         assert!(data("3-7").len() < 8 << 10 && data("3-5").len() > 8 << 10);
-        assert_eq!(written(&answer("3-17", data("3-17"))).unwrap(), "3-17");
-        written(&answer("3-17", data("3-18"))).unwrap_err();
-        written(&answer("3-15", data("3-15")[1..].to_vec())).unwrap_err();
+        assert_eq!(verified_write_id(&response("3-17", data("3-17"))).unwrap(), "3-17");
+        verified_write_id(&response("3-17", data("3-18"))).unwrap_err();
+        verified_write_id(&response("3-15", data("3-15")[1..].to_vec())).unwrap_err();
     }
 
     #[test]
@@ -66,9 +64,9 @@ mod tests {
         let list = "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><ETag>&quot;a1&quot;</ETag>\
                     <Key>pair/1</Key></Contents><Contents><ETag>\"a2\"</ETag><Key>pair/2</Key></Contents>\
                     </ListBucketResult>";
-        let found = listed(&answer("", list.into())).unwrap();
-        let found: Vec<_> = found.iter().map(|(key, etag)| (key.as_str(), etag.as_str())).collect();
-        assert_eq!(found, [("pair/1", "\"a1\""), ("pair/2", "\"a2\"")]);
-        listed(&answer("", list.replace("false", "true").into())).unwrap_err();
+        let entries = parse_listing(&response("", list.into())).unwrap();
+        let entries: Vec<_> = entries.iter().map(|(key, etag)| (key.as_str(), etag.as_str())).collect();
+        assert_eq!(entries, [("pair/1", "\"a1\""), ("pair/2", "\"a2\"")]);
+        parse_listing(&response("", list.replace("false", "true").into())).unwrap_err();
     }
 }

@@ -5,7 +5,7 @@ mod five_services;
 use anyhow::Result;
 
 pub(super) use self::five_services::one_command_migrates_five_services;
-use super::{Run, instances::guest::Files, scripts::script};
+use super::{Run, instances::guest::GuestFiles, scripts::script};
 
 pub(super) async fn migration_resumes_and_reaches_every_node(run: Run) -> Result<()> {
     script(run, "backends/nodes.sh").await
@@ -24,7 +24,7 @@ pub(super) async fn chainfire_backup_in_the_earlier_format_is_restored(run: Run)
 }
 
 pub(super) async fn instances_and_volumes_are_restored_on_chainfire(run: Run) -> Result<()> {
-    Files::make(run.folder.join("guest"))?.disk()?;
+    GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
     script(run, "backends/restore.sh").await
 }
 

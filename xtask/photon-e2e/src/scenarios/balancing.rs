@@ -1,4 +1,4 @@
-//! Load balancing as its users have it: servers that come and go behind one address, and clients that notice nothing of it.
+//! Load balancer scenarios: members and nodes change behind one address without affecting clients.
 
 mod acme;
 mod addresses;
@@ -37,23 +37,22 @@ use anyhow::{Context as _, Result, ensure};
 use tokio::net::TcpStream;
 
 pub(super) use self::{
-    acme::certificate_comes_from_a_ca_and_is_renewed_under_its_clients,
-    addresses::address_of_a_dead_machine_is_served_within_a_second,
-    bgp::routers_spread_clients_over_machines,
+    acme::acme_certificate_is_issued_and_renewed_under_load,
+    addresses::address_fails_over_within_a_second,
+    bgp::bgp_router_spreads_clients_over_nodes,
     changes::no_request_fails_while_members_change_200_times,
     clients::Clients,
-    failures::members_that_fail_are_found_in_time_and_no_request_is_lost,
-    flows::flows_stay_with_their_members_when_another_one_is_removed,
-    framing::members_get_nothing_that_two_servers_read_differently,
-    guide::guide_to_load_balancers_works_as_it_is_typed,
+    failures::failed_members_are_detected_without_losing_requests,
+    flows::flows_keep_their_members_when_another_is_removed,
+    framing::forwarded_requests_have_unambiguous_framing,
+    guide::load_balancer_guide_commands_work,
     hitless::{
-        no_client_notices_a_minute_without_the_database_and_new_processes,
-        no_client_notices_a_thousand_changes_in_a_minute,
+        database_outage_and_process_replacement_are_hitless, thousand_changes_in_a_minute_are_hitless,
     },
-    http2::clients_and_servers_speak_http2_and_grpc,
-    idle::{idle_connections_of_http2_take_24_kib_each, idle_connections_take_16_kib_each},
-    many::ten_thousand_members_are_in_force_within_a_second,
-    octavia::{octavias_cookbook_works_as_it_is_typed, tests_of_octavia_pass},
+    http2::http2_and_grpc_are_proxied,
+    idle::{idle_connections_take_16_kib_each, idle_http2_connections_take_24_kib_each},
+    many::ten_thousand_members_are_applied_within_a_second,
+    octavia::{octavia_cookbook_commands_work, octavia_tempest_tests_pass},
     outages::load_is_balanced_while_the_database_and_the_api_restart,
     packets::kernel_balances_packets_without_the_process,
     projects::load_balancers_belong_to_their_project,
@@ -61,21 +60,20 @@ pub(super) use self::{
         host_names_logs_and_reloads_work_on_two_nodes,
         public_site_has_a_wildcard_certificate_rewrites_and_an_access_log,
     },
-    refusals::wrong_load_balancers_are_refused_and_change_nothing,
-    rules::requests_go_by_rules_and_clients_back_to_their_server,
-    slow::slow_clients_take_little_memory_and_nothing_from_others,
-    streams::streams_and_datagrams_pass_as_they_are,
+    refusals::invalid_load_balancers_are_rejected_without_changes,
+    rules::policies_route_requests_and_sessions_persist,
+    slow::slow_clients_use_bounded_memory_and_do_not_block_others,
+    streams::tcp_and_udp_are_forwarded_unchanged,
     takeover::{
-        no_client_notices_that_the_program_is_replaced,
-        no_client_notices_that_the_program_is_replaced_with_its_records, takeovers, until_ended,
+        balancer_takeover_is_hitless, balancer_takeover_is_hitless_with_embedded_store, takeovers,
+        wait_for_clean_exit,
     },
-    tls::hosts_have_certificates_that_change_under_their_clients,
+    tls::certificates_are_selected_by_sni_and_rotated_live,
     websockets::{
-        cases_of_autobahn_end_the_same_through_a_load_balancer,
-        large_and_compressed_messages_of_autobahn_end_the_same,
+        autobahn_large_and_compressed_verdicts_match, autobahn_verdicts_match_through_load_balancer,
     },
 };
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
@@ -83,13 +81,13 @@ use crate::{
     wait::wait_for,
 };
 
-/// What the load balancer and its pool are called.
+/// The name of the load balancer and of its pool.
 pub(super) const NAME: &str = "web";
-const STARTED_AT_MOST: Duration = Duration::from_secs(10);
-/// How long it may take until a member is known to be up or down, with the time until its machine has told.
-const TOLD_AT_MOST: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time allowed for a member's health to be detected and reported by the node.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A server that answers with its name.
+/// A backend process that responds with its name.
 pub(super) struct Member {
     name: &'static str,
     /// Address and port.
@@ -99,112 +97,105 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Starts it at an address, and waits until it can be reached there.
-    ///
-    /// # Errors
-    /// When it does not start.
-    pub(super) async fn start(folder: &Path, name: &'static str, address: String) -> Result<Self> {
-        let log = folder.join(format!("{name}.log"));
-        let process = process(&address, name, &log)?;
-        let reached = async || TcpStream::connect(&address).await.ok().map(drop);
-        wait_for("a member to listen", STARTED_AT_MOST, reached)
+    /// Starts a member and waits until it accepts connections at `address`.
+    pub(super) async fn start(dir: &Path, name: &'static str, address: String) -> Result<Self> {
+        let log = dir.join(format!("{name}.log"));
+        let process = spawn_member(&address, name, &log)?;
+        let is_listening = async || TcpStream::connect(&address).await.ok().map(drop);
+        wait_for("a member to listen", START_TIMEOUT, is_listening)
             .await
-            .with_context(|| process.last_words())?;
+            .with_context(|| process.log_tail())?;
         Ok(Self { name, address, log, process })
     }
 
-    fn start_again(&mut self) -> Result<()> {
-        self.process = process(&self.address, self.name, &self.log)?;
+    fn restart(&mut self) -> Result<()> {
+        self.process = spawn_member(&self.address, self.name, &self.log)?;
         Ok(())
     }
 }
 
-fn process(address: &str, name: &str, log: &Path) -> Result<Process> {
-    let own = std::env::current_exe()?.display().to_string();
-    Process::start(&own, &["http-member", address, name], log)
+fn spawn_member(address: &str, name: &str, log: &Path) -> Result<Process> {
+    let current_exe = std::env::current_exe()?.display().to_string();
+    Process::start(&current_exe, &["http-member", address, name], log)
 }
 
-/// Starts servers on loopback.
-///
-/// # Errors
-/// When one does not start.
-pub(super) async fn members(folder: &Path, names: &[&'static str]) -> Result<Vec<Member>> {
+/// Starts one member per name on loopback.
+pub(super) async fn start_members(dir: &Path, names: &[&'static str]) -> Result<Vec<Member>> {
     let mut members = Vec::new();
     for (&name, port) in names.iter().zip(ports::free(names.len())?) {
-        members.push(Member::start(folder, name, format!("127.0.0.1:{port}")).await?);
+        members.push(Member::start(dir, name, format!("127.0.0.1:{port}")).await?);
     }
     Ok(members)
 }
 
-/// Creates a load balancer with these members, and waits until it serves; returns its port.
-///
-/// # Errors
-/// When it does not, or not all members are up.
+/// Creates a load balancer, checks that all members are up, and returns its port.
 pub(super) fn create(cloud: &Cloud, members: &[Member]) -> Result<u16> {
     let port = ports::free(1)?[0];
     let listen = port.to_string();
     #[rustfmt::skip]
-    let mut words = vec![
+    let mut args = vec![
         "lb", "create", NAME, "--listen", &listen,
         "--check-interval-ms", "200", "--check-rise", "1", "--check-fall", "2",
     ];
-    words.extend(members.iter().flat_map(|member| ["--member", member.address.as_str()]));
-    let shown = cloud.photon(&words)?;
+    args.extend(members.iter().flat_map(|member| ["--member", member.address.as_str()]));
+    let status = cloud.photon(&args)?;
     for member in members {
-        ensure!(says(&shown, &member.address, "yes", "up"), "{} is not up: {shown}", member.name);
+        ensure!(shows_member(&status, &member.address, "yes", "up"), "{} is not up: {status}", member.name);
     }
     Ok(port)
 }
 
-/// Whether a line about this address has these words.
-fn says(shown: &str, address: &str, traffic: &str, why: &str) -> bool {
-    let mut lines = shown.lines().filter(|line| line.starts_with(address));
-    lines.any(|line| line.contains(&format!(" {traffic} ")) && line.contains(why))
+/// Whether the CLI's status table has a row for `address` with these traffic and state columns.
+fn shows_member(status: &str, address: &str, traffic: &str, state: &str) -> bool {
+    let mut lines = status.lines().filter(|line| line.starts_with(address));
+    lines.any(|line| line.contains(&format!(" {traffic} ")) && line.contains(state))
 }
 
-/// Waits until `photon lb show` says this of a member.
-async fn until_told(cloud: &Cloud, member: &Member, traffic: &str, why: &str) -> Result<()> {
+/// Waits until `photon lb show` reports the given status for a member.
+async fn wait_for_member_status(cloud: &Cloud, member: &Member, traffic: &str, state: &str) -> Result<()> {
     let show = || cloud.photon(&["lb", "show", NAME]);
-    let is_told = async || says(&show().ok()?, &member.address, traffic, why).then_some(());
-    let told = wait_for("photon lb show to say how a member is", TOLD_AT_MOST, is_told).await;
-    told.with_context(|| format!("{} is not {why:?}, but {:?}", member.name, show()))
+    let has_status = async || shows_member(&show().ok()?, &member.address, traffic, state).then_some(());
+    let result = wait_for("photon lb show to report the member's status", STATUS_TIMEOUT, has_status).await;
+    result.with_context(|| format!("{} is not {state:?}, but {:?}", member.name, show()))
 }
 
-/// With the records in FiberLB's own process.
-pub(super) async fn member_that_dies_gets_no_requests_until_it_is_back(run: Run) -> Result<()> {
-    member_dies(run, Backend::Embedded).await
+/// Uses the embedded metadata store.
+pub(super) async fn dead_member_is_skipped_until_it_recovers(run: Run) -> Result<()> {
+    kill_and_restart_member(run, Backend::Embedded).await
 }
 
-/// With the records in a database.
-pub(super) async fn member_that_dies_gets_no_requests_until_it_is_back_over_flaredb(run: Run) -> Result<()> {
-    member_dies(run, Backend::Flaredb).await
+/// Uses FlareDB as the metadata store.
+pub(super) async fn dead_member_is_skipped_until_it_recovers_over_flaredb(run: Run) -> Result<()> {
+    kill_and_restart_member(run, Backend::Flaredb).await
 }
 
-/// Clients ask all the while, and each of their requests is answered.
-async fn member_dies(run: Run, backend: Backend) -> Result<()> {
+/// Kills and restarts a member under load. Every request must succeed.
+async fn kill_and_restart_member(run: Run, backend: Backend) -> Result<()> {
     let layout = Layout { backend, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let mut members = members(&run.folder, &["one", "two"]).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let mut members = start_members(&run.dir, &["one", "two"]).await?;
     let port = create(&cloud, &members)?;
     let url = format!("http://127.0.0.1:{port}/");
-    let seen = output(Command::new("curl").args(["--silent", "--show-error", "--include", &url]))?;
+    let response = output(Command::new("curl").args(["--silent", "--show-error", "--include", &url]))?;
     ensure!(
-        seen.to_lowercase().contains("x-client: 127.0.0.1\r\n"),
-        "the member does not know who asks: {seen}"
+        response.to_lowercase().contains("x-client: 127.0.0.1\r\n"),
+        "the member did not receive the client's address: {response}"
     );
 
     let mut clients = Clients::start(port);
-    clients.until_answered_by(&["one", "two"]).await?;
+    clients.wait_for_responses_from(&["one", "two"]).await?;
     members[1].process.kill_9()?;
-    until_told(&cloud, &members[1], "no", "down").await?;
-    clients.until_answered_by(&["one"]).await?;
-    members[1].start_again()?;
-    until_told(&cloud, &members[1], "yes", "up").await?;
-    clients.until_answered_by(&["one", "two"]).await?;
-    let answers = clients.end().await?;
+    wait_for_member_status(&cloud, &members[1], "no", "down").await?;
+    clients.wait_for_responses_from(&["one"]).await?;
+    members[1].restart()?;
+    wait_for_member_status(&cloud, &members[1], "yes", "up").await?;
+    clients.wait_for_responses_from(&["one", "two"]).await?;
+    let response_count = clients.stop().await?;
     cloud.photon(&["lb", "delete", NAME, "--cascade"])?;
-    let refused = output(Command::new("curl").args(["--silent", "--max-time", "5", &url]));
-    ensure!(refused.is_err(), "a load balancer that is deleted answers {refused:?}");
-    say(&format!("{answers} requests were answered while a member died and came back, none was lost"));
+    let result = output(Command::new("curl").args(["--silent", "--max-time", "5", &url]));
+    ensure!(result.is_err(), "a load balancer that is deleted answers {result:?}");
+    print_note(&format!(
+        "{response_count} requests were answered while a member died and came back, none was lost"
+    ));
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! The catalog: every scenario, by service.
+//! The catalog of all scenarios, grouped by service.
 //!
-//! A row has the tier, the metadata backend, the usual seconds, the function, its needs, and the flags `timed` and `exclusive`;
-//! [`Scenario`] explains them. A scenario is exclusive if it fills the machine, or if a neighbour could starve it into a failover.
+//! A row has the tier, the metadata backend, the typical duration in seconds, the function, its
+//! prerequisites, and the flags `timed` and `exclusive`; [`Scenario`] explains them. A scenario is exclusive
+//! if it saturates the host, or if a concurrent scenario could starve it into a failover.
 
 use xtask::selection::{Service, Tier};
 

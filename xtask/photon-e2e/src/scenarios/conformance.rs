@@ -1,4 +1,4 @@
-//! The metadata store's own suite, on each of its backends as they really run.
+//! Runs the metadata store's conformance suite against each real backend.
 
 mod cluster;
 mod embedded;
@@ -10,47 +10,47 @@ use metadata_store::{
     conformance::{self, Harness},
 };
 
-use self::{cluster::Cluster, embedded::Embedded, keys::Keys};
-use super::{Run, say};
+use self::{cluster::Cluster, embedded::Embedded, keys::EtcdHarness};
+use super::{Run, print_note};
 
-/// Whose data the suite writes.
+/// The namespace that the suite writes to.
 const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: "/fiberlb/" };
 
-/// The store in the process, crashed by taking its folder away from it.
+/// The in-process store. A crash is simulated by reopening a copy of its directory.
 pub(super) async fn embedded_backend_passes_the_conformance_suite(run: Run) -> Result<()> {
-    every_promise_is_kept("embedded", &Embedded::new(&run.folder), run.seed).await
+    run_suite("embedded", &Embedded::new(&run.dir), run.seed).await
 }
 
 /// One FlareDB node, crashed by SIGKILL.
 pub(super) async fn flaredb_with_one_node_passes_the_conformance_suite(run: Run) -> Result<()> {
-    every_promise_is_kept("FlareDB, 1 node", &Cluster::start(&run.folder, 1).await?, run.seed).await
+    run_suite("FlareDB, 1 node", &Cluster::start(&run.dir, 1).await?, run.seed).await
 }
 
 /// Three FlareDB nodes, all crashed at once by SIGKILL.
 pub(super) async fn flaredb_with_three_nodes_passes_the_conformance_suite(run: Run) -> Result<()> {
-    every_promise_is_kept("FlareDB, 3 nodes", &Cluster::start(&run.folder, 3).await?, run.seed).await
+    run_suite("FlareDB, 3 nodes", &Cluster::start(&run.dir, 3).await?, run.seed).await
 }
 
 /// One etcd process, crashed by SIGKILL.
 pub(super) async fn chainfire_backend_with_one_etcd_passes_the_conformance_suite(run: Run) -> Result<()> {
-    every_promise_is_kept("etcd, 1 node", &Keys::etcd(&run.folder, 1).await?, run.seed).await
+    run_suite("etcd, 1 node", &EtcdHarness::etcd(&run.dir, 1).await?, run.seed).await
 }
 
 /// Three etcd processes, all crashed at once by SIGKILL.
 pub(super) async fn chainfire_backend_with_three_etcds_passes_the_conformance_suite(run: Run) -> Result<()> {
-    every_promise_is_kept("etcd, 3 nodes", &Keys::etcd(&run.folder, 3).await?, run.seed).await
+    run_suite("etcd, 3 nodes", &EtcdHarness::etcd(&run.dir, 3).await?, run.seed).await
 }
 
 /// Three nodes of ChainFire, all crashed at once by SIGKILL.
 pub(super) async fn chainfire_backend_with_three_chainfires_passes_the_conformance_suite(
     run: Run,
 ) -> Result<()> {
-    every_promise_is_kept("ChainFire, 3 nodes", &Keys::chainfire(&run.folder, 3).await?, run.seed).await
+    run_suite("ChainFire, 3 nodes", &EtcdHarness::chainfire(&run.dir, 3).await?, run.seed).await
 }
 
-async fn every_promise_is_kept(backend: &str, harness: &dyn Harness, seed: u64) -> Result<()> {
+async fn run_suite(backend: &str, harness: &dyn Harness, seed: u64) -> Result<()> {
     let report = conformance::run(harness, seed).await;
     ensure!(report.is_clean(), "{report}");
-    say(&format!("{backend}: {} promises were kept", report.outcomes.len()));
+    print_note(&format!("{backend}: {} conformance checks passed", report.outcomes.len()));
     Ok(())
 }

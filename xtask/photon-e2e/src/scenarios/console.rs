@@ -7,24 +7,24 @@ use anyhow::Result;
 use super::{Run, one_cloud::build_image, scripts::script};
 
 pub(super) async fn console_logs_in_and_stores_an_object(run: Run) -> Result<()> {
-    browse(run, "console/smoke.sh").await
+    run_browser_tests(run, "console/smoke.sh").await
 }
 
 pub(super) async fn console_builds_and_deletes_the_shop(run: Run) -> Result<()> {
     build_image(&run)?;
-    browse(run, "console/shop.sh").await
+    run_browser_tests(run, "console/shop.sh").await
 }
 
 pub(super) async fn console_enforces_access_and_submits_its_forms(run: Run) -> Result<()> {
-    browse(run, "console/access.sh").await
+    run_browser_tests(run, "console/access.sh").await
 }
 
 pub(super) async fn console_works_through_outages_and_on_two_nodes(run: Run) -> Result<()> {
     build_image(&run)?;
-    browse(run, "console/faults.sh").await
+    run_browser_tests(run, "console/faults.sh").await
 }
 
-async fn browse(run: Run, path: &'static str) -> Result<()> {
-    xtask::web::stage(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), &run.folder.join("console"))?;
+async fn run_browser_tests(run: Run, path: &'static str) -> Result<()> {
+    xtask::web::stage(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), &run.dir.join("console"))?;
     script(run, path).await
 }

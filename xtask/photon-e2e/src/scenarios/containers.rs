@@ -13,13 +13,13 @@ use xtask::image;
 use super::{
     Run,
     nixos::store::{Binary, Nix},
-    say,
+    print_note,
 };
 use crate::docker::Docker;
 
-const ENDS_AT_MOST: Duration = Duration::from_secs(300);
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Nothing that was acknowledged is lost when a machine dies, when all are upgraded in turn, and when all die at once.
+/// No acknowledged write is lost when one node dies, during a rolling upgrade, or when all nodes die at once.
 pub(super) async fn clusters_in_containers_survive_kills_and_an_upgrade(run: Run) -> Result<()> {
     with_docker(run, &[]).await
 }
@@ -29,10 +29,10 @@ pub(super) async fn five_services_in_containers_keep_to_their_namespaces(run: Ru
     with_docker(run, &["--services"]).await
 }
 
-/// The same holds for the eight images that Nix builds, and each contains only its declared programs.
+/// The eight images that Nix builds work on FlareDB, and each contains only its declared programs.
 pub(super) async fn nix_images_run_healthy_and_keep_records_in_flaredb(run: Run) -> Result<()> {
     require_driver()?;
-    let nix = Nix::new(&run.folder, Binary::Copy)?;
+    let nix = Nix::new(&run.dir, Binary::Copy)?;
     for program in image::ALL {
         let name = format!("{}-image", program.name);
         nix.on_flake(&["build", "--out-link", &name], &format!("#{name}"))?;
@@ -50,15 +50,12 @@ fn require_driver() -> Result<()> {
 
 async fn with_docker(run: Run, options: &[&str]) -> Result<()> {
     require_driver()?;
-    let docker = Docker::start(&run.folder).await?;
-    let (folder, seed) = (run.folder.display().to_string(), run.seed.to_string());
-    let told = docker
-        .run(
-            &[&["containers", &folder, &seed], options].concat(),
-            &run.folder.join("clusters.log"),
-            ENDS_AT_MOST,
-        )
+    let docker = Docker::start(&run.dir).await?;
+    let dir = run.dir.display().to_string();
+    let seed = run.seed.to_string();
+    let output = docker
+        .run(&[&["containers", &dir, &seed], options].concat(), &run.dir.join("clusters.log"), DRIVER_TIMEOUT)
         .await?;
-    told.lines().filter(|line| line.starts_with(' ')).for_each(|figure| say(figure.trim_start()));
+    output.lines().filter(|line| line.starts_with(' ')).for_each(|figure| print_note(figure.trim_start()));
     Ok(())
 }

@@ -7,10 +7,10 @@ use anyhow::{Context as _, Result};
 use super::{
     Run,
     installation::make_package,
-    instances::guest::Files,
+    instances::guest::GuestFiles,
     objects::{CLIENTS, venv},
     scripts::script,
-    suites::{done, kept},
+    suites::{cached_dir, run_in_dir},
 };
 
 const SECOND_RELEASE: &str = "24083b26ec940af964a86c01da38adda34eaa073";
@@ -24,15 +24,15 @@ pub(super) async fn one_node_corrects_its_start_changes_its_address_and_serves_a
 }
 
 pub(super) async fn trial_cloud_grows_to_three_voters_and_outlives_its_first_node(run: Run) -> Result<()> {
-    Files::make(run.folder.join("guest"))?.disk()?;
-    symlink(venv(&CLIENTS)?, run.folder.join("venv"))?;
+    GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     script(run, "day_two/grow.sh").await
 }
 
 pub(super) async fn second_release_is_upgraded_node_by_node_under_load(run: Run) -> Result<()> {
-    let release = kept("photon-24083b26", |folder| {
+    let release = cached_dir("photon-24083b26", |dir| {
         let checkout =
-            env::var("PHOTON_CHECKOUT").context("`cargo xtask e2e` says where the repository is")?;
+            env::var("PHOTON_CHECKOUT").context("PHOTON_CHECKOUT is not set; run `cargo xtask e2e`")?;
         let mut install = Command::new("cargo");
         install.args([
             "install",
@@ -45,17 +45,17 @@ pub(super) async fn second_release_is_upgraded_node_by_node_under_load(run: Run)
             &format!("file://{checkout}"),
             "photon",
         ]);
-        done(folder, install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0")).map(drop)
+        run_in_dir(dir, install.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0")).map(drop)
     })?;
-    symlink(release, run.folder.join("release"))?;
-    Files::make(run.folder.join("guest"))?.disk()?;
+    symlink(release, run.dir.join("release"))?;
+    GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
     script(run, "day_two/upgrade.sh").await
 }
 
 pub(super) async fn package_is_installed_rebooted_and_purged_under_systemd(run: Run) -> Result<()> {
-    let debian = kept("debian-bookworm-root", |folder| {
-        done(
-            folder,
+    let debian = cached_dir("debian-bookworm-root", |dir| {
+        run_in_dir(
+            dir,
             Command::new("mmdebstrap").args([
                 "--quiet",
                 "--variant=apt",
@@ -66,8 +66,8 @@ pub(super) async fn package_is_installed_rebooted_and_purged_under_systemd(run: 
         )
         .map(drop)
     })?;
-    symlink(debian, run.folder.join("debian"))?;
-    symlink(make_package("deb")?, run.folder.join("photon.deb"))?;
-    Files::make(run.folder.join("guest"))?.disk()?;
+    symlink(debian, run.dir.join("debian"))?;
+    symlink(make_package("deb")?, run.dir.join("photon.deb"))?;
+    GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
     script(run, "day_two/systemd.sh").await
 }

@@ -1,4 +1,4 @@
-//! What a person sees: edit by `photon dns`, then `dig`.
+//! Measures how soon a change made with `photon dns` is visible to DNS clients.
 
 use std::{
     net::Ipv4Addr,
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::yield_now;
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     budget,
     cloud::{Cloud, Layout},
@@ -17,87 +17,91 @@ use crate::{
 };
 
 const CHANGES: u32 = 200;
-const VISIBLE_AT_MOST: Duration = Duration::from_millis(100);
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(1);
+const VISIBILITY_DELAY_MAX: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// 192.0.2.0
 const FIRST_ADDRESS: u32 = 0xC000_0200;
 const A: u16 = 1;
 const ZONE: &str = "edits.example.";
 
-/// 200 creates, updates and deletes by the command line; each is in `dig`'s answer within 100 ms of its return.
-pub(super) async fn every_change_is_answered_within_100_ms_of_the_command(run: Run) -> Result<()> {
-    let cloud = Cloud::start(&run.folder, Layout { nodes: 3, ..Layout::default() }).await?;
+/// Runs 200 creates, updates and deletes through the CLI. Each must be served within 100 ms after the command
+/// returns.
+pub(super) async fn dns_changes_are_served_within_100_ms(run: Run) -> Result<()> {
+    let cloud = Cloud::start(&run.dir, Layout { nodes: 3, ..Layout::default() }).await?;
     cloud.photon(&["dns", "zone", "create", ZONE])?;
-    let mut random = StdRng::seed_from_u64(run.seed);
-    let mut asker = DnsClient::new(cloud.dns_port(), budget::deadline(ANSWERED_AT_MOST))?;
+    let mut rng = StdRng::seed_from_u64(run.seed);
+    let mut client = DnsClient::new(cloud.dns_port(), budget::deadline(RESPONSE_TIMEOUT))?;
     let mut address: Option<Ipv4Addr> = None;
-    let mut visible = Vec::new();
+    let mut delays = Vec::new();
     for number in 0..CHANGES {
-        let wanted = match &address {
-            Some(_) if random.random_ratio(1, 3) => None,
+        let desired = match &address {
+            Some(_) if rng.random_ratio(1, 3) => None,
             _ => Some(Ipv4Addr::from_bits(FIRST_ADDRESS + number)),
         };
-        change(&cloud, address, wanted)?;
-        visible.push(visible_after(&cloud, &mut asker, wanted)?);
-        address = wanted;
-        // Whoever interrupts the run is heard.
+        apply_change(&cloud, address, desired)?;
+        delays.push(measure_visibility_delay(&cloud, &mut client, desired)?);
+        address = desired;
+        // Yield so that the run can be interrupted.
         yield_now().await;
     }
-    visible.sort();
-    let [p50, p99, max] =
-        [50, 99, 100].map(|percent| visible[(visible.len() - 1) * percent / 100].as_micros());
-    say(&format!("{CHANGES} changes were visible after p50 {p50} us, p99 {p99} us, at most {max} us"));
+    delays.sort();
+    let [p50, p99, max] = [50, 99, 100].map(|percent| delays[(delays.len() - 1) * percent / 100].as_micros());
+    print_note(&format!("{CHANGES} changes were visible after p50 {p50} us, p99 {p99} us, at most {max} us"));
     cloud.photon(&["dns", "zone", "delete", ZONE])?;
-    let returned = Instant::now();
+    let start = Instant::now();
     while !dig(cloud.dns_port(), ZONE, "SOA")?.is_empty() {
         ensure!(
-            returned.elapsed() <= budget::deadline(VISIBLE_AT_MOST),
-            "the deleted zone is still answered"
+            start.elapsed() <= budget::deadline(VISIBILITY_DELAY_MAX),
+            "the deleted zone is still served"
         );
     }
     Ok(())
 }
 
-fn change(cloud: &Cloud, there: Option<Ipv4Addr>, wanted: Option<Ipv4Addr>) -> Result<()> {
-    let new = wanted.map(|address| address.to_string());
-    let (verb, data) = match (there, new.as_deref()) {
+fn apply_change(cloud: &Cloud, current: Option<Ipv4Addr>, desired: Option<Ipv4Addr>) -> Result<()> {
+    let new = desired.map(|address| address.to_string());
+    let (command, data) = match (current, new.as_deref()) {
         (None, data) => ("create", data),
         (Some(_), Some(new)) => ("update", Some(new)),
         (Some(_), None) => ("delete", None),
     };
-    let words = ["dns", "record", verb, ZONE, "www", "A"].into_iter().chain(data);
-    cloud.photon(&words.collect::<Vec<_>>())?;
+    let args = ["dns", "record", command, ZONE, "www", "A"].into_iter().chain(data);
+    cloud.photon(&args.collect::<Vec<_>>())?;
     Ok(())
 }
 
-/// How long after now the answer was `wanted`, by plain questions; then `dig` is asked as well, whose own start takes
-/// longer than most changes.
-fn visible_after(cloud: &Cloud, asker: &mut DnsClient, wanted: Option<Ipv4Addr>) -> Result<Duration> {
-    let returned = Instant::now();
-    let question = Query::new(&format!("www.{ZONE}"), A);
-    let waited = loop {
-        let answer = asker.ask(&question)?;
-        let waited = returned.elapsed();
-        if is(&answer, wanted) {
-            break waited;
+/// Returns how long the server takes to serve `desired`, then confirms the result with `dig`. The polling
+/// uses raw queries, because `dig` takes longer to start than most changes take to appear.
+fn measure_visibility_delay(
+    cloud: &Cloud,
+    client: &mut DnsClient,
+    desired: Option<Ipv4Addr>,
+) -> Result<Duration> {
+    let start = Instant::now();
+    let query = Query::new(&format!("www.{ZONE}"), A);
+    let elapsed = loop {
+        let response = client.query(&query)?;
+        let elapsed = start.elapsed();
+        if response_matches(&response, desired) {
+            break elapsed;
         }
         ensure!(
-            waited <= budget::deadline(VISIBLE_AT_MOST),
-            "{} ms later, {wanted:?} is not answered: {answer:x?}",
-            waited.as_millis()
+            elapsed <= budget::deadline(VISIBILITY_DELAY_MAX),
+            "{} ms later, {desired:?} is not served: {response:x?}",
+            elapsed.as_millis()
         );
     };
-    budget::time("publishing a change", waited, VISIBLE_AT_MOST)?;
-    let dug = dig(cloud.dns_port(), &question.name, "A")?;
-    let expected: Vec<_> = wanted.iter().map(Ipv4Addr::to_string).collect();
-    ensure!(dug == expected, "dig answers {dug:?}, not {expected:?}");
-    Ok(waited)
+    budget::time("publishing a change", elapsed, VISIBILITY_DELAY_MAX)?;
+    let actual = dig(cloud.dns_port(), &query.name, "A")?;
+    let expected: Vec<_> = desired.iter().map(Ipv4Addr::to_string).collect();
+    ensure!(actual == expected, "dig returned {actual:?}, not {expected:?}");
+    Ok(elapsed)
 }
 
-/// Whether an answer has this address as its only record, or none.
-fn is(answer: &[u8], wanted: Option<Ipv4Addr>) -> bool {
-    match wanted {
-        Some(address) => answer[7] == 1 && answer.ends_with(&address.octets()),
-        None => answer[7] == 0,
+/// Whether `desired` is the only answer record or, for `None`, the answer section is empty.
+fn response_matches(response: &[u8], desired: Option<Ipv4Addr>) -> bool {
+    match desired {
+        Some(address) => response[7] == 1 && response.ends_with(&address.octets()),
+        None => response[7] == 0,
     }
 }

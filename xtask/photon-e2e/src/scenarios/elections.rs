@@ -1,5 +1,7 @@
-//! A machine that is kept busy: leaders that live are not doubted. By name only, because a machine that stands still
-//! for longer than an election takes gives cause for one, and nobody can promise that of a machine that is shared.
+//! Checks that CPU contention causes no spurious elections.
+//!
+//! These scenarios are not in the gate: a shared host can stall for longer than the election timeout, which
+//! justifies an election.
 
 use std::{
     sync::{
@@ -16,7 +18,7 @@ use chainfire_client::Client;
 use chainfire_proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::task::JoinSet;
 
-use super::{Run, say, writers::Writers};
+use super::{Run, print_note, writers::Writers};
 use crate::{
     cloud::{Cloud, Layout},
     etcd::{Etcd, free_ports},
@@ -24,119 +26,125 @@ use crate::{
 
 const NODES: usize = 3;
 const WRITERS: u64 = 16;
-/// Loops for each core.
-const LOOPS: usize = 2;
+const LOOPS_PER_CORE: usize = 2;
 const LONG: Duration = Duration::from_secs(600);
 const SHORT: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// History reaches back to the first write.
-const STORAGE: &str = "\n[storage]\nhistory_revisions_max = 100000000\n";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Retains the entire history.
+const STORAGE_CONFIG: &str = "\n[storage]\nhistory_revisions_max = 100000000\n";
 
-/// Ten minutes under load and beside busy loops: one leader, one term.
-pub(super) async fn nobody_is_elected_without_a_cause_in_ten_minutes(run: Run) -> Result<()> {
-    nobody_is_elected(run, LONG).await
+/// The Raft term must not change under write load and CPU contention.
+pub(super) async fn flaredb_has_no_spurious_election_in_ten_minutes(run: Run) -> Result<()> {
+    check_term_is_stable(run, LONG).await
 }
 
-/// The same for half a minute.
-pub(super) async fn nobody_is_elected_without_a_cause_in_half_a_minute(run: Run) -> Result<()> {
-    nobody_is_elected(run, SHORT).await
+pub(super) async fn flaredb_has_no_spurious_election_in_30_seconds(run: Run) -> Result<()> {
+    check_term_is_stable(run, SHORT).await
 }
 
-async fn nobody_is_elected(run: Run, length: Duration) -> Result<()> {
-    let layout = Layout { nodes: NODES, dns: false, storage: STORAGE, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
+async fn check_term_is_stable(run: Run, duration: Duration) -> Result<()> {
+    let layout = Layout { nodes: NODES, dns: false, flaredb_config: STORAGE_CONFIG, ..Layout::default() };
+    let cloud = Cloud::start(&run.dir, layout).await?;
     let leader = cloud.leader().await?;
     let writers = Writers::start(&cloud, WRITERS, run.seed).await?;
-    writers.run_on(1).await?;
-    let busy = Busy::start()?;
-    let (started, term) = (Instant::now(), cloud.term().await?);
-    let mut looks = 0_u64;
-    while started.elapsed() < length {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let now = cloud.term().await?;
-        let at_s = started.elapsed().as_secs_f64();
-        ensure!(now == term, "after {at_s:.1} s, term {now} followed term {term} without a cause");
-        looks += 1;
+    writers.wait_for_writes(1).await?;
+    let cpu_load = CpuLoad::start()?;
+    let started = Instant::now();
+    let term = cloud.term().await?;
+    let mut polls = 0_u64;
+    while started.elapsed() < duration {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current_term = cloud.term().await?;
+        let elapsed_s = started.elapsed().as_secs_f64();
+        ensure!(
+            current_term == term,
+            "after {elapsed_s:.1} s, a spurious election changed the term from {term} to {current_term}"
+        );
+        polls += 1;
     }
-    say(&format!(
-        "node {leader} led in term {term} for {} s beside {} busy loops on {} cores ({looks} looks)",
+    print_note(&format!(
+        "node {leader} led in term {term} for {} s beside {} busy loops on {} cores ({polls} polls)",
         started.elapsed().as_secs(),
-        busy.loops.len(),
-        busy.loops.len() / LOOPS
+        cpu_load.loops.len(),
+        cpu_load.loops.len() / LOOPS_PER_CORE
     ));
-    drop(busy);
-    writers.every_write_is_there_once(&cloud).await
+    drop(cpu_load);
+    writers.stop_and_verify(&cloud).await
 }
 
-/// ChainFire's leader is not doubted either, ten minutes long.
-pub(super) async fn chainfire_elects_nobody_without_a_cause_in_ten_minutes(run: Run) -> Result<()> {
-    let cluster = Etcd::start_chainfire(&run.folder, &free_ports(NODES)?).await?;
+pub(super) async fn chainfire_has_no_spurious_election_in_ten_minutes(run: Run) -> Result<()> {
+    let cluster = Etcd::start_chainfire(&run.dir, &free_ports(NODES)?).await?;
     let client = cluster.client().await?;
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        writers.spawn(put_on(client.clone(), writer));
+        writers.spawn(put_until_error(client.clone(), writer));
     }
-    let busy = Busy::start()?;
-    let (started, term) = (Instant::now(), term(&client).await?);
+    let cpu_load = CpuLoad::start()?;
+    let started = Instant::now();
+    let term = raft_term(&client).await?;
     while started.elapsed() < LONG {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let (now, at_s) = (self::term(&client).await?, started.elapsed().as_secs_f64());
-        ensure!(now == term, "after {at_s:.1} s, term {now} followed term {term} without a cause");
-        if let Some(ended) = writers.try_join_next() {
-            ended??;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current_term = self::raft_term(&client).await?;
+        let elapsed_s = started.elapsed().as_secs_f64();
+        ensure!(
+            current_term == term,
+            "after {elapsed_s:.1} s, a spurious election changed the term from {term} to {current_term}"
+        );
+        if let Some(result) = writers.try_join_next() {
+            result??;
         }
     }
-    say(&format!(
+    print_note(&format!(
         "one leader in term {term} for {} s beside {} busy loops; revision {}",
         started.elapsed().as_secs(),
-        busy.loops.len(),
+        cpu_load.loops.len(),
         client.revision().await?
     ));
     Ok(())
 }
 
-/// Puts one value after the other; returns only when one is not taken.
-async fn put_on(client: Client, writer: u64) -> Result<()> {
+async fn put_until_error(client: Client, writer: u64) -> Result<()> {
     for number in 0_u64.. {
-        let (key, value) = (format!("/busy/{writer}/{}", number % 100), number.to_string());
+        let key = format!("/busy/{writer}/{}", number % 100);
+        let value = number.to_string();
         client.put(PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() }).await?;
     }
     Ok(())
 }
 
-/// The term of whoever answers, which all have heard of.
-async fn term(client: &Client) -> Result<u64> {
-    let answer = client.range(RangeRequest { key: "/busy".into(), ..RangeRequest::default() }).await?;
-    Ok(answer.header.context("an answer without a header")?.raft_term)
+/// Returns the Raft term in the header of a linearizable read.
+async fn raft_term(client: &Client) -> Result<u64> {
+    let response = client.range(RangeRequest { key: "/busy".into(), ..RangeRequest::default() }).await?;
+    Ok(response.header.context("the response has no header")?.raft_term)
 }
 
-/// Threads that compute all the time, until the value goes.
-struct Busy {
+/// Threads that spin until this value is dropped.
+struct CpuLoad {
     stop: Arc<AtomicBool>,
     loops: Vec<JoinHandle<()>>,
 }
 
-impl Busy {
+impl CpuLoad {
     fn start() -> Result<Self> {
-        let cores = available_parallelism().context("the number of cores is not told")?.get();
+        let cores = available_parallelism().context("cannot determine the number of cores")?.get();
         let stop = Arc::new(AtomicBool::new(false));
-        let turn = |stop: Arc<AtomicBool>| {
+        let spin = |stop: Arc<AtomicBool>| {
             move || {
                 while !stop.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             }
         };
-        let loops = (0..cores * LOOPS).map(|_| spawn(turn(Arc::clone(&stop)))).collect();
+        let loops = (0..cores * LOOPS_PER_CORE).map(|_| spawn(spin(Arc::clone(&stop)))).collect();
         Ok(Self { stop, loops })
     }
 }
 
-impl Drop for Busy {
+impl Drop for CpuLoad {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        for ended in self.loops.drain(..) {
-            if ended.join().is_err() {
+        for thread in self.loops.drain(..) {
+            if thread.join().is_err() {
                 tracing::warn!("a busy loop panicked");
             }
         }

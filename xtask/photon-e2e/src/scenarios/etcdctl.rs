@@ -1,4 +1,4 @@
-//! etcd's own command line, unchanged, drives a cluster through everything that it offers.
+//! Exercises a cluster with all the commands of an unmodified `etcdctl`.
 
 mod access;
 mod concurrency;
@@ -18,53 +18,51 @@ use anyhow::{Context as _, Result, bail, ensure};
 use super::Run;
 use crate::{
     etcd::{Etcd, free_ports},
-    process::{Process, where_it_is_from},
+    process::{Process, install_hint},
 };
 
-/// etcd with three nodes: what the script asks is what etcd does.
+/// Runs the checks against three etcd nodes, to confirm that they describe etcd's behaviour.
 pub(super) async fn etcdctl_drives_etcd(run: Run) -> Result<()> {
-    script(&run.folder, &Etcd::start(&run.folder, 3, None).await?).await
+    run_checks(&run.dir, &Etcd::start(&run.dir, 3, None).await?).await
 }
 
-/// And what ChainFire does.
+/// Runs the checks against ChainFire, followed by a snapshot round trip through etcd.
 pub(super) async fn etcdctl_drives_chainfire(run: Run) -> Result<()> {
-    let cluster = Etcd::start_chainfire(&run.folder, &free_ports(3)?).await?;
-    script(&run.folder, &cluster).await?;
-    copies::snapshots_go_to_etcd_and_back(&run.folder, &Ctl::of(&run.folder, &cluster))
-        .await
-        .context("snapshots")
+    let cluster = Etcd::start_chainfire(&run.dir, &free_ports(3)?).await?;
+    run_checks(&run.dir, &cluster).await?;
+    copies::check_snapshot_round_trip(&run.dir, &Etcdctl::new(&run.dir, &cluster)).await.context("snapshots")
 }
 
-/// The whole script. The cluster is empty, and has users afterwards that nobody needs.
-async fn script(folder: &Path, cluster: &Etcd) -> Result<()> {
-    let ctl = Ctl::of(folder, cluster);
-    keys::records_are_put_read_and_deleted(&ctl).context("put, get, del")?;
-    keys::transactions_choose_a_branch(&ctl).context("txn")?;
-    keys::history_is_read_until_it_is_compacted(&ctl).context("compaction")?;
-    keys::watches_see_what_happens(&ctl).await.context("watch")?;
-    concurrency::leases_take_their_keys_with_them(&ctl).context("lease")?;
-    concurrency::locks_are_held_by_one(&ctl).await.context("lock")?;
-    concurrency::leaders_are_elected(&ctl).await.context("elect")?;
-    maintenance::members_and_endpoints_are_told(&ctl, cluster.urls().len()).context("member, endpoint")?;
-    maintenance::snapshot_is_saved(&ctl).context("snapshot")?;
-    maintenance::nodes_are_cared_for(&ctl).context("alarm, defrag, move-leader")?;
-    access::users_do_what_their_roles_allow(&ctl).context("auth")?;
-    let other = folder.join("other");
+/// Runs all checks. The cluster must be empty, and is left with some test users.
+async fn run_checks(dir: &Path, cluster: &Etcd) -> Result<()> {
+    let ctl = Etcdctl::new(dir, cluster);
+    keys::check_put_get_delete(&ctl).context("put, get, del")?;
+    keys::check_transactions(&ctl).context("txn")?;
+    keys::check_compaction(&ctl).context("compaction")?;
+    keys::check_watches(&ctl).await.context("watch")?;
+    concurrency::check_leases(&ctl).context("lease")?;
+    concurrency::check_locks(&ctl).await.context("lock")?;
+    concurrency::check_elections(&ctl).await.context("elect")?;
+    maintenance::check_members_and_endpoints(&ctl, cluster.urls().len()).context("member, endpoint")?;
+    maintenance::check_snapshot_save(&ctl).context("snapshot")?;
+    maintenance::check_alarms_defrag_and_move_leader(&ctl).context("alarm, defrag, move-leader")?;
+    access::check_authorization(&ctl).context("auth")?;
+    let other = dir.join("other");
     std::fs::create_dir(&other)?;
     let other = Etcd::start(&other, 1, None).await?;
-    mirror::keys_are_mirrored_both_ways(&ctl, &Ctl::of(folder, &other)).await.context("make-mirror")
+    mirror::check_mirror_both_ways(&ctl, &Etcdctl::new(dir, &other)).await.context("make-mirror")
 }
 
 /// `etcdctl` for one cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Ctl {
+pub(super) struct Etcdctl {
     endpoints: String,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Ctl {
-    pub(super) fn of(folder: &Path, cluster: &Etcd) -> Self {
-        Self { endpoints: cluster.urls().join(","), folder: folder.to_owned() }
+impl Etcdctl {
+    pub(super) fn new(dir: &Path, cluster: &Etcd) -> Self {
+        Self { endpoints: cluster.urls().join(","), dir: dir.to_owned() }
     }
 
     /// The cluster's URLs.
@@ -72,91 +70,92 @@ impl Ctl {
         &self.endpoints
     }
 
-    /// A file of the test's own.
+    /// Returns the path of a file in the scenario's directory.
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
-    fn words(&self, words: &[&str]) -> Vec<String> {
+    fn full_args(&self, args: &[&str]) -> Vec<String> {
         let global = ["--endpoints", &self.endpoints];
-        global.iter().chain(words).map(|&word| word.to_owned()).collect()
+        global.iter().chain(args).map(|&arg| arg.to_owned()).collect()
     }
 
-    /// What a command prints.
-    pub(super) fn run(&self, words: &[&str]) -> Result<String> {
-        self.run_with(words, "")
+    /// Runs a command and returns its stdout.
+    pub(super) fn run(&self, args: &[&str]) -> Result<String> {
+        self.run_with_input(args, "")
     }
 
-    /// What a command prints that is told this.
-    fn run_with(&self, words: &[&str], told: &str) -> Result<String> {
+    /// Runs a command with `input` on stdin and returns its stdout.
+    fn run_with_input(&self, args: &[&str], input: &str) -> Result<String> {
         let mut child = Command::new("etcdctl")
-            .args(self.words(words))
+            .args(self.full_args(args))
             .env("ETCDCTL_API", "3")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .with_context(|| format!("etcdctl cannot be run{}", where_it_is_from("etcdctl")))?;
-        // Dropped, it ends what the command reads.
-        child.stdin.take().context("it has no input")?.write_all(told.as_bytes())?;
-        let ran = child.wait_with_output()?;
-        if !ran.status.success() {
-            bail!("etcdctl {} failed: {}", words.join(" "), String::from_utf8_lossy(&ran.stderr).trim());
+            .with_context(|| format!("etcdctl cannot be run{}", install_hint("etcdctl")))?;
+        // Dropping the handle closes the child's stdin.
+        child.stdin.take().context("stdin is not piped")?.write_all(input.as_bytes())?;
+        let output = child.wait_with_output()?;
+        if !output.status.success() {
+            bail!("etcdctl {} failed: {}", args.join(" "), String::from_utf8_lossy(&output.stderr).trim());
         }
-        Ok(String::from_utf8(ran.stdout)?)
+        Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// What a command prints as JSON.
-    pub(super) fn json(&self, words: &[&str]) -> Result<serde_json::Value> {
-        let words: Vec<_> = words.iter().copied().chain(["-w", "json"]).collect();
-        Ok(serde_json::from_str(&self.run(&words)?)?)
+    /// Runs a command and parses its JSON output.
+    pub(super) fn json(&self, args: &[&str]) -> Result<serde_json::Value> {
+        let args: Vec<_> = args.iter().copied().chain(["-w", "json"]).collect();
+        Ok(serde_json::from_str(&self.run(&args)?)?)
     }
 
-    /// A command that goes on, with what it prints in a file of this name.
-    fn start(&self, name: &str, words: &[&str]) -> Result<Printing> {
+    /// Starts a command in the background, with its output in the file `name`.
+    fn start(&self, name: &str, args: &[&str]) -> Result<BackgroundCommand> {
         let log = self.file(name);
-        let process = Process::start("etcdctl", &self.words(words), &log)?;
-        Ok(Printing { process, log })
+        let process = Process::start("etcdctl", &self.full_args(args), &log)?;
+        Ok(BackgroundCommand { process, log })
     }
 }
 
-/// A command that goes on; it ends with this value.
+/// A background command, which is killed on drop.
 #[derive(Debug)]
-struct Printing {
+struct BackgroundCommand {
     process: Process,
     log: PathBuf,
 }
 
-impl Printing {
-    /// Waits until it has printed something that the condition accepts.
-    async fn until(&self, what: &str, accepted: impl Fn(&str) -> bool) -> Result<String> {
-        let patience = crate::wait::Timeout::new(what, std::time::Duration::from_secs(20));
+impl BackgroundCommand {
+    /// Waits until the output satisfies `predicate`, and returns it.
+    async fn wait_for_output(&self, description: &str, predicate: impl Fn(&str) -> bool) -> Result<String> {
+        let timeout = crate::wait::Timeout::new(description, std::time::Duration::from_secs(20));
         loop {
-            let printed = std::fs::read_to_string(&self.log).unwrap_or_default();
-            if accepted(&printed) {
-                return Ok(printed);
+            let output = std::fs::read_to_string(&self.log).unwrap_or_default();
+            if predicate(&output) {
+                return Ok(output);
             }
-            patience.look_again().await.with_context(|| format!("it printed {printed:?}"))?;
+            timeout.tick().await.with_context(|| format!("etcdctl printed {output:?}"))?;
         }
     }
 
-    /// SIGTERM, and waits for the end.
-    fn end(mut self) -> Result<()> {
+    /// Sends SIGTERM and waits for the command to exit.
+    fn terminate(mut self) -> Result<()> {
         self.process.terminate().map(drop)
     }
 }
 
-/// Fails unless what was printed is what is wanted.
-fn printed(found: &str, wanted: &str) -> Result<()> {
-    ensure!(found == wanted, "printed {found:?}, wanted {wanted:?}");
+fn expect_output(actual: &str, expected: &str) -> Result<()> {
+    ensure!(actual == expected, "printed {actual:?}, expected {expected:?}");
     Ok(())
 }
 
-/// Fails unless a command was refused in these words.
-fn refused(answer: Result<String>, words: &str) -> Result<()> {
-    match answer {
-        Ok(answer) => bail!("it was not refused with {words:?}, but answered {answer:?}"),
-        Err(error) => ensure!(error.to_string().contains(words), "not in the words {words:?}: {error}"),
+/// Checks that a command failed with an error that contains `message`.
+fn expect_error(result: Result<String>, message: &str) -> Result<()> {
+    match result {
+        Ok(output) => bail!("expected the error {message:?}, but got {output:?}"),
+        Err(error) => {
+            ensure!(error.to_string().contains(message), "expected the error {message:?}, but got: {error}")
+        }
     }
     Ok(())
 }

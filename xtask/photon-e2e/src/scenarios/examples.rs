@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Run, one_cloud::build_image, scripts::script, suites::done};
+use super::{Run, one_cloud::build_image, scripts::script, suites::run_in_dir};
 use crate::{
     cloud::{binary, is_ready},
     dns::lookup,
@@ -23,23 +23,23 @@ const CA: &str = ".flashdns/pki/ca.crt";
 const TOKEN: &str = ".flashdns/pki/admin.token";
 
 pub(super) async fn standalone_example_serves_a_zone(run: Run) -> Result<()> {
-    let server = Standalone::start(&run.folder).await?;
+    let server = Standalone::start(&run.dir).await?;
     let context =
         format!("context set dns --flashdns-endpoint {} --ca {CA} --token-file {TOKEN}", server.url);
     for line in [&context, "dns zone create example.org", "dns record create example.org www A 192.0.2.7"] {
         let mut photon = Command::new(binary("photon")?);
-        photon.args(line.split(' ')).env("PHOTON_CONFIG", run.folder.join("contexts.toml"));
-        done(&run.folder, &mut photon)?;
+        photon.args(line.split(' ')).env("PHOTON_CONFIG", run.dir.join("contexts.toml"));
+        run_in_dir(&run.dir, &mut photon)?;
     }
     server.wait_for_address("192.0.2.7").await
 }
 
 pub(super) async fn http_api_example_publishes_a_record(run: Run) -> Result<()> {
-    let server = Standalone::start(&run.folder).await?;
+    let server = Standalone::start(&run.dir).await?;
     let publish = |address| {
         let mut python = Command::new(example("http-api/publish_record.py"));
         python.args(["--endpoint", &server.url, "--ca", CA, "--token-file", TOKEN]);
-        done(&run.folder, python.args(["example.org", "www", address]).env("no_proxy", "127.0.0.1"))
+        run_in_dir(&run.dir, python.args(["example.org", "www", address]).env("no_proxy", "127.0.0.1"))
     };
     for address in ["192.0.2.7", "192.0.2.8"] {
         publish(address)?;
@@ -70,7 +70,7 @@ impl Standalone {
     async fn start(dir: &Path) -> Result<Self> {
         let flashdns = binary("flashdns")?;
         let programs = flashdns.parent().context("the binary has no directory")?;
-        done(dir, Command::new(example("standalone/init.sh")).env("PATH", programs))?;
+        run_in_dir(dir, Command::new(example("standalone/init.sh")).env("PATH", programs))?;
 
         let ports = ports::free(3)?;
         let arguments = [
@@ -84,7 +84,7 @@ impl Standalone {
         env::set_current_dir(dir)?;
         let process = Process::start(&flashdns.to_string_lossy(), &arguments, &dir.join("flashdns.log"))?;
         let ready = async || is_ready(ports[1]).await.then_some(());
-        wait_for("FlashDNS", TIMEOUT, ready).await.with_context(|| process.last_words())?;
+        wait_for("FlashDNS", TIMEOUT, ready).await.with_context(|| process.log_tail())?;
         Ok(Self { _process: process, url: format!("https://127.0.0.1:{}", ports[0]), dns_port: ports[2] })
     }
 

@@ -1,6 +1,7 @@
-//! Stores under faults, with the records of all services: `photon-e2e run flaredb` and the like, with faults that are
-//! chosen so that each of them happens somewhere, or at full length with all of them. A dead node that is replaced, and
-//! leaders that are killed.
+//! Fault injection against stores that hold the records of all services, as in `photon-e2e run flaredb`.
+//!
+//! The short scenarios divide the faults among the stores, and the long ones inject every fault at full
+//! length. Other scenarios replace a dead node or kill the leader repeatedly.
 
 use std::time::Duration;
 
@@ -8,101 +9,101 @@ use anyhow::{Result, ensure};
 
 use super::{
     Run,
-    leaders::{KILLS, resumed_in_time},
-    say,
+    leaders::{KILLS, check_failover_times},
+    print_note,
 };
 use crate::{
-    faults::{Options, Store, Work, apart},
+    faults::{FaultTest, Options, Store, run_isolated},
     report,
 };
 
-/// With those of the other stores, every fault there is.
-const FAULTS: &str = "kill-leader,kill-all,pause-leader,isolate-leader,one-way,disk-full-one,disk-full-all,foreign-node,twin-node,\
+/// Together with the lists of the other stores, this covers every fault.
+const FLAREDB_FAULTS: &str = "kill-leader,kill-all,pause-leader,isolate-leader,one-way,disk-full-one,disk-full-all,foreign-node,twin-node,\
                       lagging-learner,eventual-cut";
-/// The first two are hard on leases.
-const CHAINFIRES_FAULTS: &str = "pause-leader,clock,kill-any,loss,sync-error,slow-disk,torn-tail,rolling-restart,snapshot-catch-up,membership,\
+/// The first two faults stress leases.
+const CHAINFIRE_FAULTS: &str = "pause-leader,clock,kill-any,loss,sync-error,slow-disk,torn-tail,rolling-restart,snapshot-catch-up,membership,\
      blackout";
-const EVERY: &str = "all";
-/// Each fault that is chosen happens once, however long that takes.
-const SECONDS: u64 = 1;
-/// Long enough for faults of their full length.
+const ALL_FAULTS: &str = "all";
+/// Each selected fault is still injected once, however long that takes.
+const SHORT_SECONDS: u64 = 1;
+/// Long enough to run each fault at full length.
 const LONG_SECONDS: u64 = 300;
-/// Its faults are over in a second each.
+/// The embedded store's faults last only a second each.
 const EMBEDDED_SECONDS: u64 = 60;
-const CHAINFIRE_AIM: Duration = Duration::from_millis(1_500);
+const CHAINFIRE_FAILOVER_TARGET: Duration = Duration::from_millis(1_500);
 
-/// Every fault takes effect, and the checks accept what clients saw meanwhile.
-pub(super) async fn flaredb_keeps_its_promises_under_faults(run: Run) -> Result<()> {
-    promises_are_kept(Store::Flaredb, FAULTS, run).await
+/// Every fault takes effect, and the clients' history passes the consistency checks.
+pub(super) async fn flaredb_stays_consistent_under_faults(run: Run) -> Result<()> {
+    run_faults_once(Store::Flaredb, FLAREDB_FAULTS, run).await
 }
 
-/// No lease that is renewed is lost, and none that nobody renews is held for long.
-pub(super) async fn leases_survive_a_stopped_leader_and_clocks_an_hour_off(run: Run) -> Result<()> {
-    promises_are_kept(Store::Chainfire, CHAINFIRES_FAULTS, run).await
+/// Renewed leases are never lost, and abandoned leases expire promptly.
+pub(super) async fn leases_survive_paused_leader_and_clock_skew(run: Run) -> Result<()> {
+    run_faults_once(Store::Chainfire, CHAINFIRE_FAULTS, run).await
 }
 
-/// The machine dies, its disk is full, its power goes.
-pub(super) async fn services_keep_their_records_themselves(run: Run) -> Result<()> {
-    promises_are_kept(Store::Embedded, EVERY, run).await
+/// Injects a crash, a full disk and a power cut.
+pub(super) async fn embedded_store_survives_faults(run: Run) -> Result<()> {
+    run_faults_once(Store::Embedded, ALL_FAULTS, run).await
 }
 
-/// Again and again.
-pub(super) async fn embedded_stores_hold_what_services_wrote_under_every_fault(run: Run) -> Result<()> {
-    kept(Store::Embedded, Options::short(EVERY, EMBEDDED_SECONDS, run.seed), run).await
+/// Injects the embedded store's faults repeatedly.
+pub(super) async fn embedded_store_survives_repeated_faults(run: Run) -> Result<()> {
+    run_faults(Store::Embedded, Options::short(ALL_FAULTS, EMBEDDED_SECONDS, run.seed), run).await
 }
 
-/// Each at full length.
-pub(super) async fn chainfire_holds_what_services_wrote_under_every_fault(run: Run) -> Result<()> {
-    kept(Store::Chainfire, Options::short(EVERY, LONG_SECONDS, run.seed), run).await
+/// Injects each fault at full length.
+pub(super) async fn chainfire_survives_every_fault(run: Run) -> Result<()> {
+    run_faults(Store::Chainfire, Options::short(ALL_FAULTS, LONG_SECONDS, run.seed), run).await
 }
 
-/// Each at full length.
-pub(super) async fn flaredb_holds_what_services_wrote_under_every_fault(run: Run) -> Result<()> {
-    kept(Store::Flaredb, Options::short(EVERY, LONG_SECONDS, run.seed), run).await
+/// Injects each fault at full length.
+pub(super) async fn flaredb_survives_every_fault(run: Run) -> Result<()> {
+    run_faults(Store::Flaredb, Options::short(ALL_FAULTS, LONG_SECONDS, run.seed), run).await
 }
 
-async fn promises_are_kept(store: Store, faults: &str, run: Run) -> Result<()> {
-    kept(store, Options::short(faults, SECONDS, run.seed), run).await
+async fn run_faults_once(store: Store, faults: &str, run: Run) -> Result<()> {
+    run_faults(store, Options::short(faults, SHORT_SECONDS, run.seed), run).await
 }
 
-async fn kept(store: Store, options: Options, run: Run) -> Result<()> {
-    let report = apart(Work::Faults(store, options), run.seed, run.folder.clone()).outcome().await?;
-    report.lines.iter().for_each(|line| say(line));
-    report::note(&run.folder, &report.cells)?;
-    ensure!(report.passed, "a promise was broken");
+async fn run_faults(store: Store, options: Options, run: Run) -> Result<()> {
+    let report = run_isolated(FaultTest::Faults(store, options), run.seed, run.dir.clone()).outcome().await?;
+    report.lines.iter().for_each(|line| print_note(line));
+    report::save_cells(&run.dir, &report.cells)?;
+    ensure!(report.passed, "a guarantee was violated");
     Ok(())
 }
 
-/// Everything that was acknowledged is there afterwards, and clients never saw anything else.
+/// Every acknowledged write survives, and clients never read anything inconsistent.
 pub(super) async fn no_write_is_lost_when_chainfires_leader_is_killed_twenty_times(run: Run) -> Result<()> {
-    kill_chainfires_leader(run, KILLS).await
+    kill_chainfire_leader(run, KILLS).await
 }
 
-/// The gate's short form.
+/// The short version, for the gate.
 pub(super) async fn no_write_is_lost_when_chainfires_leader_is_killed_three_times(run: Run) -> Result<()> {
-    kill_chainfires_leader(run, 3).await
+    kill_chainfire_leader(run, 3).await
 }
 
-async fn kill_chainfires_leader(run: Run, kills: usize) -> Result<()> {
-    let report = apart(Work::LeaderKills(kills), run.seed, run.folder).outcome().await?;
-    report.lines.iter().for_each(|line| say(line));
-    ensure!(report.passed, "a promise was broken");
-    resumed_in_time(report.waits, "8 clients", CHAINFIRE_AIM)
+async fn kill_chainfire_leader(run: Run, kills: usize) -> Result<()> {
+    let report = run_isolated(FaultTest::LeaderKills(kills), run.seed, run.dir).outcome().await?;
+    report.lines.iter().for_each(|line| print_note(line));
+    ensure!(report.passed, "a guarantee was violated");
+    check_failover_times(report.failover_times, "8 clients", CHAINFIRE_FAILOVER_TARGET)
 }
 
-/// The short form.
+/// The short version, with little data.
 pub(super) async fn dead_node_is_replaced_under_load(run: Run) -> Result<()> {
-    replace(run, 8 << 10).await
+    replace_dead_node(run, 8 << 10).await
 }
 
-/// With 2 GiB of values.
 pub(super) async fn dead_node_with_2_gib_is_replaced_under_load(run: Run) -> Result<()> {
-    replace(run, 512 << 10).await
+    replace_dead_node(run, 512 << 10).await
 }
 
-/// The new node catches up by snapshot and log while clients read and write, and no node takes more memory than it may.
-async fn replace(run: Run, records: u64) -> Result<()> {
-    let report = apart(Work::Replacement { records }, run.seed, run.folder).outcome().await?;
-    report.lines.iter().for_each(|line| say(line));
+/// Replaces a dead node. The new one must catch up from a snapshot and the log under client load, and no node
+/// may exceed its memory limit.
+async fn replace_dead_node(run: Run, records: u64) -> Result<()> {
+    let report = run_isolated(FaultTest::Replacement { records }, run.seed, run.dir).outcome().await?;
+    report.lines.iter().for_each(|line| print_note(line));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! curl asks ChainFire what it asks etcd, and gets the same.
+//! Compares ChainFire's HTTP/JSON gateway with etcd's, using curl.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::{
     process::output,
 };
 
-/// The paths and what is posted there, in this order; nothing is posted where there is nothing.
+/// Paths and POST bodies, sent in this order. An empty body means a GET request.
 const REQUESTS: &[(&str, &str)] = &[
     ("/health", ""),
     ("/nonsense", ""),
@@ -42,65 +42,69 @@ const REQUESTS: &[(&str, &str)] = &[
 const TXN: &str = r#"{"compare":[{"key":"YQ==","target":"VERSION","version":"2"}],
     "success":[{"request_range":{"key":"YQ=="}},{"requestPut":{"key":"Yw==","value":"MQ=="}}]}"#;
 
-/// Codes and bodies, but for what is each server's own.
-pub(super) async fn curl_gets_from_chainfire_what_it_gets_from_etcd(run: Run) -> Result<()> {
-    let ours = Etcd::start_chainfire(&run.folder, &free_ports(1)?).await?;
-    let etcds = Etcd::start(&run.folder, 1, None).await?;
-    for (path, posted) in REQUESTS {
-        let [found, wanted] = [&ours, &etcds].map(|server| asked(server, path, posted));
-        let (found, wanted) = (found?, wanted?);
-        ensure!(found == wanted, "{path} {posted}: ChainFire answered {found:?}, etcd {wanted:?}");
+/// Compares status codes and bodies, ignoring server-specific fields.
+pub(super) async fn chainfire_json_gateway_matches_etcd(run: Run) -> Result<()> {
+    let chainfire = Etcd::start_chainfire(&run.dir, &free_ports(1)?).await?;
+    let etcd = Etcd::start(&run.dir, 1, None).await?;
+    for (path, request_body) in REQUESTS {
+        let [actual, expected] = [&chainfire, &etcd].map(|server| send_request(server, path, request_body));
+        let actual = actual?;
+        let expected = expected?;
+        ensure!(
+            actual == expected,
+            "{path} {request_body}: ChainFire returned {actual:?}, etcd {expected:?}"
+        );
     }
-    let [ours, etcds] = [&ours, &etcds].map(|server| asked(server, "/version", ""));
-    let names = |answer: &Answer| {
-        answer
+    let [chainfire, etcd] = [&chainfire, &etcd].map(|server| send_request(server, "/version", ""));
+    let field_names = |response: &HttpResponse| {
+        response
             .values
             .iter()
             .filter_map(Value::as_object)
-            .flat_map(|found| found.keys().cloned())
+            .flat_map(|object| object.keys().cloned())
             .collect::<Vec<_>>()
     };
-    ensure!(names(&ours?) == names(&etcds?), "/version has other fields");
+    ensure!(field_names(&chainfire?) == field_names(&etcd?), "/version has different fields");
     Ok(())
 }
 
 #[derive(Debug, PartialEq)]
-struct Answer {
+struct HttpResponse {
     code: String,
-    /// What is no JSON is nothing here: its words are each server's own.
+    /// The JSON objects in the body. Plain text is dropped, because its wording is server-specific.
     values: Vec<Value>,
 }
 
-fn asked(server: &Etcd, path: &str, posted: &str) -> Result<Answer> {
+fn send_request(server: &Etcd, path: &str, request_body: &str) -> Result<HttpResponse> {
     let url = format!("{}{path}", server.urls().first().context("there is no node")?);
     let mut curl = Command::new("curl");
     curl.args(["-sSL", "-m", "10", "-w", "\n%{http_code}", &url]);
-    if !posted.is_empty() {
-        curl.args(["-d", posted]);
+    if !request_body.is_empty() {
+        curl.args(["-d", request_body]);
     }
-    let told = output(&mut curl)?;
-    let (body, code) = told.rsplit_once('\n').context("curl tells no code")?;
-    // Of a failed precondition, etcd before 3.5.
+    let stdout = output(&mut curl)?;
+    let (body, code) = stdout.rsplit_once('\n').context("curl printed no status code")?;
+    // etcd before 3.5 returns 412 for a failed precondition.
     let code = if code == "412" { "400" } else { code };
     let values = serde_json::Deserializer::from_str(body).into_iter().map_while(Result::ok);
-    let values = values.filter(Value::is_object).map(|value| shared(value, 0)).collect();
-    Ok(Answer { code: code.to_owned(), values })
+    let values = values.filter(Value::is_object).map(|value| normalize(value, 0)).collect();
+    Ok(HttpResponse { code: code.to_owned(), values })
 }
 
-/// What two servers have in common: of the head of an answer the revision alone, and no heads within an answer.
-fn shared(value: Value, depth: usize) -> Value {
+/// Removes server-specific fields: keeps only the revision of the response header, and drops nested headers.
+fn normalize(value: Value, depth: usize) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.into_iter().filter_map(|(name, value)| match name.as_str() {
                 "header" if depth > 1 => None,
-                // Of health; Debian's etcd has none yet.
+                // A field of `/health` that Debian's etcd does not have yet.
                 "reason" => None,
                 "header" => Some((name, value["revision"].clone())),
-                _ => Some((name, shared(value, depth + 1))),
+                _ => Some((name, normalize(value, depth + 1))),
             });
             Value::Object(fields.collect())
         }
-        Value::Array(values) => values.into_iter().map(|value| shared(value, depth + 1)).collect(),
+        Value::Array(values) => values.into_iter().map(|value| normalize(value, depth + 1)).collect(),
         other => other,
     }
 }

@@ -1,62 +1,67 @@
-//! Types the commands of a page of the documentation into a shell, all of them and as they stand there, so that a guide that is
-//! wrong fails here and not at somebody's terminal.
+//! Runs the commands of a documentation page verbatim in a shell, so that a broken guide fails here and not
+//! for a user.
 //!
-//! What is typed are the blocks that are marked `sh`, in the folder in which the guide is begun. Here that is one of the scenario's
-//! own, which is also the person's home. `docs/operations/operating.md` uses addresses 127.0.1.x.
+//! All `sh` code blocks run in the scenario's directory, which is also `$HOME`.
+//! `docs/operations/operating.md` uses the addresses 127.0.1.x.
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{cloud::binary, process::Process, wait::wait_for};
 
 const GUIDE: &str = include_str!("../../../../docs/operations/operating.md");
-/// Longest time that all commands together may take.
-const ENDS_AT_MOST: Duration = Duration::from_secs(300);
-/// Ends the shell at the first command that fails, and what it has started with it.
-const SHELL: &str = "set -euo pipefail\ntrap 'kill -9 $(jobs -p) 2> /dev/null || true' EXIT\n";
+/// The time limit for all commands together.
+const GUIDE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Makes the shell exit at the first failing command, and kill its background jobs on exit.
+const SHELL_PRELUDE: &str = "set -euo pipefail\ntrap 'kill -9 $(jobs -p) 2> /dev/null || true' EXIT\n";
 
-/// A cluster of three, a replaced node, a backup and a restore, by the guide's own words.
-pub(super) async fn guide_works_as_it_is_typed(run: Run) -> Result<()> {
-    type_all("docs/operations/operating.md", GUIDE, &run.folder, &[]).await
+/// The guide starts a three-node cluster, replaces a node, takes a backup and restores it.
+pub(super) async fn operations_guide_runs_verbatim(run: Run) -> Result<()> {
+    run_guide("docs/operations/operating.md", GUIDE, &run.dir, &[]).await
 }
 
-/// Types all commands of a page in a folder, with these variables besides those that everybody has.
-///
-/// # Errors
-/// When a command fails, with the last words.
-pub(super) async fn type_all(page: &str, guide: &str, folder: &Path, variables: &[&str]) -> Result<()> {
-    let (script, commands) = script(page, guide)?;
-    let (file, log) = (folder.join("guide.sh"), folder.join("guide.log"));
+/// Runs all commands of a page in `dir`. The environment has only `HOME`, `PATH` and `variables`.
+pub(super) async fn run_guide(page: &str, guide: &str, dir: &Path, variables: &[&str]) -> Result<()> {
+    let (script, blocks) = extract_script(page, guide)?;
+    let file = dir.join("guide.sh");
+    let log = dir.join("guide.log");
     std::fs::write(&file, script)?;
-    let binaries = binary("photon")?.parent().map(Path::to_owned).context("our binaries are nowhere")?;
-    let (home, path) =
-        (format!("HOME={}", folder.display()), format!("PATH={}:/usr/bin:/bin", binaries.display()));
-    let (folder, file) = (format!("--chdir={}", folder.display()), file.display().to_string());
-    let environment = ["--ignore-environment", &folder, &home, &path];
-    let words = [&environment[..], variables, &["bash", &file]].concat();
-    let mut shell = Process::start("env", &words, &log)?;
-    let ended = wait_for("the guide's commands", ENDS_AT_MOST, async || shell.ended().ok().flatten()).await?;
-    ensure!(ended.success(), "the guide does not work; its last words are:\n{}", shell.last_words());
-    say(&format!("{commands} blocks of commands were typed"));
+    let binaries =
+        binary("photon")?.parent().map(Path::to_owned).context("the binary has no parent directory")?;
+    let home = format!("HOME={}", dir.display());
+    let path = format!("PATH={}:/usr/bin:/bin", binaries.display());
+    let chdir = format!("--chdir={}", dir.display());
+    let file = file.display().to_string();
+    let environment = ["--ignore-environment", &chdir, &home, &path];
+    let args = [&environment[..], variables, &["bash", &file]].concat();
+    let mut shell = Process::start("env", &args, &log)?;
+    let status =
+        wait_for("the guide's commands", GUIDE_TIMEOUT, async || shell.ended().ok().flatten()).await?;
+    ensure!(status.success(), "the guide failed; end of its output:\n{}", shell.log_tail());
+    print_note(&format!("{blocks} command blocks ran"));
     Ok(())
 }
 
-/// All that is to be typed, with a word before each block about where it stands, and how many blocks there are.
-fn script(page: &str, guide: &str) -> Result<(String, usize)> {
-    let (mut script, mut blocks, mut typed) = (SHELL.to_owned(), 0, false);
+/// Joins a page's `sh` blocks into a script that prints each block's location before running it. Returns the
+/// script and the number of blocks.
+fn extract_script(page: &str, guide: &str) -> Result<(String, usize)> {
+    let mut script = SHELL_PRELUDE.to_owned();
+    let mut blocks = 0;
+    let mut in_block = false;
     for (number, line) in (1..).zip(guide.lines()) {
-        match (line, typed) {
+        match (line, in_block) {
             ("```sh", false) => {
-                (blocks, typed) = (blocks + 1, true);
+                blocks += 1;
+                in_block = true;
                 writeln!(script, "echo '{page}, line {number}'")?;
             }
-            ("```", true) => typed = false,
+            ("```", true) => in_block = false,
             (line, true) => writeln!(script, "{line}")?,
             _ => {}
         }
     }
-    ensure!(blocks > 0 && !typed, "the guide has no commands, or a block without an end");
+    ensure!(blocks > 0 && !in_block, "the guide has no commands, or an unterminated block");
     Ok((script, blocks))
 }

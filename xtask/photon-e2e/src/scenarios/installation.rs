@@ -1,6 +1,7 @@
-//! What people install: the tarball, unpacked into an empty folder, is a whole cloud.
+//! Checks that the release tarball, unpacked into an empty directory, runs a whole cloud.
 //!
-//! `photon up` runs there as it does on a machine of its own: with its network, its mounts, and nothing built beside it.
+//! `photon up` runs as on a dedicated host: in its own network and mount namespaces, and without other build
+//! output.
 
 use std::{
     env, fs,
@@ -18,8 +19,8 @@ use serde_json::Value;
 
 use super::{
     Run,
-    networks::testbed::{keep_namespaces, keep_programs},
-    say,
+    networks::testbed::{mount_private_bpffs, mount_private_netns_dir},
+    print_note,
 };
 use crate::{
     cloud::binary,
@@ -28,51 +29,51 @@ use crate::{
     wait::{Timeout, wait_for},
 };
 
-/// Ten seconds on a machine that does nothing else.
-const UP_AT_MOST: Duration = Duration::from_secs(60);
-const BACK_AT_MOST: Duration = Duration::from_secs(20);
-const ENDED_AT_MOST: Duration = Duration::from_secs(40);
+/// Startup takes ten seconds on an idle host.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 /// What `photon up` prints once everything is ready.
-const UP: &str = "PhotonCloud is up after ";
+const READY_MESSAGE: &str = "PhotonCloud is up after ";
 
-/// Names resolve and buckets are made from the one file, and a process that is killed comes back by itself.
+/// The single binary serves DNS and object storage, and restarts a service that is killed.
 pub(super) async fn unpacked_tarball_is_a_whole_cloud(run: Run) -> Result<()> {
     let tarball = make_package("gz")?;
-    let place = run.folder.join("photon");
-    fs::create_dir(&place)?;
+    let install_dir = run.dir.join("photon");
+    fs::create_dir(&install_dir)?;
     let unpack = ["--extract", "--strip-components=1", "--directory"];
-    output(Command::new("tar").args(unpack).arg(&place).arg("--file").arg(tarball))?;
+    output(Command::new("tar").args(unpack).arg(&install_dir).arg("--file").arg(tarball))?;
     for file in ["share/man/man1/photon.1.gz", "share/bash-completion/completions/flaredb"] {
-        ensure!(place.join(file).exists(), "the tarball has no {file}");
+        ensure!(install_dir.join(file).exists(), "the tarball has no {file}");
     }
-    Isolated::start(move || serve(place)).outcome().await
+    Isolated::start(move || check_installation(install_dir)).outcome().await
 }
 
-/// Has `cargo xtask package` make the file with this ending.
-pub(super) fn make_package(wanted: &str) -> Result<PathBuf> {
-    let xtask = env::var_os("XTASK").context("`cargo xtask e2e` says where xtask is")?;
+/// Runs `cargo xtask package` and returns the package with the given file extension.
+pub(super) fn make_package(extension: &str) -> Result<PathBuf> {
+    let xtask = env::var_os("XTASK").context("XTASK is not set; run `cargo xtask e2e`")?;
     output(Command::new(xtask).args(["package", "--debug"]))?;
-    let made = fs::read_dir(binary("photon")?.with_file_name("package"))?;
-    let files = made.filter_map(|file| Some(file.ok()?.path()));
+    let entries = fs::read_dir(binary("photon")?.with_file_name("package"))?;
+    let files = entries.filter_map(|file| Some(file.ok()?.path()));
     // Packages of earlier versions may remain in the directory.
     let files = files.filter(|file| file.to_string_lossy().contains(env!("CARGO_PKG_VERSION")));
-    let mut packages = files.filter(|file| file.extension().is_some_and(|ending| ending == wanted));
-    packages.next().context("there is no such package")
+    let mut packages = files.filter(|file| file.extension().is_some_and(|actual| actual == extension));
+    packages.next().context("package not found")
 }
 
-async fn serve(place: PathBuf) -> Result<()> {
-    keep_programs()?;
-    keep_namespaces()?;
-    let up = start(&place).await?;
-    let photon = |words: &[&str]| photon(&place, words);
+async fn check_installation(install_dir: PathBuf) -> Result<()> {
+    mount_private_bpffs()?;
+    mount_private_netns_dir()?;
+    let up = start(&install_dir).await?;
+    let photon = |args: &[&str]| photon(&install_dir, args);
     photon(&["dns", "zone", "create", "example.org"])?;
     photon(&["dns", "record", "create", "example.org", "www", "A", "192.0.2.1"])?;
     photon(&["storage", "bucket", "create", "backups"])?;
-    ensure!(photon(&["storage", "bucket", "list"])?.contains("backups"), "the bucket is not there");
-    resolves().await?;
+    ensure!(photon(&["storage", "bucket", "list"])?.contains("backups"), "the bucket is not listed");
+    wait_until_resolvable().await?;
 
     crash_and_recover(&up, "flashdns", || photon(&["--output", "json", "status"])).await?;
-    resolves().await?;
+    wait_until_resolvable().await?;
     shut_down(up).await
 }
 
@@ -83,57 +84,59 @@ pub(super) async fn crash_and_recover(
     status: impl Fn() -> Result<String>,
 ) -> Result<()> {
     kill(pid_of(up, service)?, Signal::SIGKILL)?;
-    let is_back = async || is_back(&status().ok()?, service);
-    wait_for(&format!("{service} to be back"), BACK_AT_MOST, is_back)
+    let is_restarted = async || has_restarted(&status().ok()?, service);
+    wait_for(&format!("{service} to restart"), RESTART_TIMEOUT, is_restarted)
         .await
         .with_context(|| format!("{:?}", status()))
 }
 
 /// Stops `photon up`, which must exit with 0.
 pub(super) async fn shut_down(mut up: Process) -> Result<()> {
-    up.ask_to_end()?;
-    let ended = wait_for("the cloud to end", ENDED_AT_MOST, async || up.ended().ok().flatten()).await?;
-    ensure!(ended.success(), "it ended with {ended}: {}", up.last_words());
+    up.send_sigterm()?;
+    let status =
+        wait_for("the cloud to shut down", SHUTDOWN_TIMEOUT, async || up.ended().ok().flatten()).await?;
+    ensure!(status.success(), "`photon up` exited with {status}: {}", up.log_tail());
     Ok(())
 }
 
-async fn start(place: &Path) -> Result<Process> {
-    let log = place.join("up.log");
-    let home = format!("HOME={}", place.display());
-    let [program, data] = ["bin/photon", "data"].map(|name| place.join(name).display().to_string());
+async fn start(install_dir: &Path) -> Result<Process> {
+    let log = install_dir.join("up.log");
+    let home = format!("HOME={}", install_dir.display());
+    let [program, data] = ["bin/photon", "data"].map(|name| install_dir.join(name).display().to_string());
     let path = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
-    let words = ["--ignore-environment", path, &home, &program, "up", "--data", &data];
-    until_up(Process::start("env", &words, &log)?, &log).await
+    let args = ["--ignore-environment", path, &home, &program, "up", "--data", &data];
+    wait_until_up(Process::start("env", &args, &log)?, &log).await
 }
 
-/// Waits until `photon up` says in its log that the cloud is up.
-pub(super) async fn until_up(mut up: Process, log: &Path) -> Result<Process> {
-    let patience = Timeout::new("the cloud to be up", UP_AT_MOST);
+/// Waits until `photon up` logs that the cloud is ready.
+pub(super) async fn wait_until_up(mut up: Process, log: &Path) -> Result<Process> {
+    let timeout = Timeout::new("the cloud to be up", START_TIMEOUT);
     loop {
-        let said = fs::read_to_string(log)?;
-        if let Some((_, rest)) = said.split_once(UP) {
-            say(&format!("the cloud was up after {}", rest.lines().next().unwrap_or_default()));
+        let log_text = fs::read_to_string(log)?;
+        if let Some((_, rest)) = log_text.split_once(READY_MESSAGE) {
+            print_note(&format!("the cloud was up after {}", rest.lines().next().unwrap_or_default()));
             return Ok(up);
         }
-        ensure!(up.ended()?.is_none(), "it has ended: {}", up.last_words());
-        patience.look_again().await.with_context(|| said)?;
+        ensure!(up.ended()?.is_none(), "`photon up` has exited: {}", up.log_tail());
+        timeout.tick().await.with_context(|| log_text)?;
     }
 }
 
-/// Runs the installed `photon` as the person who has started the cloud.
-fn photon(place: &Path, words: &[&str]) -> Result<String> {
-    output(Command::new(place.join("bin/photon")).args(words).env_clear().env("HOME", place))
+/// Runs the installed `photon` with the same `$HOME` as `photon up`.
+fn photon(install_dir: &Path, args: &[&str]) -> Result<String> {
+    output(Command::new(install_dir.join("bin/photon")).args(args).env_clear().env("HOME", install_dir))
 }
 
 /// Waits until `www.example.org` resolves at the default port.
-pub(super) async fn resolves() -> Result<()> {
+pub(super) async fn wait_until_resolvable() -> Result<()> {
     let dig = ["@127.0.0.1", "-p", "5300", "+short", "+tries=1", "+timeout=1", "www.example.org"];
-    let answer =
-        async || output(Command::new("dig").args(dig)).ok().filter(|answer| answer.trim() == "192.0.2.1");
-    wait_for("the name to resolve", BACK_AT_MOST, answer).await.map(drop)
+    let lookup =
+        async || output(Command::new("dig").args(dig)).ok().filter(|stdout| stdout.trim() == "192.0.2.1");
+    wait_for("the name to resolve", RESTART_TIMEOUT, lookup).await.map(drop)
 }
 
-/// The process that has its name from a link to the one file.
+/// Finds a service among the children of `photon up`. Its process name comes from its link to the single
+/// binary.
 fn pid_of(up: &Process, service: &str) -> Result<Pid> {
     let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", up.pid()))?;
     let is_service =
@@ -145,11 +148,11 @@ fn pid_of(up: &Process, service: &str) -> Result<Pid> {
     Ok(Pid::from_raw(pid.parse()?))
 }
 
-/// Whether a service is ready again, and `photon status` knows that it has ended once.
-fn is_back(status: &str, service: &str) -> Option<()> {
+/// Returns `Some` if `status` shows the service as ready after exactly one exit, by SIGKILL.
+fn has_restarted(status: &str, service: &str) -> Option<()> {
     let rows: Vec<Value> = serde_json::from_str(status).ok()?;
     let is_service = |row: &&Value| row["process"].as_str().is_some_and(|name| name.starts_with(service));
     let row = rows.iter().find(is_service)?;
-    let is_told = row["why"].as_str().is_some_and(|why| why.contains("SIGKILL"));
-    (row["health"] == "ready" && row["ends"] == 1 && is_told).then_some(())
+    let was_killed = row["why"].as_str().is_some_and(|why| why.contains("SIGKILL"));
+    (row["health"] == "ready" && row["ends"] == 1 && was_killed).then_some(())
 }

@@ -1,4 +1,4 @@
-//! Virtual machines as their users have them.
+//! Scenarios that use virtual machines as a user would.
 
 pub(crate) mod api;
 pub(crate) mod clones;
@@ -17,15 +17,13 @@ pub(crate) mod single_node;
 mod testbed;
 
 pub(super) use self::{
-    clones::clones_answer_quickly_and_share_no_secret,
+    clones::clones_start_quickly_and_share_no_secret,
     ec2::boto3_and_awscli_run_instances,
-    guide::guide_to_instances_works_as_it_is_typed,
-    kills::{
-        guests_go_on_while_their_process_is_killed, guests_go_on_while_their_process_is_killed_fifty_times,
-    },
-    lifecycle::instance_lives_from_image_to_deletion,
-    lost::lost_machines_guests_run_elsewhere_and_never_twice,
-    moves::guests_move_and_remember,
-    refusals::what_cannot_be_is_refused_and_leaves_nothing,
+    guide::instances_guide_runs_verbatim,
+    kills::{guests_survive_fifty_plasmavmc_kills, guests_survive_ten_plasmavmc_kills},
+    lifecycle::instance_lifecycle_leaks_nothing,
+    lost::guests_recover_from_node_loss_and_never_run_twice,
+    moves::cold_migration_keeps_volume_data,
+    refusals::invalid_instance_requests_leak_nothing,
 };
-use super::{Run, say};
+use super::{Run, print_note};

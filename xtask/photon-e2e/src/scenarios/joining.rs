@@ -1,4 +1,4 @@
-//! Machines join a cloud by one command each, stay in it, and leave it. Here they are network namespaces, each with a folder and mounts of its own.
+//! Nodes join, stay in and leave a cloud. Each node is a network namespace with its own directory and mounts.
 
 mod certificates;
 mod machine;
@@ -8,36 +8,38 @@ use std::{net::TcpListener, path::PathBuf};
 
 use anyhow::{Result, ensure};
 
-use self::machine::{Machines, Part};
+use self::machine::{NodeRole, Nodes};
 pub(super) use self::{certificates::*, replacement::*};
 use super::Run;
 use crate::isolated::Isolated;
 
-/// One `up` and two `--join` make three machines that all hold the data. Who must not join is told why, and has nothing of the cloud.
-pub(super) async fn machines_join_by_one_command(run: Run) -> Result<()> {
-    Isolated::start(move || join_all(run.folder)).outcome().await
+/// One `photon up` and two `photon up --join` form a cloud of three voters. A rejected node gets the reason,
+/// and no credentials.
+pub(super) async fn nodes_join_with_one_command(run: Run) -> Result<()> {
+    Isolated::start(move || join_all(run.dir)).outcome().await
 }
 
-async fn join_all(folder: PathBuf) -> Result<()> {
-    let mut machines = Machines::new(&folder, 3, None)?;
-    machines.begin().await?;
-    let token = machines[0].token(Part::Voter)?;
-    machines[1].up(&["--join", &token, "--name", "m2"]).await?;
+async fn join_all(dir: PathBuf) -> Result<()> {
+    let mut nodes = Nodes::new(&dir, 3, None)?;
+    nodes.bootstrap().await?;
+    let token = nodes[0].create_join_token(NodeRole::Voter)?;
+    nodes[1].up(&["--join", &token, "--name", "m2"]).await?;
 
-    let third = &machines[2];
-    third.is_refused(&[&token, "--name", "m3"], "the join token was used")?;
-    third.is_refused(&[&token[..60], "--name", "m3"], "it is not a join token")?;
-    let token = machines[0].token(Part::Voter)?;
-    third.is_refused(&[&token, "--name", "m1"], "there is a node \"m1\" already")?;
-    let taken = format!("{}:7001", third.address);
-    let listener = third.namespace.visit(|| TcpListener::bind(&taken))?;
-    third.is_refused(&[&token, "--name", "m3"], &format!("{taken} is in use on this node"))?;
+    let third = &nodes[2];
+    third.expect_join_rejected(&[&token, "--name", "m3"], "the join token was used")?;
+    third.expect_join_rejected(&[&token[..60], "--name", "m3"], "it is not a join token")?;
+    let token = nodes[0].create_join_token(NodeRole::Voter)?;
+    third.expect_join_rejected(&[&token, "--name", "m1"], "there is a node \"m1\" already")?;
+    let busy_address = format!("{}:7001", third.address);
+    let listener = third.namespace.run_inside(|| TcpListener::bind(&busy_address))?;
+    third
+        .expect_join_rejected(&[&token, "--name", "m3"], &format!("{busy_address} is in use on this node"))?;
     drop(listener);
 
-    // Nobody who was refused has used the token.
-    machines[2].up(&["--join", &token, "--name", "m3"]).await?;
-    machines[0].until_ready(3, 3).await?;
-    let voters = machines[0].voters()?;
-    ensure!(voters == ["m1", "m2", "m3"], "{voters:?} hold the data");
-    machines.end().await
+    // The rejected attempts must not have consumed the token.
+    nodes[2].up(&["--join", &token, "--name", "m3"]).await?;
+    nodes[0].wait_until_ready(3, 3).await?;
+    let voters = nodes[0].voters()?;
+    ensure!(voters == ["m1", "m2", "m3"], "unexpected voters: {voters:?}");
+    nodes.shut_down().await
 }

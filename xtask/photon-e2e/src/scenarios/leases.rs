@@ -1,5 +1,5 @@
-//! Leases and the sessions of users on real clusters: each lease ends when nobody keeps it alive any more, and no other one
-//! does; who has a password stays who they are.
+//! Leases and authenticated sessions on real clusters. A lease must expire if and only if it is no longer
+//! renewed, and a client with a password must reauthenticate by itself.
 
 use std::{
     collections::HashMap,
@@ -26,7 +26,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     budget,
     etcd::{Etcd, free_ports},
@@ -35,287 +35,325 @@ use crate::{
 
 const NODES: usize = 3;
 const LEASES: usize = 1_000;
-/// Their holders share so many clients.
+/// The number of clients that the lease holders share.
 const CLIENTS: usize = 8;
-/// Of so many, one is kept alive.
-const KEPT: usize = 3;
-/// The time of a session's lease.
-const SESSION_S: i64 = 5;
-/// An end may be so late.
-const LATE_AT_MOST: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(100);
+/// One lease in this many is kept alive.
+const KEEP_ALIVE_ONE_IN: usize = 3;
+const SESSION_TTL_S: i64 = 5;
+const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(30);
-const FOLDER: &str = "sessions/";
+const KEY_PREFIX: &str = "sessions/";
 
-/// What happens to the leases.
+/// The schedule of lease grants, renewals and leader kills.
 #[derive(Debug, Clone)]
-struct Course {
-    /// All begin within so many milliseconds.
-    beginnings_ms: u64,
+struct Schedule {
+    /// The window in which all leases are granted.
+    grant_window_ms: u64,
     ttls_s: RangeInclusive<i64>,
-    /// For so many milliseconds, those that are kept alive are.
-    kept_ms: Range<u64>,
-    /// The leader is killed so long after the one before. Longer than half of any lease's time, so that none is given more
-    /// than once the time that it had.
-    leaders_live: Duration,
-    leaders: usize,
-    /// When all must have ended, from the start on.
-    all_ended: Duration,
+    /// How long the holders that renew their lease keep doing so.
+    keep_alive_ms: Range<u64>,
+    /// The time between leader kills. It exceeds half of every TTL, so that failovers extend no lease by more
+    /// than one TTL.
+    kill_interval: Duration,
+    leader_kills: usize,
+    /// The time from the start by which all leases must have expired.
+    expiry_deadline: Duration,
 }
 
-const SHORT: Course = Course {
-    beginnings_ms: 8_000,
+const SHORT: Schedule = Schedule {
+    grant_window_ms: 8_000,
     ttls_s: 2..=6,
-    kept_ms: 2_000..7_000,
-    leaders_live: Duration::from_millis(3_500),
-    leaders: 2,
-    all_ended: Duration::from_secs(40),
+    keep_alive_ms: 2_000..7_000,
+    kill_interval: Duration::from_millis(3_500),
+    leader_kills: 2,
+    expiry_deadline: Duration::from_secs(40),
 };
-const LONG: Course = Course {
-    beginnings_ms: 240_000,
+const LONG: Schedule = Schedule {
+    grant_window_ms: 240_000,
     ttls_s: 2..=20,
-    kept_ms: 10_000..120_000,
-    leaders_live: Duration::from_secs(25),
-    leaders: 13,
-    all_ended: Duration::from_secs(480),
+    keep_alive_ms: 10_000..120_000,
+    kill_interval: Duration::from_secs(25),
+    leader_kills: 13,
+    expiry_deadline: Duration::from_secs(480),
 };
-const STEADY: Course = Course { leaders: 0, ..SHORT };
-/// A sync of a disk that spins. More leases fall due meanwhile, whenever it begins.
+const STEADY: Schedule = Schedule { leader_kills: 0, ..SHORT };
+/// The fsync latency of a spinning disk. It is long enough for more leases to expire during every sync.
 const SLOW_SYNC: Duration = Duration::from_millis(30);
 
-/// A lease with one key, as its holder knows it.
+/// A lease with one key, as seen by its holder.
 #[derive(Debug)]
-struct Held {
+struct HeldLease {
     key: String,
     ttl: Duration,
-    /// It must be there until then.
-    promised: Instant,
-    /// Nobody has kept it alive since.
-    left: Instant,
-    was_kept: bool,
+    /// The lease must not expire before this time.
+    valid_until: Instant,
+    /// When the grant or the last renewal attempt completed.
+    last_renewal: Instant,
+    was_kept_alive: bool,
 }
 
-/// While nobody led.
+/// A period without a leader.
 #[derive(Debug, Clone, Copy)]
-struct Loss {
+struct Outage {
     from: Instant,
     until: Instant,
 }
 
-/// A thousand leases of random times, every third kept alive for a while, others beginning all the while, and leaders
-/// killed.
-pub(super) async fn thousand_leases_end_in_time_and_none_that_is_kept_alive(run: Run) -> Result<()> {
-    leases_end_in_time(&mut start(&run).await?, run.seed, SHORT).await
+/// Grants a thousand leases with random start times and TTLs, renews every third for a while, and kills
+/// leaders meanwhile.
+pub(super) async fn thousand_leases_expire_on_time(run: Run) -> Result<()> {
+    run_schedule(&mut start(&run).await?, run.seed, SHORT).await
 }
 
-/// The same for six minutes, with longer times.
-pub(super) async fn sessions_of_a_thousand_holders_end_in_time_for_six_minutes(run: Run) -> Result<()> {
-    leases_end_in_time(&mut start(&run).await?, run.seed, LONG).await
+/// The long version, with longer TTLs and more leader kills.
+pub(super) async fn thousand_leases_expire_on_time_for_six_minutes(run: Run) -> Result<()> {
+    run_schedule(&mut start(&run).await?, run.seed, LONG).await
 }
 
-/// The leader always has more to say about the leases that run out, and ends those that are over all the same.
-pub(super) async fn leases_end_in_time_on_slow_disks(run: Run) -> Result<()> {
+/// The leader must revoke expired leases on time, even though it always has more lease updates to commit.
+pub(super) async fn leases_expire_on_time_on_slow_disks(run: Run) -> Result<()> {
     let mut cluster = start(&run).await?;
     let mut tracers = Vec::new();
     for process in cluster.processes() {
-        tracers.push(Tracer::attach(process.pid(), &run.folder, &delay(SLOW_SYNC), "").await?);
+        tracers.push(Tracer::attach(process.pid(), &run.dir, &delay(SLOW_SYNC), "").await?);
     }
-    leases_end_in_time(&mut cluster, run.seed, STEADY).await?;
+    run_schedule(&mut cluster, run.seed, STEADY).await?;
     for tracer in tracers {
-        ensure!(tracer.detach()?.contains(DELAYED), "no sync of a node was slow");
+        ensure!(tracer.detach()?.contains(DELAYED), "no sync was delayed on one of the nodes");
     }
     Ok(())
 }
 
 async fn start(run: &Run) -> Result<Etcd> {
-    Etcd::start_chainfire(&run.folder, &free_ports(NODES)?).await
+    Etcd::start_chainfire(&run.dir, &free_ports(NODES)?).await
 }
 
-async fn leases_end_in_time(cluster: &mut Etcd, seed: u64, course: Course) -> Result<()> {
+async fn run_schedule(cluster: &mut Etcd, seed: u64, schedule: Schedule) -> Result<()> {
     let client = cluster.client().await?;
-    let range = KeyRange::prefix(FOLDER);
+    let range = KeyRange::prefix(KEY_PREFIX);
     let watch = client.watch(WatchRequest { range, from: 0, prev_kv: false }).await?;
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
         clients.push(cluster.client().await?);
     }
-    let mut random = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let mut holders = JoinSet::new();
     for (number, client) in (0..LEASES).zip(clients.iter().cycle()) {
-        let random = StdRng::seed_from_u64(random.random());
-        holders.spawn(hold(client.clone(), course.clone(), number, random));
+        let rng = StdRng::seed_from_u64(rng.random());
+        holders.spawn(hold_lease(client.clone(), schedule.clone(), number, rng));
     }
-    let mut ends = JoinSet::new();
-    let beginnings = Duration::from_millis(course.beginnings_ms) + LATE_AT_MOST;
-    ends.spawn(timeout(budget::deadline(course.all_ended), ends_of(watch, beginnings)));
-    let losses = lose_leaders(cluster, &client, &course).await?;
+    let mut watcher = JoinSet::new();
+    let grant_window = Duration::from_millis(schedule.grant_window_ms) + EXPIRY_DELAY_MAX;
+    watcher.spawn(timeout(budget::deadline(schedule.expiry_deadline), collect_expiries(watch, grant_window)));
+    let outages = kill_leaders(cluster, &client, &schedule).await?;
     let mut leases = Vec::new();
-    while let Some(held) = holders.join_next().await {
-        leases.extend(held?);
+    while let Some(lease) = holders.join_next().await {
+        leases.extend(lease?);
     }
-    let ended = ends.join_next().await.context("nobody has watched")??;
-    let ended = ended.context("not all leases have expired")??;
-    judge(&leases, &losses, &ended)
+    let expiries = watcher.join_next().await.context("the watch task is missing")??;
+    let expiries = expiries.context("not all leases have expired")??;
+    check_expiries(&leases, &outages, &expiries)
 }
 
-/// A lease from its grant until its holder lets go of it; `None`: it has no key for certain.
-async fn hold(client: Client, course: Course, number: usize, mut random: StdRng) -> Option<Held> {
-    sleep(Duration::from_millis(random.random_range(0..course.beginnings_ms))).await;
-    let asked = Instant::now();
-    let (id, ttl_s) = client.grant(random.random_range(course.ttls_s)).await.ok()?;
-    let (key, ttl) = (format!("{FOLDER}{number}"), Duration::from_secs(ttl_s.try_into().ok()?));
+/// Grants a lease, attaches a key, and possibly renews it for a while. Returns `None` if the grant or the put
+/// failed.
+async fn hold_lease(client: Client, schedule: Schedule, number: usize, mut rng: StdRng) -> Option<HeldLease> {
+    sleep(Duration::from_millis(rng.random_range(0..schedule.grant_window_ms))).await;
+    let sent_at = Instant::now();
+    let (id, ttl_s) = client.grant(rng.random_range(schedule.ttls_s)).await.ok()?;
+    let key = format!("{KEY_PREFIX}{number}");
+    let ttl = Duration::from_secs(ttl_s.try_into().ok()?);
     let put = PutRequest { key: key.clone().into(), lease: id, ..PutRequest::default() };
     client.put(put).await.ok()?;
-    let was_kept = number.is_multiple_of(KEPT);
-    let mut held = Held { key, ttl, promised: asked + ttl, left: Instant::now(), was_kept };
-    let keep_until = Instant::now() + Duration::from_millis(random.random_range(course.kept_ms));
-    while was_kept && Instant::now() < keep_until {
-        let asked = Instant::now();
-        let renewed = client.keep_alive(id).renew().await;
-        held.left = Instant::now();
-        match renewed {
+    let was_kept_alive = number.is_multiple_of(KEEP_ALIVE_ONE_IN);
+    let mut lease =
+        HeldLease { key, ttl, valid_until: sent_at + ttl, last_renewal: Instant::now(), was_kept_alive };
+    let keep_until = Instant::now() + Duration::from_millis(rng.random_range(schedule.keep_alive_ms));
+    while was_kept_alive && Instant::now() < keep_until {
+        let sent_at = Instant::now();
+        let result = client.keep_alive(id).renew().await;
+        lease.last_renewal = Instant::now();
+        match result {
             Ok(ttl) => {
-                held.promised = asked + ttl;
+                lease.valid_until = sent_at + ttl;
                 sleep(ttl / 3).await;
             }
             Err(Error::NotFound { .. }) => break,
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(RETRY_DELAY).await,
         }
     }
-    Some(held)
+    Some(lease)
 }
 
-/// Kills one leader after the other, and starts each again.
-async fn lose_leaders(cluster: &mut Etcd, client: &Client, course: &Course) -> Result<Vec<Loss>> {
-    let mut losses = Vec::new();
-    for _ in 0..course.leaders {
-        sleep(course.leaders_live).await;
+/// Repeatedly kills and restarts the leader.
+async fn kill_leaders(cluster: &mut Etcd, client: &Client, schedule: &Schedule) -> Result<Vec<Outage>> {
+    let mut outages = Vec::new();
+    for _ in 0..schedule.leader_kills {
+        sleep(schedule.kill_interval).await;
         let from = Instant::now();
         let (node, _) = cluster.kill_leader().await?;
         while client.put(PutRequest { key: "probe".into(), ..PutRequest::default() }).await.is_err() {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
-        losses.push(Loss { from, until: Instant::now() });
+        outages.push(Outage { from, until: Instant::now() });
         cluster.start_node(node)?;
     }
-    Ok(losses)
+    Ok(outages)
 }
 
-/// When each key's end was told, once all keys have gone that were there; the last one comes within `beginnings`.
-async fn ends_of(mut watch: Watch, beginnings: Duration) -> Result<HashMap<String, Instant>> {
-    let (mut there, mut ended) = (0, HashMap::new());
-    let begun = Instant::now();
-    while there > 0 || begun.elapsed() < beginnings {
-        for event in watch.next().await.context("the watch has ended")??.events {
-            let is_end = event.r#type() == EventType::Delete;
-            there += if is_end { -1 } else { 1 };
-            if is_end && let Some(kv) = event.kv {
-                ended.insert(String::from_utf8_lossy(&kv.key).into_owned(), Instant::now());
+/// Returns the time at which the watch reported each key's deletion. Runs until `grant_window` has passed and
+/// no key is left.
+async fn collect_expiries(mut watch: Watch, grant_window: Duration) -> Result<HashMap<String, Instant>> {
+    let mut live_keys = 0;
+    let mut expiries = HashMap::new();
+    let start = Instant::now();
+    while live_keys > 0 || start.elapsed() < grant_window {
+        for event in watch.next().await.context("the watch was closed")??.events {
+            let is_delete = event.r#type() == EventType::Delete;
+            live_keys += if is_delete { -1 } else { 1 };
+            if is_delete && let Some(kv) = event.kv {
+                expiries.insert(String::from_utf8_lossy(&kv.key).into_owned(), Instant::now());
             }
         }
     }
-    Ok(ended)
+    Ok(expiries)
 }
 
-fn judge(leases: &[Held], losses: &[Loss], ended: &HashMap<String, Instant>) -> Result<()> {
-    let (mut late, mut with_a_loss) = (Vec::new(), Vec::new());
-    for held in leases {
-        let end = *ended.get(&held.key).with_context(|| format!("it never ended: {held:?}"))?;
-        ensure!(end >= held.promised, "it ended {:?} too early: {held:?}", held.promised - end);
-        let over = held.left + held.ttl;
-        let by = latest_end(over + LATE_AT_MOST, held.ttl, losses);
-        let led_for = losses.iter().rev().find(|loss| loss.until <= end).map(|loss| end - loss.until);
-        let lateness = (end + LATE_AT_MOST).saturating_duration_since(by);
-        budget::time("expiry", lateness, LATE_AT_MOST)
-            .with_context(|| format!("under a leader of {led_for:?}: {held:?}"))?;
-        let ends = if by == over + LATE_AT_MOST { &mut late } else { &mut with_a_loss };
-        ends.push(end.saturating_duration_since(over).as_millis());
+fn check_expiries(
+    leases: &[HeldLease],
+    outages: &[Outage],
+    expiries: &HashMap<String, Instant>,
+) -> Result<()> {
+    let mut delays_ms = Vec::new();
+    let mut failover_delays_ms = Vec::new();
+    for lease in leases {
+        let expired_at =
+            *expiries.get(&lease.key).with_context(|| format!("the lease never expired: {lease:?}"))?;
+        ensure!(
+            expired_at >= lease.valid_until,
+            "the lease expired {:?} too early: {lease:?}",
+            lease.valid_until - expired_at
+        );
+        let due = lease.last_renewal + lease.ttl;
+        let deadline = extend_deadline(due + EXPIRY_DELAY_MAX, lease.ttl, outages);
+        let since_failover = outages
+            .iter()
+            .rev()
+            .find(|outage| outage.until <= expired_at)
+            .map(|outage| expired_at - outage.until);
+        let lateness = (expired_at + EXPIRY_DELAY_MAX).saturating_duration_since(deadline);
+        budget::time("expiry", lateness, EXPIRY_DELAY_MAX)
+            .with_context(|| format!("{since_failover:?} after the last failover: {lease:?}"))?;
+        let samples =
+            if deadline == due + EXPIRY_DELAY_MAX { &mut delays_ms } else { &mut failover_delays_ms };
+        samples.push(expired_at.saturating_duration_since(due).as_millis());
     }
-    late.sort_unstable();
-    let at =
-        |part: usize| late.get(late.len() * part / 100).or_else(|| late.last()).copied().unwrap_or_default();
-    let kept = leases.iter().filter(|held| held.was_kept).count();
-    say(&format!("{} leases, {kept} kept alive for a while; {} leaders killed", leases.len(), losses.len()));
-    say(&format!("{} ended late by: p50 {} ms, p99 {} ms, most {} ms", late.len(), at(50), at(99), at(100)));
-    let most = with_a_loss.iter().max().copied().unwrap_or_default();
-    say(&format!("{} whose leader was killed ended late by at most {most} ms", with_a_loss.len()));
-    ensure!(leases.len() > LEASES * 9 / 10, "only {} leases have begun", leases.len());
+    delays_ms.sort_unstable();
+    let percentile = |percent: usize| {
+        delays_ms
+            .get(delays_ms.len() * percent / 100)
+            .or_else(|| delays_ms.last())
+            .copied()
+            .unwrap_or_default()
+    };
+    let renewed_count = leases.iter().filter(|lease| lease.was_kept_alive).count();
+    print_note(&format!(
+        "{} leases, {renewed_count} kept alive for a while; {} leaders killed",
+        leases.len(),
+        outages.len()
+    ));
+    print_note(&format!(
+        "{} expired late by: p50 {} ms, p99 {} ms, max {} ms",
+        delays_ms.len(),
+        percentile(50),
+        percentile(99),
+        percentile(100)
+    ));
+    let max_ms = failover_delays_ms.iter().max().copied().unwrap_or_default();
+    print_note(&format!(
+        "{} whose leader was killed expired late by at most {max_ms} ms",
+        failover_delays_ms.len()
+    ));
+    ensure!(leases.len() > LEASES * 9 / 10, "only {} leases were granted", leases.len());
     Ok(())
 }
 
-/// Whoever leads next gives a lease at most its whole time again.
-fn latest_end(by: Instant, ttl: Duration, losses: &[Loss]) -> Instant {
-    let later = |by: Instant, loss: &Loss| match loss.from <= by {
-        true => by.max(loss.until + ttl + LATE_AT_MOST),
-        false => by,
+/// Extends an expiry deadline for each outage, because a new leader may restart a lease's full TTL.
+fn extend_deadline(deadline: Instant, ttl: Duration, outages: &[Outage]) -> Instant {
+    let extend = |deadline: Instant, outage: &Outage| match outage.from <= deadline {
+        true => deadline.max(outage.until + ttl + EXPIRY_DELAY_MAX),
+        false => deadline,
     };
-    losses.iter().fold(by, later)
+    outages.iter().fold(deadline, extend)
 }
 
-/// A session as etcd's own clients have it, with one stream to one node, goes on when the leader behind that node is stopped
-/// and never answers.
-pub(super) async fn leases_are_kept_through_a_follower_whose_leader_is_stopped(run: Run) -> Result<()> {
+/// A single keep-alive stream to a follower, as etcd's clients use, keeps working when the leader is paused.
+pub(super) async fn keep_alive_through_follower_survives_paused_leader(run: Run) -> Result<()> {
     let cluster = start(&run).await?;
-    let leader = cluster.leading().await?;
+    let leader = cluster.leader_index().await?;
     let urls = cluster.urls();
     let url = urls.get((leader + 1) % NODES).context("there is no follower")?;
     let mut leases = LeaseClient::new(cluster.credentials().endpoint(url)?.connect().await?);
     let LeaseGrantResponse { id, ttl, .. } =
-        leases.lease_grant(LeaseGrantRequest { ttl: SESSION_S, id: 0 }).await?.into_inner();
+        leases.lease_grant(LeaseGrantRequest { ttl: SESSION_TTL_S, id: 0 }).await?.into_inner();
     let ttl = Duration::from_secs(ttl.try_into()?);
     let requests = stream::unfold((), move |()| async move {
         sleep(ttl / 3).await;
         Some((LeaseKeepAliveRequest { id }, ()))
     });
-    let mut answers = leases.lease_keep_alive(requests).await?.into_inner();
-    answers.message().await?.context("the stream has ended")?;
+    let mut responses = leases.lease_keep_alive(requests).await?.into_inner();
+    responses.message().await?.context("the stream was closed")?;
     cluster.signal(leader, Signal::SIGSTOP)?;
-    let (stopped, mut kept) = (Instant::now(), Vec::new());
-    while stopped.elapsed() < 3 * ttl {
-        let asked = Instant::now();
-        let answer = timeout(ttl, answers.message()).await.context("the lease was not kept alive in time")?;
-        ensure!(answer?.context("the stream has ended")?.ttl > 0, "the lease has ended");
-        kept.push(asked.elapsed().saturating_sub(ttl / 3).as_millis());
+    let paused_at = Instant::now();
+    let mut latencies_ms = Vec::new();
+    while paused_at.elapsed() < 3 * ttl {
+        let sent_at = Instant::now();
+        let response =
+            timeout(ttl, responses.message()).await.context("the lease was not kept alive in time")?;
+        ensure!(response?.context("the stream was closed")?.ttl > 0, "the lease has expired");
+        latencies_ms.push(sent_at.elapsed().saturating_sub(ttl / 3).as_millis());
     }
     cluster.signal(leader, Signal::SIGCONT)?;
-    say(&format!("answers came after {kept:?} ms"));
+    print_note(&format!("keep-alive responses took {latencies_ms:?} ms"));
     Ok(())
 }
 
-/// etcd keeps tokens in its memory, and refuses the watch only after it has taken the call.
-pub(super) async fn watch_with_a_password_goes_on_when_etcd_has_forgotten_the_token(run: Run) -> Result<()> {
-    let mut etcd = Etcd::start(&run.folder, 1, None).await?;
-    ask_for_passwords(&etcd).await?;
+/// etcd holds tokens only in memory, and rejects the watch only after it has accepted the stream.
+pub(super) async fn watch_reauthenticates_after_etcd_restart(run: Run) -> Result<()> {
+    let mut etcd = Etcd::start(&run.dir, 1, None).await?;
+    enable_auth(&etcd).await?;
     let client = |name: &str| {
         let user = User { name: name.to_owned(), password: name.to_owned() };
         Client::new(ClientConfig { endpoints: etcd.urls(), user: Some(user), ..ClientConfig::default() })
     };
-    // Each has a token of its own, so that none gets another one for the other.
-    let (watcher, writer) = (client("root")?, client("root")?);
+    // Separate clients have separate tokens, so the writer cannot refresh the watcher's.
+    let watcher = client("root")?;
+    let writer = client("root")?;
     let mut watch =
         watcher.watch(WatchRequest { range: KeyRange::prefix("a"), from: 0, prev_kv: false }).await?;
-    tells(&writer, &mut watch, "a1").await?;
+    put_and_expect_event(&writer, &mut watch, "a1").await?;
     etcd.crash().await?;
-    tells(&writer, &mut watch, "a2").await
+    put_and_expect_event(&writer, &mut watch, "a2").await
 }
 
-/// That a watch tells of a new key next.
-async fn tells(writer: &Client, watch: &mut Watch, key: &'static str) -> Result<()> {
+/// Puts `key` and checks that it is the watch's next event.
+async fn put_and_expect_event(writer: &Client, watch: &mut Watch, key: &'static str) -> Result<()> {
     writer.put(PutRequest { key: key.into(), ..PutRequest::default() }).await?;
-    let seen = async {
+    let next_key = async {
         loop {
-            let revision = watch.next().await.context("the watch has ended")??;
+            let revision = watch.next().await.context("the watch was closed")??;
             if let Some(kv) = revision.events.into_iter().find_map(|event| event.kv) {
                 return anyhow::Ok(kv.key);
             }
         }
     };
-    let seen = timeout(TIMEOUT, seen).await.context("the watch is silent")??;
-    ensure!(seen == key, "the watch told of {seen:?} and not of {key}");
+    let next_key = timeout(TIMEOUT, next_key).await.context("the watch delivered no event")??;
+    ensure!(next_key == key, "the watch reported {next_key:?} instead of {key}");
     Ok(())
 }
 
-async fn ask_for_passwords(etcd: &Etcd) -> Result<()> {
+async fn enable_auth(etcd: &Etcd) -> Result<()> {
     let url = etcd.urls().into_iter().next().context("there is no node")?;
     let mut auth = AuthClient::new(etcd.credentials().endpoint(&url)?.connect().await?);
     let root = || "root".to_owned();

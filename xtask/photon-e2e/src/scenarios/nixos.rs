@@ -17,9 +17,10 @@ const GUIDE: &str = include_str!("../../../../docs/operations/nixos.md");
 const EXEC_START: &str = "nixosConfigurations.ns1.config.systemd.services.flashdns.serviceConfig.ExecStart";
 const COMMIT: &str = "nixosConfigurations.ns1.config.services.photoncloud.flashdns.package.PHOTON_COMMIT";
 
-/// The package, the images and a host with every service are built; a misspelled option and a wrong type are not.
+/// The package, the images and a host with every service all build. A misspelled option and a wrong type are
+/// rejected.
 pub(super) async fn nix_files_evaluate_and_refuse_mistakes(run: Run) -> Result<()> {
-    let nix = Nix::new(&run.folder, Binary::Wrapper)?;
+    let nix = Nix::new(&run.dir, Binary::Wrapper)?;
     check_locks(&nix)?;
     nix.on_flake(&["flake", "check"], "")?;
     for target in ["#photoncloud", "#flashdns-image"] {
@@ -34,7 +35,7 @@ pub(super) async fn nix_files_evaluate_and_refuse_mistakes(run: Run) -> Result<(
 /// The tutorial works with only the node module's environment, behind a firewall like that of NixOS.
 pub(super) async fn nixos_node_runs_instances_behind_the_firewall(run: Run) -> Result<()> {
     build_image(&run)?;
-    let nix = Nix::new(&run.folder, Binary::Copy)?;
+    let nix = Nix::new(&run.dir, Binary::Copy)?;
     let flake = nix.consumer("node", include_str!("nixos/node.nix"))?;
     nix.run(&["build", &flake, "--out-link", "unit"])?;
     script(run, "nixos/node.sh").await

@@ -1,4 +1,4 @@
-//! Object storage as its users have it: by an unchanged client of S3's, and with a server that dies.
+//! Object storage scenarios with unmodified S3 clients and crashing servers.
 
 mod applications;
 mod delta;
@@ -28,38 +28,38 @@ pub(super) use self::{
     applications::{
         applications_work_with_scoped_keys_acls_and_proxies, replication_to_minio_converges_after_kills,
     },
-    delta::no_commit_to_a_table_of_delta_lake_is_lost,
-    import::buckets_are_imported_and_go_on_after_an_interruption,
+    delta::concurrent_delta_lake_commits_are_not_lost,
+    import::bucket_import_resumes_after_interruption,
     lists::{
         bucket_of_a_hundred_thousand_keys_is_listed, bucket_of_a_million_keys_is_listed_in_milliseconds,
     },
-    machines::{requests_stay_quick_when_two_of_eight_machines_die, two_of_eight_machines_die_for_good},
-    node::aws_sdk_for_javascript_does_its_daily_work,
-    object_store::tests_of_object_store_pass,
-    projects::projects_know_nothing_of_each_other,
-    quotas::two_processes_use_up_one_quota_and_no_more,
-    races::{of_64_writers_of_one_key_one_wins, of_64_writers_of_one_key_one_wins_a_thousand_times},
-    reclamation::{room_of_ten_times_2_gib_comes_back, room_of_what_was_replaced_comes_back},
-    refusals::{silent_client_is_given_up_after_a_minute, what_cannot_be_done_is_refused_and_leaves_nothing},
+    machines::{requests_stay_fast_when_two_of_eight_nodes_die, storage_survives_losing_two_of_eight_nodes},
+    node::aws_sdk_for_javascript_operations_work,
+    object_store::object_store_crate_tests_pass,
+    projects::storage_projects_are_isolated,
+    quotas::quota_is_exact_across_two_processes,
+    races::{conditional_write_race_has_one_winner, thousand_conditional_write_races_have_one_winner_each},
+    reclamation::{overwritten_data_is_reclaimed, overwritten_data_is_reclaimed_2_gib},
+    refusals::{invalid_uploads_are_rejected_and_leave_nothing, stalled_upload_times_out_after_a_minute},
     transfers::{
         many_uploads_and_downloads_take_little_memory, uploads_and_downloads_of_256_mib_take_little_memory,
     },
 };
 pub(super) use super::openstack::venv;
 use super::{
-    Run, say,
-    suites::{done, kept},
+    Run, print_note,
+    suites::{cached_dir, run_in_dir},
 };
 use crate::{
     cloud::{Backend, Cloud, Layout},
     process::Process,
-    s3::{Asked, Key},
+    s3::{Key, S3Request},
     wait::{Timeout, wait_for},
 };
 
-/// What pip installs.
+/// The pip packages of the AWS clients.
 pub(super) const CLIENTS: [&str; 2] = ["boto3==1.45.6", "awscli==1.46.3"];
-/// Scripts that use boto3, and each other.
+/// The boto3 test scripts, which import each other.
 const SCRIPTS: [(&str, &str); 4] = [
     ("client.py", include_str!("objects/client.py")),
     ("forms.py", include_str!("objects/forms.py")),
@@ -67,77 +67,79 @@ const SCRIPTS: [(&str, &str); 4] = [
     ("policies.py", include_str!("objects/policies.py")),
 ];
 const TOOLS: &str = include_str!("objects/tools.sh");
-/// What a client says that runs beside the scenario.
+/// The log file of the background client.
 const CLIENT_LOG: &str = "client.log";
-/// How long the client may go on after it was told to end.
-const END_AT_MOST: Duration = Duration::from_secs(60);
-const WRITTEN_AT_MOST: Duration = Duration::from_secs(30);
+const CLIENT_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A cloud with LightningSTOR, and a client with a key for it.
-struct Bench {
+/// A cloud with LightningSTOR, the AWS clients and an access key.
+struct S3Fixture {
     cloud: Cloud,
     venv: PathBuf,
     key: Key,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Bench {
-    async fn start(folder: &Path, backend: Backend) -> Result<Self> {
+impl S3Fixture {
+    async fn start(dir: &Path, backend: Backend) -> Result<Self> {
         let objects_config = "\n[lifecycle]\ninterval_s = 1\n";
-        Self::with(folder, Layout { backend, dns: false, objects: 1, objects_config, ..Layout::default() })
-            .await
+        Self::with_layout(
+            dir,
+            Layout { backend, dns: false, objects: 1, objects_config, ..Layout::default() },
+        )
+        .await
     }
 
-    async fn with(folder: &Path, layout: Layout) -> Result<Self> {
+    async fn with_layout(dir: &Path, layout: Layout) -> Result<Self> {
         let venv = venv(&CLIENTS)?;
-        let cloud = Cloud::start(folder, layout).await?;
+        let cloud = Cloud::start(dir, layout).await?;
         let key = Key::create(&cloud)?;
         ensure!(key.endpoint == cloud.s3_endpoint(), "the key is for {}", key.endpoint);
         for (name, text) in SCRIPTS {
-            fs::write(folder.join(name), text)?;
+            fs::write(dir.join(name), text)?;
         }
-        Ok(Self { cloud, venv, key, folder: folder.to_owned() })
+        Ok(Self { cloud, venv, key, dir: dir.to_owned() })
     }
 
-    /// What `env` gets to run a program with the key.
-    fn words(&self, program: &Path, arguments: &[&str]) -> Vec<String> {
+    /// Returns the `env` arguments that run a program with the access key.
+    fn env_args(&self, program: &Path, arguments: &[&str]) -> Vec<String> {
         let Key { endpoint, region, access_key, secret_key } = &self.key;
-        let mut words = vec![
+        let mut args = vec![
             format!("AWS_ENDPOINT_URL={endpoint}"),
             format!("AWS_DEFAULT_REGION={region}"),
             format!("AWS_ACCESS_KEY_ID={access_key}"),
             format!("AWS_SECRET_ACCESS_KEY={secret_key}"),
-            // Nobody is to look for another key.
+            // Stop the clients from looking for other credentials.
             "AWS_EC2_METADATA_DISABLED=true".to_owned(),
             program.display().to_string(),
         ];
-        words.extend(arguments.iter().map(|&argument| argument.to_owned()));
-        words
+        args.extend(arguments.iter().map(|&argument| argument.to_owned()));
+        args
     }
 
-    /// Runs a program with the key in the cloud's folder; returns what it printed.
+    /// Runs a program with the access key in the cloud's directory, and returns its stdout.
     fn run(&self, program: &Path, arguments: &[&str]) -> Result<String> {
-        done(&self.folder, Command::new("env").args(self.words(program, arguments)))
+        run_in_dir(&self.dir, Command::new("env").args(self.env_args(program, arguments)))
     }
 
     fn aws(&self, arguments: &[&str]) -> Result<String> {
         self.run(&self.venv.join("bin/aws"), arguments)
     }
 
-    fn client_words(&self, task: &str) -> Vec<String> {
-        let script = self.folder.join("client.py").display().to_string();
-        self.words(&self.venv.join("bin/python"), &[&script, task])
+    fn client_args(&self, task: &str) -> Vec<String> {
+        let script = self.dir.join("client.py").display().to_string();
+        self.env_args(&self.venv.join("bin/python"), &[&script, task])
     }
 
-    fn client(&self, task: &str) -> Result<String> {
-        done(&self.folder, Command::new("env").args(self.client_words(task)))
+    fn run_client(&self, task: &str) -> Result<String> {
+        run_in_dir(&self.dir, Command::new("env").args(self.client_args(task)))
     }
 
-    /// Starts a client that writes until it is told to [`end`].
+    /// Starts a background client that writes until [`stop_client`] is called.
     fn start_client(&self, task: &str) -> Result<Process> {
-        let words = self.client_words(task);
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        Process::start("env", &words, &self.folder.join(CLIENT_LOG))
+        let args = self.client_args(task);
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        Process::start("env", &args, &self.dir.join(CLIENT_LOG))
     }
 
     /// Calls the function that a script is named after.
@@ -147,119 +149,119 @@ impl Bench {
     }
 }
 
-/// A cloud like this one with LightningSTOR, a key for it, and a new bucket.
-async fn with_bucket(folder: &Path, bucket: &str, layout: Layout) -> Result<(Cloud, Key)> {
-    let cloud = Cloud::start(folder, Layout { dns: false, objects: 1, ..layout }).await?;
+/// Starts a cloud with LightningSTOR added to `layout`, and creates an access key and a bucket.
+async fn with_bucket(dir: &Path, bucket: &str, layout: Layout) -> Result<(Cloud, Key)> {
+    let cloud = Cloud::start(dir, Layout { dns: false, objects: 1, ..layout }).await?;
     let key = Key::create(&cloud)?;
-    key.ask(key.connect().await?, &Asked::new("PUT", bucket)).await?.must_be(200)?;
+    key.send_once(key.connect().await?, &S3Request::new("PUT", bucket)).await?.expect_status(200)?;
     Ok((cloud, key))
 }
 
-/// Buckets, objects of all sizes, conditions, lists and deletions, with the records in LightningSTOR's own process.
-pub(super) async fn boto3_does_its_daily_work(run: Run) -> Result<()> {
-    daily_work(run, Backend::Embedded).await
+/// Covers buckets, objects of all sizes, conditional requests, listings and deletions.
+pub(super) async fn boto3_operations_work_on_embedded_store(run: Run) -> Result<()> {
+    run_boto3_operations(run, Backend::Embedded).await
 }
 
-/// The same over a database.
-pub(super) async fn boto3_does_its_daily_work_over_flaredb(run: Run) -> Result<()> {
-    daily_work(run, Backend::Flaredb).await
+pub(super) async fn boto3_operations_work_on_flaredb(run: Run) -> Result<()> {
+    run_boto3_operations(run, Backend::Flaredb).await
 }
 
-async fn daily_work(run: Run, backend: Backend) -> Result<()> {
-    let bench = Bench::start(&run.folder, backend).await?;
-    say(bench.client("work")?.trim());
-    let shown = bench.cloud.photon(&["storage", "key", "list"])?;
-    ensure!(shown.contains(&bench.key.access_key) && !shown.contains(&bench.key.secret_key), "{shown}");
-    bench.cloud.photon(&["storage", "key", "delete", &bench.key.access_key])?;
-    wait_for("the deleted key to be refused", WRITTEN_AT_MOST, async || {
-        let refused = format!("{:#}", bench.client("work").err()?);
-        refused.contains("InvalidAccessKeyId").then_some(())
+async fn run_boto3_operations(run: Run, backend: Backend) -> Result<()> {
+    let fixture = S3Fixture::start(&run.dir, backend).await?;
+    print_note(fixture.run_client("work")?.trim());
+    let listing = fixture.cloud.photon(&["storage", "key", "list"])?;
+    ensure!(
+        listing.contains(&fixture.key.access_key) && !listing.contains(&fixture.key.secret_key),
+        "{listing}"
+    );
+    fixture.cloud.photon(&["storage", "key", "delete", &fixture.key.access_key])?;
+    wait_for("the deleted key to be refused", WRITE_TIMEOUT, async || {
+        let error = format!("{:#}", fixture.run_client("work").err()?);
+        error.contains("InvalidAccessKeyId").then_some(())
     })
     .await
 }
 
-/// A bucket is opened to others, closed to its owners, and both only as far as its policy says.
-pub(super) async fn bucket_policies_decide_who_gets_in(run: Run) -> Result<()> {
-    Bench::start(&run.folder, Backend::Embedded).await?.script("policies").map(drop)
+/// A bucket policy grants access to others and denies it to the owner, exactly as written.
+pub(super) async fn bucket_policies_control_access(run: Run) -> Result<()> {
+    S3Fixture::start(&run.dir, Backend::Embedded).await?.script("policies").map(drop)
 }
 
-/// Browsers upload files with what somebody has signed for them.
-pub(super) async fn forms_of_web_pages_upload_as_their_policies_say(run: Run) -> Result<()> {
-    Bench::start(&run.folder, Backend::Embedded).await?.script("forms").map(drop)
+/// Browser uploads with presigned POST forms.
+pub(super) async fn post_uploads_enforce_their_policies(run: Run) -> Result<()> {
+    S3Fixture::start(&run.dir, Backend::Embedded).await?.script("forms").map(drop)
 }
 
-/// With a domain, buckets are addressed as AWS's are.
-pub(super) async fn buckets_are_hosts_under_a_domain(run: Run) -> Result<()> {
-    let mut bench = Bench::start(&run.folder, Backend::Embedded).await?;
+pub(super) async fn virtual_hosted_style_addressing_works(run: Run) -> Result<()> {
+    let mut fixture = S3Fixture::start(&run.dir, Backend::Embedded).await?;
     let server = 0;
-    let config = run.folder.join("config/lightningstor.toml");
+    let config = run.dir.join("config/lightningstor.toml");
     let text = fs::read_to_string(&config)?.replace("[s3]\n", "[s3]\ndomains = [\"s3.photon.test\"]\n");
     fs::write(&config, text)?;
-    bench.cloud.kill_9(server)?;
-    bench.cloud.restart(server).await?;
-    bench.key = Key::create(&bench.cloud)?;
-    ensure!(bench.key.endpoint.starts_with("http://s3.photon.test:"), "{:?}", bench.key);
-    bench.client("hosts").map(drop)
+    fixture.cloud.kill_9(server)?;
+    fixture.cloud.restart(server).await?;
+    fixture.key = Key::create(&fixture.cloud)?;
+    ensure!(fixture.key.endpoint.starts_with("http://s3.photon.test:"), "{:?}", fixture.key);
+    fixture.run_client("hosts").map(drop)
 }
 
-/// A folder goes into object storage and comes back by each tool that people use for it.
-pub(super) async fn tools_for_s3_get_back_what_they_store(run: Run) -> Result<()> {
+/// Uploads and downloads a directory with each common S3 tool.
+pub(super) async fn s3_tools_round_trip_data(run: Run) -> Result<()> {
     for tool in ["s3cmd", "rclone", "restic", "s3fs"] {
-        done(&run.folder, Command::new(tool).arg("--help"))?;
+        run_in_dir(&run.dir, Command::new(tool).arg("--help"))?;
     }
-    let bench = Bench::start(&run.folder, Backend::Embedded).await?;
-    fs::write(run.folder.join("tools.sh"), TOOLS)?;
-    let aws = bench.venv.join("bin/aws").display().to_string();
-    say(bench.run(Path::new("bash"), &["tools.sh", &aws])?.trim());
+    let fixture = S3Fixture::start(&run.dir, Backend::Embedded).await?;
+    fs::write(run.dir.join("tools.sh"), TOOLS)?;
+    let aws = fixture.venv.join("bin/aws").display().to_string();
+    print_note(fixture.run(Path::new("bash"), &["tools.sh", &aws])?.trim());
     Ok(())
 }
 
-/// The server and its database die again and again while objects of all sizes are written.
+/// Repeatedly kills the server and its database while objects of all sizes are written.
 pub(super) async fn acknowledged_objects_survive_kills(run: Run) -> Result<()> {
-    survive(run, 1, 3).await
+    kill_under_load(run, 1, 3).await
 }
 
-/// The same on three machines, twenty times for each process.
+/// Uses three storage nodes, and kills each process twenty times.
 pub(super) async fn acknowledged_objects_survive_twenty_kills(run: Run) -> Result<()> {
-    survive(run, 3, 20).await
+    kill_under_load(run, 3, 20).await
 }
 
-async fn survive(run: Run, machines: usize, kills: usize) -> Result<()> {
-    let layout = Layout { backend: Backend::Flaredb, dns: false, objects: machines, ..Layout::default() };
-    let mut bench = Bench::with(&run.folder, layout).await?;
-    let mut client = bench.start_client("write")?;
-    let processes = bench.cloud.processes().count();
+async fn kill_under_load(run: Run, nodes: usize, kills: usize) -> Result<()> {
+    let layout = Layout { backend: Backend::Flaredb, dns: false, objects: nodes, ..Layout::default() };
+    let mut fixture = S3Fixture::with_layout(&run.dir, layout).await?;
+    let mut client = fixture.start_client("write")?;
+    let processes = fixture.cloud.processes().count();
     for victim in (0..kills).flat_map(|_| 0..processes) {
-        written(&run.folder, 50, &client).await?;
-        bench.cloud.kill_9(victim)?;
-        bench.cloud.restart(victim).await?;
+        wait_for_writes(&run.dir, 50, &client).await?;
+        fixture.cloud.kill_9(victim)?;
+        fixture.cloud.restart(victim).await?;
     }
-    written(&run.folder, 50, &client).await?;
-    end(&run.folder, &mut client).await?;
-    let verified = bench.client("verify")?;
-    say(&format!("each of {processes} processes was killed {kills} times; {}", verified.trim()));
+    wait_for_writes(&run.dir, 50, &client).await?;
+    stop_client(&run.dir, &mut client).await?;
+    let summary = fixture.run_client("verify")?;
+    print_note(&format!("each of {processes} processes was killed {kills} times; {}", summary.trim()));
     Ok(())
 }
 
-/// Waits until so many more objects are acknowledged to a client that writes.
-async fn written(folder: &Path, more: usize, client: &Process) -> Result<()> {
-    let acknowledged = folder.join("acknowledged");
-    let before = lines(&acknowledged);
-    let are_there = async || (lines(&acknowledged) > before + more).then_some(());
-    wait_for("objects to be written", WRITTEN_AT_MOST, are_there).await.with_context(|| client.last_words())
+/// Waits until the background client has had `count` more objects acknowledged.
+async fn wait_for_writes(dir: &Path, count: usize, client: &Process) -> Result<()> {
+    let ack_log = dir.join("acknowledged");
+    let before = count_lines(&ack_log);
+    let has_progressed = async || (count_lines(&ack_log) > before + count).then_some(());
+    wait_for("objects to be written", WRITE_TIMEOUT, has_progressed).await.with_context(|| client.log_tail())
 }
 
-/// How many objects were acknowledged.
-fn lines(file: &Path) -> usize {
+fn count_lines(file: &Path) -> usize {
     fs::read_to_string(file).map_or(0, |text| text.lines().count())
 }
 
-/// Has a client that writes come to its end.
-async fn end(folder: &Path, client: &mut Process) -> Result<()> {
-    fs::write(folder.join("enough"), "")?;
-    let patience = Timeout::new("the client to end", END_AT_MOST);
+/// Stops the background client and waits for it to exit.
+async fn stop_client(dir: &Path, client: &mut Process) -> Result<()> {
+    fs::write(dir.join("enough"), "")?;
+    let timeout = Timeout::new("the client to exit", CLIENT_EXIT_TIMEOUT);
     while client.ended()?.is_none() {
-        patience.look_again().await.with_context(|| client.last_words())?;
+        timeout.tick().await.with_context(|| client.log_tail())?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! Guests, networks, load balancers, DNS and S3 together, as `photon up` makes them, in a mock LAN.
+//! Guests, networks, load balancers, DNS and S3 working together under `photon up`, in a mock LAN.
 
 use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Run, instances::guest::Files, scripts::script};
+use super::{Run, instances::guest::GuestFiles, scripts::script};
 
 pub(super) async fn tutorial_ends_with_a_shop(run: Run) -> Result<()> {
     build_image(&run)?;
@@ -16,7 +16,7 @@ pub(super) async fn shop_loses_no_order_when_services_and_a_host_are_killed(run:
     script(run, "one_cloud/shop.sh").await
 }
 
-pub(super) async fn projects_with_the_same_addresses_stay_apart(run: Run) -> Result<()> {
+pub(super) async fn projects_with_the_same_addresses_are_isolated(run: Run) -> Result<()> {
     script(run, "one_cloud/projects.sh").await
 }
 
@@ -31,5 +31,5 @@ pub(super) async fn guests_share_a_lan_with_other_devices(run: Run) -> Result<()
 /// The small guest stands in for Debian's image.
 pub(super) fn build_image(run: &Run) -> Result<()> {
     let programs = ["/usr/bin/curl", "/usr/sbin/dropbear"].map(Path::new);
-    Files::with(run.folder.join("guest"), &programs)?.disk().map(drop)
+    GuestFiles::with_programs(run.dir.join("guest"), &programs)?.build_disk().map(drop)
 }

@@ -1,4 +1,4 @@
-//! OpenStack's client and the suite of its tests, which nobody has changed for us.
+//! Helpers for the unmodified OpenStack CLI and its Tempest test suite.
 
 pub(super) mod tempest;
 
@@ -11,22 +11,19 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-use super::suites::{done, kept};
+use super::suites::{cached_dir, run_in_dir};
 use crate::cloud::Cloud;
 
 /// `openstack`, logged in as the cloud's operator.
 pub(super) struct Client {
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     settings: [(&'static str, String); 7],
 }
 
 impl Client {
-    /// The one of these packages. It logs in at an endpoint of the cloud.
-    ///
-    /// # Errors
-    /// When it cannot be fetched.
-    pub(super) fn new(cloud: &Cloud, endpoint: String, packages: &[&str], folder: &Path) -> Result<Self> {
+    /// Installs `packages` if necessary, and configures the CLI to log in at `endpoint`.
+    pub(super) fn new(cloud: &Cloud, endpoint: String, packages: &[&str], dir: &Path) -> Result<Self> {
         let token = fs::read_to_string(cloud.token_file())?;
         let settings = [
             ("OS_AUTH_URL", endpoint),
@@ -37,45 +34,33 @@ impl Client {
             ("OS_PROJECT_DOMAIN_ID", "default".to_owned()),
             ("OS_USER_DOMAIN_ID", "default".to_owned()),
         ];
-        Ok(Self { program: venv(packages)?.join("bin/openstack"), folder: folder.to_owned(), settings })
+        Ok(Self { program: venv(packages)?.join("bin/openstack"), dir: dir.to_owned(), settings })
     }
 
-    /// Runs `openstack` with these arguments; returns what it printed.
-    ///
-    /// # Errors
-    /// When it fails, with what it said.
+    /// Runs `openstack` and returns its stdout.
     pub(super) fn call(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.program);
         command.envs(self.settings.iter().map(|(name, value)| (name, value)));
-        done(&self.folder, command.args(arguments))
+        run_in_dir(&self.dir, command.args(arguments))
     }
 
-    /// The same with arguments that have no spaces, as they are typed.
-    ///
-    /// # Errors
-    /// When it fails, with what it said.
-    pub(super) fn run(&self, words: &str) -> Result<String> {
-        self.call(&words.split_whitespace().collect::<Vec<_>>())
+    /// Runs `openstack` with whitespace-separated arguments.
+    pub(super) fn run(&self, command: &str) -> Result<String> {
+        self.call(&command.split_whitespace().collect::<Vec<_>>())
     }
 
-    /// The same, with its answer as a document.
-    ///
-    /// # Errors
-    /// When it fails, or prints none.
-    pub(super) fn ask(&self, words: &str) -> Result<Value> {
-        let printed = self.run(&format!("{words} -f json"))?;
-        serde_json::from_str(&printed).with_context(|| format!("{words}: {printed}"))
+    /// Runs `openstack` with whitespace-separated arguments, and parses its JSON output.
+    pub(super) fn run_json(&self, command: &str) -> Result<Value> {
+        let json = self.run(&format!("{command} -f json"))?;
+        serde_json::from_str(&json).with_context(|| format!("{command}: {json}"))
     }
 }
 
-/// A virtual environment of Python's with these packages.
-///
-/// # Errors
-/// When they cannot be fetched.
+/// Returns a cached Python virtual environment with `packages` installed.
 pub(super) fn venv(packages: &[&str]) -> Result<PathBuf> {
-    let kept = kept(&packages.join("-").replace("==", "-"), |folder| {
-        done(folder, Command::new("python3").args(["-m", "venv", "venv"]))?;
-        done(folder, Command::new(folder.join("venv/bin/pip")).arg("install").args(packages)).map(drop)
+    let cache_dir = cached_dir(&packages.join("-").replace("==", "-"), |dir| {
+        run_in_dir(dir, Command::new("python3").args(["-m", "venv", "venv"]))?;
+        run_in_dir(dir, Command::new(dir.join("venv/bin/pip")).arg("install").args(packages)).map(drop)
     })?;
-    Ok(kept.join("venv"))
+    Ok(cache_dir.join("venv"))
 }

@@ -1,5 +1,6 @@
-//! Ten times the clients that a cluster can serve: the ones that it serves it serves as fast as ever, the rest are told
-//! clearly, and memory does not grow with the crowd. By name only: it measures, and needs a machine of its own.
+//! Overloads a cluster with ten times the clients it can serve. Throughput must hold, excess requests must be
+//! rejected with `RESOURCE_EXHAUSTED`, and memory must stay bounded. This is a measurement, so it needs a
+//! dedicated host.
 
 use std::{
     sync::{
@@ -16,7 +17,7 @@ use photon_runtime::client::BearerToken;
 use tokio::task::JoinSet;
 use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     budget,
     cloud::{Cloud, Layout},
@@ -25,81 +26,84 @@ use crate::{
 
 const NODES: usize = 3;
 const NAMESPACE: &str = "overload";
-/// Writes that a node takes at the same time.
-const SERVED: u64 = 256;
-const STORAGE: &str = "\n[storage]\nproposals_max = 256\n";
-const CROWD: u64 = 10 * SERVED;
+/// The number of concurrent writes that a node accepts.
+const CAPACITY: u64 = 256;
+const STORAGE_CONFIG: &str = "\n[storage]\nproposals_max = 256\n";
+const OVERLOAD_CLIENTS: u64 = 10 * CAPACITY;
 const CONNECTIONS: u64 = 64;
 const VALUE: &[u8] = &[b'v'; 256];
 const KEYS: u64 = 100_000;
-/// A client that was refused asks again after this long.
-const REFUSED_PAUSE: Duration = Duration::from_millis(100);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 const RECOVERY: Duration = Duration::from_secs(5);
-/// Shares of the best rate that must be served.
+/// The required throughput, as a percentage of the baseline.
 const UNDER_LOAD_PERCENT: u64 = 80;
 const AFTERWARDS_PERCENT: u64 = 90;
-/// What the crowd may cost a node: its connections' and requests' buffers.
+/// The memory that a node may add for connection and request buffers under overload.
 const GROWTH_BYTES_MAX: u64 = 512 << 20;
 
-type Caller = KvCasClient<InterceptedService<Channel, BearerToken>>;
+type KvClient = KvCasClient<InterceptedService<Channel, BearerToken>>;
 
-/// A minute.
-pub(super) async fn ten_times_the_clients_are_refused_or_served_for_a_minute(run: Run) -> Result<()> {
+pub(super) async fn tenfold_overload_is_shed_without_losing_throughput(run: Run) -> Result<()> {
     overload(run, Duration::from_secs(10), Duration::from_secs(60)).await
 }
 
-async fn overload(run: Run, calm: Duration, crowded: Duration) -> Result<()> {
-    let layout = Layout { nodes: NODES, dns: false, storage: STORAGE, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
+async fn overload(run: Run, baseline_time: Duration, overload_time: Duration) -> Result<()> {
+    let layout = Layout { nodes: NODES, dns: false, flaredb_config: STORAGE_CONFIG, ..Layout::default() };
+    let cloud = Cloud::start(&run.dir, layout).await?;
     cloud.create_namespace(NAMESPACE).await?;
-    let callers = callers(&cloud).await?;
-    // What is measured afterwards is not the first growth of buffers and caches.
-    let _warm = phase(&cloud, &callers, SERVED, calm).await?;
-    let before = phase(&cloud, &callers, SERVED, calm).await?;
-    let during = phase(&cloud, &callers, CROWD, crowded).await?;
+    let connections = connect_to_leader(&cloud).await?;
+    // Warm up, so that the initial growth of buffers and caches is not measured.
+    let _warm = run_phase(&cloud, &connections, CAPACITY, baseline_time).await?;
+    let before = run_phase(&cloud, &connections, CAPACITY, baseline_time).await?;
+    let during = run_phase(&cloud, &connections, OVERLOAD_CLIENTS, overload_time).await?;
     tokio::time::sleep(RECOVERY).await;
-    let after = phase(&cloud, &callers, SERVED, calm).await?;
-    for (words, phase) in [("before", &before), ("during", &during), ("after", &after)] {
-        say(&phase.words(words));
+    let after = run_phase(&cloud, &connections, CAPACITY, baseline_time).await?;
+    for (label, phase) in [("before", &before), ("during", &during), ("after", &after)] {
+        print_note(&phase.summary(label));
     }
-    let best = before.rate.max(1);
-    ensure!(during.refused > 0, "nobody was refused");
-    ensure!(during.other == 0, "{} calls ended otherwise: {:?}", during.other, during.example);
+    let baseline = before.rate.max(1);
+    ensure!(during.refused > 0, "no request was rejected");
+    ensure!(
+        during.other_errors == 0,
+        "{} calls failed with other errors: {:?}",
+        during.other_errors,
+        during.first_error
+    );
     budget::check(
-        during.rate * 100 >= best * UNDER_LOAD_PERCENT,
-        &format!("only {} of {best} writes/s were served", during.rate),
+        during.rate * 100 >= baseline * UNDER_LOAD_PERCENT,
+        &format!("only {} of {baseline} writes/s were served", during.rate),
     )?;
     budget::check(
-        after.rate * 100 >= best * AFTERWARDS_PERCENT,
-        &format!("only {} of {best} writes/s afterwards", after.rate),
+        after.rate * 100 >= baseline * AFTERWARDS_PERCENT,
+        &format!("only {} of {baseline} writes/s afterwards", after.rate),
     )?;
     let growth = during.resident_bytes_max.saturating_sub(before.resident_bytes_max);
     ensure!(growth <= GROWTH_BYTES_MAX, "a node grew by {} MiB", growth >> 20);
     Ok(())
 }
 
-/// Callers of the leader, on connections of their own.
-async fn callers(cloud: &Cloud) -> Result<Vec<Caller>> {
+/// Creates clients of the leader, each with its own connection.
+async fn connect_to_leader(cloud: &Cloud) -> Result<Vec<KvClient>> {
     let leader = cloud.leader().await?;
     (0..CONNECTIONS).map(|_| cloud.kv_cas_at(leader, cloud.operator()?.token.clone())).collect()
 }
 
-/// What clients and nodes were like for a while.
+/// The measurements of one load phase.
 #[derive(Debug, Default)]
 struct Phase {
     clients: u64,
     rate: u64,
     refused: u64,
-    other: u64,
-    example: Option<String>,
+    other_errors: u64,
+    first_error: Option<String>,
     resident_bytes_max: u64,
 }
 
 impl Phase {
-    fn words(&self, when: &str) -> String {
+    fn summary(&self, label: &str) -> String {
         format!(
-            "{when}: {} clients, {} writes/s served, {} refused with RESOURCE_EXHAUSTED, at most {} MiB resident",
+            "{label}: {} clients, {} writes/s served, {} refused with RESOURCE_EXHAUSTED, at most {} MiB resident",
             self.clients,
             self.rate,
             self.refused,
@@ -108,58 +112,65 @@ impl Phase {
     }
 }
 
-/// What all clients of a phase share.
+/// The counters that the clients of a phase share.
 #[derive(Default)]
 struct Counts {
     stop: AtomicBool,
     served: AtomicU64,
     refused: AtomicU64,
-    other: AtomicU64,
-    example: std::sync::OnceLock<String>,
+    other_errors: AtomicU64,
+    first_error: std::sync::OnceLock<String>,
 }
 
-async fn phase(cloud: &Cloud, callers: &[Caller], clients: u64, length: Duration) -> Result<Phase> {
+async fn run_phase(
+    cloud: &Cloud,
+    connections: &[KvClient],
+    clients: u64,
+    duration: Duration,
+) -> Result<Phase> {
     let counts = Arc::new(Counts::default());
     let mut tasks = JoinSet::new();
-    for (number, caller) in (0..clients).zip(callers.iter().cycle()) {
-        tasks.spawn(Arc::clone(&counts).ask(caller.clone(), number));
+    for (number, connection) in (0..clients).zip(connections.iter().cycle()) {
+        tasks.spawn(Arc::clone(&counts).write_loop(connection.clone(), number));
     }
-    let (started, mut resident_bytes_max) = (Instant::now(), 0);
-    while started.elapsed() < length {
-        tokio::time::sleep(LOOK_EVERY).await;
+    let started = Instant::now();
+    let mut resident_bytes_max = 0;
+    while started.elapsed() < duration {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         for node in cloud.processes() {
             resident_bytes_max = resident_bytes_max.max(process::resident_bytes(node.pid())?);
         }
     }
-    let (served, ms) = (counts.served.load(Ordering::Relaxed), started.elapsed().as_millis());
+    let served = counts.served.load(Ordering::Relaxed);
+    let ms = started.elapsed().as_millis();
     counts.stop.store(true, Ordering::Relaxed);
-    while let Some(ended) = tasks.join_next().await {
-        ended?;
+    while let Some(result) = tasks.join_next().await {
+        result?;
     }
     Ok(Phase {
         clients,
-        rate: served * 1000 / u64::try_from(ms).context("it took too long")?.max(1),
+        rate: served * 1000 / u64::try_from(ms).context("the duration overflows")?.max(1),
         refused: counts.refused.load(Ordering::Relaxed),
-        other: counts.other.load(Ordering::Relaxed),
-        example: counts.example.get().cloned(),
+        other_errors: counts.other_errors.load(Ordering::Relaxed),
+        first_error: counts.first_error.get().cloned(),
         resident_bytes_max,
     })
 }
 
 impl Counts {
-    async fn ask(self: Arc<Self>, mut caller: Caller, client: u64) {
+    async fn write_loop(self: Arc<Self>, mut connection: KvClient, client: u64) {
         let mut number = client;
         while !self.stop.load(Ordering::Relaxed) {
-            number += CROWD;
-            match caller.commit(put(number % KEYS)).await {
+            number += OVERLOAD_CLIENTS;
+            match connection.commit(put(number % KEYS)).await {
                 Ok(_) => drop(self.served.fetch_add(1, Ordering::Relaxed)),
                 Err(status) if status.code() == Code::ResourceExhausted => {
                     self.refused.fetch_add(1, Ordering::Relaxed);
-                    tokio::time::sleep(REFUSED_PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(status) => {
-                    self.other.fetch_add(1, Ordering::Relaxed);
-                    self.example.get_or_init(|| status.to_string());
+                    self.other_errors.fetch_add(1, Ordering::Relaxed);
+                    self.first_error.get_or_init(|| status.to_string());
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! Patroni, unchanged, keeps a PostgreSQL alive over ChainFire: it speaks etcd's API in JSON, with watches and leases.
+//! Unmodified Patroni manages PostgreSQL failover on ChainFire. It uses etcd's JSON API, including watches
+//! and leases.
 
 use std::{
     fs,
@@ -15,8 +16,8 @@ use nix::{
 use serde_json::{Value, json};
 
 use super::{
-    Run, say,
-    suites::{done, kept},
+    Run, print_note,
+    suites::{cached_dir, run_in_dir},
 };
 use crate::{
     etcd::{Etcd, free_ports},
@@ -26,48 +27,49 @@ use crate::{
 };
 
 const NAME: &str = "patroni-4.1.5";
-/// What it needs beside itself, as tested.
+/// Pinned to the tested versions.
 const PACKAGES: [&str; 2] = ["patroni[etcd3]==4.1.5", "psycopg[binary]==3.3.10"];
-/// Where Debian has each version of PostgreSQL.
+/// Debian installs each PostgreSQL version in a subdirectory of this.
 const POSTGRESQL: &str = "/usr/lib/postgresql";
-/// How long a lost leader keeps its key, at least (Patroni's own bound).
+/// The TTL of the leader key. This is the minimum that Patroni accepts.
 const TTL_S: u64 = 20;
-const ELECTED_AT_MOST: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Patroni makes a primary and a copy; their writes go on after the primary was killed, and after ChainFire's leader was.
+/// With a primary and a replica, writes continue after ChainFire's leader is killed, and after the primary
+/// is.
 pub(super) async fn patroni_fails_over_on_chainfire(run: Run) -> Result<()> {
-    let folder = kept(NAME, |folder| {
-        done(folder, Command::new("python3").args(["-m", "venv", "venv"]))?;
-        done(folder, Command::new(folder.join("venv/bin/pip")).arg("install").args(PACKAGES)).map(drop)
+    let dir = cached_dir(NAME, |dir| {
+        run_in_dir(dir, Command::new("python3").args(["-m", "venv", "venv"]))?;
+        run_in_dir(dir, Command::new(dir.join("venv/bin/pip")).arg("install").args(PACKAGES)).map(drop)
     })?;
-    let mut cluster = Etcd::start_chainfire(&run.folder, &free_ports(3)?).await?;
+    let mut cluster = Etcd::start_chainfire(&run.dir, &free_ports(3)?).await?;
     let mut members = Vec::new();
     for name in ["a", "b"] {
-        members.push(Member::start(name, &folder, &run.folder, &cluster.urls())?);
+        members.push(Member::start(name, &dir, &run.dir, &cluster.urls())?);
     }
-    let first = leader(&members, 2).await.context("the first election")?;
+    let first = wait_for_primary(&members, 2).await.context("the first election")?;
     members[first].query("CREATE TABLE kept (n int); INSERT INTO kept VALUES (1)")?;
-    let (node, _ended) = cluster.kill_leader().await?;
+    let (node, _status) = cluster.kill_leader().await?;
     cluster.start_node(node)?;
     cluster.leader().await?;
     ensure!(
-        leader(&members, 2).await? == first,
-        "another one was elected because ChainFire's leader was lost"
+        wait_for_primary(&members, 2).await? == first,
+        "ChainFire's failover caused a PostgreSQL failover"
     );
     members[first].query("INSERT INTO kept VALUES (2)")?;
     members.remove(first).kill_9()?;
-    let began = std::time::Instant::now();
-    leader(&members, 1).await.context("the election after the primary was killed")?;
-    say(&format!(
-        "a new primary after {:.1} s, {TTL_S} of which the old one's key lives",
-        began.elapsed().as_secs_f64()
+    let start = std::time::Instant::now();
+    wait_for_primary(&members, 1).await.context("the election after the primary was killed")?;
+    print_note(&format!(
+        "a new primary after {:.1} s, including the leader key's TTL of {TTL_S} s",
+        start.elapsed().as_secs_f64()
     ));
-    let found = members[0].query("INSERT INTO kept VALUES (3); SELECT count(*) FROM kept")?;
-    ensure!(found.trim() == "3", "the new primary has {found:?} rows, not 3");
+    let rows = members[0].query("INSERT INTO kept VALUES (3); SELECT count(*) FROM kept")?;
+    ensure!(rows.trim() == "3", "the new primary has {rows:?} rows, not 3");
     Ok(())
 }
 
-/// One PostgreSQL and its Patroni; both end with this value.
+/// A PostgreSQL server and its Patroni, which both stop on drop.
 #[derive(Debug)]
 struct Member {
     name: &'static str,
@@ -78,22 +80,25 @@ struct Member {
 }
 
 impl Member {
-    fn start(name: &'static str, patroni: &Path, folder: &Path, hosts: &[String]) -> Result<Self> {
+    fn start(name: &'static str, patroni: &Path, dir: &Path, hosts: &[String]) -> Result<Self> {
         let ports = ports::free(2)?;
-        let (api, port, data) = (ports[0], ports[1], folder.join(name));
-        let file = folder.join(format!("{name}.json"));
-        fs::write(&file, config(name, folder, hosts, api, port)?.to_string())?;
+        let api = ports[0];
+        let port = ports[1];
+        let data = dir.join(name);
+        let file = dir.join(format!("{name}.json"));
+        fs::write(&file, config(name, dir, hosts, api, port)?.to_string())?;
         let program = patroni.join("venv/bin/patroni").display().to_string();
-        let words = [program, file.display().to_string()];
-        let log = folder.join(format!("patroni-{name}.log"));
+        let args = [program, file.display().to_string()];
+        let log = dir.join(format!("patroni-{name}.log"));
         let patroni = match geteuid().is_root() {
-            false => Process::start(&words[0], &words[1..], &log)?,
-            // PostgreSQL refuses to run as root. Its user may not read our folders, but for this.
+            false => Process::start(&args[0], &args[1..], &log)?,
+            // PostgreSQL refuses to run as root, and its user needs `CAP_DAC_OVERRIDE` to access our
+            // directories.
             true => {
                 let user = ["--reuid=postgres", "--regid=postgres", "--clear-groups"];
-                let reads = ["--inh-caps=+dac_override", "--ambient-caps=+dac_override"];
-                let words = user.into_iter().chain(reads).map(str::to_owned).chain(words);
-                Process::start("setpriv", &words.collect::<Vec<_>>(), &log)?
+                let capabilities = ["--inh-caps=+dac_override", "--ambient-caps=+dac_override"];
+                let args = user.into_iter().chain(capabilities).map(str::to_owned).chain(args);
+                Process::start("setpriv", &args.collect::<Vec<_>>(), &log)?
             }
         };
         Ok(Self { name, patroni, data, api, port })
@@ -101,29 +106,29 @@ impl Member {
 
     fn query(&self, statements: &str) -> Result<String> {
         let port = self.port.to_string();
-        let place = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-qAt"];
-        output(Command::new("psql").args(place).args(["-v", "ON_ERROR_STOP=1", "-c", statements]))
+        let connection = ["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-qAt"];
+        output(Command::new("psql").args(connection).args(["-v", "ON_ERROR_STOP=1", "-c", statements]))
     }
 
-    /// A copy leads in Patroni's eyes before it has become a primary.
-    fn takes_writes(&self) -> bool {
-        self.query("SELECT pg_is_in_recovery()").is_ok_and(|answer| answer.trim() == "f")
+    /// Patroni reports a replica as the leader before its promotion has finished.
+    fn accepts_writes(&self) -> bool {
+        self.query("SELECT pg_is_in_recovery()").is_ok_and(|output| output.trim() == "f")
     }
 
-    /// What it says of the cluster.
+    /// Fetches this member's view of the cluster.
     fn cluster(&self) -> Option<Value> {
         let url = format!("http://127.0.0.1:{}/cluster", self.api);
-        let told = output(Command::new("curl").args(["-sS", "-m", "2", &url])).ok()?;
-        serde_json::from_str(&told).ok()
+        let status = output(Command::new("curl").args(["-sS", "-m", "2", &url])).ok()?;
+        serde_json::from_str(&status).ok()
     }
 
-    /// SIGKILL for both.
+    /// Sends SIGKILL to Patroni and PostgreSQL.
     fn kill_9(mut self) -> Result<()> {
         self.patroni.kill_9()?;
-        self.kill_postgres().context("its PostgreSQL has no process")
+        self.kill_postgres().context("PostgreSQL is not running")
     }
 
-    /// PostgreSQL is no child of Patroni's; the first line of this file is its pid.
+    /// PostgreSQL is not a child of Patroni, so its pid comes from `postmaster.pid`.
     fn kill_postgres(&self) -> Option<()> {
         let pid = fs::read_to_string(self.data.join("postmaster.pid")).ok()?;
         let pid = pid.lines().next()?.trim().parse().ok()?;
@@ -133,37 +138,38 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // Asked to end, Patroni ends PostgreSQL first.
+        // On SIGTERM, Patroni stops PostgreSQL first.
         if self.patroni.terminate().is_err() {
             self.kill_postgres();
         }
     }
 }
 
-/// Waits until one leads, takes writes, and is followed by all others; returns its place.
-async fn leader(members: &[Member], count: usize) -> Result<usize> {
-    let patience = Timeout::new("a primary whose copies follow it", ELECTED_AT_MOST);
+/// Waits until a primary accepts writes and the other `count - 1` members stream from it. Returns its index.
+async fn wait_for_primary(members: &[Member], count: usize) -> Result<usize> {
+    let timeout = Timeout::new("a primary with streaming replicas", ELECTION_TIMEOUT);
     loop {
-        let told = members.first().and_then(Member::cluster).unwrap_or_default();
-        let known = told["members"].as_array().cloned().unwrap_or_default();
-        let is = |member: &Value, role: &str, state: &str| member["role"] == role && member["state"] == state;
-        let leader = known.iter().find(|member| is(member, "leader", "running"));
-        let copies = known.iter().filter(|member| is(member, "replica", "streaming")).count();
-        let place = leader.and_then(|leader| members.iter().position(|member| leader["name"] == member.name));
-        if let Some(place) = place.filter(|place| copies + 1 >= count && members[*place].takes_writes()) {
-            return Ok(place);
+        let status = members.first().and_then(Member::cluster).unwrap_or_default();
+        let reported_members = status["members"].as_array().cloned().unwrap_or_default();
+        let is_in =
+            |member: &Value, role: &str, state: &str| member["role"] == role && member["state"] == state;
+        let leader = reported_members.iter().find(|member| is_in(member, "leader", "running"));
+        let replicas = reported_members.iter().filter(|member| is_in(member, "replica", "streaming")).count();
+        let index = leader.and_then(|leader| members.iter().position(|member| leader["name"] == member.name));
+        if let Some(index) = index.filter(|index| replicas + 1 >= count && members[*index].accepts_writes()) {
+            return Ok(index);
         }
-        patience.look_again().await.with_context(|| {
-            let words = members.iter().map(|member| member.patroni.last_words());
-            format!("Patroni says {told}; its last words are:\n{}", words.collect::<Vec<_>>().join("\n"))
+        timeout.tick().await.with_context(|| {
+            let logs = members.iter().map(|member| member.patroni.log_tail());
+            format!("Patroni reports {status}; end of its logs:\n{}", logs.collect::<Vec<_>>().join("\n"))
         })?;
     }
 }
 
-fn config(name: &str, folder: &Path, hosts: &[String], api: u16, port: u16) -> Result<Value> {
+fn config(name: &str, dir: &Path, hosts: &[String], api: u16, port: u16) -> Result<Value> {
     let address = |port: u16| format!("127.0.0.1:{port}");
     let hosts: Vec<_> = hosts.iter().map(|url| url.trim_start_matches("http://")).collect();
-    let allowed = ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"];
+    let hba_rules = ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"];
     Ok(json!({
         "scope": "photon",
         "name": name,
@@ -176,23 +182,23 @@ fn config(name: &str, folder: &Path, hosts: &[String], api: u16, port: u16) -> R
         "postgresql": {
             "listen": address(port),
             "connect_address": address(port),
-            "data_dir": folder.join(name),
-            "bin_dir": programs()?,
-            "pgpass": folder.join(format!("{name}.pgpass")),
+            "data_dir": dir.join(name),
+            "bin_dir": postgres_bin_dir()?,
+            "pgpass": dir.join(format!("{name}.pgpass")),
             "authentication": {
                 "superuser": { "username": "postgres", "password": "p" },
                 "replication": { "username": "copy", "password": "c" },
             },
-            "pg_hba": allowed,
+            "pg_hba": hba_rules,
             "parameters": { "unix_socket_directories": "", "fsync": "off" },
         },
     }))
 }
 
-/// The folder of the newest PostgreSQL's programs.
-fn programs() -> Result<PathBuf> {
+/// Returns the `bin` directory of the newest PostgreSQL.
+fn postgres_bin_dir() -> Result<PathBuf> {
     let versions =
         fs::read_dir(POSTGRESQL).context("PostgreSQL is missing: cargo xtask setup installs it")?;
-    let folders = versions.filter_map(|version| Some(version.ok()?.path().join("bin")));
-    folders.filter(|folder| folder.join("postgres").exists()).max().context("PostgreSQL has no programs")
+    let dirs = versions.filter_map(|version| Some(version.ok()?.path().join("bin")));
+    dirs.filter(|dir| dir.join("postgres").exists()).max().context("PostgreSQL has no programs")
 }

@@ -1,5 +1,5 @@
-//! Programs that have no client of gRPC call the control APIs by HTTP: curl, and schemathesis, which knows of them only what the
-//! documents say that the services serve.
+//! Calls the control APIs over HTTP without a gRPC client: with curl, and with schemathesis, which knows only
+//! the OpenAPI documents that the services serve.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Run, openstack::venv, say};
+use super::{Run, openstack::venv, print_note};
 use crate::{
     cloud::{Cloud, Layout},
     isolated::Isolated,
@@ -19,7 +19,8 @@ use crate::{
 };
 
 const PACKAGES: [&str; 1] = ["schemathesis==4.32.5"];
-/// Each service, and the document that programs are made by. The others have their records in the first one.
+/// Each service with its published OpenAPI document. FlareDB comes first, because it stores the others'
+/// records.
 const SERVICES: [(&str, &str); 6] = [
     ("flaredb", include_str!("../../../../docs/openapi/flaredb.json")),
     ("flashdns", include_str!("../../../../docs/openapi/flashdns.json")),
@@ -28,7 +29,7 @@ const SERVICES: [(&str, &str); 6] = [
     ("prismnet", include_str!("../../../../docs/openapi/prismnet.json")),
     ("plasmavmc", include_str!("../../../../docs/openapi/plasmavmc.json")),
 ];
-/// What curl posts to a service, and the code and a part of what it gets.
+/// The service, method, request body, expected status, and an expected part of the response.
 const CALLS: [(&str, &str, &str, &str, &str); 9] = [
     ("flashdns", "Zones/CreateZone", r#"{"name":"example.org"}"#, "200", r#""name":"example.org.""#),
     ("flashdns", "Zones/GetZone", r#"{"name":"example.net"}"#, "404", r#"{"code":"not_found","message""#),
@@ -40,48 +41,57 @@ const CALLS: [(&str, &str, &str, &str, &str); 9] = [
     ("fiberlb", "LoadBalancers/ListLoadBalancers", "{}", "200", r#""load_balancers":[]"#),
     ("plasmavmc", "Instances/ListInstances", "{}", "200", r#""instances":[]"#),
 ];
-/// How schemathesis tries each call, ten times. Some only wait. The documents do not say which texts are names, addresses or ids, and `null` is as good as
-/// nothing: so what it finds valid may be refused, and what it finds invalid may be taken.
+/// Fuzzes each operation ten times, except those that only wait. The acceptance and rejection checks are off:
+/// the documents do not specify which strings are names, addresses or ids, and `null` equals an absent field.
 const OPTIONS: &str = "--phases fuzzing --max-examples 10 --exclude-operation-id-regex _AwaitVersion$ \
                        --exclude-checks positive_data_acceptance,negative_data_rejection \
                        --continue-on-failure --no-color --generation-database none";
-/// For all of that, at the services that are tried at the same time.
-const ENDS_AT_MOST: Duration = Duration::from_secs(180);
+/// The time limit for a schemathesis run.
+const FUZZ_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Random calls bring about no error of a server, and no answer that its document does not know.
-pub(super) async fn programs_use_the_control_apis_by_http(run: Run) -> Result<()> {
+/// Fuzzing causes no server error, and no response that the OpenAPI document does not describe.
+pub(super) async fn http_control_apis_match_their_openapi_documents(run: Run) -> Result<()> {
     let schemathesis = venv(&PACKAGES)?.join("bin/schemathesis");
-    // Random load balancers listen anywhere.
-    Isolated::start(move || play(run, schemathesis)).outcome().await
+    // Use a private network namespace, because fuzzed load balancers listen on arbitrary ports.
+    Isolated::start(move || check_apis(run, schemathesis)).outcome().await
 }
 
-async fn play(run: Run, schemathesis: PathBuf) -> Result<()> {
-    let wanted = Layout { objects: 1, balancers: 1, nets: 1, hosts: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, wanted).await?;
+async fn check_apis(run: Run, schemathesis: PathBuf) -> Result<()> {
+    let layout = Layout { objects: 1, balancers: 1, nets: 1, hosts: 1, ..Layout::default() };
+    let cloud = Cloud::start(&run.dir, layout).await?;
     for (service, document) in SERVICES {
-        let (code, served) = curl(&cloud, service, "/openapi.json", None)?;
-        ensure!((code.as_str(), served.trim()) == ("200", document.trim()), "{service} has another document");
+        let (code, body) = curl(&cloud, service, "/openapi.json", None)?;
+        ensure!(
+            (code.as_str(), body.trim()) == ("200", document.trim()),
+            "{service} serves a different document"
+        );
     }
-    for (service, call, posted, code, answer) in CALLS {
-        let found = curl(&cloud, service, &format!("/photon.{service}.v1.{call}"), Some(posted))?;
-        ensure!(found.0 == code && found.1.contains(answer), "{call} {posted} was answered by {found:?}");
+    for (service, call, request, code, expected) in CALLS {
+        let response = curl(&cloud, service, &format!("/photon.{service}.v1.{call}"), Some(request))?;
+        ensure!(
+            response.0 == code && response.1.contains(expected),
+            "{call} {request} returned {response:?}"
+        );
     }
-    ensure!(cloud.photon(&["net", "list"])?.contains("office"), "photon does not know curl's network");
+    ensure!(
+        cloud.photon(&["net", "list"])?.contains("office"),
+        "photon does not list the network that curl created"
+    );
 
-    let schemathesis = Schemathesis { program: schemathesis, folder: run.folder, seed: run.seed };
+    let schemathesis = Schemathesis { program: schemathesis, dir: run.dir, seed: run.seed };
     let [database, others @ ..] = SERVICES.map(|(service, _)| service);
-    schemathesis.try_all(&cloud, &others).await?;
-    schemathesis.try_all(&cloud, &[database]).await
+    schemathesis.fuzz(&cloud, &others).await?;
+    schemathesis.fuzz(&cloud, &[database]).await
 }
 
-/// Asks a service as the operator; returns the code and the body.
-fn curl(cloud: &Cloud, service: &str, path: &str, posted: Option<&str>) -> Result<(String, String)> {
+/// Calls a service as the operator, and returns the status code and the body.
+fn curl(cloud: &Cloud, service: &str, path: &str, request: Option<&str>) -> Result<(String, String)> {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "-m", "10", "-w", "\n%{http_code}", "-H", &authorization(cloud)?, "--cacert"]);
     curl.arg(cloud.ca()).arg(format!("{}{path}", cloud.api_url(service)?));
-    curl.args(posted.into_iter().flat_map(|posted| ["--json", posted]));
-    let told = output(&mut curl)?;
-    let (body, code) = told.rsplit_once('\n').context("curl tells no code")?;
+    curl.args(request.into_iter().flat_map(|request| ["--json", request]));
+    let stdout = output(&mut curl)?;
+    let (body, code) = stdout.rsplit_once('\n').context("curl printed no status code")?;
     Ok((code.to_owned(), body.to_owned()))
 }
 
@@ -91,37 +101,40 @@ fn authorization(cloud: &Cloud) -> Result<String> {
 
 struct Schemathesis {
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     seed: u64,
 }
 
 impl Schemathesis {
-    /// Tries some services at the same time.
-    async fn try_all(&self, cloud: &Cloud, services: &[&str]) -> Result<()> {
-        let mut tried = Vec::new();
+    /// Fuzzes `services` concurrently.
+    async fn fuzz(&self, cloud: &Cloud, services: &[&str]) -> Result<()> {
+        let mut runs = Vec::new();
         for service in services {
-            let log = self.folder.join(format!("schemathesis-{service}.log"));
-            tried.push((service, self.start(cloud, service, &log)?, log));
+            let log = self.dir.join(format!("schemathesis-{service}.log"));
+            runs.push((service, self.start(cloud, service, &log)?, log));
         }
-        for (service, mut process, log) in tried {
-            let what = format!("schemathesis at {service}");
-            let ended = wait_for(&what, ENDS_AT_MOST, async || process.ended().ok().flatten()).await?;
-            let told = fs::read_to_string(log)?;
-            let (_, failures) = told.split_once("= FAILURES =").unwrap_or(("", &told));
-            ensure!(ended.success(), "{service} does not do what its document says:\n{failures}");
-            let cases = told.lines().find(|line| line.contains(" generated, "));
-            say(&format!("{service}: {}", cases.context("nothing was tried")?.trim()));
+        for (service, mut process, log) in runs {
+            let description = format!("schemathesis at {service}");
+            let status =
+                wait_for(&description, FUZZ_TIMEOUT, async || process.ended().ok().flatten()).await?;
+            let stdout = fs::read_to_string(log)?;
+            let (_, failures) = stdout.split_once("= FAILURES =").unwrap_or(("", &stdout));
+            ensure!(status.success(), "{service} violates its OpenAPI document:\n{failures}");
+            let cases = stdout.lines().find(|line| line.contains(" generated, "));
+            print_note(&format!("{service}: {}", cases.context("no test cases were generated")?.trim()));
         }
         Ok(())
     }
 
     fn start(&self, cloud: &Cloud, service: &str, log: &Path) -> Result<Process> {
-        let folder = format!("--chdir={}", self.folder.display());
-        let (program, ca) = (self.program.display().to_string(), cloud.ca().display().to_string());
-        let (url, seed) = (format!("{}/openapi.json", cloud.api_url(service)?), self.seed.to_string());
+        let chdir = format!("--chdir={}", self.dir.display());
+        let program = self.program.display().to_string();
+        let ca = cloud.ca().display().to_string();
+        let url = format!("{}/openapi.json", cloud.api_url(service)?);
+        let seed = self.seed.to_string();
         let authorization = authorization(cloud)?;
-        let words = [
-            folder.as_str(),
+        let args = [
+            chdir.as_str(),
             &program,
             "run",
             &url,
@@ -132,7 +145,7 @@ impl Schemathesis {
             "--seed",
             &seed,
         ];
-        let words: Vec<_> = words.into_iter().chain(OPTIONS.split_whitespace()).collect();
-        Process::start("env", &words, log)
+        let args: Vec<_> = args.into_iter().chain(OPTIONS.split_whitespace()).collect();
+        Process::start("env", &args, log)
     }
 }

@@ -1,14 +1,15 @@
-//! Backups, restores and stops of clouds as `photon up` makes them. Each is a script of what an operator types, in namespaces of its own.
+//! Backup, restore and shutdown of clouds started by `photon up`. Each scenario is a script of operator
+//! commands, run in private namespaces.
 
 use anyhow::Result;
 
-use super::{Run, instances::guest::Files, scripts::script};
+use super::{Run, instances::guest::GuestFiles, scripts::script};
 
-pub(super) async fn cloud_of_the_second_release_opens_whole(run: Run) -> Result<()> {
+pub(super) async fn second_release_cloud_opens_intact(run: Run) -> Result<()> {
     script(run, "recovery/released.sh").await
 }
 
-pub(super) async fn cloud_of_the_third_release_opens_whole(run: Run) -> Result<()> {
+pub(super) async fn third_release_cloud_opens_intact(run: Run) -> Result<()> {
     script(run, "recovery/third_release_data.sh").await
 }
 
@@ -17,7 +18,7 @@ pub(super) async fn backup_of_the_third_release_is_restored(run: Run) -> Result<
 }
 
 pub(super) async fn backup_is_restored_in_place_and_on_a_new_host(run: Run) -> Result<()> {
-    Files::make(run.folder.join("guest"))?.disk()?;
+    GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
     script(run, "recovery/restore.sh").await
 }
 

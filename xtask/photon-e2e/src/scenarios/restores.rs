@@ -1,4 +1,4 @@
-//! A cluster is lost and comes back from a backup that is older than what its clients know.
+//! Restores a lost cluster from a backup that is older than the state its clients have seen.
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -9,7 +9,7 @@ use futures::{TryStreamExt as _, stream};
 use metadata_store::{Namespace, StoreError};
 use photon_up::layout::CLUSTER;
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     cloud::{Backend, Cloud, Layout, binary},
     dns::dig,
@@ -22,18 +22,19 @@ const NODES: usize = 3;
 const ZONE: &str = "restores.example.";
 const NAMESPACE: &str = "notes";
 /// Another service, whose records are in ChainFire.
-const OTHER: Namespace = Namespace { name: "fiberlb", prefix: "/fiberlb/" };
-/// Changes after the backup, which are lost; and after the restore, with the same numbers if numbers were used again.
+const OTHER_SERVICE: Namespace = Namespace { name: "fiberlb", prefix: "/fiberlb/" };
+/// The number of changes made both after the backup and after the restore. The two sets would get the same
+/// revisions if the restored cluster reused them.
 const CHANGES: u8 = 6;
-/// The same backup is restored so many times.
+/// How often the same backup is restored.
 const ROUNDS: u8 = 2;
-const SERVES_AT_MOST: Duration = Duration::from_secs(30);
-const FOLLOWS_AT_MOST: Duration = Duration::from_secs(10);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// FlashDNS runs all the time, and has within 10 s what the restored cluster has; no version is given out twice.
-pub(super) async fn service_follows_its_records_through_restores_of_an_older_backup(run: Run) -> Result<()> {
-    let mut cloud = Cloud::start(&run.folder, Layout { nodes: NODES, ..Layout::default() }).await?;
-    begin(&cloud)?;
+/// A running FlashDNS resynchronizes with the restored cluster within 10 s, and no version is issued twice.
+pub(super) async fn service_resyncs_after_flaredb_restore(run: Run) -> Result<()> {
+    let mut cloud = Cloud::start(&run.dir, Layout { nodes: NODES, ..Layout::default() }).await?;
+    create_zone(&cloud)?;
     let client = cloud.rdb().await?;
     let namespace = CreateNamespaceRequest {
         name: NAMESPACE.to_owned(),
@@ -41,67 +42,85 @@ pub(super) async fn service_follows_its_records_through_restores_of_an_older_bac
         ..CreateNamespaceRequest::default()
     };
     client.namespaces().create(namespace).await?;
-    let saved = write(&client, 0).await?;
-    let mut version = saved;
+    let backup_version = write(&client, 0).await?;
+    let mut version = backup_version;
     let backup: Vec<SnapshotChunk> = client.maintenance().save_snapshot().await?.try_collect().await?;
     for round in 1..=ROUNDS {
-        let lost = write(&client, version).await?;
-        add(&cloud, &format!("lost{round}-"))?;
-        renew(&mut cloud, &run)?;
+        let lost_version = write(&client, version).await?;
+        add_records(&cloud, &format!("lost{round}-"))?;
+        wipe_cluster(&mut cloud, &run)?;
         restore(&client, &backup).await?;
-        let swapped = client.cas_put(NAMESPACE, "k", "over it", lost).await?;
-        ensure!(matches!(swapped, Swap::Conflict { version, .. } if version == saved), "{lost}: {swapped:?}");
-        version = write(&client, saved).await?;
-        ensure!(version > lost, "revision {version} comes after {lost}, which was given out before");
-        add(&cloud, &format!("new{round}-"))?;
-        follows(&cloud, round).await?;
+        let swap = client.cas_put(NAMESPACE, "k", "over it", lost_version).await?;
+        ensure!(
+            matches!(swap, Swap::Conflict { version, .. } if version == backup_version),
+            "{lost_version}: {swap:?}"
+        );
+        version = write(&client, backup_version).await?;
+        ensure!(
+            version > lost_version,
+            "revision {version} is not above {lost_version}, which was issued before the restore"
+        );
+        add_records(&cloud, &format!("new{round}-"))?;
+        wait_for_resync(&cloud, round).await?;
     }
-    say(&format!("DNS had what the cluster had after each of {ROUNDS} restores"));
+    print_note(&format!("DNS matched the cluster after each of {ROUNDS} restores"));
     Ok(())
 }
 
-/// The same with the records in ChainFire, whose backups are restored into its nodes' folders.
-pub(super) async fn service_follows_its_records_through_restores_of_chainfire(run: Run) -> Result<()> {
+/// ChainFire's backups are restored offline, into each node's data directory.
+pub(super) async fn service_resyncs_after_chainfire_restore(run: Run) -> Result<()> {
     let ports = free_ports(NODES)?;
-    let [a, b, c] = &ports[..] else { bail!("the ports of three nodes were asked for") };
+    let [a, b, c] = &ports[..] else { bail!("expected ports for three nodes") };
     let key_ports = [a.client, b.client, c.client];
-    let layout =
-        Layout { backend: Backend::Chainfire, key_ports, services: &["chainfire"], ..Layout::default() };
-    let mut cloud = Cloud::prepare(&run.folder, layout)?;
+    let layout = Layout {
+        backend: Backend::Chainfire,
+        chainfire_ports: key_ports,
+        services: &["chainfire"],
+        ..Layout::default()
+    };
+    let mut cloud = Cloud::prepare(&run.dir, layout)?;
     let certificates = cloud.certificates_of("chainfire");
-    let mut keys = Etcd::start_chainfire_with(&run.folder, &ports, &certificates).await?;
+    let mut chainfire = Etcd::start_chainfire_with_tls(&run.dir, &ports, &certificates).await?;
     cloud.start_node(0)?;
     cloud.ready().await?;
-    begin(&cloud)?;
-    let (other, record) = (keys.store(OTHER).await?, format!("{}x", OTHER.prefix));
-    let saved = other.create(&record, "0".into()).await?;
-    let (mut version, backup) = (saved, run.folder.join("backup"));
+    create_zone(&cloud)?;
+    let store = chainfire.store(OTHER_SERVICE).await?;
+    let record = format!("{}x", OTHER_SERVICE.prefix);
+    let backup_version = store.create(&record, "0".into()).await?;
+    let mut version = backup_version;
+    let backup = run.dir.join("backup");
     let mut save = Command::new("etcdctl");
     save.env("ETCDCTL_API", "3").arg("--cacert").arg(&certificates.ca);
-    output(save.args(["--endpoints", &keys.urls()[0], "snapshot", "save"]).arg(&backup))?;
+    output(save.args(["--endpoints", &chainfire.urls()[0], "snapshot", "save"]).arg(&backup))?;
     for round in 1..=ROUNDS {
-        let lost = other.compare_and_set(&record, version, "1".into()).await?;
-        add(&cloud, &format!("lost{round}-"))?;
-        (0..NODES).try_for_each(|node| keys.kill_node(node))?;
+        let lost_version = store.compare_and_set(&record, version, "1".into()).await?;
+        add_records(&cloud, &format!("lost{round}-"))?;
+        (0..NODES).try_for_each(|node| chainfire.kill_node(node))?;
         for id in 1..=NODES {
-            restore_node(&run.folder, id, &ports, &backup)?;
+            restore_node(&run.dir, id, &ports, &backup)?;
         }
-        (0..NODES).try_for_each(|node| keys.start_node(node))?;
-        keys.leader().await?;
-        let over = other.compare_and_set(&record, lost, "2".into()).await;
-        ensure!(matches!(over, Err(StoreError::Conflict(_))), "over {lost}, which was lost: {over:?}");
-        version = other.compare_and_set(&record, saved, "3".into()).await?;
-        ensure!(version > lost, "revision {version} comes after {lost}, which was given out before");
-        add(&cloud, &format!("new{round}-"))?;
-        follows(&cloud, round).await?;
+        (0..NODES).try_for_each(|node| chainfire.start_node(node))?;
+        chainfire.leader().await?;
+        let result = store.compare_and_set(&record, lost_version, "2".into()).await;
+        ensure!(
+            matches!(result, Err(StoreError::Conflict(_))),
+            "a write at the lost version {lost_version} should conflict: {result:?}"
+        );
+        version = store.compare_and_set(&record, backup_version, "3".into()).await?;
+        ensure!(
+            version > lost_version,
+            "revision {version} is not above {lost_version}, which was issued before the restore"
+        );
+        add_records(&cloud, &format!("new{round}-"))?;
+        wait_for_resync(&cloud, round).await?;
     }
-    say(&format!("DNS had what ChainFire had after each of {ROUNDS} restores"));
+    print_note(&format!("DNS matched ChainFire after each of {ROUNDS} restores"));
     Ok(())
 }
 
-/// Makes the folder of a ChainFire node anew from a backup.
-fn restore_node(folder: &Path, id: usize, ports: &[Ports], backup: &Path) -> Result<()> {
-    let data = folder.join(format!("chainfire-{id}"));
+/// Recreates a ChainFire node's data directory from a backup.
+fn restore_node(dir: &Path, id: usize, ports: &[Ports], backup: &Path) -> Result<()> {
+    let data = dir.join(format!("chainfire-{id}"));
     fs::remove_dir_all(&data).with_context(|| format!("{} cannot be removed", data.display()))?;
     let mut restore = Command::new(binary("chainfire")?);
     restore.args(["snapshot", "restore"]).arg(backup).arg("--data-dir").arg(data);
@@ -112,12 +131,12 @@ fn restore_node(folder: &Path, id: usize, ports: &[Ports], backup: &Path) -> Res
     output(&mut restore).map(drop)
 }
 
-fn begin(cloud: &Cloud) -> Result<()> {
+fn create_zone(cloud: &Cloud) -> Result<()> {
     cloud.photon(&["dns", "zone", "create", ZONE])?;
     cloud.photon(&["dns", "record", "create", ZONE, "kept", "A", "192.0.2.1"]).map(drop)
 }
 
-/// Writes the record that is at `version`; returns its new version.
+/// Updates the test record if it is at `version`, and returns its new version.
 async fn write(client: &RdbClient, version: u64) -> Result<u64> {
     match client.cas_put(NAMESPACE, "k", "value", version).await? {
         Swap::Done(version) => Ok(version),
@@ -125,43 +144,45 @@ async fn write(client: &RdbClient, version: u64) -> Result<u64> {
     }
 }
 
-fn add(cloud: &Cloud, names: &str) -> Result<()> {
+fn add_records(cloud: &Cloud, prefix: &str) -> Result<()> {
     for number in 1..=CHANGES {
-        let (name, address) = (format!("{names}{number}"), format!("192.0.2.{number}"));
+        let name = format!("{prefix}{number}");
+        let address = format!("192.0.2.{number}");
         cloud.photon(&["dns", "record", "create", ZONE, &name, "A", &address])?;
     }
     Ok(())
 }
 
-/// A new cluster without anything takes the place of the old one.
-fn renew(cloud: &mut Cloud, run: &Run) -> Result<()> {
+/// Replaces the cluster with a new, empty one.
+fn wipe_cluster(cloud: &mut Cloud, run: &Run) -> Result<()> {
     for node in 0..NODES {
         cloud.kill_9(node)?;
-        let folder = run.folder.join(format!("flaredb-{}", node + 1));
-        fs::remove_dir_all(&folder).with_context(|| format!("{} cannot be removed", folder.display()))?;
+        let dir = run.dir.join(format!("flaredb-{}", node + 1));
+        fs::remove_dir_all(&dir).with_context(|| format!("{} cannot be removed", dir.display()))?;
     }
     (0..NODES).try_for_each(|node| cloud.start_node(node))
 }
 
 async fn restore(client: &RdbClient, backup: &[SnapshotChunk]) -> Result<()> {
-    let restored = wait_for("the new cluster to take the backup", SERVES_AT_MOST, async || {
+    let response = wait_for("the new cluster to restore the backup", RESTORE_TIMEOUT, async || {
         client.maintenance().restore_snapshot(stream::iter(backup.to_vec())).await.ok()
     });
-    ensure!(restored.await?.namespaces == 2, "the backup has two namespaces");
+    ensure!(response.await?.namespaces == 2, "the backup has two namespaces");
     Ok(())
 }
 
-/// What was written since the restore is answered, what was lost is not any more, and the rest is as it was.
-async fn follows(cloud: &Cloud, round: u8) -> Result<()> {
-    let answered = |name: String| dig(cloud.dns_port(), &format!("{name}.{ZONE}"), "A").unwrap_or_default();
-    wait_for("DNS to have what the restored cluster has", FOLLOWS_AT_MOST, async || {
-        let all = (1..=CHANGES).all(|number| {
-            let new = answered(format!("new{round}-{number}")) == [format!("192.0.2.{number}")];
-            new && answered(format!("lost{round}-{number}")).is_empty()
+/// Waits until FlashDNS serves the records created since the restore and none of the lost ones. It must still
+/// serve those from the backup.
+async fn wait_for_resync(cloud: &Cloud, round: u8) -> Result<()> {
+    let resolve = |name: String| dig(cloud.dns_port(), &format!("{name}.{ZONE}"), "A").unwrap_or_default();
+    wait_for("DNS to match the restored cluster", RESYNC_TIMEOUT, async || {
+        let is_synced = (1..=CHANGES).all(|number| {
+            let has_new = resolve(format!("new{round}-{number}")) == [format!("192.0.2.{number}")];
+            has_new && resolve(format!("lost{round}-{number}")).is_empty()
         });
-        all.then_some(())
+        is_synced.then_some(())
     })
     .await?;
-    ensure!(answered("kept".to_owned()) == ["192.0.2.1"], "a record of the backup is not answered");
+    ensure!(resolve("kept".to_owned()) == ["192.0.2.1"], "a record of the backup is not served");
     Ok(())
 }

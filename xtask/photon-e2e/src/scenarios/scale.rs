@@ -1,5 +1,5 @@
-//! Much data on one node: scans and restarts whose cost does not grow with it. What takes long runs by name only, best
-//! of a release build.
+//! Large data sets on one node. The memory for scans and the time for restarts must not grow with the data.
+//! The long versions are best run on a release build.
 
 use std::{
     ops::Range,
@@ -15,7 +15,7 @@ use flaredb_client::RdbClient;
 use futures::StreamExt as _;
 use tokio::task::JoinSet;
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     budget,
     bulk_load::{BulkLoad, commit, key, put, value},
@@ -26,89 +26,88 @@ use crate::{
 
 const NAMESPACE: &str = "scale";
 const VALUE_BYTES: usize = 64;
-/// Writes before the scan: the writer's own memory is not the scan's.
+/// Warm-up writes, so that the writer's memory use is not attributed to the scan.
 const WRITES_BEFORE: u64 = 500;
-/// Keys of consecutive writes are so far apart, and this is prime: every part of the scan is written to.
+/// The distance between consecutively written keys. It is prime, so that the writes cover the whole scanned
+/// range.
 const STRIDE: u64 = 7_919;
 const SCAN_GROWTH_BYTES_MAX: u64 = 64 << 20;
 const LARGE_VALUE_BYTES: usize = 4 << 10;
 const LARGE_BATCH: u64 = 64;
 const RESIDENT_BYTES_MAX: u64 = 2 << 30;
-const OPENED_AT_MOST: Duration = Duration::from_secs(10);
+const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The short form.
-pub(super) async fn scan_beside_a_writer_is_of_one_revision_and_takes_little_memory(run: Run) -> Result<()> {
-    scan_beside_a_writer(run, 100_000).await
+/// The short version, with 100,000 keys.
+pub(super) async fn scan_under_writes_is_consistent_and_memory_bounded(run: Run) -> Result<()> {
+    scan_under_writes(run, 100_000).await
 }
 
-/// With two million keys.
-pub(super) async fn scan_of_two_million_keys_is_of_one_revision_and_takes_little_memory(
-    run: Run,
-) -> Result<()> {
-    scan_beside_a_writer(run, 2_000_000).await
+pub(super) async fn scan_of_two_million_keys_is_consistent_and_memory_bounded(run: Run) -> Result<()> {
+    scan_under_writes(run, 2_000_000).await
 }
 
-/// The short form.
-pub(super) async fn killed_node_serves_what_it_held_within_ten_seconds(run: Run) -> Result<()> {
+/// The short version, with 64 MiB of values.
+pub(super) async fn killed_node_recovers_within_ten_seconds(run: Run) -> Result<()> {
     fill_kill_and_open(run, 16 << 10).await
 }
 
-/// With 10 GiB of values.
-pub(super) async fn ten_gib_are_held_with_2_gib_of_memory_and_served_ten_seconds_after_a_kill(
+pub(super) async fn node_with_10_gib_fits_2_gib_of_memory_and_recovers_in_ten_seconds(
     run: Run,
 ) -> Result<()> {
     fill_kill_and_open(run, 2_560 << 10).await
 }
 
-/// Nothing has read the keys before, so the scan also pays for whatever it leaves in caches.
-async fn scan_beside_a_writer(run: Run, keys: u64) -> Result<()> {
-    let (cloud, client) = filled(&run, 0..keys, VALUE_BYTES, 1000).await?;
+/// The keys have not been read before, so the measured growth includes the caches that the scan fills.
+async fn scan_under_writes(run: Run, keys: u64) -> Result<()> {
+    let (cloud, client) = start_with_data(&run, 0..keys, VALUE_BYTES, 1000).await?;
     let writer = Writer::start(client.clone(), keys);
-    writer.has_written(WRITES_BEFORE).await?;
+    writer.wait_for_writes(WRITES_BEFORE).await?;
     let node = cloud.processes().next().context("there is no node")?;
     let before = process::resident_bytes(node.pid())?;
-    process::forget_resident_bytes_max(node)?;
-    let (started, first) = (Instant::now(), writer.count());
+    process::reset_resident_bytes_max(node)?;
+    let started = Instant::now();
+    let first = writer.count();
     let versions = scan(&client).await?;
-    let (took, beside) = (started.elapsed(), writer.count() - first);
-    let most = process::resident_bytes_max(node)?;
-    let written = writer.stop().await?;
-    say(&format!(
-        "{} records in {:.1} s beside {beside} writes; {} MiB resident before (VmRSS), at most {} MiB meanwhile (VmHWM)",
+    let elapsed = started.elapsed();
+    let concurrent_writes = writer.count() - first;
+    let peak = process::resident_bytes_max(node)?;
+    let write_log = writer.stop().await?;
+    print_note(&format!(
+        "{} records in {:.1} s during {concurrent_writes} writes; {} MiB resident before (VmRSS), at most {} MiB meanwhile (VmHWM)",
         versions.len(),
-        took.as_secs_f64(),
+        elapsed.as_secs_f64(),
         before >> 20,
-        most >> 20
+        peak >> 20
     ));
     ensure!(u64::try_from(versions.len())? == keys, "{} records were found of {keys}", versions.len());
-    ensure!(beside > 0, "nothing was written beside the scan");
-    of_one_revision(&versions, &written)?;
-    let growth = most.saturating_sub(before);
+    ensure!(concurrent_writes > 0, "nothing was written during the scan");
+    check_snapshot_consistency(&versions, &write_log)?;
+    let growth = peak.saturating_sub(before);
     ensure!(growth <= SCAN_GROWTH_BYTES_MAX, "the node grew by {} MiB", growth >> 20);
     Ok(())
 }
 
-/// Whatever was written up to the newest version that was found must have been found.
-fn of_one_revision(versions: &[u64], written: &[(u64, u64)]) -> Result<()> {
+/// Checks that the scan is a snapshot: it must include every write up to the newest version that it returned.
+fn check_snapshot_consistency(versions: &[u64], write_log: &[(u64, u64)]) -> Result<()> {
     let newest = versions.iter().max().copied().unwrap_or_default();
-    for &(number, revision) in written.iter().filter(|(_, revision)| *revision <= newest) {
-        let found = versions.get(usize::try_from(number)?).copied().unwrap_or_default();
+    for &(number, revision) in write_log.iter().filter(|(_, revision)| *revision <= newest) {
+        let actual = versions.get(usize::try_from(number)?).copied().unwrap_or_default();
         ensure!(
-            found >= revision,
-            "revision {newest} was found, and of key {number} version {found}, not {revision}"
+            actual >= revision,
+            "the scan includes revision {newest}, but key {number} has version {actual}, not {revision}"
         );
     }
     Ok(())
 }
 
-/// The version of each record; the keys are those of all numbers.
+/// Scans all records, checks that no key is missing, and returns their versions.
 async fn scan(client: &RdbClient) -> Result<Vec<u64>> {
     let mut versions = Vec::new();
-    let mut found = client.scan_prefix(NAMESPACE, b"");
-    while let Some(record) = found.next().await {
+    let mut records = client.scan_prefix(NAMESPACE, b"");
+    while let Some(record) = records.next().await {
         let record = record?;
         let expected = key(u64::try_from(versions.len())?);
-        ensure!(record.key == expected.as_bytes(), "{:?} was found where {expected} is", record.key);
+        ensure!(record.key == expected.as_bytes(), "{:?} was found instead of {expected}", record.key);
         versions.push(record.version);
     }
     Ok(versions)
@@ -116,77 +115,84 @@ async fn scan(client: &RdbClient) -> Result<Vec<u64>> {
 
 async fn fill_kill_and_open(run: Run, records: u64) -> Result<()> {
     let started = Instant::now();
-    let (mut cloud, client) = filled(&run, 0..records, LARGE_VALUE_BYTES, LARGE_BATCH).await?;
+    let (mut cloud, client) = start_with_data(&run, 0..records, LARGE_VALUE_BYTES, LARGE_BATCH).await?;
     let mib = (records * u64::try_from(LARGE_VALUE_BYTES)?) >> 20;
-    say(&format!("{mib} MiB were written in {} s; {}", started.elapsed().as_secs(), memory(&cloud)?));
+    print_note(&format!(
+        "{mib} MiB were written in {} s; {}",
+        started.elapsed().as_secs(),
+        check_memory(&cloud)?
+    ));
     cloud.kill_9(0)?;
     let started = Instant::now();
     cloud.restart(0).await?;
-    served(&client, records).await?;
-    let took = started.elapsed();
-    say(&format!(
-        "after kill -9, records from everywhere were served {:.1} s after the start; {}",
-        took.as_secs_f64(),
-        memory(&cloud)?
+    verify_sample(&client, records).await?;
+    let elapsed = started.elapsed();
+    print_note(&format!(
+        "after kill -9, sampled records were served {:.1} s after the start; {}",
+        elapsed.as_secs_f64(),
+        check_memory(&cloud)?
     ));
-    budget::time("serving after a kill", took, OPENED_AT_MOST)?;
+    budget::time("serving after a kill", elapsed, RESTART_TIME_MAX)?;
     Ok(())
 }
 
-/// What the node has had in RAM, if that was not too much.
-fn memory(cloud: &Cloud) -> Result<String> {
+/// Checks the node's peak memory against the limit, and returns a summary.
+fn check_memory(cloud: &Cloud) -> Result<String> {
     let node = cloud.processes().next().context("there is no node")?;
-    let (now, most) = (process::resident_bytes(node.pid())?, process::resident_bytes_max(node)?);
-    let words = format!("{} MiB resident (VmRSS), at most {} MiB (VmHWM)", now >> 20, most >> 20);
-    ensure!(most <= RESIDENT_BYTES_MAX, "{words}");
-    Ok(words)
+    let current = process::resident_bytes(node.pid())?;
+    let peak = process::resident_bytes_max(node)?;
+    let summary = format!("{} MiB resident (VmRSS), at most {} MiB (VmHWM)", current >> 20, peak >> 20);
+    ensure!(peak <= RESIDENT_BYTES_MAX, "{summary}");
+    Ok(summary)
 }
 
-async fn served(client: &RdbClient, records: u64) -> Result<()> {
+async fn verify_sample(client: &RdbClient, records: u64) -> Result<()> {
     for number in (0..records).step_by(usize::try_from(records / 16)?) {
         let read = client.get(NAMESPACE, key(number)).await?;
-        let found = read.record.with_context(|| format!("record {number} is lost"))?;
-        ensure!(found.value == value(number, LARGE_VALUE_BYTES), "record {number} is another one");
+        let actual = read.record.with_context(|| format!("record {number} is lost"))?;
+        ensure!(actual.value == value(number, LARGE_VALUE_BYTES), "record {number} has the wrong value");
     }
     Ok(())
 }
 
-async fn filled(
+async fn start_with_data(
     run: &Run,
     numbers: Range<u64>,
     value_bytes: usize,
     batch: u64,
 ) -> Result<(Cloud, RdbClient)> {
     let layout = Layout { nodes: 1, dns: false, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
     cloud.create_namespace(NAMESPACE).await?;
     let client = cloud.rdb().await?;
     BulkLoad { namespace: NAMESPACE, numbers, value_bytes, batch }.write(&client).await?;
     Ok((cloud, client))
 }
 
-/// A client that goes over the keys again and again.
+/// A background client that keeps overwriting the keys.
 struct Writer {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicU64>,
-    /// Ends with the number of each key that it wrote, and the revision.
+    /// Returns the key number and revision of each write.
     task: JoinSet<Result<Vec<(u64, u64)>>>,
 }
 
 impl Writer {
     fn start(client: RdbClient, keys: u64) -> Self {
-        let (stop, count) = <(Arc<AtomicBool>, Arc<AtomicU64>)>::default();
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&count));
+        let stop = Arc::new(AtomicBool::new(false));
+        let count = Arc::new(AtomicU64::new(0));
+        let stop_flag = Arc::clone(&stop);
+        let counter = Arc::clone(&count);
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let mut written = Vec::new();
-            while !stopped.load(Ordering::SeqCst) {
-                let number = counted.load(Ordering::SeqCst) * STRIDE % keys;
+            let mut write_log = Vec::new();
+            while !stop_flag.load(Ordering::SeqCst) {
+                let number = counter.load(Ordering::SeqCst) * STRIDE % keys;
                 let writes = vec![put(key(number), value(number, VALUE_BYTES))];
-                written.push((number, commit(&client, NAMESPACE, writes).await?.revision));
-                counted.fetch_add(1, Ordering::SeqCst);
+                write_log.push((number, commit(&client, NAMESPACE, writes).await?.revision));
+                counter.fetch_add(1, Ordering::SeqCst);
             }
-            Ok(written)
+            Ok(write_log)
         });
         Self { stop, count, task }
     }
@@ -195,13 +201,13 @@ impl Writer {
         self.count.load(Ordering::SeqCst)
     }
 
-    async fn has_written(&self, writes: u64) -> Result<()> {
-        let reached = async || (self.count() >= writes).then_some(());
-        wait_for("the writer", Duration::from_secs(60), reached).await
+    async fn wait_for_writes(&self, writes: u64) -> Result<()> {
+        let is_reached = async || (self.count() >= writes).then_some(());
+        wait_for("the writer", Duration::from_secs(60), is_reached).await
     }
 
     async fn stop(mut self) -> Result<Vec<(u64, u64)>> {
         self.stop.store(true, Ordering::SeqCst);
-        self.task.join_next().await.context("nobody writes")??
+        self.task.join_next().await.context("the writer task is missing")??
     }
 }

@@ -1,4 +1,4 @@
-//! Runs scenarios that are shell scripts, each in namespaces of its own.
+//! Runs shell-script scenarios, each in private namespaces.
 
 use std::{fs, process::Command};
 
@@ -7,21 +7,22 @@ use anyhow::Result;
 use super::{
     Run,
     instances::leaks::ProcessCleanup,
-    networks::testbed::{keep_namespaces, keep_programs},
-    suites::done,
+    networks::testbed::{mount_private_bpffs, mount_private_netns_dir},
+    suites::run_in_dir,
 };
 use crate::{cloud::binary, isolated::Isolated, namespace::Namespace};
 
-/// Runs the script at this path below the scenarios, and reports the lines that it leaves in the file `notes`.
+/// Runs the script at `path`, relative to `src/scenarios`, and reports the lines that it writes to the file
+/// `notes`.
 pub(super) async fn script(run: Run, path: &'static str) -> Result<()> {
     let work = move || async move {
-        let _processes = ProcessCleanup::new(vec![Namespace::here()?])?;
-        keep_programs()?;
-        keep_namespaces()?;
+        let _processes = ProcessCleanup::new(vec![Namespace::current()?])?;
+        mount_private_bpffs()?;
+        mount_private_netns_dir()?;
         let script = format!("{}/src/scenarios/{path}", env!("CARGO_MANIFEST_DIR"));
-        done(&run.folder, Command::new("bash").arg(script).env("PHOTON", binary("photon")?))?;
-        for line in fs::read_to_string(run.folder.join("notes")).unwrap_or_default().lines() {
-            super::say(line);
+        run_in_dir(&run.dir, Command::new("bash").arg(script).env("PHOTON", binary("photon")?))?;
+        for line in fs::read_to_string(run.dir.join("notes")).unwrap_or_default().lines() {
+            super::print_note(line);
         }
         Ok(())
     };

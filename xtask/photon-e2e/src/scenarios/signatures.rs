@@ -1,4 +1,4 @@
-//! What boto3 and awscli sign is taken for signed, and nothing else is. Botocore is the signer beneath both.
+//! Checks SigV4 verification against botocore, the signer behind boto3 and the AWS CLI.
 
 use std::process::Command;
 
@@ -11,56 +11,56 @@ use time::OffsetDateTime;
 
 use super::{
     Run,
-    suites::{done, kept},
+    suites::{cached_dir, run_in_dir},
 };
 
 const BOTOCORE: &str = "botocore==1.45.6";
 const SIGNER: &str = include_str!("signatures/signer.py");
 const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 
-/// A request as it would be sent.
+/// A request signed by botocore.
 #[derive(Clone, Debug, Deserialize)]
-struct Sent {
+struct SignedRequest {
     method: String,
     path: String,
     query: String,
     headers: Vec<(String, String)>,
-    /// In Base64.
+    /// The body, in Base64.
     body: String,
 }
 
-/// Each is accepted, and refused after any one change to what was signed.
+/// Each request is accepted, and is rejected after a single change to a signed part.
 pub(super) async fn requests_that_botocore_signs_are_accepted(run: Run) -> Result<()> {
     check(&run, 5_000)
 }
 
-/// The same for twenty times as many.
 pub(super) async fn hundred_thousand_requests_that_botocore_signs_are_accepted(run: Run) -> Result<()> {
     check(&run, 100_000)
 }
 
 fn check(run: &Run, count: u32) -> Result<()> {
-    let folder = kept(&BOTOCORE.replace("==", "-"), |folder| {
-        done(folder, Command::new("python3").args(["-m", "venv", "venv"]))?;
-        done(folder, Command::new(folder.join("venv/bin/pip")).args(["install", BOTOCORE])).map(drop)
+    let dir = cached_dir(&BOTOCORE.replace("==", "-"), |dir| {
+        run_in_dir(dir, Command::new("python3").args(["-m", "venv", "venv"]))?;
+        run_in_dir(dir, Command::new(dir.join("venv/bin/pip")).args(["install", BOTOCORE])).map(drop)
     })?;
-    let python = folder.join("venv/bin/python");
-    let (seed, count) = (run.seed.to_string(), count.to_string());
-    let signed = done(&run.folder, Command::new(python).args(["-c", SIGNER, &seed, &count]))?;
-    ensure!(signed.lines().count().to_string() == count, "botocore has not signed {count} requests");
-    let dice = &mut StdRng::seed_from_u64(run.seed);
-    for line in signed.lines() {
-        let sent: Sent = serde_json::from_str(line)?;
-        sent.receive().with_context(|| format!("refused {line}"))?;
-        let (change, changed) = sent.changed(dice);
-        ensure!(changed.receive().is_err(), "accepted although {change} changed: {line}");
+    let python = dir.join("venv/bin/python");
+    let seed = run.seed.to_string();
+    let count = count.to_string();
+    let requests = run_in_dir(&run.dir, Command::new(python).args(["-c", SIGNER, &seed, &count]))?;
+    ensure!(requests.lines().count().to_string() == count, "botocore has not signed {count} requests");
+    let rng = &mut StdRng::seed_from_u64(run.seed);
+    for line in requests.lines() {
+        let request: SignedRequest = serde_json::from_str(line)?;
+        request.verify().with_context(|| format!("refused {line}"))?;
+        let (change, tampered) = request.tamper(rng);
+        ensure!(tampered.verify().is_err(), "accepted although {change} changed: {line}");
     }
     Ok(())
 }
 
-impl Sent {
-    /// Does with it what a server does.
-    fn receive(&self) -> Result<()> {
+impl SignedRequest {
+    /// Verifies the signature and the body, as the server does.
+    fn verify(&self) -> Result<()> {
         let headers: Vec<_> =
             self.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let Self { method, path, query, .. } = self;
@@ -68,7 +68,7 @@ impl Sent {
         let Caller::Signed(claim) =
             authenticate(&request, &Endpoint::s3("us-east-1"), OffsetDateTime::now_utc())?
         else {
-            bail!("taken for a request that nobody signed")
+            bail!("the request was treated as anonymous")
         };
         let mut body = claim.verify(&SigningKey::derive(SECRET_KEY, claim.scope()))?;
         let data = STANDARD.decode(&self.body)?;
@@ -78,35 +78,35 @@ impl Sent {
         Ok(())
     }
 
-    /// The same with one change, and what was changed.
-    fn changed(&self, dice: &mut StdRng) -> (&'static str, Self) {
-        let mut other = self.clone();
+    /// Changes one random signed part. Returns the part's name and the modified request.
+    fn tamper(&self, rng: &mut StdRng) -> (&'static str, Self) {
+        let mut request = self.clone();
         let is_signed =
             |(name, _): &&mut (String, String)| name == "host" || name.to_lowercase().starts_with("x-amz-");
-        let change = match dice.random_range(0..5) {
+        let change = match rng.random_range(0..5) {
             0 => {
-                other.method = if self.method == "GET" { "PUT" } else { "GET" }.to_owned();
+                request.method = if self.method == "GET" { "PUT" } else { "GET" }.to_owned();
                 "the method"
             }
             1 => {
-                other.path.push('.');
+                request.path.push('.');
                 "the path"
             }
             2 => {
-                other.query = format!("acl&{}", self.query);
+                request.query = format!("acl&{}", self.query);
                 "the query"
             }
             3 => {
-                other.headers.push(("x-amz-acl".to_owned(), "public-read".to_owned()));
+                request.headers.push(("x-amz-acl".to_owned(), "public-read".to_owned()));
                 "the headers"
             }
             _ => {
-                let signed: Vec<_> = other.headers.iter_mut().filter(is_signed).collect();
-                let at = dice.random_range(0..signed.len());
-                signed.into_iter().nth(at).into_iter().for_each(|(_, value)| value.push('0'));
+                let signed_headers: Vec<_> = request.headers.iter_mut().filter(is_signed).collect();
+                let index = rng.random_range(0..signed_headers.len());
+                signed_headers.into_iter().nth(index).into_iter().for_each(|(_, value)| value.push('0'));
                 "a header"
             }
         };
-        (change, other)
+        (change, request)
     }
 }

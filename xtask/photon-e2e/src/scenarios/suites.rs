@@ -1,7 +1,7 @@
-//! Suites that others wrote for their clients of etcd, unchanged, against three nodes.
+//! Runs the unmodified test suites of third-party etcd clients against three nodes.
 //!
-//! They expect the first node on port 2379, so they run in a network of their own. What they need is fetched and built
-//! once, into the cache that `cargo xtask` has.
+//! The suites expect the first node on port 2379, so they run in a private network namespace. Their
+//! dependencies are fetched and built once, into the `cargo xtask` cache.
 
 mod aetcd;
 mod etcd_client;
@@ -16,89 +16,92 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use xtask::cache;
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     etcd::{Etcd, Ports},
     isolated::Isolated,
-    process::{Process, where_it_is_from},
+    process::{Process, install_hint},
     wait::Timeout,
 };
 
-/// Longest time of one suite.
-const SUITE_AT_MOST: Duration = Duration::from_secs(400);
-/// Where etcd's clients look by themselves, in a network where nobody else is.
+const SUITE_TIMEOUT: Duration = Duration::from_secs(400);
+/// The ports that the suites expect. They are always free in a private network namespace.
 const PORTS: [Ports; 3] = [
     Ports { client: 2379, peer: 2380, admin: 2381 },
     Ports { client: 22_379, peer: 22_380, admin: 22_381 },
     Ports { client: 32_379, peer: 32_380, admin: 32_381 },
 ];
 
-/// Of each suite, what is known to pass on etcd 3.4 passes, so that a suite that does not run at all is noticed.
-pub(super) async fn suites_of_others_pass_on_etcd(run: Run) -> Result<()> {
-    pass(run, aetcd::PASS_ON_ETCD, async |folder| Etcd::launch(folder, &PORTS, None)).await
+/// Requires the known number of passes on etcd 3.4, which detects a suite that does not run at all.
+pub(super) async fn etcd_client_suites_pass_on_etcd(run: Run) -> Result<()> {
+    run_suites(run, aetcd::PASS_ON_ETCD, async |dir| Etcd::launch(dir, &PORTS, None)).await
 }
 
-/// And on ChainFire.
-pub(super) async fn suites_of_others_pass_on_chainfire(run: Run) -> Result<()> {
-    pass(run, aetcd::PASS_ON_CHAINFIRE, async |folder| Etcd::start_chainfire(folder, &PORTS).await).await
+pub(super) async fn etcd_client_suites_pass_on_chainfire(run: Run) -> Result<()> {
+    run_suites(run, aetcd::PASS_ON_CHAINFIRE, async |dir| Etcd::start_chainfire(dir, &PORTS).await).await
 }
 
-async fn pass(
+async fn run_suites(
     run: Run,
-    aetcd_known: usize,
+    aetcd_expected: usize,
     start: impl AsyncFnOnce(&Path) -> Result<Etcd> + Send + 'static,
 ) -> Result<()> {
-    let (aetcd, etcd_client) = (aetcd::Suite::prepare()?, etcd_client::Suite::prepare()?);
-    let folder = run.folder;
-    let passed = Isolated::start(move || async move {
-        let cluster = start(&folder).await?;
+    let aetcd = aetcd::Suite::prepare()?;
+    let etcd_client = etcd_client::Suite::prepare()?;
+    let dir = run.dir;
+    let task = Isolated::start(move || async move {
+        let cluster = start(&dir).await?;
         cluster.leader().await?;
-        Ok([aetcd.run(&folder).await?, etcd_client.run(&folder).await?])
+        Ok([aetcd.run(&dir).await?, etcd_client.run(&dir).await?])
     });
-    let [aetcd, etcd_client] = passed.outcome().await?;
-    say(&format!("aetcd: {} passed, etcd-client: {} passed", aetcd.len(), etcd_client.len()));
-    ensure!(aetcd.len() >= aetcd_known, "of aetcd's tests only {aetcd:?} passed");
-    let wanted = etcd_client::PASS;
-    ensure!(etcd_client.len() >= wanted, "of etcd-client's tests only {etcd_client:?} passed");
+    let [aetcd, etcd_client] = task.outcome().await?;
+    print_note(&format!("aetcd: {} passed, etcd-client: {} passed", aetcd.len(), etcd_client.len()));
+    ensure!(aetcd.len() >= aetcd_expected, "of aetcd's tests only {aetcd:?} passed");
+    let expected = etcd_client::EXPECTED_PASSES;
+    ensure!(etcd_client.len() >= expected, "of etcd-client's tests only {etcd_client:?} passed");
     Ok(())
 }
 
-/// Where a suite of this name and version is kept; made by `make` when it is not there yet.
-pub(crate) fn kept(name: &str, make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    let suites = cache::folder()?.join("suites");
+/// Returns the cache directory `name`, calling `populate` to fill it on first use.
+pub(crate) fn cached_dir(name: &str, populate: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let suites = cache::dir()?.join("suites");
     fs::create_dir_all(&suites)?;
-    // Another scenario may be fetching the same one.
+    // Another scenario may be populating the same directory.
     let lock = fs::File::create(suites.join(format!("{name}.lock")))?;
     lock.lock()?;
-    let folder = suites.join(name);
-    let ready = folder.join("ready");
+    let dir = suites.join(name);
+    let ready = dir.join("ready");
     if !ready.exists() {
         tracing::info!(name, "fetching a suite");
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?;
+        if dir.exists() {
+            fs::remove_dir_all(&dir)?;
         }
-        fs::create_dir_all(&folder)?;
-        make(&folder).with_context(|| format!("{name} cannot be fetched and built"))?;
+        fs::create_dir_all(&dir)?;
+        populate(&dir).with_context(|| format!("{name} cannot be fetched and built"))?;
         fs::write(ready, "")?;
     }
-    Ok(folder)
+    Ok(dir)
 }
 
-/// Runs a command in a folder to its end; returns what it printed.
-pub(crate) fn done(folder: &Path, command: &mut Command) -> Result<String> {
+/// Runs a command in `dir` and returns its stdout. Fails on a non-zero exit status.
+pub(crate) fn run_in_dir(dir: &Path, command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let ran = command.current_dir(folder).output();
-    let ran = ran.with_context(|| format!("{program} cannot be run{}", where_it_is_from(&program)))?;
-    ensure!(ran.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&ran.stderr).trim());
-    Ok(String::from_utf8_lossy(&ran.stdout).into_owned())
+    let output = command.current_dir(dir).output();
+    let output = output.with_context(|| format!("{program} cannot be run{}", install_hint(&program)))?;
+    ensure!(
+        output.status.success(),
+        "{command:?} failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Runs a suite to its end, however it ends, and returns what it printed.
-pub(super) async fn printed(program: &Path, arguments: &[&str], log: &Path) -> Result<String> {
+/// Runs a test suite and returns its output, ignoring its exit status.
+pub(super) async fn suite_output(program: &Path, arguments: &[&str], log: &Path) -> Result<String> {
     let mut process = Process::start(&program.display().to_string(), arguments, log)?;
-    let patience = Timeout::new("the suite to end", SUITE_AT_MOST);
+    let timeout = Timeout::new("the suite to finish", SUITE_TIMEOUT);
     while process.ended()?.is_none() {
-        patience.look_again().await.with_context(|| process.last_words())?;
+        timeout.tick().await.with_context(|| process.log_tail())?;
     }
     Ok(fs::read_to_string(log)?)
 }

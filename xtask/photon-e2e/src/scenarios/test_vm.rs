@@ -1,6 +1,6 @@
 //! Test VMs: Debian's kernel in QEMU, with busybox and a scenario's files.
 //!
-//! The processor is emulated, so that they run wherever tests do.
+//! The CPU is emulated, so that the VMs run on any test host.
 
 use std::{
     fs,
@@ -10,69 +10,60 @@ use std::{
 
 use anyhow::Result;
 
-use super::suites::{done, kept};
+use super::suites::{cached_dir, run_in_dir};
 
 const KERNEL: &str = include_str!("test_vm/kernel.sh");
 const INITRAMFS: &str = include_str!("test_vm/initramfs.sh");
-/// What all of them are.
-const COMPUTER: &str =
+const COMMON_QEMU_ARGS: &str =
     "-nodefaults -no-user-config -no-reboot -display none -serial stdio -machine q35 -accel tcg -cpu max";
-/// On a busy machine, QEMU has too little time for the kernel's check of its timer.
+/// Includes `no_timer_check`, because the kernel's timer check fails when QEMU is starved on a busy host.
 pub(super) const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 no_timer_check";
-/// What all of them need, which have a network card of virtio's.
+/// The kernel modules that every VM needs for its virtio network card.
 const MODULES: &str = "kernel/drivers/virtio kernel/drivers/net/virtio_net.ko* kernel/drivers/net/net_failover.ko* \
     kernel/net/core/failover.ko*";
 
-/// What is in a computer's memory when it starts.
+/// The contents of a VM's initramfs.
 #[derive(Debug)]
 pub(super) struct Contents<'a> {
-    /// The first process, as a script for busybox.
+    /// The init script, which busybox runs.
     pub(super) init: &'a str,
-    /// Its arguments.
+    /// The init script's arguments.
     pub(super) arguments: &'a str,
-    /// More of the kernel's modules: patterns of their files.
+    /// File patterns of additional kernel modules.
     pub(super) modules: &'a str,
-    /// Programs, which are in `/programs` then, and folders, which are at the same place.
-    pub(super) things: &'a [&'a Path],
+    /// Programs to copy to `/programs`, and directories to copy to the same path.
+    pub(super) extra_paths: &'a [&'a Path],
 }
 
-/// Where Debian's kernel is kept. The first time, it is fetched, which takes the machine's own network.
-///
-/// # Errors
-/// When apt does not have it.
+/// Returns the cache directory of Debian's kernel. The first call downloads it, which needs the host's
+/// network.
 pub(super) fn kernel() -> Result<PathBuf> {
-    kept("debian-cloud-kernel", |folder| {
-        fs::write(folder.join("kernel.sh"), KERNEL)?;
-        done(folder, Command::new("sh").arg("kernel.sh")).map(drop)
+    cached_dir("debian-cloud-kernel", |dir| {
+        fs::write(dir.join("kernel.sh"), KERNEL)?;
+        run_in_dir(dir, Command::new("sh").arg("kernel.sh")).map(drop)
     })
 }
 
-/// Puts a computer together in a folder. Returns QEMU's arguments, to which its memory and its devices have to be added.
-///
-/// # Errors
-/// When something is not installed.
-pub(super) fn build(folder: &Path, contents: &Contents<'_>) -> Result<Vec<String>> {
-    let kernel = fill(folder, contents)?;
-    let own = [
+/// Builds a VM's files in `dir`. Returns QEMU's arguments, to which the caller adds memory and devices.
+pub(super) fn build(dir: &Path, contents: &Contents<'_>) -> Result<Vec<String>> {
+    let kernel = build_initramfs(dir, contents)?;
+    let boot_args = [
         ["-kernel", &kernel.display().to_string()],
-        ["-initrd", &format!("{}/initramfs", folder.display())],
+        ["-initrd", &format!("{}/initramfs", dir.display())],
         ["-append", &format!("{KERNEL_ARGUMENTS} -- {}", contents.arguments)],
     ];
-    Ok(own.concat().into_iter().chain(COMPUTER.split_whitespace()).map(str::to_owned).collect())
+    Ok(boot_args.concat().into_iter().chain(COMMON_QEMU_ARGS.split_whitespace()).map(str::to_owned).collect())
 }
 
-/// Makes the file `initramfs` in a folder, which has everything that is in a computer's memory when it starts. Returns its kernel.
-///
-/// # Errors
-/// When something is not installed.
-pub(super) fn fill(folder: &Path, contents: &Contents<'_>) -> Result<PathBuf> {
+/// Builds the file `initramfs` in `dir`, and returns the path of the matching kernel.
+pub(super) fn build_initramfs(dir: &Path, contents: &Contents<'_>) -> Result<PathBuf> {
     let kernel = kernel()?;
-    done(folder, Command::new("busybox").arg("true"))?;
-    fs::write(folder.join("initramfs.sh"), INITRAMFS)?;
-    fs::write(folder.join("init.sh"), contents.init)?;
+    run_in_dir(dir, Command::new("busybox").arg("true"))?;
+    fs::write(dir.join("initramfs.sh"), INITRAMFS)?;
+    fs::write(dir.join("init.sh"), contents.init)?;
     let modules = format!("{MODULES} {}", contents.modules);
-    let mut fill = Command::new("sh");
-    fill.arg("initramfs.sh").arg(&kernel).arg(modules).args(contents.things);
-    done(folder, &mut fill)?;
+    let mut command = Command::new("sh");
+    command.arg("initramfs.sh").arg(&kernel).arg(modules).args(contents.extra_paths);
+    run_in_dir(dir, &mut command)?;
     Ok(kernel.join("vmlinuz"))
 }

@@ -1,4 +1,4 @@
-//! Versions, commits and feature levels of real programs, beside a node of the third release.
+//! The versions, commits and feature levels that real programs report, including a node of the third release.
 
 use std::{
     env, fs,
@@ -17,10 +17,10 @@ use serde_json::{Value, json};
 
 use super::{
     Run,
-    installation::{shut_down, until_up},
+    installation::{shut_down, wait_until_up},
     mixed_versions::third_release,
-    networks::testbed::{keep_namespaces, keep_programs},
-    say,
+    networks::testbed::{mount_private_bpffs, mount_private_netns_dir},
+    print_note,
 };
 use crate::{
     cloud::binary,
@@ -62,12 +62,12 @@ fn build_commit() -> Option<String> {
 
 pub(super) async fn status_and_feature_level_detect_the_third_release(run: Run) -> Result<()> {
     let old_program = third_release()?.join("bin/flaredb");
-    Isolated::start(move || check_cloud(run.folder, old_program)).outcome().await
+    Isolated::start(move || check_cloud(run.dir, old_program)).outcome().await
 }
 
 async fn check_cloud(dir: PathBuf, old_program: PathBuf) -> Result<()> {
-    keep_programs()?;
-    keep_namespaces()?;
+    mount_private_bpffs()?;
+    mount_private_netns_dir()?;
     let cloud = start_cloud(&dir, &[]).await?;
     let pki = dir.join("data/pki");
     let ca = pki.join("ca.crt");
@@ -105,10 +105,10 @@ async fn start_cloud(dir: &Path, options: &[&str]) -> Result<Process> {
     let log = dir.join(if options.is_empty() { "up.log" } else { "up-with-address.log" });
     let mut args = vec![contexts.as_str(), &program, "up", &data];
     args.extend(options);
-    until_up(Process::start("env", &args, &log)?, &log).await
+    wait_until_up(Process::start("env", &args, &log)?, &log).await
 }
 
-/// Starts it as a cluster of its own, because the cloud's FlareDB already has a newer data format.
+/// Starts the old node as a separate cluster, because the cloud's FlareDB already has a newer data format.
 fn start_old_node(dir: &Path, program: &Path) -> Result<Process> {
     let config = fs::read_to_string(dir.join("data/config/flaredb-1.toml"))?;
     let config = config.replace(":7001", ":7009").replace(":7101", ":7109").replace("data/flaredb-1", "old");
@@ -136,7 +136,7 @@ fn check_status(dir: &Path) -> Result<()> {
         let line = table.lines().find(|line| line.contains(url)).context("a node is not in the table")?;
         let cells = line.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(cells.contains(&format!(" {version} {} {level} ", commit.unwrap_or("-"))), "{table}");
-        say(line);
+        print_note(line);
     }
     Ok(())
 }

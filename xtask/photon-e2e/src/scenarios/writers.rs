@@ -1,4 +1,4 @@
-//! Writers that create one key after the other, as fast as they are answered, and know what was acknowledged.
+//! Closed-loop FlareDB writers that create sequential keys and track which were acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -14,21 +14,19 @@ use flaredb_client::RdbClient;
 use futures::StreamExt as _;
 use tokio::{task::JoinSet, time::timeout};
 
-use super::say;
+use super::print_note;
 use crate::{cloud::Cloud, wait::wait_for};
 
-/// Where the writes go.
 pub(super) const NAMESPACE: &str = "writers";
-const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
-const WATCHED_AT_MOST: Duration = Duration::from_secs(15);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The writers.
+/// A set of running writers.
 pub(super) struct Writers {
     shared: Arc<Shared>,
     tasks: JoinSet<Result<()>>,
 }
 
-/// What all writers share.
 struct Shared {
     started: Instant,
     stop: AtomicBool,
@@ -41,10 +39,7 @@ struct Shared {
 }
 
 impl Writers {
-    /// Creates the namespace, and starts so many writers with a client each.
-    ///
-    /// # Errors
-    /// When the database refuses.
+    /// Creates the namespace and starts `writers` writers, each with its own client.
     pub(super) async fn start(cloud: &Cloud, writers: u64, seed: u64) -> Result<Self> {
         cloud.create_namespace(NAMESPACE).await?;
         let shared = Arc::new(Shared {
@@ -57,7 +52,8 @@ impl Writers {
         });
         let mut tasks = JoinSet::new();
         for writer in 0..writers {
-            let (client, shared) = (cloud.rdb().await?, Arc::clone(&shared));
+            let client = cloud.rdb().await?;
+            let shared = Arc::clone(&shared);
             tasks.spawn(async move { shared.write(&client, &format!("{seed:x}/{writer}")).await });
         }
         Ok(Self { shared, tasks })
@@ -68,36 +64,27 @@ impl Writers {
         self.shared.count.load(Ordering::SeqCst)
     }
 
-    /// Waits until so many more writes were acknowledged.
-    ///
-    /// # Errors
-    /// When they were not in time.
-    pub(super) async fn run_on(&self, writes: u64) -> Result<()> {
-        let wanted = self.acknowledged() + writes;
-        let reached = async || (self.acknowledged() >= wanted).then_some(());
-        wait_for("more acknowledged writes", PROGRESS_AT_MOST, reached).await
+    /// Waits until `writes` more writes are acknowledged.
+    pub(super) async fn wait_for_writes(&self, writes: u64) -> Result<()> {
+        let target = self.acknowledged() + writes;
+        let is_reached = async || (self.acknowledged() >= target).then_some(());
+        wait_for("more acknowledged writes", PROGRESS_TIMEOUT, is_reached).await
     }
 
-    /// How long from now until a write is acknowledged that was sent after now.
-    ///
-    /// # Errors
-    /// When there is none in time.
-    pub(super) async fn resumed(&self) -> Result<Duration> {
+    /// Returns the time until a write that is sent after this call is acknowledged.
+    pub(super) async fn time_to_next_write(&self) -> Result<Duration> {
         let since_us = self.shared.now_us();
-        let later = async || (self.shared.sent_us.load(Ordering::SeqCst) > since_us).then_some(());
-        wait_for("an acknowledged write", PROGRESS_AT_MOST, later).await?;
+        let has_new_write = async || (self.shared.sent_us.load(Ordering::SeqCst) > since_us).then_some(());
+        wait_for("an acknowledged write", PROGRESS_TIMEOUT, has_new_write).await?;
         Ok(Duration::from_micros(self.shared.now_us() - since_us))
     }
 
-    /// Stops them, and reads everything back: each acknowledged key is at the acknowledged revision, and has one event
-    /// in the history.
-    ///
-    /// # Errors
-    /// When a writer was refused, or a write is lost or there twice.
-    pub(super) async fn every_write_is_there_once(mut self, cloud: &Cloud) -> Result<()> {
+    /// Stops the writers. Checks that each acknowledged key is at its acknowledged revision and has exactly
+    /// one event in the history.
+    pub(super) async fn stop_and_verify(mut self, cloud: &Cloud) -> Result<()> {
         self.shared.stop.store(true, Ordering::SeqCst);
-        while let Some(ended) = self.tasks.join_next().await {
-            ended??;
+        while let Some(result) = self.tasks.join_next().await {
+            result??;
         }
         let acknowledged =
             std::mem::take(&mut *self.shared.acknowledged.lock().unwrap_or_else(PoisonError::into_inner));
@@ -115,11 +102,15 @@ impl Shared {
         while !self.stop.load(Ordering::SeqCst) {
             number += 1;
             let key = format!("{prefix}/{number}");
-            let (sent_us, seen) = (self.now_us(), self.revision.load(Ordering::SeqCst));
+            let sent_us = self.now_us();
+            let last_revision = self.revision.load(Ordering::SeqCst);
             match client.create(NAMESPACE, key.as_str(), key.as_str()).await {
                 Ok(revision) => {
-                    ensure!(revision > seen, "{key} got revision {revision}, after {seen} was acknowledged");
-                    self.note(key, revision, sent_us);
+                    ensure!(
+                        revision > last_revision,
+                        "{key} got revision {revision}, after {last_revision} was acknowledged"
+                    );
+                    self.record_ack(key, revision, sent_us);
                 }
                 Err(error) if error.is_definite() => {
                     return Err(error).with_context(|| format!("the write of {key} was refused"));
@@ -130,7 +121,7 @@ impl Shared {
         Ok(())
     }
 
-    fn note(&self, key: String, revision: u64, sent_us: u64) {
+    fn record_ack(&self, key: String, revision: u64, sent_us: u64) {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(key, revision);
         self.revision.fetch_max(revision, Ordering::SeqCst);
         self.sent_us.fetch_max(sent_us, Ordering::SeqCst);
@@ -140,37 +131,38 @@ impl Shared {
 
 async fn read_back(cloud: &Cloud, acknowledged: &BTreeMap<String, u64>) -> Result<()> {
     let client = cloud.rdb().await?;
-    let mut found = BTreeMap::new();
+    let mut versions = BTreeMap::new();
     let mut records = client.scan_prefix(NAMESPACE, b"");
     while let Some(record) = records.next().await {
         let record = record?;
         ensure!(record.key == record.value, "a value belongs to another key: {record:?}");
-        found.insert(String::from_utf8(record.key.to_vec())?, record.version);
+        versions.insert(String::from_utf8(record.key.to_vec())?, record.version);
     }
     for (key, revision) in acknowledged {
-        let version = found.get(key).with_context(|| format!("the acknowledged write of {key} is lost"))?;
+        let version =
+            versions.get(key).with_context(|| format!("the acknowledged write of {key} is lost"))?;
         ensure!(version == revision, "{key} was acknowledged at {revision} but is at {version}");
     }
-    say(&format!("{} writes were acknowledged, {} are there", acknowledged.len(), found.len()));
-    let happened = history(&client, found.values().max().copied().unwrap_or(0)).await?;
-    ensure!(happened == found, "the history has other writes than the database");
+    print_note(&format!("{} writes were acknowledged, {} exist", acknowledged.len(), versions.len()));
+    let writes = history(&client, versions.values().max().copied().unwrap_or(0)).await?;
+    ensure!(writes == versions, "the history differs from the database");
     Ok(())
 }
 
-/// What the history says was written up to a revision; fails if it says so twice of a key.
+/// Replays the history up to `until`, and returns each key's revision. Fails if a key was written twice.
 async fn history(client: &RdbClient, until: u64) -> Result<BTreeMap<String, u64>> {
-    let mut happened = BTreeMap::new();
+    let mut writes = BTreeMap::new();
     let mut revisions = client.watch(NAMESPACE, b"", 1).await?;
-    let mut seen = 0;
-    while seen < until {
-        let next = timeout(WATCHED_AT_MOST, revisions.next()).await.context("the watch timed out")?;
+    let mut last_revision = 0;
+    while last_revision < until {
+        let next = timeout(WATCH_TIMEOUT, revisions.next()).await.context("the watch timed out")?;
         let revision = next.context("the watch ended")??;
-        seen = revision.revision;
+        last_revision = revision.revision;
         for event in revision.events {
             let key = String::from_utf8(event.key.to_vec())?;
-            let earlier = happened.insert(key.clone(), seen);
-            ensure!(earlier.is_none(), "{key} was written twice, at {earlier:?} and at {seen}");
+            let earlier = writes.insert(key.clone(), last_revision);
+            ensure!(earlier.is_none(), "{key} was written twice, at {earlier:?} and at {last_revision}");
         }
     }
-    Ok(happened)
+    Ok(writes)
 }

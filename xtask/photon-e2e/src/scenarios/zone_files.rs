@@ -1,5 +1,5 @@
-//! Zone files in every spelling, imported by us and read by BIND: the records are the same, and our export of them is read
-//! by BIND as the same again.
+//! Imports zone files with every syntax variant. BIND must read the same records from FlashDNS's export as
+//! from the original file.
 
 use std::{fmt::Write as _, fs, path::Path, process::Command};
 
@@ -7,16 +7,16 @@ use anyhow::{Context as _, Result, ensure};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::task::yield_now;
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     cloud::{Backend, Cloud, Layout},
-    process::where_it_is_from,
+    process::install_hint,
 };
 
 const FILES: u32 = 25;
 const ZONE: &str = "spelling.test";
 
-/// A record of every type that BIND reads and a zone without signatures can have.
+/// A record of every type that BIND accepts in an unsigned zone.
 const RECORDS: [&str; 46] = [
     "A 192.0.2.1",
     "AAAA 2001:DB8::1",
@@ -66,85 +66,90 @@ const RECORDS: [&str; 46] = [
     "X25 \"311061700956\"",
 ];
 
-/// Imports random files and compares each with what BIND makes of it.
-pub(super) async fn zone_files_are_read_as_bind_reads_them(run: Run) -> Result<()> {
-    let mut random = StdRng::seed_from_u64(run.seed);
+/// Imports random zone files and compares each with BIND's interpretation.
+pub(super) async fn zone_file_import_matches_bind(run: Run) -> Result<()> {
+    let mut rng = StdRng::seed_from_u64(run.seed);
     let layout = Layout { backend: Backend::Embedded, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder.join("ours"), layout).await?;
+    let cloud = Cloud::start(&run.dir.join("ours"), layout).await?;
     let mut records = 0;
     for number in 1..=FILES {
         yield_now().await;
-        let included = format!("{number}.part");
-        fs::write(run.folder.join(&included), "inside A 192.0.2.7\n\tTXT \"of the same owner\"\n")?;
+        let include_file = format!("{number}.part");
+        fs::write(run.dir.join(&include_file), "inside A 192.0.2.7\n\tTXT \"of the same owner\"\n")?;
         let name = format!("{number}.zone");
-        let path = run.folder.join(&name);
-        fs::write(&path, zone_file(&mut random, number, &included)?)?;
-        let expected = compiled(&run.folder, &name)?;
-        let path = path.to_str().context("the folder has a name that is no text")?;
+        let path = run.dir.join(&name);
+        fs::write(&path, zone_file(&mut rng, number, &include_file)?)?;
+        let expected = parse_with_bind(&run.dir, &name)?;
+        let path = path.to_str().context("the path is not valid UTF-8")?;
         cloud.photon(&["dns", "zone", "import", "--replace-apex", ZONE, path])?;
-        let exported = format!("{number}.exported");
-        fs::write(run.folder.join(&exported), cloud.photon(&["dns", "zone", "export", ZONE])?)?;
-        let found = compiled(&run.folder, &exported)?;
-        let missing: Vec<_> = expected.iter().filter(|line| !found.contains(line)).collect();
-        let more: Vec<_> = found.iter().filter(|line| !expected.contains(line)).collect();
-        ensure!(missing.is_empty() && more.is_empty(), "{name}: BIND has {missing:#?}, and we {more:#?}");
-        records += found.len();
+        let export_file = format!("{number}.exported");
+        fs::write(run.dir.join(&export_file), cloud.photon(&["dns", "zone", "export", ZONE])?)?;
+        let actual = parse_with_bind(&run.dir, &export_file)?;
+        let missing: Vec<_> = expected.iter().filter(|line| !actual.contains(line)).collect();
+        let extra: Vec<_> = actual.iter().filter(|line| !expected.contains(line)).collect();
+        ensure!(
+            missing.is_empty() && extra.is_empty(),
+            "{name}: BIND has {missing:#?}, but FlashDNS has {extra:#?}"
+        );
+        records += actual.len();
     }
-    say(&format!("{records} records of {FILES} files are as BIND reads them"));
+    print_note(&format!("{records} records of {FILES} files are as BIND reads them"));
     Ok(())
 }
 
-/// A zone file in Latin-1 whose lines are spelled in all the ways that there are.
-fn zone_file(random: &mut StdRng, serial: u32, included: &str) -> Result<Vec<u8>> {
+/// Generates a Latin-1 zone file with a random mix of syntax variants.
+fn zone_file(rng: &mut StdRng, serial: u32, include_file: &str) -> Result<Vec<u8>> {
     let mut text = "; Büro\n".to_owned();
-    if random.random_bool(0.5) {
-        writeln!(text, "$TTL {}", time(random))?;
+    if rng.random_bool(0.5) {
+        writeln!(text, "$TTL {}", random_ttl(rng))?;
     }
-    let own = if random.random_bool(0.5) { time(random) } else { String::new() };
-    writeln!(text, "@ {own} IN SOA ns1 host\\.master ( {serial} ; the serial, (\n 2h 15M\t1w2d\n300)")?;
+    let soa_ttl = if rng.random_bool(0.5) { random_ttl(rng) } else { String::new() };
+    writeln!(text, "@ {soa_ttl} IN SOA ns1 host\\.master ( {serial} ; the serial, (\n 2h 15M\t1w2d\n300)")?;
     writeln!(text, "\tNS ns1\nns1 A 192.0.2.53")?;
-    for number in 0..random.random_range(5..30) {
-        let record = RECORDS.choose(random).unwrap_or(&"A 192.0.2.1");
-        let (ttl, class) = (time(random), ["IN", "in", "CLASS1"].choose(random).unwrap_or(&"IN"));
-        let head = match random.random_range(0..4) {
+    for number in 0..rng.random_range(5..30) {
+        let record = RECORDS.choose(rng).unwrap_or(&"A 192.0.2.1");
+        let ttl = random_ttl(rng);
+        let class = ["IN", "in", "CLASS1"].choose(rng).unwrap_or(&"IN");
+        let head = match rng.random_range(0..4) {
             0 => String::new(),
             1 => format!("{ttl} "),
             2 => format!("{class} {ttl} "),
             _ => format!("{ttl}\t{class} "),
         };
-        let comment = [" ; it's \"open", ";\\@", "", "\r"].choose(random).unwrap_or(&"");
+        let comment = [" ; it's \"open", ";\\@", "", "\r"].choose(rng).unwrap_or(&"");
         writeln!(text, "r{number}.{ZONE}. {head}{record}{comment}")?;
-        match random.random_range(0..12) {
+        match rng.random_range(0..12) {
             0 => writeln!(text, "$ORIGIN part{number}.{ZONE}.\nhere CNAME @\n$ORIGIN {ZONE}.")?,
             1 => writeln!(text, "$GENERATE 1-9/2 g{number}-${{0,3,x}} {ttl} A 192.0.2.$")?,
-            2 => writeln!(text, "$INCLUDE {included} i{number}")?,
-            3 => writeln!(text, "$TTL {}", time(random))?,
+            2 => writeln!(text, "$INCLUDE {include_file} i{number}")?,
+            3 => writeln!(text, "$TTL {}", random_ttl(rng))?,
             _ => (),
         }
     }
     Ok(text.chars().map(u8::try_from).collect::<Result<_, _>>()?)
 }
 
-fn time(random: &mut StdRng) -> String {
-    ["0", "60", "1h", "1H30M", "2d", "1w"].choose(random).map_or_else(String::new, |time| (*time).to_owned())
+fn random_ttl(rng: &mut StdRng) -> String {
+    ["0", "60", "1h", "1H30M", "2d", "1w"].choose(rng).map_or_else(String::new, |time| (*time).to_owned())
 }
 
-/// The records that BIND finds in a file, a line each.
-fn compiled(folder: &Path, name: &str) -> Result<Vec<String>> {
+/// Returns the sorted records that BIND reads from a file.
+fn parse_with_bind(dir: &Path, name: &str) -> Result<Vec<String>> {
     let ignore = [
         "-i", "none", "-k", "ignore", "-m", "ignore", "-M", "ignore", "-n", "ignore", "-S", "ignore", "-r",
         "ignore",
     ];
-    let ran = Command::new("named-compilezone")
+    let output = Command::new("named-compilezone")
         .args(ignore)
         .args(["-q", "-s", "full", "-o", "-", ZONE, name])
-        .current_dir(folder)
+        .current_dir(dir)
         .output()
-        .with_context(|| format!("named-compilezone cannot be run{}", where_it_is_from("named")))?;
-    let (out, told) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
-    ensure!(ran.status.success(), "BIND does not read {name}: {out}{told}");
+        .with_context(|| format!("named-compilezone cannot be run{}", install_hint("named")))?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "BIND rejects {name}: {stdout}{stderr}");
     let mut lines: Vec<String> =
-        out.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     lines.sort();
     Ok(lines)
 }

@@ -1,7 +1,9 @@
-//! Datagrams that the kernel balances, beside nftables: each is sent back with other addresses, and then dropped.
+//! Compares in-kernel UDP load balancing with nftables. Each datagram is rewritten, sent back over the same
+//! link and dropped.
 //!
-//! Everything happens on one core, in the thread that sends, so its CPU time is that of the whole way. What a datagram costs that is dropped
-//! where it would be balanced is taken off. For the program's XDP form, XDP drops them; for its TC form and for nftables, nftables does.
+//! All processing happens on one core in the sending thread, so that thread's CPU time covers the whole path.
+//! The baseline, which is subtracted, is the cost of a datagram dropped at the balancing hook. XDP does the
+//! dropping when the XDP mode is measured, and nftables does otherwise.
 
 mod sink;
 
@@ -16,7 +18,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use fiberlb_xdp::{Form, Hop, Interface, Kernel, Seat, Service, Transport, interfaces};
+use fiberlb_xdp::{AttachMode, Hop, Interface, Kernel, Service, ServiceMember, Transport, interfaces};
 use nix::{
     sched::{CloneFlags, CpuSet, sched_setaffinity, setns},
     sys::{
@@ -29,14 +31,15 @@ use nix::{
 
 use self::sink::{End, Sink};
 use crate::{
-    bench::{Options, Row, Side},
+    bench::{Measurement, Options, Row},
     isolated::Isolated,
     process::output,
     wait::wait_for,
 };
 
-const FORMS: [(&str, Form); 2] = [("udp in the kernel, xdp", Form::Xdp), ("udp in the kernel, tc", Form::Tc)];
-/// Datagrams that arrive together, as a busy network card hands them over.
+const FORMS: [(&str, AttachMode); 2] =
+    [("udp in the kernel, xdp", AttachMode::Xdp), ("udp in the kernel, tc", AttachMode::Tc)];
+/// Datagrams per batch. Batching imitates a busy NIC.
 const BURST: u32 = 64;
 const BURSTS: u32 = 10_000;
 const DATAGRAMS: u32 = BURSTS * BURST;
@@ -45,72 +48,77 @@ const DATA: [u8; 22] = [0; 22];
 const CPU: usize = 1;
 const SERVICE: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 214, 0, 1), 7_777);
 const MEMBER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 214, 0, 2), 9);
-const KNOWN_AFTER_AT_MOST: Duration = Duration::from_secs(5);
+const NEIGHBOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Has the kernel drop what arrives at an interface.
+/// An nftables ruleset that drops incoming UDP on an interface.
 const DROP: &str = "table netdev drops { chain in { type filter hook ingress device DEVICE priority 0; ip protocol udp drop; }; }";
 const NAT: &str = "table ip lb {
     chain pre { type nat hook prerouting priority -100; udp dport 7777 dnat to 10.214.0.2:9; }
     chain post { type nat hook postrouting priority 100; udp dport 9 masquerade; }
 }";
 
-/// Two ends of a veth: `lb0` here, and `eth0` in a namespace, where datagrams come from and go to.
+/// A veth pair: `lb0` locally, and `eth0` in the namespace that sends and receives the datagrams.
 struct Network {
     namespace: String,
 }
 
-/// Measures the forms that are asked for.
-///
-/// # Errors
-/// When the kernel refuses anything.
+/// Measures the selected attach modes.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let (mut rows, rounds) = (Vec::new(), options.rounds);
-    for (name, form) in FORMS.into_iter().filter(|(name, _)| name.contains(&options.filter)) {
-        let (ours, theirs) = Isolated::start(move || compare(form, rounds)).outcome().await?;
-        rows.push(Row::of(name, "nft", FLOWS.into(), &ours, &theirs));
+    let mut rows = Vec::new();
+    let rounds = options.rounds;
+    for (name, mode) in FORMS.into_iter().filter(|(name, _)| name.contains(&options.filter)) {
+        let (our_samples, peer_samples) = Isolated::start(move || compare(mode, rounds)).outcome().await?;
+        rows.push(Row::from_rounds(name, "nft", FLOWS.into(), &our_samples, &peer_samples));
     }
     Ok(rows)
 }
 
-fn run(program: &str, words: &[&str]) -> Result<()> {
-    output(Command::new(program).args(words)).map(drop)
+fn run(program: &str, args: &[&str]) -> Result<()> {
+    output(Command::new(program).args(args)).map(drop)
 }
 
-async fn compare(form: Form, rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
+async fn compare(mode: AttachMode, rounds: u32) -> Result<(Vec<Measurement>, Vec<Measurement>)> {
     let network = Network { namespace: format!("photon-bench-{}", std::process::id()) };
     run("ip", &["netns", "add", &network.namespace])?;
-    let compared = take_turns(&network, form, rounds).await;
+    let result = run_rounds(&network, mode, rounds).await;
     run("ip", &["netns", "delete", &network.namespace])?;
-    compared
+    result
 }
 
-async fn take_turns(network: &Network, form: Form, rounds: u32) -> Result<(Vec<Side>, Vec<Side>)> {
+async fn run_rounds(
+    network: &Network,
+    mode: AttachMode,
+    rounds: u32,
+) -> Result<(Vec<Measurement>, Vec<Measurement>)> {
     network.connect()?;
-    let found = async || Hop::find((*MEMBER.ip()).into(), &interfaces().ok()?).ok().flatten();
-    let hop = wait_for("the other end to be known", KNOWN_AFTER_AT_MOST, found).await?;
-    let (sockets, sink) = (network.sockets()?, Sink::compile()?);
+    let find_hop = async || Hop::find((*MEMBER.ip()).into(), &interfaces().ok()?).ok().flatten();
+    let hop = wait_for("the veth peer to be resolved", NEIGHBOR_TIMEOUT, find_hop).await?;
+    let sockets = network.sockets()?;
+    let sink = Sink::compile()?;
     let send_us = || network.at_far_end(|| cost_us(&sockets));
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut our_samples = Vec::new();
+    let mut peer_samples = Vec::new();
     for _ in 0..rounds {
         run("nft", &[&DROP.replace("DEVICE", "lb0")])?;
-        let way_us = send_us()?;
+        let baseline_us = send_us()?;
         run("nft", &["delete", "table", "netdev", "drops"])?;
-        let balanced = || balanced_us(form, hop, send_us);
-        ours.push(side(match form {
-            Form::Xdp => {
-                sink.during(network, End::Far, balanced)? - sink.during(network, End::Near, send_us)?
+        let measure_balanced = || balanced_us(mode, hop, send_us);
+        our_samples.push(sample_from_cost(match mode {
+            AttachMode::Xdp => {
+                sink.with_attached(network, End::Far, measure_balanced)?
+                    - sink.with_attached(network, End::Near, send_us)?
             }
-            Form::Tc => balanced()? - way_us,
+            AttachMode::Tc => measure_balanced()? - baseline_us,
         }));
         run("nft", &[NAT])?;
-        theirs.push(side(send_us()? - way_us));
+        peer_samples.push(sample_from_cost(send_us()? - baseline_us));
         run("nft", &["delete", "table", "ip", "lb"])?;
     }
-    Ok((ours, theirs))
+    Ok((our_samples, peer_samples))
 }
 
-fn side(us: f64) -> Side {
-    Side { rate: 1e6 / us, p50_us: us, p99_us: us, cpu_us: us, ..Side::default() }
+fn sample_from_cost(us: f64) -> Measurement {
+    Measurement { rate: 1e6 / us, p50_us: us, p99_us: us, cpu_us: us, ..Measurement::default() }
 }
 
 impl Network {
@@ -126,17 +134,17 @@ impl Network {
         run("sysctl", &["-qw", "net.ipv4.ip_forward=1"])
     }
 
-    /// Does something in a thread of its own, in the namespace of the far end.
+    /// Runs `work` on a new thread in the far end's namespace.
     fn at_far_end<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        let place = File::open(Path::new("/run/netns").join(&self.namespace))?;
-        let there = || {
-            setns(place, CloneFlags::CLONE_NEWNET)?;
+        let namespace = File::open(Path::new("/run/netns").join(&self.namespace))?;
+        let run_in_namespace = || {
+            setns(namespace, CloneFlags::CLONE_NEWNET)?;
             work()
         };
-        thread::scope(|scope| scope.spawn(there).join()).ok().context("a thread has panicked")?
+        thread::scope(|scope| scope.spawn(run_in_namespace).join()).ok().context("a thread has panicked")?
     }
 
-    /// Sockets at the far end, where all is dropped that comes back.
+    /// Opens the sending sockets at the far end and drops all UDP that returns there.
     fn sockets(&self) -> Result<Vec<UdpSocket>> {
         run("ip", &["netns", "exec", &self.namespace, "nft", &DROP.replace("DEVICE", "eth0")])?;
         let socket = |_number| {
@@ -149,8 +157,8 @@ impl Network {
     }
 }
 
-/// CPU time for each datagram while the program balances them.
-fn balanced_us(form: Form, hop: Hop, send_us: impl FnOnce() -> Result<f64>) -> Result<f64> {
+/// Returns the CPU time per datagram with the eBPF balancer attached.
+fn balanced_us(mode: AttachMode, hop: Hop, send_us: impl FnOnce() -> Result<f64>) -> Result<f64> {
     let service = Service {
         at: SERVICE.into(),
         transport: Transport::Udp,
@@ -160,13 +168,13 @@ fn balanced_us(form: Form, hop: Hop, send_us: impl FnOnce() -> Result<f64>) -> R
         silence: Duration::from_secs(50),
     };
     let mut kernel = Kernel::open(Path::new("/sys/fs/bpf/bench"))?;
-    let seat = Seat { at: MEMBER.into(), hop: Some(hop), takes: true, is_down: false };
-    // One member has all places.
-    kernel.put(&service, &[seat], &Arc::from(vec![0; 65_537]))?;
+    let member = ServiceMember { at: MEMBER.into(), hop: Some(hop), takes: true, is_down: false };
+    // The only member fills every slot of the lookup table.
+    kernel.put(&service, &[member], &Arc::from(vec![0; 65_537]))?;
     let end = interfaces()?.into_iter().find(|interface| interface.name == "lb0").context("lb0 is gone")?;
-    // With XDP at its other end, a veth is as good as a card.
-    let attached = kernel.attach(&[Interface { is_card: form == Form::Xdp, ..end }])?;
-    ensure!(attached == form, "the program runs as {attached:?} instead of {form:?}");
+    // A veth can stand in for a physical NIC if its peer also runs an XDP program.
+    let attached = kernel.attach(&[Interface { is_card: mode == AttachMode::Xdp, ..end }])?;
+    ensure!(attached == mode, "the program runs as {attached:?} instead of {mode:?}");
     let before = kernel.counted(&service)?;
     let us = send_us()?;
     let bytes = kernel.counted(&service)?.received_bytes - before.received_bytes;
@@ -175,7 +183,8 @@ fn balanced_us(form: Form, hop: Hop, send_us: impl FnOnce() -> Result<f64>) -> R
     Ok(us)
 }
 
-/// CPU time for each datagram that this thread sends. It has done next to nothing else.
+/// Sends the datagrams and returns the CPU time per datagram. Must run on a fresh thread, because it reads
+/// the thread's total CPU time.
 fn cost_us(sockets: &[UdpSocket]) -> Result<f64> {
     let mut cpu = CpuSet::new();
     cpu.set(CPU)?;
@@ -184,7 +193,7 @@ fn cost_us(sockets: &[UdpSocket]) -> Result<f64> {
     for (socket, _) in sockets.iter().cycle().zip(0..BURSTS) {
         socket.send(&burst)?;
     }
-    let used = getrusage(UsageWho::RUSAGE_THREAD)?;
-    let us = used.user_time().num_microseconds() + used.system_time().num_microseconds();
+    let usage = getrusage(UsageWho::RUSAGE_THREAD)?;
+    let us = usage.user_time().num_microseconds() + usage.system_time().num_microseconds();
     Ok(f64::from(u32::try_from(us)?) / f64::from(DATAGRAMS))
 }

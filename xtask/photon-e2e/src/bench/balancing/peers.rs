@@ -1,7 +1,6 @@
-//! The balancers of the benchmark, ours first, and the server behind them.
+//! Starts the balancers under test, FiberLB first, and their backend.
 //!
-//! All are started by the same command, which gives them the same core at the same weight. Ours is the program as users have it, with one
-//! worker.
+//! All balancers run on the same core at the same priority. FiberLB is the unmodified binary with one worker.
 
 use std::{
     fs::{self, File},
@@ -12,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use super::{Speech, downloads, envoy, settings};
+use super::{FrontendProtocol, downloads, envoy, settings};
 use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
@@ -21,15 +20,15 @@ use crate::{
     wait::wait_for,
 };
 
-const LISTENS_AFTER_AT_MOST: Duration = Duration::from_secs(20);
-/// The balancers' core, at the highest weight.
-const PINNED: [&str; 6] = ["taskset", "-c", "0", "nice", "-n", "-20"];
-/// That of the server, which it shares with the generator.
-const BEHIND: [&str; 6] = ["taskset", "-c", "1", "nice", "-n", "-20"];
-pub(super) const ANSWER_BYTES: usize = 1_024;
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Command prefix that pins a balancer to core 0 at the highest priority.
+const BALANCER_WRAPPER: [&str; 6] = ["taskset", "-c", "0", "nice", "-n", "-20"];
+/// Command prefix that pins the backend to the load generator's core.
+const BACKEND_WRAPPER: [&str; 6] = ["taskset", "-c", "1", "nice", "-n", "-20"];
+pub(super) const RESPONSE_BYTES: usize = 1_024;
 
-/// What a program is told, from what clients speak, its port and that of the server.
-type Settings = fn(Speech<'_>, u16, u16) -> String;
+/// Renders a proxy's configuration from the protocol, the listen port and the backend port.
+type RenderConfig = fn(FrontendProtocol<'_>, u16, u16) -> String;
 
 /// A running balancer.
 #[derive(Debug)]
@@ -41,7 +40,7 @@ pub(super) struct Server {
 
 #[derive(Debug)]
 enum Kind {
-    Ours(Box<Cloud>),
+    FiberLb(Box<Cloud>),
     Peer(Process),
 }
 
@@ -49,41 +48,36 @@ impl Server {
     /// The balancer's processes. Each may have children.
     pub(super) fn pids(&self) -> Vec<u32> {
         match &self.kind {
-            Kind::Ours(cloud) => cloud.processes().map(Process::pid).collect(),
+            Kind::FiberLb(cloud) => cloud.processes().map(Process::pid).collect(),
             Kind::Peer(process) => vec![process.pid()],
         }
     }
 
     /// Runs `photon` against FiberLB.
     pub(super) fn photon(&self, args: &[&str]) -> Result<()> {
-        let Kind::Ours(cloud) = &self.kind else { anyhow::bail!("{} is not FiberLB", self.name) };
+        let Kind::FiberLb(cloud) = &self.kind else { anyhow::bail!("{} is not FiberLB", self.name) };
         cloud.photon(args).map(drop)
     }
 
     /// CPU seconds that the balancer has used so far.
-    ///
-    /// # Errors
-    /// When its process is gone.
     pub(super) fn cpu_s(&self) -> Result<f64> {
         process::cpu_s(self.pids())
     }
 }
 
-/// Starts the server and all balancers in front of it, and sees that each passes on its answers.
-///
-/// # Errors
-/// When HAProxy or nginx is not installed, or one does not answer in time.
+/// Starts the backend and all balancers, and waits until each one proxies requests. HAProxy and nginx must be
+/// installed.
 pub(super) async fn start_all(
-    folder: &Path,
-    speech: Speech<'_>,
+    dir: &Path,
+    protocol: FrontendProtocol<'_>,
     has_log: bool,
 ) -> Result<(Process, Vec<Server>)> {
-    let (behind, behind_port) = start_backend(folder).await?;
-    let mut servers = vec![ours(&folder.join("fiberlb"), speech, has_log, behind_port).await?];
-    let mut start = |name: &'static str, program: &str, settings: Settings| -> Result<()> {
+    let (backend, backend_port) = start_backend(dir).await?;
+    let mut servers = vec![start_fiberlb(&dir.join("fiberlb"), protocol, has_log, backend_port).await?];
+    let mut start = |name: &'static str, program: &str, settings: RenderConfig| -> Result<()> {
         let port = ports::free(1)?[0];
-        let settings = settings(speech, port, behind_port);
-        let process = start_proxy(program, &PINNED, &folder.join(name), &settings)?;
+        let settings = settings(protocol, port, backend_port);
+        let process = start_proxy(program, &BALANCER_WRAPPER, &dir.join(name), &settings)?;
         servers.push(Server { name, port, kind: Kind::Peer(process) });
         Ok(())
     };
@@ -91,78 +85,80 @@ pub(super) async fn start_all(
         start("haproxy", "haproxy", settings::haproxy_with_log)?;
     } else {
         start("haproxy", "haproxy", settings::haproxy)?;
-        if !matches!(speech, Speech::Tcp) || Path::new(settings::STREAMS).exists() {
+        if !matches!(protocol, FrontendProtocol::Tcp) || Path::new(settings::NGINX_STREAM_MODULE).exists() {
             start("nginx", "nginx", settings::nginx)?;
         } else {
-            tracing::warn!("nginx is left out: it speaks TCP with Debian's package libnginx-mod-stream");
+            tracing::warn!("skipping nginx: TCP proxying needs Debian's package libnginx-mod-stream");
         }
-        match envoy::found() {
+        match envoy::installed() {
             Some(program) => start("envoy", &program.display().to_string(), envoy::settings)?,
-            None => tracing::warn!("Envoy is left out: it was not fetched"),
+            None => tracing::warn!("skipping Envoy: it was not downloaded"),
         }
     }
     for Server { name, port, kind } in &servers {
-        let answered = until_answered(name, speech, *port).await;
+        let result = wait_until_serving(name, protocol, *port).await;
         match kind {
-            Kind::Ours(_) => answered?,
-            Kind::Peer(process) => answered.with_context(|| last_words(process))?,
+            Kind::FiberLb(_) => result?,
+            Kind::Peer(process) => result.with_context(|| describe_log_tail(process))?,
         }
     }
-    Ok((behind, servers))
+    Ok((backend, servers))
 }
 
-/// Starts the server behind the balancers, and returns it with its port.
-pub(super) async fn start_backend(folder: &Path) -> Result<(Process, u16)> {
-    fs::create_dir(folder)?;
-    // It takes no room on the disk.
-    File::create(folder.join(downloads::FILE))?.set_len(u64::from(downloads::FILE_MIB) << 20)?;
-    let behind_port = ports::free(1)?[0];
-    let settings_behind = settings::server(behind_port, folder);
-    let behind = start_proxy("nginx", &BEHIND, &folder.join("server"), &settings_behind)?;
-    until_answered("the server", Speech::Http, behind_port).await.with_context(|| last_words(&behind))?;
-    Ok((behind, behind_port))
+/// Starts the backend and returns its process and port.
+pub(super) async fn start_backend(dir: &Path) -> Result<(Process, u16)> {
+    fs::create_dir(dir)?;
+    // The file is sparse.
+    File::create(dir.join(downloads::FILE))?.set_len(u64::from(downloads::FILE_MIB) << 20)?;
+    let backend_port = ports::free(1)?[0];
+    let backend_config = settings::backend(backend_port, dir);
+    let backend = start_proxy("nginx", &BACKEND_WRAPPER, &dir.join("server"), &backend_config)?;
+    wait_until_serving("the server", FrontendProtocol::Http, backend_port)
+        .await
+        .with_context(|| describe_log_tail(&backend))?;
+    Ok((backend, backend_port))
 }
 
-pub(super) async fn ours(
-    folder: &Path,
-    speech: Speech<'_>,
+pub(super) async fn start_fiberlb(
+    dir: &Path,
+    protocol: FrontendProtocol<'_>,
     has_log: bool,
-    behind_port: u16,
+    backend_port: u16,
 ) -> Result<Server> {
     let layout = Layout {
         backend: Backend::Embedded,
         dns: false,
         balancers: 1,
         balancer_workers: 1,
-        wrapper: &PINNED,
+        wrapper: &BALANCER_WRAPPER,
         ..Layout::default()
     };
-    let cloud = Cloud::start(folder, layout).await?;
+    let cloud = Cloud::start(dir, layout).await?;
     let port = ports::free(1)?[0];
-    let (protocol, identity) = match speech {
-        Speech::Http => ("http", None),
-        Speech::Https(file) => ("https", Some(file.display().to_string())),
-        Speech::Tcp => ("tcp", None),
+    let (protocol, identity) = match protocol {
+        FrontendProtocol::Http => ("http", None),
+        FrontendProtocol::Https(file) => ("https", Some(file.display().to_string())),
+        FrontendProtocol::Tcp => ("tcp", None),
     };
-    let (listen, member) = (format!("{port}/{protocol}"), format!("127.0.0.1:{behind_port}"));
-    let mut words =
-        vec!["lb", "create", "bench", "--listen", &listen, "--member", &member, "--check", "none"];
-    words.extend(identity.iter().flat_map(|file| ["--certificate", file]));
-    words.extend(has_log.then_some("--access-log"));
-    cloud.photon(&words)?;
-    Ok(Server { name: "fiberlb", port, kind: Kind::Ours(Box::new(cloud)) })
+    let listen = format!("{port}/{protocol}");
+    let member = format!("127.0.0.1:{backend_port}");
+    let mut args = vec!["lb", "create", "bench", "--listen", &listen, "--member", &member, "--check", "none"];
+    args.extend(identity.iter().flat_map(|file| ["--certificate", file]));
+    args.extend(has_log.then_some("--access-log"));
+    cloud.photon(&args)?;
+    Ok(Server { name: "fiberlb", port, kind: Kind::FiberLb(Box::new(cloud)) })
 }
 
-fn last_words(process: &Process) -> String {
-    format!("its last words are {:?}", process.last_words())
+fn describe_log_tail(process: &Process) -> String {
+    format!("last output: {:?}", process.log_tail())
 }
 
-/// Waits until a port gives the server's answer.
-async fn until_answered(name: &str, speech: Speech<'_>, port: u16) -> Result<()> {
-    let scheme = if matches!(speech, Speech::Https(_)) { "https" } else { "http" };
+/// Waits until a request to `port` returns the backend's response.
+async fn wait_until_serving(name: &str, protocol: FrontendProtocol<'_>, port: u16) -> Result<()> {
+    let scheme = if matches!(protocol, FrontendProtocol::Https(_)) { "https" } else { "http" };
     let url = format!("{scheme}://127.0.0.1:{port}/");
-    let ask =
+    let fetch =
         || output(Command::new("curl").args(["--silent", "--fail", "--insecure", "--max-time", "1", &url]));
-    let answered = async || ask().ok().filter(|answer| answer.len() == ANSWER_BYTES);
-    wait_for(name, LISTENS_AFTER_AT_MOST, answered).await.map(drop)
+    let probe = async || fetch().ok().filter(|body| body.len() == RESPONSE_BYTES);
+    wait_for(name, START_TIMEOUT, probe).await.map(drop)
 }

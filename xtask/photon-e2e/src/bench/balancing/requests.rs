@@ -1,4 +1,5 @@
-//! Short requests in the clear. The load comes from `wrk`, which is cheap and none of ours.
+//! Small plaintext requests. The load generator is `wrk`, which has low overhead and is independent of our
+//! code.
 
 use std::fs;
 
@@ -8,20 +9,22 @@ use tokio::process::Command;
 
 use super::peers::Server;
 use crate::{
-    bench::Side,
-    process::where_it_is_from,
-    wrk::{SCRIPT, Seen},
+    bench::Measurement,
+    process::install_hint,
+    wrk::{SCRIPT, WrkSummary},
 };
 
-/// One round against a balancer.
-///
-/// # Errors
-/// When any request fails.
-pub(super) async fn load(server: &Server, options: &[&str], clients: u32, seconds: u64) -> Result<Side> {
+/// Runs one round against a balancer. Any failed request is an error.
+pub(super) async fn load(
+    server: &Server,
+    options: &[&str],
+    clients: u32,
+    seconds: u64,
+) -> Result<Measurement> {
     let script = NamedTempFile::new()?;
     fs::write(script.path(), SCRIPT)?;
-    let before = server.cpu_s()?;
-    let ran = Command::new("taskset")
+    let cpu_before_s = server.cpu_s()?;
+    let output = Command::new("taskset")
         .args(["-c", "1", "wrk", "--threads", "1", "--timeout", "10s", "--script"])
         .arg(script.path())
         .args(["--connections", &clients.to_string(), "--duration", &format!("{seconds}s")])
@@ -30,19 +33,19 @@ pub(super) async fn load(server: &Server, options: &[&str], clients: u32, second
         .kill_on_drop(true)
         .output()
         .await
-        .with_context(|| format!("taskset cannot be run{}", where_it_is_from("taskset")))?;
-    let cpu_s = server.cpu_s()? - before;
-    let printed = String::from_utf8_lossy(&ran.stdout);
-    if !ran.status.success() {
-        let words = String::from_utf8_lossy(&ran.stderr);
-        bail!("wrk ended with {}{}: {words}{printed}", ran.status, where_it_is_from("wrk"));
+        .with_context(|| format!("cannot run taskset{}", install_hint("taskset")))?;
+    let cpu_s = server.cpu_s()? - cpu_before_s;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("wrk exited with {}{}: {stderr}{stdout}", output.status, install_hint("wrk"));
     }
-    let seen = Seen::read(&printed)?;
-    Ok(Side {
-        rate: seen.requests * 1e6 / seen.us,
-        p50_us: seen.p50_us,
-        p99_us: seen.p99_us,
-        cpu_us: cpu_s * 1e6 / seen.requests,
-        ..Side::default()
+    let report = WrkSummary::parse(&stdout)?;
+    Ok(Measurement {
+        rate: report.requests * 1e6 / report.us,
+        p50_us: report.p50_us,
+        p99_us: report.p99_us,
+        cpu_us: cpu_s * 1e6 / report.requests,
+        ..Measurement::default()
     })
 }

@@ -1,8 +1,9 @@
-//! Requests over TLS, from clients that have less work than any balancer.
+//! HTTPS load from clients that use less CPU than any of the balancers.
 //!
-//! `wrk` does not do here. It resumes sessions where the server lets it, and as OpenSSL's client it needs more time for a full handshake than
-//! the servers do. These clients never resume, and believe any server without a look at its signature. They offer one version, one cipher and
-//! one kind of keys, so that all balancers do the same, whatever the machine has in its `openssl.cnf`.
+//! `wrk` is unsuitable: it resumes sessions when the server allows it, and its OpenSSL client spends longer
+//! on a full handshake than the servers do. These clients never resume and skip signature verification. They
+//! offer one TLS version, cipher suite and key type, so all balancers do the same work regardless of the
+//! host's `openssl.cnf`.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -43,32 +44,32 @@ use tokio_rustls::{
     },
 };
 
-use super::peers::{ANSWER_BYTES, Server};
+use super::peers::{RESPONSE_BYTES, Server};
 use crate::{
-    bench::{Side, Usage, load},
+    bench::{Measurement, Usage, load},
     process::{self, output},
 };
 
 const HOST: &str = "bench.test";
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: bench.test\r\n\r\n";
 const LAST_REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: bench.test\r\nConnection: close\r\n\r\n";
-/// Room for a whole answer.
-const ROOM_BYTES: usize = 4 * ANSWER_BYTES;
-/// Longest time of a request, with that before the figures count.
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(11);
+/// Large enough for a complete response.
+const BUFFER_BYTES: usize = 4 * RESPONSE_BYTES;
+/// Time allowed beyond the round's duration, for the warm-up and the last request.
+const GRACE_PERIOD: Duration = Duration::from_secs(11);
 /// The generator's core.
 const CPU: usize = 1;
 
-/// How long clients have their connections.
+/// Whether clients reuse their connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Connections {
-    /// For all requests.
-    Kept,
-    /// For one, with a full handshake before it.
+    /// One connection for all requests.
+    KeepAlive,
+    /// A new connection and a full handshake for each request.
     New,
 }
 
-/// Where clients connect to, and how.
+/// The server address and the TLS client settings.
 #[derive(Clone)]
 struct Target {
     server: SocketAddr,
@@ -79,20 +80,17 @@ struct Target {
 struct Client {
     target: Target,
     connections: Connections,
-    kept: Option<TlsStream<TcpStream>>,
-    answer: Vec<u8>,
+    stream: Option<TlsStream<TcpStream>>,
+    response: Vec<u8>,
 }
 
-/// Takes every server for the right one.
+/// Accepts any server certificate.
 #[derive(Debug)]
-struct Anybody;
+struct NoVerifier;
 
-/// Makes a certificate with a key on P-256; both are in the file.
-///
-/// # Errors
-/// When openssl does not.
-pub(super) fn identity(folder: &Path) -> Result<PathBuf> {
-    let file = folder.join("identity.pem");
+/// Writes a self-signed certificate and its P-256 key to one file, and returns the path.
+pub(super) fn create_identity(dir: &Path) -> Result<PathBuf> {
+    let file = dir.join("identity.pem");
     output(
         Command::new("openssl")
             .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"])
@@ -106,16 +104,13 @@ pub(super) fn identity(folder: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// One round against a balancer.
-///
-/// # Errors
-/// When any request fails.
+/// Runs one round against a balancer. Any failed request is an error.
 pub(super) async fn load(
     server: &Server,
     connections: Connections,
     clients: u32,
     seconds: u64,
-) -> Result<Side> {
+) -> Result<Measurement> {
     let target = Target {
         server: (Ipv4Addr::LOCALHOST, server.port).into(),
         name: HOST.try_into()?,
@@ -123,24 +118,25 @@ pub(super) async fn load(
     };
     let clients: Vec<_> = (0..clients).map(|_number| Client::new(&target, connections)).collect();
     let pids = server.pids();
-    let (ended, outcome) = oneshot::channel();
-    thread::spawn(move || ended.send(run(clients, seconds, &pids)).ok());
-    outcome.await.context("the clients' thread has ended without a word")?
+    let (sender, receiver) = oneshot::channel();
+    thread::spawn(move || sender.send(run(clients, seconds, &pids)).ok());
+    receiver.await.context("the client thread exited without a result")?
 }
 
-/// Lets clients work on the generator's core, in a thread that has nothing else to do.
-fn run(clients: Vec<Client>, seconds: u64, pids: &[u32]) -> Result<Side> {
+/// Pins the calling thread, which must be a dedicated one, to the generator's core and runs the clients on
+/// it.
+fn run(clients: Vec<Client>, seconds: u64, pids: &[u32]) -> Result<Measurement> {
     let mut cpu = CpuSet::new();
     cpu.set(CPU)?;
     sched_setaffinity(Pid::from_raw(0), &cpu)?;
     let usage = || anyhow::Ok(Usage { cpu_s: process::cpu_s(pids.iter().copied())?, ..Usage::default() });
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let at_most = Duration::from_secs(seconds) + ANSWERED_AT_MOST;
-    let side = runtime.block_on(async {
-        let loaded = timeout(at_most, load::run(clients, seconds, usage)).await;
-        loaded.context("a request has no answer in time")?
+    let time_limit = Duration::from_secs(seconds) + GRACE_PERIOD;
+    let sample = runtime.block_on(async {
+        let result = timeout(time_limit, load::run(clients, seconds, usage)).await;
+        result.context("a request timed out")?
     })?;
-    Ok(Side { resident_mib: None, written_bytes: None, ..side })
+    Ok(Measurement { resident_mib: None, written_bytes: None, ..sample })
 }
 
 fn config() -> Result<ClientConfig> {
@@ -152,7 +148,7 @@ fn config() -> Result<ClientConfig> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody))
+        .with_custom_certificate_verifier(Arc::new(NoVerifier))
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
@@ -168,42 +164,42 @@ impl Target {
 
 impl Client {
     fn new(target: &Target, connections: Connections) -> Self {
-        Self { target: target.clone(), connections, kept: None, answer: Vec::with_capacity(ROOM_BYTES) }
+        Self { target: target.clone(), connections, stream: None, response: Vec::with_capacity(BUFFER_BYTES) }
     }
 
-    /// Whether the answer has its whole data.
-    fn has_all(&self) -> bool {
-        let head_bytes = self.answer.windows(4).position(|end| end == b"\r\n\r\n");
-        head_bytes.is_some_and(|bytes| self.answer.len() == bytes + 4 + ANSWER_BYTES)
+    fn is_response_complete(&self) -> bool {
+        let head_bytes = self.response.windows(4).position(|end| end == b"\r\n\r\n");
+        head_bytes.is_some_and(|bytes| self.response.len() == bytes + 4 + RESPONSE_BYTES)
     }
 }
 
 impl load::Client for Client {
     async fn operate(&mut self, _key: u64) -> Result<()> {
-        let mut stream = match self.kept.take() {
+        let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => self.target.connect().await?,
         };
         let is_last = self.connections == Connections::New;
         stream.write_all(if is_last { LAST_REQUEST } else { REQUEST }).await?;
         stream.flush().await?;
-        self.answer.clear();
-        while !self.has_all() {
-            let bytes = stream.read_buf(&mut self.answer).await?;
-            let is_good = bytes > 0 && self.answer.starts_with(b"HTTP/1.1 200 ");
-            ensure!(is_good, "an answer is {:?}", String::from_utf8_lossy(&self.answer));
+        self.response.clear();
+        while !self.is_response_complete() {
+            let bytes = stream.read_buf(&mut self.response).await?;
+            let is_valid = bytes > 0 && self.response.starts_with(b"HTTP/1.1 200 ");
+            ensure!(is_valid, "unexpected response: {:?}", String::from_utf8_lossy(&self.response));
         }
         if is_last {
-            // The balancer ends the connection, as it was asked to. However it does that, the answer was whole.
-            stream.read_buf(&mut self.answer).await.ok();
+            // Wait for the balancer to close the connection. The response is complete, so an unclean close is
+            // harmless.
+            stream.read_buf(&mut self.response).await.ok();
         } else {
-            self.kept = Some(stream);
+            self.stream = Some(stream);
         }
         Ok(())
     }
 }
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoVerifier {
     fn verify_server_cert(
         &self,
         _certificate: &CertificateDer<'_>,
@@ -219,7 +215,7 @@ impl ServerCertVerifier for Anybody {
         &self,
         _message: &[u8],
         _certificate: &CertificateDer<'_>,
-        _signed: &DigitallySignedStruct,
+        _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         Ok(HandshakeSignatureValid::assertion())
     }
@@ -228,7 +224,7 @@ impl ServerCertVerifier for Anybody {
         &self,
         _message: &[u8],
         _certificate: &CertificateDer<'_>,
-        _signed: &DigitallySignedStruct,
+        _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         Ok(HandshakeSignatureValid::assertion())
     }

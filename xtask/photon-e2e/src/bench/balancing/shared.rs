@@ -5,17 +5,17 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Connections, Load, Options, Row, Speech, in_turn, peers};
+use super::{Connections, FrontendProtocol, Load, Options, Row, compare_balancers, peers};
 
 const OTHER_SITES: usize = 20;
 const HTTP: Load = Load::Requests(&["--header", "Host: bench.test"]);
-const HTTPS: Load = Load::Secured(Connections::Kept);
+const HTTPS: Load = Load::Tls(Connections::KeepAlive);
 
 pub(super) async fn measure(dir: &Path, identity: &Path, options: &Options) -> Result<Vec<Row>> {
     let cases = [
-        ("shared port, http keep-alive", Speech::Http, HTTP, "false"),
-        ("shared port, https keep-alive", Speech::Https(identity), HTTPS, "false"),
-        ("shared port, https keep-alive, replaced headers", Speech::Https(identity), HTTPS, "true"),
+        ("shared port, http keep-alive", FrontendProtocol::Http, HTTP, "false"),
+        ("shared port, https keep-alive", FrontendProtocol::Https(identity), HTTPS, "false"),
+        ("shared port, https keep-alive, replaced headers", FrontendProtocol::Https(identity), HTTPS, "true"),
     ];
     let mut rows = Vec::new();
     for (index, (name, protocol, load, replaces_headers)) in cases.into_iter().enumerate() {
@@ -24,9 +24,10 @@ pub(super) async fn measure(dir: &Path, identity: &Path, options: &Options) -> R
         }
         let dir = dir.join(format!("shared-{index}"));
         let (_backend, backend_port) = peers::start_backend(&dir).await?;
-        let mut exclusive = peers::ours(&dir.join("exclusive"), protocol, false, backend_port).await?;
+        let mut exclusive =
+            peers::start_fiberlb(&dir.join("exclusive"), protocol, false, backend_port).await?;
         exclusive.name = "exclusive port";
-        let shared = peers::ours(&dir.join("shared"), protocol, false, backend_port).await?;
+        let shared = peers::start_fiberlb(&dir.join("shared"), protocol, false, backend_port).await?;
         let port = shared.port.to_string();
         let listener = format!("bench-{port}");
         shared.photon(&[
@@ -45,7 +46,7 @@ pub(super) async fn measure(dir: &Path, identity: &Path, options: &Options) -> R
         }
         let servers = [shared, exclusive];
         for &clients in &options.clients {
-            rows.extend(in_turn(name, load, clients, &servers, options).await?);
+            rows.extend(compare_balancers(name, load, clients, &servers, options).await?);
         }
     }
     Ok(rows)

@@ -1,4 +1,4 @@
-//! A steady stream of committed changes beside the load.
+//! Commits zone changes at a steady rate during the query load.
 
 use std::time::{Duration, Instant};
 
@@ -11,28 +11,24 @@ use tokio::{
 
 use super::{peers::Server, zone};
 
-/// Changes to commit in each second.
-pub(super) const PER_S: u32 = 200;
-/// Owners that the changes go over.
+pub(super) const CHANGES_PER_SECOND: u32 = 200;
+/// The number of distinct owner names that are changed.
 const OWNERS: u32 = 1_000;
-/// Changes on their way at once, at the most.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// Commits changes for so many seconds; returns how many a second were acknowledged.
-///
-/// # Errors
-/// When a change fails, or fewer than nine in ten could be committed in time.
-pub(super) async fn commit(ours: &Server, seconds: u64) -> Result<f64> {
-    let client = ours.cloud()?.record_sets()?;
-    let mut tick = interval(Duration::from_secs(1) / PER_S);
+/// Commits changes for `seconds` and returns the acknowledged changes per second. Fails unless it exceeds 90%
+/// of the target rate.
+pub(super) async fn commit(server: &Server, seconds: u64) -> Result<f64> {
+    let client = server.cloud()?.record_sets()?;
+    let mut tick = interval(Duration::from_secs(1) / CHANGES_PER_SECOND);
     tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let mut on_their_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     let started = Instant::now();
     let mut number = 0;
     while started.elapsed() < Duration::from_secs(seconds) {
         tick.tick().await;
-        if on_their_way.len() >= IN_FLIGHT_MAX {
-            on_their_way.join_next().await.context("no change was on its way")???;
+        if in_flight.len() >= IN_FLIGHT_MAX {
+            in_flight.join_next().await.context("no change was in flight")???;
         }
         number += 1;
         let change = RecordSetChange {
@@ -48,12 +44,15 @@ pub(super) async fn commit(ours: &Server, seconds: u64) -> Result<f64> {
             ..Default::default()
         };
         let mut client = client.clone();
-        on_their_way.spawn(async move { client.change_record_sets(request).await.map(drop) });
+        in_flight.spawn(async move { client.change_record_sets(request).await.map(drop) });
     }
-    while let Some(done) = on_their_way.join_next().await {
-        done??;
+    while let Some(result) = in_flight.join_next().await {
+        result??;
     }
     let rate = f64::from(number) / started.elapsed().as_secs_f64();
-    ensure!(rate > f64::from(PER_S) * 0.9, "only {rate:.0} changes a second were committed beside the load");
+    ensure!(
+        rate > f64::from(CHANGES_PER_SECOND) * 0.9,
+        "only {rate:.0} changes per second were committed under load"
+    );
     Ok(rate)
 }

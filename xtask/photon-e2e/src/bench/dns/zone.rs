@@ -1,4 +1,4 @@
-//! The benchmark's zone of about 100,000 records and its query sets, the same at every run.
+//! Deterministically generates the benchmark's zone of about 100,000 records and its query sets.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -29,7 +29,7 @@ mail IN A 192.0.2.11
 ent.a.b.c IN A 192.0.2.77
 ";
 
-/// Owners by what a query about them meets.
+/// Owner names, grouped by record type.
 #[derive(Default)]
 struct Owners {
     address: Vec<String>,
@@ -39,28 +39,27 @@ struct Owners {
     service: Vec<String>,
 }
 
-/// Writes `bench.test.zone`, the query sets and their signed variants into `folder`; returns the number of records.
-///
-/// # Errors
-/// When the folder cannot be written.
-pub(super) fn write(folder: &Path) -> Result<usize> {
-    let mut random = StdRng::seed_from_u64(SEED);
-    let (zone, owners) = zone(&mut random)?;
-    fs::write(folder.join("bench.test.zone"), &zone)?;
-    let mix: Vec<_> = (0..QUERIES).map(|_| query(&mut random, &owners)).collect();
+/// Writes `bench.test.zone`, the query sets and their signed variants to `dir`. Returns the number of
+/// records.
+pub(super) fn write(dir: &Path) -> Result<usize> {
+    let mut rng = StdRng::seed_from_u64(SEED);
+    let (zone, owners) = generate_zone(&mut rng)?;
+    fs::write(dir.join("bench.test.zone"), &zone)?;
+    let mix: Vec<_> = (0..QUERIES).map(|_| query(&mut rng, &owners)).collect();
 
-    let missing: Vec<_> = (0..QUERIES).map(|_| format!("{}.{NAME} A", absent(&mut random))).collect();
+    let missing: Vec<_> = (0..QUERIES).map(|_| format!("{}.{NAME} A", nonexistent_label(&mut rng))).collect();
     for (set, queries) in [("mix", mix), ("nx", missing)] {
-        fs::write(folder.join(format!("{set}.txt")), queries.join("\n"))?;
-        fs::write(folder.join(format!("{set}-signed.txt")), queries.join(" +dnssec\n") + " +dnssec")?;
+        fs::write(dir.join(format!("{set}.txt")), queries.join("\n"))?;
+        fs::write(dir.join(format!("{set}-signed.txt")), queries.join(" +dnssec\n") + " +dnssec")?;
     }
     Ok(zone.lines().count() - 2)
 }
 
-fn zone(random: &mut StdRng) -> Result<(String, Owners)> {
-    let (mut zone, mut owners) = (HEAD.to_owned(), Owners::default());
+fn generate_zone(rng: &mut StdRng) -> Result<(String, Owners)> {
+    let mut zone = HEAD.to_owned();
+    let mut owners = Owners::default();
     for number in 0..HOSTS {
-        let host = format!("h{number:06}-{:06x}", random.random_range(0..1_u32 << 24));
+        let host = format!("h{number:06}-{:06x}", rng.random_range(0..1_u32 << 24));
         host_records(&mut zone, &mut owners, number, &host)?;
     }
     for number in 0..DELEGATIONS {
@@ -94,24 +93,24 @@ fn host_records(zone: &mut String, owners: &mut Owners, number: u32, host: &str)
     Ok(())
 }
 
-fn absent(random: &mut StdRng) -> String {
-    format!("nx-{:010x}", random.random_range(0..1_u64 << 40))
+fn nonexistent_label(rng: &mut StdRng) -> String {
+    format!("nx-{:010x}", rng.random_range(0..1_u64 << 40))
 }
 
-/// One line of the mix: mostly addresses that are there, some of everything else.
-fn query(random: &mut StdRng, owners: &Owners) -> String {
-    let share = random.random_range(0..100);
-    let (list, rtype) = match share {
+/// Returns one query of the mixed set, which consists mostly of address lookups for existing names.
+fn query(rng: &mut StdRng, owners: &Owners) -> String {
+    let percentile = rng.random_range(0..100);
+    let (list, rtype) = match percentile {
         0..70 => (&owners.address, "A"),
         70..82 => (&owners.address6, "AAAA"),
         82..85 => (&owners.address, "MX"),
         85..88 => (&owners.alias, "A"),
         88..90 => (&owners.text, "TXT"),
         90 => (&owners.service, "SRV"),
-        91..93 => return format!("{}.wild.{NAME} A", absent(random)),
-        93..95 => return format!("www.sub{}.{NAME} A", random.random_range(0..DELEGATIONS)),
-        _ => return format!("{}.{NAME} A", absent(random)),
+        91..93 => return format!("{}.wild.{NAME} A", nonexistent_label(rng)),
+        93..95 => return format!("www.sub{}.{NAME} A", rng.random_range(0..DELEGATIONS)),
+        _ => return format!("{}.{NAME} A", nonexistent_label(rng)),
     };
-    let owner = list.choose(random).map_or("ns1", String::as_str);
+    let owner = list.choose(rng).map_or("ns1", String::as_str);
     format!("{owner}.{NAME} {rtype}")
 }

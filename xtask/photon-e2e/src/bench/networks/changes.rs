@@ -1,7 +1,8 @@
-//! How soon a change is in force on three machines, beside OVN, with more and more ports around.
+//! Compares how long PrismNET and OVN take to apply a change on three nodes, as the number of ports grows.
 //!
-//! Both sides say themselves when that is, and ours is checked with a packet. OVN has less to do: its ports have their interfaces before, and
-//! the large group is a list of addresses. Its own command-line client would read the whole database each time, so it is not asked.
+//! Each system reports completion itself, and PrismNET's report is verified with a packet. OVN has less work
+//! to do: its interfaces are created in advance, and its large group is a plain address set. OVN's CLI is not
+//! used, because it reads the whole database on every call.
 
 mod ovn;
 mod prismnet;
@@ -16,21 +17,21 @@ use anyhow::{Context as _, Result};
 use self::{ovn::Ovn, prismnet::Prismnet};
 use crate::{
     bench::{
-        Options, Row, Side,
-        load::{histogram, side},
+        Measurement, Options, Row,
+        load::{histogram, summarize},
         workload::usage,
     },
     isolated::Isolated,
-    scenarios::networks::testbed::MACHINES,
+    scenarios::networks::testbed::NODE_COUNT,
 };
 
-/// Changes of a round that follow each other. The slowest of them stands for the 99th percentile.
+/// Sequential changes per round. The slowest is reported as the 99th percentile.
 const CHANGES: usize = 10;
 const MEMBERS: usize = 10_000;
 const RULES: u32 = 10_000;
 
-/// What is measured: a change, and how many other ports there are.
-const MEASURED: [(&str, Change, usize); 5] = [
+/// Each case's name, change and number of background ports.
+const CASES: [(&str, Change, usize); 5] = [
     ("port works, no others", Change::Port, 0),
     ("port works, 500 others", Change::Port, 500),
     ("port works, 2000 others", Change::Port, 2_000),
@@ -38,99 +39,96 @@ const MEASURED: [(&str, Change, usize); 5] = [
     ("group of 10000 has one more", Change::Member, 2_000),
 ];
 
-/// What is changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// There is one more port, which everybody in the network reaches.
+    /// Adds a port that the whole network can reach.
     Port,
-    /// Many rules come to a group that has ports on all machines.
+    /// Adds many rules to a security group that has ports on all nodes.
     Rules,
-    /// A group that all others let in has one more member.
+    /// Adds a member to a security group that all other ports allow traffic from.
     Member,
 }
 
 impl Change {
-    /// How often it is made in a round.
-    fn times(self) -> usize {
+    fn count_per_round(self) -> usize {
         if self == Self::Rules { 1 } else { CHANGES }
     }
 }
 
-/// A network on three machines, as whoever changes it has it.
-trait Networks {
-    /// Has so many ports that nothing happens to, all plugged in, as many on each machine.
+/// The control plane of a three-node network under test.
+trait ControlPlane {
+    /// Adds idle, attached ports, spread evenly over the nodes, until there are `ports` of them.
     async fn fill(&mut self, ports: usize) -> Result<()>;
 
-    /// Makes everything that a round of changes needs.
+    /// Creates the resources that a round needs.
     async fn prepare(&mut self, change: Change) -> Result<()>;
 
-    /// Makes one of the changes; returns when it is in force on all machines.
-    async fn make(&mut self, change: Change, number: usize) -> Result<()>;
+    /// Applies one change and waits until it has taken effect on all nodes.
+    async fn apply(&mut self, change: Change, number: usize) -> Result<()>;
 
-    /// Takes everything back, so that the next round begins as this one did.
+    /// Reverts the round's changes, so that every round starts from the same state.
     async fn undo(&mut self, change: Change) -> Result<()>;
 
-    /// All processes.
+    /// The IDs of all server processes.
     fn pids(&self) -> Vec<u32>;
 }
 
-/// Measures what is asked for, both sides in turn.
-///
-/// # Errors
-/// When a side does not start, or a change is not in force in time.
+/// Measures the selected cases, alternating between PrismNET and OVN.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let is_wanted = |(name, ..): &(&str, Change, usize)| name.contains(&options.filter);
-    let wanted: Vec<_> = MEASURED.into_iter().filter(is_wanted).collect();
-    if wanted.is_empty() {
+    let is_selected = |(name, ..): &(&str, Change, usize)| name.contains(&options.filter);
+    let cases: Vec<_> = CASES.into_iter().filter(is_selected).collect();
+    if cases.is_empty() {
         return Ok(Vec::new());
     }
-    let folder = tempfile::tempdir()?;
-    let (place, rounds) = (folder.path().to_owned(), options.rounds);
-    Isolated::start(move || compare(place, wanted, rounds)).outcome().await
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().to_owned();
+    let rounds = options.rounds;
+    Isolated::start(move || compare(path, cases, rounds)).outcome().await
 }
 
-async fn compare(
-    folder: PathBuf,
-    wanted: Vec<(&'static str, Change, usize)>,
-    rounds: u32,
-) -> Result<Vec<Row>> {
-    let mut ours = Prismnet::start(&folder.join("prismnet")).await?;
-    let places = ours.places(MACHINES)?;
-    let mut theirs = Ovn::start(&folder.join("ovn"), &places).await?;
-    let (mut rows, mut alone) = (Vec::new(), Vec::new());
-    for (name, change, ports) in wanted {
+async fn compare(dir: PathBuf, cases: Vec<(&'static str, Change, usize)>, rounds: u32) -> Result<Vec<Row>> {
+    let mut prismnet = Prismnet::start(&dir.join("prismnet")).await?;
+    let namespaces = prismnet.create_namespaces(NODE_COUNT)?;
+    let mut ovn = Ovn::start(&dir.join("ovn"), &namespaces).await?;
+    let mut rows = Vec::new();
+    let mut baseline = Vec::new();
+    for (name, change, ports) in cases {
         tracing::info!(op = name, "preparing");
-        ours.fill(ports).await?;
-        theirs.fill(ports).await?;
-        let (mut here, mut there) = (Vec::new(), Vec::new());
+        prismnet.fill(ports).await?;
+        ovn.fill(ports).await?;
+        let mut our_samples = Vec::new();
+        let mut peer_samples = Vec::new();
         for round in 0..rounds {
             tracing::info!(op = name, round, "measuring");
-            here.push(once(&mut ours, change, &folder).await.context("prismnet")?);
-            there.push(once(&mut theirs, change, &folder).await.context("ovn")?);
+            our_samples.push(run_round(&mut prismnet, change, &dir).await.context("prismnet")?);
+            peer_samples.push(run_round(&mut ovn, change, &dir).await.context("ovn")?);
         }
-        rows.push(Row::of(name, "ovn", 1, &here, &there));
+        rows.push(Row::from_rounds(name, "ovn", 1, &our_samples, &peer_samples));
         if ports == 0 {
-            alone = here;
-        } else if change == Change::Port && !alone.is_empty() {
-            // How much slower it is than without other ports.
-            rows.push(Row::of(name, "alone", 1, &here, &alone));
+            baseline = our_samples;
+        } else if change == Change::Port && !baseline.is_empty() {
+            // Report the slowdown relative to a network without background ports.
+            rows.push(Row::from_rounds(name, "alone", 1, &our_samples, &baseline));
         }
     }
     Ok(rows)
 }
 
-/// One round of changes, one after the other.
-async fn once(networks: &mut impl Networks, change: Change, folder: &Path) -> Result<Side> {
-    networks.prepare(change).await?;
-    let (pids, mut latencies) = (networks.pids(), histogram()?);
-    let (before, began) = (usage(folder, &pids)?, Instant::now());
-    for number in 0..change.times() {
+async fn run_round(control_plane: &mut impl ControlPlane, change: Change, dir: &Path) -> Result<Measurement> {
+    control_plane.prepare(change).await?;
+    let pids = control_plane.pids();
+    let mut latencies = histogram()?;
+    let before = usage(dir, &pids)?;
+    let round_start = Instant::now();
+    for number in 0..change.count_per_round() {
         let started = Instant::now();
-        networks.make(change, number).await?;
+        control_plane.apply(change, number).await?;
         let micros = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         latencies.saturating_record(micros.max(1));
     }
-    let side = side(&latencies, began.elapsed().as_secs_f64(), before, usage(folder, &pids)?);
-    networks.undo(change).await?;
-    Ok(side)
+    let elapsed_s = round_start.elapsed().as_secs_f64();
+    let after = usage(dir, &pids)?;
+    let sample = summarize(&latencies, elapsed_s, before, after);
+    control_plane.undo(change).await?;
+    Ok(sample)
 }

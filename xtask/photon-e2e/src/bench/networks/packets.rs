@@ -1,7 +1,8 @@
-//! What packets and connections cost from one guest to another one, on another machine, when groups say who is let in.
+//! Measures the CPU cost of packets and connections between guests on two nodes, with security groups
+//! enforced.
 //!
-//! PrismNET is beside a bridge whose groups are netfilter's, as Neutron has it, and beside machines that route between guests. All have a cable
-//! between the two machines.
+//! PrismNET is compared with a bridge filtered by netfilter, as in Neutron, and with routing between guests.
+//! In every setup a direct link connects the two nodes.
 
 mod lanes;
 mod traffic;
@@ -11,11 +12,11 @@ use std::{iter, path::PathBuf};
 use anyhow::{Context as _, Result};
 
 use self::{
-    lanes::{Lane, ours, peers},
-    traffic::{connections, datagrams},
+    lanes::{GuestPath, peer_paths, prismnet_paths},
+    traffic::{measure_connections, measure_datagrams},
 };
 use crate::{
-    bench::{Options, Row, Side},
+    bench::{Measurement, Options, Row},
     isolated::Isolated,
     scenarios::networks::testbed::Testbed,
 };
@@ -24,52 +25,58 @@ const DATAGRAMS: &str = "udp packet of 64 bytes";
 const CONNECTIONS: &str = "tcp connection, 1 rule";
 const MANY_RULES: &str = "tcp connection, 100000 rules";
 
-/// One round on a lane, of so many seconds.
-type Load = fn(&Lane, u64) -> Result<Side>;
+/// Runs one round on a path for the given number of seconds.
+type Load = fn(&GuestPath, u64) -> Result<Measurement>;
 
-/// Measures what is asked for, all in turn.
-///
-/// # Errors
-/// When a side does not start, or a packet does not arrive.
+/// Measures the selected operations on all paths.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     if ![DATAGRAMS, CONNECTIONS, MANY_RULES].iter().any(|name| name.contains(&options.filter)) {
         return Ok(Vec::new());
     }
-    let folder = tempfile::tempdir()?;
-    let (place, filter) = (folder.path().to_owned(), options.filter.clone());
-    let times = (options.rounds, options.seconds);
-    Isolated::start(move || compare(place, filter, times)).outcome().await
+    let dir = tempfile::tempdir()?;
+    let work_dir = dir.path().to_owned();
+    let filter = options.filter.clone();
+    let rounds = options.rounds;
+    let seconds = options.seconds;
+    Isolated::start(move || compare(work_dir, filter, rounds, seconds)).outcome().await
 }
 
-async fn compare(folder: PathBuf, filter: String, times: (u32, u64)) -> Result<Vec<Row>> {
-    let mut site = Testbed::start(&folder).await?;
-    let [one_rule, many_rules] = ours(&mut site).await?;
-    let peers = peers(&mut site.network)?;
-    let beside: Vec<_> = iter::once(&one_rule).chain(&peers).collect();
-    let operations: [(&str, Load, Vec<&Lane>); 3] = [
-        (DATAGRAMS, datagrams, beside.clone()),
-        (CONNECTIONS, connections, beside),
-        (MANY_RULES, connections, vec![&many_rules, &one_rule]),
+async fn compare(dir: PathBuf, filter: String, rounds: u32, seconds: u64) -> Result<Vec<Row>> {
+    let mut testbed = Testbed::start(&dir).await?;
+    let [one_rule, many_rules] = prismnet_paths(&mut testbed).await?;
+    let peers = peer_paths(&mut testbed.network)?;
+    let all_paths: Vec<_> = iter::once(&one_rule).chain(&peers).collect();
+    let operations: [(&str, Load, Vec<&GuestPath>); 3] = [
+        (DATAGRAMS, measure_datagrams, all_paths.clone()),
+        (CONNECTIONS, measure_connections, all_paths),
+        (MANY_RULES, measure_connections, vec![&many_rules, &one_rule]),
     ];
     let mut rows = Vec::new();
-    for (name, load, lanes) in operations {
+    for (name, load, paths) in operations {
         if name.contains(&filter) {
-            rows.extend(in_turn(name, load, &lanes, times)?);
+            rows.extend(compare_paths(name, load, &paths, rounds, seconds)?);
         }
     }
     Ok(rows)
 }
 
-/// Rows of one operation, in which all lanes have each round in turn. The first one is ours.
-fn in_turn(name: &str, load: Load, lanes: &[&Lane], (rounds, seconds): (u32, u64)) -> Result<Vec<Row>> {
-    let mut sides = vec![Vec::new(); lanes.len()];
+/// Measures one operation, alternating between the paths in each round. The first path is compared with each
+/// of the others.
+fn compare_paths(
+    name: &str,
+    load: Load,
+    paths: &[&GuestPath],
+    rounds: u32,
+    seconds: u64,
+) -> Result<Vec<Row>> {
+    let mut samples = vec![Vec::new(); paths.len()];
     for round in 0..rounds {
-        for (lane, sides) in lanes.iter().zip(&mut sides) {
-            tracing::info!(op = name, round, lane = lane.name, "measuring");
-            sides.push(load(lane, seconds).context(lane.name)?);
+        for (path, samples) in paths.iter().zip(&mut samples) {
+            tracing::info!(op = name, round, lane = path.name, "measuring");
+            samples.push(load(path, seconds).context(path.name)?);
         }
     }
-    let (ours, theirs) = sides.split_first().context("there is no lane")?;
-    let peers = lanes.iter().skip(1).zip(theirs);
-    Ok(peers.map(|(lane, side)| Row::of(name, lane.name, 1, ours, side)).collect())
+    let (our_samples, peer_samples) = samples.split_first().context("no paths to compare")?;
+    let peers = paths.iter().skip(1).zip(peer_samples);
+    Ok(peers.map(|(path, samples)| Row::from_rounds(name, path.name, 1, our_samples, samples)).collect())
 }

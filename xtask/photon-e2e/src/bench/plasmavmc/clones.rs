@@ -1,4 +1,4 @@
-//! Clones of a template beside libvirt's starts: one after the other, and all at once.
+//! Compares cloning a template with booting under libvirt, both sequentially and concurrently.
 
 use std::{
     fs,
@@ -9,105 +9,111 @@ use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 
 use super::{
-    READY_WITHIN, Row, STARTS, Side, Starter, Usage, figures, libvirt::Libvirt, note, ours::Plasmavmc, qemus,
-    record, used,
+    Measurement, READY_TIMEOUT, Row, STARTS, Starter, Usage, accumulate, libvirt::Libvirt, namespace_usage,
+    ours::Plasmavmc, qemu_pids, record, summarize_sequential,
 };
 use crate::{
-    bench::load::{histogram, side},
+    bench::load::{histogram, summarize},
     namespace::Namespace,
-    scenarios::instances::clones::{CLONES, ensure_share_nothing, launch},
+    scenarios::instances::clones::{CLONES, ensure_no_shared_secrets, launch},
 };
 
-/// Each until its console answers.
-///
-/// # Errors
-/// When one does not.
-pub(super) async fn one_by_one(ours: &mut Plasmavmc, place: &Namespace) -> Result<Side> {
-    let mut answered = (histogram()?, Usage::default());
+/// Starts clones sequentially, timing each until its console responds.
+pub(super) async fn measure_sequential(
+    plasmavmc: &mut Plasmavmc,
+    namespace: &Namespace,
+) -> Result<Measurement> {
+    let mut totals = (histogram()?, Usage::default());
     for guest in 0..STARTS {
-        let (before, began) = (used(place)?, Instant::now());
-        answer(ours, &name(guest)).await?;
-        note(&mut answered, began, before, used(place)?);
-        ours.api.delete(&name(guest)).await?;
+        let before = namespace_usage(namespace)?;
+        let started = Instant::now();
+        launch_and_probe(plasmavmc, &name(guest)).await?;
+        accumulate(&mut totals, started, before, namespace_usage(namespace)?);
+        plasmavmc.api.delete(&name(guest)).await?;
     }
-    let (latencies, used) = answered;
-    Ok(figures(&latencies, used))
+    let (latencies, usage) = totals;
+    Ok(summarize_sequential(&latencies, usage))
 }
 
-/// Many that are wanted at the same moment.
-///
-/// # Errors
-/// When one does not answer.
+/// Compares starting many guests concurrently.
 pub(super) async fn compare(
-    (ours, libvirt): (&Plasmavmc, &mut Libvirt),
-    place: &Namespace,
+    plasmavmc: &Plasmavmc,
+    libvirt: &mut Libvirt,
+    namespace: &Namespace,
     rounds: u32,
 ) -> Result<Row> {
-    let (mut here, mut there) = (Vec::new(), Vec::new());
+    let mut our_samples = Vec::new();
+    let mut libvirt_samples = Vec::new();
     for round in 0..rounds {
         tracing::info!(op = super::CLONES, round, "measuring");
-        here.push(at_once(ours, place).await.context("clones")?);
-        there.push(starts_at_once(libvirt, place).await.context("libvirt")?);
+        our_samples.push(measure_concurrent_clones(plasmavmc, namespace).await.context("clones")?);
+        libvirt_samples.push(measure_concurrent_boots(libvirt, namespace).await.context("libvirt")?);
     }
-    Ok(Row::of(super::CLONES, "libvirt", u32::try_from(CLONES)?, &here, &there))
+    Ok(Row::from_rounds(super::CLONES, "libvirt", u32::try_from(CLONES)?, &our_samples, &libvirt_samples))
 }
 
-/// Until the consoles of all answer, which have no secret in common then.
-async fn at_once(ours: &Plasmavmc, place: &Namespace) -> Result<Side> {
+/// Times concurrent clones until all consoles respond, then checks that they share no secrets.
+async fn measure_concurrent_clones(plasmavmc: &Plasmavmc, namespace: &Namespace) -> Result<Measurement> {
     let names: Vec<String> = (0..CLONES).map(name).collect();
-    let (before, began) = (used(place)?, Instant::now());
-    let answers = names.iter().map(async |name| {
-        answer(ours, name).await?;
-        anyhow::Ok(began.elapsed())
+    let before = namespace_usage(namespace)?;
+    let started = Instant::now();
+    let launches = names.iter().map(async |name| {
+        launch_and_probe(plasmavmc, name).await?;
+        anyhow::Ok(started.elapsed())
     });
-    let measured = crowd(try_join_all(answers).await?, before, place)?;
-    ensure_share_nothing(&ours.api, &names).await?;
-    try_join_all(names.iter().map(async |name| ours.api.delete(name).await)).await?;
-    Ok(measured)
+    let sample = summarize_concurrent(try_join_all(launches).await?, before, namespace)?;
+    ensure_no_shared_secrets(&plasmavmc.api, &names).await?;
+    try_join_all(names.iter().map(async |name| plasmavmc.api.delete(name).await)).await?;
+    Ok(sample)
 }
 
-/// As many of libvirt's, until all are ready.
-async fn starts_at_once(libvirt: &mut Libvirt, place: &Namespace) -> Result<Side> {
-    let (before, began) = (used(place)?, Instant::now());
+/// Times the same number of libvirt guests until all are ready.
+async fn measure_concurrent_boots(libvirt: &mut Libvirt, namespace: &Namespace) -> Result<Measurement> {
+    let before = namespace_usage(namespace)?;
+    let started = Instant::now();
     for guest in 0..CLONES {
         libvirt.start(guest).await?;
     }
     let mut ready = Vec::new();
     for guest in 0..CLONES {
-        libvirt.until_ready(guest).await?;
-        ready.push(began.elapsed());
+        libvirt.wait_until_ready(guest).await?;
+        ready.push(started.elapsed());
     }
-    let measured = crowd(ready, before, place)?;
+    let sample = summarize_concurrent(ready, before, namespace)?;
     for guest in 0..CLONES {
-        libvirt.end(guest).await?;
+        libvirt.destroy(guest).await?;
     }
-    Ok(measured)
+    Ok(sample)
 }
 
 fn name(guest: usize) -> String {
     format!("clone-{guest}")
 }
 
-async fn answer(ours: &Plasmavmc, name: &str) -> Result<()> {
-    launch(&ours.api, name, true).await?;
-    ours.api.converse(name, READY_WITHIN).await
+async fn launch_and_probe(plasmavmc: &Plasmavmc, name: &str) -> Result<()> {
+    launch(&plasmavmc.api, name, true).await?;
+    plasmavmc.api.ping_console(name, READY_TIMEOUT).await
 }
 
-/// The figures of guests that were wanted at the same moment. Memory is what each has of the machine's: what several share counts in part.
-fn crowd(took: Vec<Duration>, before: Usage, place: &Namespace) -> Result<Side> {
+/// Summarizes concurrent starts. Memory is the mean proportional set size per guest.
+fn summarize_concurrent(
+    durations: Vec<Duration>,
+    before: Usage,
+    namespace: &Namespace,
+) -> Result<Measurement> {
     let mut latencies = histogram()?;
-    let longest = took.iter().max().copied().unwrap_or_default();
-    took.into_iter().for_each(|took| record(&mut latencies, took));
-    let guests = qemus(place)?;
+    let longest = durations.iter().max().copied().unwrap_or_default();
+    durations.into_iter().for_each(|duration| record(&mut latencies, duration));
+    let guests = qemu_pids(namespace)?;
     let count = u64::try_from(guests.len())?.max(1);
-    let shares = guests.into_iter().map(share_bytes).sum::<Result<u64>>()?;
-    let now = Usage { resident_bytes: shares / count, ..used(place)? };
-    Ok(Side { written_bytes: None, ..side(&latencies, longest.as_secs_f64(), before, now) })
+    let total_pss = guests.into_iter().map(pss_bytes).sum::<Result<u64>>()?;
+    let after = Usage { resident_bytes: total_pss / count, ..namespace_usage(namespace)? };
+    Ok(Measurement { written_bytes: None, ..summarize(&latencies, longest.as_secs_f64(), before, after) })
 }
 
-/// The memory of a process, and its part of what others have as well.
-fn share_bytes(pid: u32) -> Result<u64> {
+/// Returns a process's proportional set size: private memory plus its fraction of shared memory.
+fn pss_bytes(pid: u32) -> Result<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let kib = text.lines().find_map(|line| line.strip_prefix("Pss:")?.trim().strip_suffix(" kB"));
-    Ok(kib.context("the kernel does not say what a process has")?.parse::<u64>()? << 10)
+    Ok(kib.context("smaps_rollup has no Pss line")?.parse::<u64>()? << 10)
 }

@@ -1,4 +1,4 @@
-//! libvirt, as Debian has it. A small program is its client.
+//! Runs Debian's libvirt and drives it through a small Python client.
 
 use std::{
     fs,
@@ -13,7 +13,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use super::{Lister, PAUSED_MIB, Parts, Starter, until_said};
+use super::{BootFiles, Lister, PAUSED_MIB, Starter, wait_for_ready_message};
 use crate::{
     process::Process,
     scenarios::instances::guest::{ARGUMENTS, MEMORY_MIB},
@@ -21,87 +21,84 @@ use crate::{
 };
 
 const DAEMON: &str = include_str!("libvirt/daemon.sh");
-const PEER: &str = include_str!("libvirt/peer.py");
-/// Where it listens.
+const CLIENT_SCRIPT: &str = include_str!("libvirt/peer.py");
 const SOCKET: &str = "/run/libvirt/libvirt-sock";
-const LISTENS_WITHIN: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// It ends with this value. Its guests do not.
+/// A libvirt daemon and its client. Dropping it stops both, but not the guests.
 #[derive(Debug)]
 pub(super) struct Libvirt {
-    folder: PathBuf,
+    dir: PathBuf,
     commands: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
+    responses: Lines<BufReader<ChildStdout>>,
     _client: Child,
     daemon: Process,
 }
 
 impl Libvirt {
-    /// Starts it, in namespaces that are this thread's own.
-    ///
-    /// # Errors
-    /// When it is not installed.
-    pub(super) async fn begin(parts: &Parts) -> Result<Self> {
-        let folder = parts.folder.join("libvirt");
-        fs::create_dir(&folder)?;
-        let (script, peer) = (folder.join("daemon.sh"), folder.join("peer.py"));
+    /// Starts libvirt. The calling thread must be in isolated namespaces.
+    pub(super) async fn set_up(boot_files: &BootFiles) -> Result<Self> {
+        let dir = boot_files.dir.join("libvirt");
+        fs::create_dir(&dir)?;
+        let script = dir.join("daemon.sh");
+        let client_script = dir.join("peer.py");
         fs::write(&script, DAEMON)?;
-        fs::write(&peer, PEER)?;
-        let daemon = Process::start("sh", &[&script, &folder], &folder.join("daemon.log"))?;
-        let listens = async || Path::new(SOCKET).exists().then_some(());
-        let listens = wait_for("libvirt to listen", LISTENS_WITHIN, listens).await;
-        listens.with_context(|| daemon.last_words())?;
-        // Debian's own, which has its module.
+        fs::write(&client_script, CLIENT_SCRIPT)?;
+        let daemon = Process::start("sh", &[&script, &dir], &dir.join("daemon.log"))?;
+        let is_listening = async || Path::new(SOCKET).exists().then_some(());
+        let result = wait_for("libvirt to listen", START_TIMEOUT, is_listening).await;
+        result.with_context(|| daemon.log_tail())?;
+        // Debian's Python has the libvirt module.
         let mut client = Command::new("/usr/bin/python3")
-            .args([&peer, &parts.kernel, &parts.initramfs, &parts.seed])
+            .args([&client_script, &boot_files.kernel, &boot_files.initramfs, &boot_files.seed])
             .arg(ARGUMENTS)
-            .arg(&folder)
+            .arg(&dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let commands = client.stdin.take().context("the client takes no commands")?;
-        let answers = client.stdout.take().context("the client gives no answers")?;
-        let answers = BufReader::new(answers).lines();
-        let mut libvirt = Self { folder, commands, answers, _client: client, daemon };
-        // The first time, it finds out what QEMU can do.
-        libvirt.ask(&format!("prepare first {PAUSED_MIB}")).await?;
-        libvirt.ask("end first").await?;
+        let commands = client.stdin.take().context("the client has no stdin")?;
+        let responses = client.stdout.take().context("the client has no stdout")?;
+        let responses = BufReader::new(responses).lines();
+        let mut libvirt = Self { dir, commands, responses, _client: client, daemon };
+        // Warm up: libvirt probes QEMU's capabilities on the first start.
+        libvirt.execute(&format!("prepare first {PAUSED_MIB}")).await?;
+        libvirt.execute("end first").await?;
         Ok(libvirt)
     }
 
-    /// Has it do something; returns how long that has taken.
-    async fn ask(&mut self, command: &str) -> Result<Duration> {
+    /// Runs a command through the client and returns how long it took.
+    async fn execute(&mut self, command: &str) -> Result<Duration> {
         self.commands.write_all(format!("{command}\n").as_bytes()).await?;
-        let answer = self.answers.next_line().await?;
-        let answer =
-            answer.with_context(|| format!("libvirt failed to {command}: {}", self.daemon.last_words()))?;
-        Ok(Duration::from_micros(answer.parse()?))
+        let response = self.responses.next_line().await?;
+        let response =
+            response.with_context(|| format!("libvirt failed to {command}: {}", self.daemon.log_tail()))?;
+        Ok(Duration::from_micros(response.parse()?))
     }
 }
 
 impl Starter for Libvirt {
     async fn start(&mut self, guest: usize) -> Result<()> {
-        self.ask(&format!("start guest-{guest} {MEMORY_MIB}")).await.map(drop)
+        self.execute(&format!("start guest-{guest} {MEMORY_MIB}")).await.map(drop)
     }
 
-    async fn until_ready(&mut self, guest: usize) -> Result<()> {
-        until_said(&self.folder.join(format!("guest-{guest}.log"))).await
+    async fn wait_until_ready(&mut self, guest: usize) -> Result<()> {
+        wait_for_ready_message(&self.dir.join(format!("guest-{guest}.log"))).await
     }
 
-    async fn end(&mut self, guest: usize) -> Result<()> {
-        self.ask(&format!("end guest-{guest}")).await?;
-        Ok(fs::remove_file(self.folder.join(format!("guest-{guest}.log")))?)
+    async fn destroy(&mut self, guest: usize) -> Result<()> {
+        self.execute(&format!("end guest-{guest}")).await?;
+        Ok(fs::remove_file(self.dir.join(format!("guest-{guest}.log")))?)
     }
 }
 
 impl Lister for Libvirt {
-    async fn pause(&mut self, guest: usize) -> Result<()> {
-        self.ask(&format!("prepare paused-{guest} {PAUSED_MIB}")).await.map(drop)
+    async fn add_paused_guest(&mut self, guest: usize) -> Result<()> {
+        self.execute(&format!("prepare paused-{guest} {PAUSED_MIB}")).await.map(drop)
     }
 
     async fn list(&mut self) -> Result<Duration> {
-        self.ask("show").await
+        self.execute("show").await
     }
 
     fn pid(&self) -> u32 {

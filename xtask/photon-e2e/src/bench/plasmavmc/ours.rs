@@ -1,4 +1,4 @@
-//! PlasmaVMC on one machine, by its API.
+//! Drives a single-node PlasmaVMC through its API.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,13 @@ use plasmavmc_proto::v1::{
     PauseInstanceRequest, State, create_instance_request::Source,
 };
 
-use super::{LISTED, Lister, PAUSED_MIB, Parts, READY_WITHIN, Starter};
+use super::{BootFiles, LISTED_GUESTS, Lister, PAUSED_MIB, READY_TIMEOUT, Starter};
 use crate::{
     cloud::Layout,
     process::Process,
     scenarios::instances::{
         api::Api,
-        clones::{TEMPLATE, until_ready},
+        clones::{TEMPLATE, wait_for_template},
         guest::{ARGUMENTS, MEMORY_MIB, READY},
         single_node::SingleNode,
     },
@@ -22,44 +22,39 @@ use crate::{
 
 const IMAGE: &str = "small";
 const DISK: &str = "small-disk";
-/// Guests that are paused take no processor.
-const NODE: &str = "cpus = 200\n";
+/// Overcommits CPUs, because paused guests use none.
+const NODE_CONFIG: &str = "cpus = 200\n";
 
 #[derive(Debug)]
 pub(super) struct Plasmavmc {
     pub(super) api: Api,
-    alone: SingleNode,
+    node: SingleNode,
 }
 
 impl Plasmavmc {
-    /// Starts it with all that it needs, and brings the image.
-    ///
-    /// # Errors
-    /// When something does not start.
-    pub(super) async fn begin(parts: &Parts) -> Result<Self> {
-        let layout = Layout { host_node: NODE, ..Layout::default() };
-        let alone = SingleNode::start(&parts.folder.join("plasmavmc"), layout).await?;
+    /// Starts PlasmaVMC with its dependencies and imports the image.
+    pub(super) async fn set_up(boot_files: &BootFiles) -> Result<Self> {
+        let layout = Layout { host_node_config: NODE_CONFIG, ..Layout::default() };
+        let node = SingleNode::start(&boot_files.dir.join("plasmavmc"), layout).await?;
         let spec = ImageSpec {
             name: IMAGE.to_owned(),
             format: ImageFormat::Kernel.into(),
             kernel_arguments: ARGUMENTS.to_owned(),
             ..ImageSpec::default()
         };
-        let mut ours = Self { api: alone.api()?, alone };
-        ours.api.import(spec, &[&parts.kernel, &parts.initramfs]).await??;
-        // The first time, the machine fetches the image.
-        ours.start(0).await?;
-        ours.end(0).await?;
-        Ok(ours)
+        let mut plasmavmc = Self { api: node.api()?, node };
+        plasmavmc.api.import(spec, &[&boot_files.kernel, &boot_files.initramfs]).await??;
+        // Warm up: the node downloads the image on the first start.
+        plasmavmc.start(0).await?;
+        plasmavmc.destroy(0).await?;
+        Ok(plasmavmc)
     }
 
-    /// Makes the template that clones go on from, of the same system on a disk: of a kernel, each guest has a copy in memory.
-    ///
-    /// # Errors
-    /// When its guest does not boot.
-    pub(super) async fn boot_template(&self, parts: &Parts) -> Result<()> {
+    /// Creates the template for the clones. It boots from a disk, because with direct kernel boot every guest
+    /// would hold its own copy of the kernel in memory.
+    pub(super) async fn boot_template(&self, boot_files: &BootFiles) -> Result<()> {
         let spec = ImageSpec { name: DISK.to_owned(), ..ImageSpec::default() };
-        self.api.import(spec, &[&parts.disk]).await??;
+        self.api.import(spec, &[&boot_files.disk]).await??;
         let request = CreateTemplateRequest {
             name: TEMPLATE.to_owned(),
             image: DISK.to_owned(),
@@ -68,7 +63,7 @@ impl Plasmavmc {
             ..CreateTemplateRequest::default()
         };
         self.api.templates().create_template(request).await?;
-        until_ready(&self.api).await
+        wait_for_template(&self.api).await
     }
 
     async fn launch(&self, name: &str, memory_mib: u32) -> Result<()> {
@@ -79,7 +74,7 @@ impl Plasmavmc {
             has_no_interface: true,
             ..CreateInstanceRequest::default()
         };
-        self.api.done(self.api.instances().create_instance(request).await).await
+        self.api.wait_for_operation(self.api.instances().create_instance(request).await).await
     }
 }
 
@@ -88,34 +83,35 @@ impl Starter for Plasmavmc {
         self.launch(&format!("guest-{guest}"), MEMORY_MIB).await
     }
 
-    async fn until_ready(&mut self, guest: usize) -> Result<()> {
-        self.api.follow(&format!("guest-{guest}"), READY, READY_WITHIN).await
+    async fn wait_until_ready(&mut self, guest: usize) -> Result<()> {
+        self.api.follow_console_until(&format!("guest-{guest}"), READY, READY_TIMEOUT).await
     }
 
-    async fn end(&mut self, guest: usize) -> Result<()> {
+    async fn destroy(&mut self, guest: usize) -> Result<()> {
         self.api.delete(&format!("guest-{guest}")).await
     }
 }
 
 impl Lister for Plasmavmc {
-    async fn pause(&mut self, guest: usize) -> Result<()> {
+    async fn add_paused_guest(&mut self, guest: usize) -> Result<()> {
         let instance = format!("paused-{guest}");
         self.launch(&instance, PAUSED_MIB).await?;
         let pause = PauseInstanceRequest { instance, ..PauseInstanceRequest::default() };
-        self.api.done(self.api.instances().pause_instance(pause).await).await
+        self.api.wait_for_operation(self.api.instances().pause_instance(pause).await).await
     }
 
     async fn list(&mut self) -> Result<Duration> {
-        let (mut instances, began) = (self.api.instances(), Instant::now());
+        let mut instances = self.api.instances();
+        let started = Instant::now();
         let listed = instances.list_instances(ListInstancesRequest::default()).await?.into_inner().instances;
-        let took = began.elapsed();
+        let elapsed = started.elapsed();
         let paused = listed.iter().filter(|instance| instance.state() == State::Paused).count();
-        ensure!(paused == LISTED, "of {LISTED} guests that are paused, {paused} are listed as such");
-        Ok(took)
+        ensure!(paused == LISTED_GUESTS, "expected {LISTED_GUESTS} paused guests, found {paused}");
+        Ok(elapsed)
     }
 
-    /// Of all processes, it is the last one.
+    /// PlasmaVMC is the cloud's last process.
     fn pid(&self) -> u32 {
-        self.alone.cloud.processes().last().map_or(0, Process::pid)
+        self.node.cloud.processes().last().map_or(0, Process::pid)
     }
 }

@@ -1,4 +1,4 @@
-//! QEMU as somebody types it who needs nothing else.
+//! Runs QEMU directly with a minimal command line.
 
 use std::{
     fs,
@@ -10,41 +10,43 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Parts, Starter, until_said};
+use super::{BootFiles, Starter, wait_for_ready_message};
 use crate::{
     process::Process,
     scenarios::instances::guest::{ARGUMENTS, MEMORY_MIB},
     wait::wait_for,
 };
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
+const QMP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Qemu {
-    parts: Parts,
+    boot_files: BootFiles,
     running: Option<Process>,
 }
 
 impl Qemu {
-    pub(super) fn new(parts: Parts) -> Self {
-        Self { parts, running: None }
+    pub(super) fn new(boot_files: BootFiles) -> Self {
+        Self { boot_files, running: None }
     }
 
     fn console(&self) -> PathBuf {
-        self.parts.folder.join("qemu-console.log")
+        self.boot_files.dir.join("qemu-console.log")
     }
 }
 
 impl Starter for Qemu {
     async fn start(&mut self, _guest: usize) -> Result<()> {
-        let Parts { folder, kernel, initramfs, seed, .. } = &self.parts;
-        let (monitor, console) = (folder.join("qemu.qmp"), self.console());
+        let BootFiles { dir, kernel, initramfs, seed, .. } = &self.boot_files;
+        let monitor = dir.join("qemu.qmp");
+        let console = self.console();
         let [kernel, initramfs, seed, console] =
             [kernel, initramfs, seed, &console].map(|file| file.display().to_string());
-        let (memory, serial) = (MEMORY_MIB.to_string(), format!("file:{console}"));
+        let memory = MEMORY_MIB.to_string();
+        let serial = format!("file:{console}");
         let listen = format!("unix:{},server=on,wait=off", monitor.display());
         let seed = format!("file={seed},if=virtio,format=raw,read-only=on");
-        let words = [
+        let args = [
             ["-machine", "q35"],
             ["-accel", "tcg,tb-size=64"],
             ["-cpu", "max"],
@@ -57,27 +59,27 @@ impl Starter for Qemu {
             ["-initrd", &initramfs],
             ["-append", ARGUMENTS],
         ];
-        let words = [&["-nodefaults", "-no-user-config"][..], &words.concat()].concat();
-        self.running = Some(Process::start("qemu-system-x86_64", &words, &folder.join("qemu.log"))?);
-        // It answers once the guest runs.
-        let answers = async || {
+        let args = [&["-nodefaults", "-no-user-config"][..], &args.concat()].concat();
+        self.running = Some(Process::start("qemu-system-x86_64", &args, &dir.join("qemu.log"))?);
+        // QEMU sends the QMP greeting once the guest is running.
+        let read_greeting = async || {
             let mut greeting = String::new();
             let stream = UnixStream::connect(&monitor).ok()?;
-            stream.set_read_timeout(Some(ANSWERS_WITHIN)).ok()?;
+            stream.set_read_timeout(Some(QMP_TIMEOUT)).ok()?;
             BufReader::new(stream).read_line(&mut greeting).ok()?;
             Some(greeting)
         };
-        let greeting = wait_for("QEMU to answer", ANSWERS_WITHIN, answers).await?;
-        ensure!(greeting.contains("QMP"), "QEMU says {greeting:?}");
+        let greeting = wait_for("QEMU to answer", QMP_TIMEOUT, read_greeting).await?;
+        ensure!(greeting.contains("QMP"), "unexpected QMP greeting: {greeting:?}");
         Ok(())
     }
 
-    async fn until_ready(&mut self, _guest: usize) -> Result<()> {
-        until_said(&self.console()).await
+    async fn wait_until_ready(&mut self, _guest: usize) -> Result<()> {
+        wait_for_ready_message(&self.console()).await
     }
 
-    async fn end(&mut self, _guest: usize) -> Result<()> {
-        self.running.take().context("it does not run")?.kill_9()?;
+    async fn destroy(&mut self, _guest: usize) -> Result<()> {
+        self.running.take().context("QEMU is not running")?.kill_9()?;
         Ok(fs::remove_file(self.console())?)
     }
 }

@@ -1,4 +1,4 @@
-//! The clients of both sides: each has a connection of its own, and requests that were signed before it begins.
+//! S3 load clients. Each has its own connection and signs its requests before the round starts.
 
 use std::{ops::Range, sync::Arc};
 
@@ -6,67 +6,62 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use super::requests::{Objects, Signed};
+use super::requests::{Objects, SignedRequest};
 use crate::{
     bench::load::{self, WARM_UP},
     s3::{Connection, Key},
 };
 
-/// Clients that write the objects to be read.
+/// The number of concurrent clients that preload objects.
 const LOADERS: usize = 32;
-/// Different objects that one client reads, at most.
+/// The maximum number of distinct objects that one client reads.
 const READS_MAX: usize = 8_192;
-/// Objects to be read in a comparison with peers.
-pub(super) const KEPT: usize = 128;
-/// The name of their set.
-const KEPT_SET: &str = "kept";
-/// Writes that are signed beforehand for each second of a round. Whoever is faster signs the others as it goes.
+/// The number of objects preloaded for the comparison with peers.
+pub(super) const PRELOAD_COUNT: usize = 128;
+/// The key suffix of preloaded objects.
+const PRELOAD_SET: &str = "kept";
+/// Puts signed in advance for each second of a round. If the store is faster, the rest are signed on demand.
 const SIGNED_PER_S: u64 = 5_000;
 
-/// What clients do with objects.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
-    /// Write new ones.
+    /// Write new objects.
     Put,
-    /// Read those that are kept.
+    /// Read preloaded objects.
     Get,
 }
 
-/// One measurement: what, by how many clients, for which time.
+/// The parameters of one measurement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Round<'a> {
     pub(super) operation: Operation,
     pub(super) objects: &'a Arc<Objects>,
     pub(super) clients: u32,
-    /// How many objects [`keep`] has written.
-    pub(super) kept: usize,
-    /// Of which round.
+    /// How many objects [`preload`] has written.
+    pub(super) preloaded: usize,
+    /// The round's index.
     pub(super) number: u32,
     pub(super) seconds: u64,
 }
 
-/// What a client asks for, without an end.
-type Requests = Box<dyn Iterator<Item = Result<Signed>> + Send>;
+/// A client's endless sequence of requests.
+type Requests = Box<dyn Iterator<Item = Result<SignedRequest>> + Send>;
 
-/// One client.
 pub(super) struct Client {
     connection: Connection,
     requests: Requests,
-    /// What each answer has.
-    answer_bytes: usize,
+    /// The expected size of each response body.
+    response_bytes: usize,
 }
 
 /// Writes the objects that are read later.
-///
-/// # Errors
-/// When one is not written.
-pub(super) async fn keep(key: &Key, objects: &Objects, numbers: Range<usize>) -> Result<()> {
-    // Peers keep the memory that concurrent uploads have taken, so a small set is written by one client.
-    let loaders = if numbers.len() > KEPT { LOADERS } else { 1 };
+pub(super) async fn preload(key: &Key, objects: &Objects, numbers: Range<usize>) -> Result<()> {
+    // Peers do not release the memory used by concurrent uploads, so a single client writes a small set.
+    let loaders = if numbers.len() > PRELOAD_COUNT { LOADERS } else { 1 };
     let load = async |loader| {
         let mut connection = key.connect().await?;
         for number in numbers.clone().skip(loader).step_by(loaders) {
-            connection.read(objects.put(key, KEPT_SET, number)?.bytes(), |_| ()).await?;
+            connection.request_streaming(objects.put(key, PRELOAD_SET, number)?.bytes(), |_| ()).await?;
         }
         anyhow::Ok(())
     };
@@ -74,39 +69,38 @@ pub(super) async fn keep(key: &Key, objects: &Objects, numbers: Range<usize>) ->
 }
 
 impl Round<'_> {
-    /// The clients, ready to begin.
-    ///
-    /// # Errors
-    /// When the store cannot be reached.
+    /// Signs the requests and connects the clients.
     pub(super) async fn clients(&self, key: &Arc<Key>) -> Result<Vec<Client>> {
         let mut clients = Vec::new();
         for client in 0..usize::try_from(self.clients)? {
-            let (requests, answer_bytes) = match self.operation {
+            let (requests, response_bytes) = match self.operation {
                 Operation::Put => (self.puts(key, client)?, 0),
                 Operation::Get => (self.gets(key, client)?, self.objects.bytes),
             };
             let connection = key.connect().await?;
-            clients.push(Client { connection, requests, answer_bytes });
+            clients.push(Client { connection, requests, response_bytes });
         }
         Ok(clients)
     }
 
-    /// Writes of objects that no other client writes.
+    /// Returns puts for keys that no other client writes.
     fn puts(&self, key: &Arc<Key>, client: usize) -> Result<Requests> {
-        let (key, objects) = (Arc::clone(key), Arc::clone(self.objects));
-        let set = format!("{}-{}-{}", self.kept, self.clients, self.number);
+        let key = Arc::clone(key);
+        let objects = Arc::clone(self.objects);
+        let set = format!("{}-{}-{}", self.preloaded, self.clients, self.number);
         let numbers = (client..).step_by(usize::try_from(self.clients)?);
         let mut requests = numbers.map(move |number| objects.put(&key, &set, number));
-        let beforehand = SIGNED_PER_S * (WARM_UP.as_secs() + self.seconds) / u64::from(self.clients);
-        let signed: Vec<_> = requests.by_ref().take(usize::try_from(beforehand)?).collect::<Result<_>>()?;
+        let presigned_count = SIGNED_PER_S * (WARM_UP.as_secs() + self.seconds) / u64::from(self.clients);
+        let signed: Vec<_> =
+            requests.by_ref().take(usize::try_from(presigned_count)?).collect::<Result<_>>()?;
         Ok(Box::new(signed.into_iter().map(Ok).chain(requests)))
     }
 
-    /// Repeated reads of a random sample of the kept objects.
+    /// Returns gets that cycle over a random sample of the preloaded objects.
     fn gets(&self, key: &Key, client: usize) -> Result<Requests> {
-        let mut random = StdRng::seed_from_u64(u64::from(self.number) << 32 | client as u64);
-        let numbers = (0..self.kept.min(READS_MAX)).map(|_| random.random_range(0..self.kept));
-        let signed = numbers.map(|number| self.objects.get(key, KEPT_SET, number));
+        let mut rng = StdRng::seed_from_u64(u64::from(self.number) << 32 | client as u64);
+        let numbers = (0..self.preloaded.min(READS_MAX)).map(|_| rng.random_range(0..self.preloaded));
+        let signed = numbers.map(|number| self.objects.get(key, PRELOAD_SET, number));
         let signed: Vec<_> = signed.collect::<Result<_>>()?;
         Ok(Box::new(signed.into_iter().cycle().map(Ok)))
     }
@@ -115,8 +109,12 @@ impl Round<'_> {
 impl load::Client for Client {
     async fn operate(&mut self, _key: u64) -> Result<()> {
         let request = self.requests.next().context("there are no more requests")??;
-        let bytes = self.connection.read(request.bytes(), |_| ()).await?;
-        ensure!(bytes == self.answer_bytes, "an answer had {bytes} bytes instead of {}", self.answer_bytes);
+        let bytes = self.connection.request_streaming(request.bytes(), |_| ()).await?;
+        ensure!(
+            bytes == self.response_bytes,
+            "a response had {bytes} bytes instead of {}",
+            self.response_bytes
+        );
         Ok(())
     }
 }

@@ -6,45 +6,49 @@ use anyhow::Result;
 
 use super::{
     OPERATIONS, Store,
-    clients::{Round, keep},
+    clients::{Round, preload},
     requests::Objects,
 };
 use crate::bench::{Options, Row};
 
-/// The filter that selects this benchmark. It takes minutes and several GiB of disk, so it never runs by default.
+/// The filter that selects this benchmark. It takes minutes and several GiB of disk, so it never runs by
+/// default.
 pub(super) const NAME: &str = "million";
 const BYTES: usize = 4 << 10;
 
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
-    let folder = tempfile::tempdir()?;
-    let (_cloud, store) = Store::ours(folder.path(), options.nodes).await?;
+    let dir = tempfile::tempdir()?;
+    let (_cloud, store) = Store::start_lightningstor(dir.path(), options.nodes).await?;
     store.create_bucket().await?;
-    let objects = Arc::new(Objects::of(BYTES));
-    let (mut small, mut large) = (Vec::new(), Vec::new());
+    let objects = Arc::new(Objects::with_size(BYTES));
+    let mut small = Vec::new();
+    let mut large = Vec::new();
     for (numbers, results) in [(0..100_000, &mut small), (100_000..1_000_000, &mut large)] {
-        let kept = numbers.end;
-        tracing::info!(objects = kept, "filling the bucket");
-        keep(&store.key, &objects, numbers).await?;
+        let preloaded = numbers.end;
+        tracing::info!(objects = preloaded, "filling the bucket");
+        preload(&store.key, &objects, numbers).await?;
         for (operation, _, name) in OPERATIONS.into_iter().filter(|(_, bytes, _)| *bytes == BYTES) {
             for &clients in &options.clients {
-                let mut sides = Vec::new();
+                let mut samples = Vec::new();
                 for number in 0..options.rounds {
                     let round = Round {
                         operation,
                         objects: &objects,
                         clients,
-                        kept,
+                        preloaded,
                         number,
                         seconds: options.seconds,
                     };
-                    sides.push(store.measure(round, folder.path()).await?);
+                    samples.push(store.measure(round, dir.path()).await?);
                 }
-                results.push((name, clients, sides));
+                results.push((name, clients, samples));
             }
         }
     }
     let pairs = large.iter().zip(&small);
     Ok(pairs
-        .map(|((name, clients, large), (.., small))| Row::of(name, "100,000 objects", *clients, large, small))
+        .map(|((name, clients, large), (.., small))| {
+            Row::from_rounds(name, "100,000 objects", *clients, large, small)
+        })
         .collect())
 }

@@ -1,4 +1,5 @@
-//! MinIO and SeaweedFS, each as one process with one folder, on loopback, with its default durability.
+//! Runs MinIO and SeaweedFS, each as one process with one data directory, on loopback and with its default
+//! durability.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -7,7 +8,7 @@ use anyhow::{Context as _, Result};
 use crate::{
     ports,
     process::Process,
-    s3::{Asked, Key, other_stores},
+    s3::{Key, S3Request, install_peer_stores},
     wait::wait_for,
 };
 
@@ -26,13 +27,13 @@ const SEAWEEDFS_PORTS: [&str; 8] = [
 ];
 
 /// MinIO syncs an object's files before it responds.
-pub(super) async fn minio(folder: &Path) -> Result<(Process, Key)> {
+pub(super) async fn minio(dir: &Path) -> Result<(Process, Key)> {
     let port = ports::free(1)?[0];
     let env = format!(
         "MINIO_ROOT_USER={ACCESS_KEY} MINIO_ROOT_PASSWORD={SECRET_KEY} MINIO_UPDATE=off MINIO_BROWSER=off"
     );
     start(
-        folder,
+        dir,
         &env,
         "minio",
         &format!("server --quiet --certs-dir certs --address 127.0.0.1:{port} data"),
@@ -42,7 +43,7 @@ pub(super) async fn minio(folder: &Path) -> Result<(Process, Key)> {
 }
 
 /// SeaweedFS responds without syncing, so a power failure can lose acknowledged objects.
-pub(super) async fn seaweedfs(folder: &Path) -> Result<(Process, Key)> {
+pub(super) async fn seaweedfs(dir: &Path) -> Result<(Process, Key)> {
     let ports = ports::free(SEAWEEDFS_PORTS.len())?;
     let flags: Vec<_> =
         SEAWEEDFS_PORTS.iter().zip(&ports).map(|(flag, port)| format!("-{flag}={port}")).collect();
@@ -51,36 +52,29 @@ pub(super) async fn seaweedfs(folder: &Path) -> Result<(Process, Key)> {
         flags.join(" ")
     );
     let env = format!("AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}");
-    start(folder, &env, "weed", &arguments, ports[0]).await
+    start(dir, &env, "weed", &arguments, ports[0]).await
 }
 
 /// Starts a store, and waits until it accepts an object.
-async fn start(
-    folder: &Path,
-    env: &str,
-    program: &str,
-    arguments: &str,
-    port: u16,
-) -> Result<(Process, Key)> {
-    fs::create_dir_all(folder.join("data"))?;
-    let (chdir, path) = (
-        format!("--chdir={}", folder.display()),
-        other_stores()?.join("bin").join(program).display().to_string(),
-    );
-    let words: Vec<_> =
+async fn start(dir: &Path, env: &str, program: &str, arguments: &str, port: u16) -> Result<(Process, Key)> {
+    fs::create_dir_all(dir.join("data"))?;
+    let chdir = format!("--chdir={}", dir.display());
+    let path = install_peer_stores()?.join("bin").join(program).display().to_string();
+    let args: Vec<_> =
         [&*chdir].into_iter().chain(env.split(' ')).chain([&*path]).chain(arguments.split(' ')).collect();
-    let process = Process::start("env", &words, &folder.join("log"))?;
+    let process = Process::start("env", &args, &dir.join("log"))?;
     let key = Key {
         endpoint: format!("http://127.0.0.1:{port}"),
         region: "us-east-1".to_owned(),
         access_key: ACCESS_KEY.to_owned(),
         secret_key: SECRET_KEY.to_owned(),
     };
-    let put = async |path: &str| key.ask(key.connect().await.ok()?, &Asked::new("PUT", path)).await.ok();
+    let put =
+        async |path: &str| key.send_once(key.connect().await.ok()?, &S3Request::new("PUT", path)).await.ok();
     let is_ready = async || {
         put("/ready").await?;
-        put("/ready/object").await?.must_be(200).ok()
+        put("/ready/object").await?.expect_status(200).ok()
     };
-    wait_for(program, START_TIMEOUT, is_ready).await.with_context(|| process.last_words())?;
+    wait_for(program, START_TIMEOUT, is_ready).await.with_context(|| process.log_tail())?;
     Ok((process, key))
 }

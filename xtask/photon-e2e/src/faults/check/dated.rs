@@ -1,6 +1,8 @@
-//! Notes of clients who are told no revisions. S3 names what is there by a hash of it, and the notes have a number in its place.
-//! Here each gets the revision that wrote what it stands for, so that the other checks hold these notes against the history as
-//! they do all others.
+//! Assigns revisions to operations of clients whose API does not expose them.
+//!
+//! S3 identifies a value by its hash, so such operations record a numeric tag instead of a version. This
+//! module replaces each tag with the revision that wrote the value, so that the other checkers can handle
+//! these operations like any others.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,91 +13,95 @@ use super::{
     Revision,
     replay::{Model, revision_of},
 };
-use crate::faults::history::{Did, Operation, Outcome};
+use crate::faults::history::{Action, Operation, Outcome};
 
-/// Changes that a list may have overlapped with.
+/// The maximum number of revisions that a list may be concurrent with.
 const OVERLAPS_MAX: usize = 1_000;
 
-/// The notes, which are in the order of their calls, with revisions. What the history does not have gets none (0), which no
-/// check accepts.
-pub(in crate::faults) fn dated(operations: &[Operation], log: &[Revision]) -> Vec<Operation> {
-    // What does not follow in the history is told when the notes are held against it.
-    let (model, _) = Model::of(log);
-    let told = operations.iter().filter_map(told);
-    let versions = told.filter_map(|(number, value)| Some((number, model.written(value)?))).collect();
-    let dates = Dates { model, versions, log };
-    let (mut returned, mut seen): (BTreeMap<u64, u64>, u64) = (BTreeMap::new(), 0);
-    let date = |operation: &Operation| {
+/// Returns `operations`, which must be in call order, with revisions in place of tags. A value missing from
+/// the log gets revision 0, which no checker accepts.
+pub(in crate::faults) fn assign_revisions(operations: &[Operation], log: &[Revision]) -> Vec<Operation> {
+    // Inconsistencies in the log are reported later, by the replay check.
+    let (model, _) = Model::from_log(log);
+    let tagged_values = operations.iter().filter_map(tag_and_value);
+    let versions =
+        tagged_values.filter_map(|(tag, value)| Some((tag, model.revision_of_value(value)?))).collect();
+    let resolver = TagResolver { model, versions, log };
+    let mut returned: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut latest_seen: u64 = 0;
+    let resolve = |operation: &Operation| {
         let later = returned.split_off(&operation.called);
-        seen = std::mem::replace(&mut returned, later).into_values().fold(seen, u64::max);
-        let dated = dates.date(operation, seen);
-        returned.insert(operation.returned, revision_of(&dated).unwrap_or(0));
-        dated
+        latest_seen = std::mem::replace(&mut returned, later).into_values().fold(latest_seen, u64::max);
+        let resolved = resolver.resolve(operation, latest_seen);
+        returned.insert(operation.returned, revision_of(&resolved).unwrap_or(0));
+        resolved
     };
-    operations.iter().map(date).collect()
+    operations.iter().map(resolve).collect()
 }
 
-/// The number by which a client knows a value.
-fn told(operation: &Operation) -> Option<(u64, &str)> {
+/// Returns the tag and value that an operation read or wrote.
+fn tag_and_value(operation: &Operation) -> Option<(u64, &str)> {
     match &operation.outcome {
-        Outcome::Saw(number, value) => Some((*number, value)),
-        Outcome::Done(number) => Some((*number, operation.value()?)),
+        Outcome::Saw(tag, value) => Some((*tag, value)),
+        Outcome::Done(tag) => Some((*tag, operation.value()?)),
         _ => None,
     }
 }
 
-/// What numbers stand for.
-struct Dates<'a> {
+/// Maps tags to revisions.
+struct TagResolver<'a> {
     model: Model<'a>,
-    /// Number → the revision that wrote its value.
+    /// The revision that wrote each tag's value.
     versions: HashMap<u64, u64>,
     log: &'a [Revision],
 }
 
-impl Dates<'_> {
-    fn version(&self, number: u64) -> u64 {
-        self.versions.get(&number).copied().unwrap_or(0)
+impl TagResolver<'_> {
+    fn version(&self, tag: u64) -> u64 {
+        self.versions.get(&tag).copied().unwrap_or(0)
     }
 
-    /// `seen` is the newest revision that somebody had seen before.
-    fn date(&self, operation: &Operation, seen: u64) -> Operation {
-        let did = match &operation.did {
-            Did::Swap(expected, value) => Did::Swap(self.version(*expected), value.clone()),
-            Did::Delete(expected) => Did::Delete(self.version(*expected)),
-            did => did.clone(),
+    /// Replaces an operation's tags. `latest_seen` is the newest revision that any client had seen before the
+    /// call.
+    fn resolve(&self, operation: &Operation, latest_seen: u64) -> Operation {
+        let action = match &operation.did {
+            Action::Swap(expected, value) => Action::Swap(self.version(*expected), value.clone()),
+            Action::Delete(expected) => Action::Delete(self.version(*expected)),
+            action => action.clone(),
         };
-        let outcome = match (&did, &operation.outcome) {
-            (_, Outcome::Saw(number, value)) => Outcome::Saw(self.version(*number), value.clone()),
-            (Did::Delete(deleted), Outcome::Done(_)) => {
-                Outcome::Done(self.model.next(&operation.key, *deleted).unwrap_or(0))
+        let outcome = match (&action, &operation.outcome) {
+            (_, Outcome::Saw(tag, value)) => Outcome::Saw(self.version(*tag), value.clone()),
+            (Action::Delete(deleted), Outcome::Done(_)) => {
+                Outcome::Done(self.model.next_change(&operation.key, *deleted).unwrap_or(0))
             }
-            (_, Outcome::Done(number)) => Outcome::Done(self.version(*number)),
-            (_, Outcome::Listed(found, _)) => self.date_list(&operation.key, found, seen),
+            (_, Outcome::Done(tag)) => Outcome::Done(self.version(*tag)),
+            (_, Outcome::Listed(listed, _)) => self.resolve_list(&operation.key, listed, latest_seen),
             (_, outcome) => outcome.clone(),
         };
-        Operation { did, outcome, ..operation.clone() }
+        Operation { did: action, outcome, ..operation.clone() }
     }
 
-    /// The first revision from `seen` on of which the list may be.
-    fn date_list(&self, prefix: &str, found: &[(String, u64)], seen: u64) -> Outcome {
-        let newest = found.iter().map(|(_, number)| self.version(*number)).fold(seen, u64::max);
+    /// Finds the first revision from `latest_seen` onwards whose contents match the list.
+    fn resolve_list(&self, prefix: &str, listed: &[(String, u64)], latest_seen: u64) -> Outcome {
+        let newest = listed.iter().map(|(_, tag)| self.version(*tag)).fold(latest_seen, u64::max);
         let later = &self.log[self.log.partition_point(|entry| entry.revision <= newest)..];
         let mut revisions = once(newest).chain(later.iter().map(|entry| entry.revision)).take(OVERLAPS_MAX);
-        match revisions.find(|revision| self.is_listed(&self.model.list(prefix, *revision), found)) {
+        match revisions.find(|revision| self.list_matches(&self.model.list(prefix, *revision), listed)) {
             Some(revision) => {
                 let keys = self.model.list(prefix, revision).into_iter();
                 Outcome::Listed(keys.map(|(key, version)| (key.to_owned(), version)).collect(), revision)
             }
-            None => Outcome::Listed(found.to_vec(), 0),
+            None => Outcome::Listed(listed.to_vec(), 0),
         }
     }
 
-    /// Whether these are the keys of a list. Of a write without an answer, nobody may know the number.
-    fn is_listed(&self, there: &[(&str, u64)], found: &[(String, u64)]) -> bool {
-        let is = |((key, version), (name, number)): (&(&str, u64), &(String, u64))| {
-            key == name && self.versions.get(number).is_none_or(|known| known == version)
+    /// Whether a list has exactly the `expected` keys. An unknown tag matches any version, because it may
+    /// belong to an unacknowledged write.
+    fn list_matches(&self, expected: &[(&str, u64)], listed: &[(String, u64)]) -> bool {
+        let matches_entry = |((key, version), (name, tag)): (&(&str, u64), &(String, u64))| {
+            key == name && self.versions.get(tag).is_none_or(|known| known == version)
         };
-        there.len() == found.len() && there.iter().zip(found).all(is)
+        expected.len() == listed.len() && expected.iter().zip(listed).all(matches_entry)
     }
 }
 
@@ -106,61 +112,68 @@ mod tests {
         *,
     };
 
-    fn saw(number: u64, value: &str, called: u64) -> Operation {
-        operation(Did::Get, Outcome::Saw(number, value.to_owned()), called, called + 1)
+    fn tagged_read(tag: u64, value: &str, called: u64) -> Operation {
+        operation(Action::Get, Outcome::Saw(tag, value.to_owned()), called, called + 1)
     }
 
     fn listed(keys: &[(&str, u64)], called: u64) -> Operation {
-        let keys = keys.iter().map(|(key, number)| ((*key).to_owned(), *number)).collect();
-        Operation { key: String::new(), ..operation(Did::List, Outcome::Listed(keys, 0), called, called + 1) }
+        let keys = keys.iter().map(|(key, tag)| ((*key).to_owned(), *tag)).collect();
+        Operation {
+            key: String::new(),
+            ..operation(Action::List, Outcome::Listed(keys, 0), called, called + 1)
+        }
     }
 
-    /// The numbers have nothing to do with the revisions, 11, 15 and 20.
-    fn good() -> (Vec<Operation>, Vec<Revision>) {
+    /// A valid history whose tags are unrelated to its revisions, 11, 15 and 20.
+    fn valid_history() -> (Vec<Operation>, Vec<Revision>) {
         let operations = vec![
             listed(&[], 1),
             swapped(0, "a", 71, 3, 4),
-            saw(71, "a", 5),
+            tagged_read(71, "a", 5),
             listed(&[("k", 71)], 7),
             swapped(71, "b", 35, 9, 10),
-            operation(Did::Put("u".to_owned()), Outcome::Unknown(String::new()), 11, 0),
-            operation(Did::Delete(35), Outcome::Done(0), 12, 13),
-            saw(0, "", 14),
+            operation(Action::Put("u".to_owned()), Outcome::Unknown(String::new()), 11, 0),
+            operation(Action::Delete(35), Outcome::Done(0), 12, 13),
+            tagged_read(0, "", 14),
             listed(&[], 16),
         ];
         let log = vec![revision(11, Some("a"), 0), revision(15, Some("b"), 11), revision(20, None, 15)];
         (operations, log)
     }
 
-    fn found(operations: &[Operation], log: &[Revision]) -> Violations {
-        let dated = dated(operations, log);
-        let mut found = replay::check(&dated, log);
-        found.extend(linear::check(&dated, log).1);
-        found
+    fn check_history(operations: &[Operation], log: &[Revision]) -> Violations {
+        let resolved = assign_revisions(operations, log);
+        let mut violations = replay::check(&resolved, log);
+        violations.extend(linear::check(&resolved, log).1);
+        violations
     }
 
     #[test]
-    fn notes_are_held_against_the_history_by_what_was_written() {
-        let (mut operations, mut log) = good();
-        assert_eq!(found(&operations, &log), Violations::new());
-        // The write without an answer has happened after all. Nobody was told its number, but a list has it.
+    fn operations_are_matched_to_revisions_by_value() {
+        let (mut operations, mut log) = valid_history();
+        assert_eq!(check_history(&operations, &log), Violations::new());
+        // The unacknowledged write was committed after all. Its tag appears only in a list.
         log.push(revision(23, Some("u"), 0));
         operations.push(listed(&[("k", 99)], 18));
-        assert_eq!(found(&operations, &log), Violations::new());
+        assert_eq!(check_history(&operations, &log), Violations::new());
     }
 
     #[test]
     fn lost_write_stale_read_and_wrong_list_are_rejected() {
-        let (operations, log) = good();
+        let (operations, log) = valid_history();
         for lost in 0..log.len() {
             let mut log = log.clone();
             log.remove(lost);
-            assert!(!found(&operations, &log).is_empty(), "without {lost}");
+            assert!(!check_history(&operations, &log).is_empty(), "without {lost}");
         }
-        for wrong in [saw(71, "a", 18), saw(35, "a", 18), listed(&[("k", 35)], 18), listed(&[("l", 99)], 18)]
-        {
-            let operations = [&operations[..], std::slice::from_ref(&wrong)].concat();
-            assert!(!found(&operations, &log).is_empty(), "{wrong:?}");
+        for invalid in [
+            tagged_read(71, "a", 18),
+            tagged_read(35, "a", 18),
+            listed(&[("k", 35)], 18),
+            listed(&[("l", 99)], 18),
+        ] {
+            let operations = [&operations[..], std::slice::from_ref(&invalid)].concat();
+            assert!(!check_history(&operations, &log).is_empty(), "{invalid:?}");
         }
     }
 }

@@ -1,17 +1,17 @@
-//! Checks Eventual namespaces: last write wins, deletes persist, replicas converge, and sessions get read-your-writes and monotonic
-//! reads.
+//! Checks Eventual namespaces: last write wins, deletes persist, replicas converge, and sessions get
+//! read-your-writes and monotonic reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violations;
-use crate::faults::history::{RawDid, RawOperation, RawOutcome};
+use crate::faults::history::{RawAction, RawOperation, RawOutcome};
 
 /// The records of one replica: key → timestamp and value.
 pub(in crate::faults) type Records = BTreeMap<String, (u64, String)>;
 
-/// Everything that does not hold. `replicas` are the records of each replica after everything has healed.
+/// Returns all violations. `replicas` holds each replica's records after all faults have healed.
 pub(in crate::faults) fn check(operations: &[RawOperation], replicas: &[(String, Records)]) -> Violations {
-    let mut found = convergence(replicas);
+    let mut violations = check_convergence(replicas);
     let mut keys: BTreeMap<&str, Vec<&RawOperation>> = BTreeMap::new();
     for operation in operations {
         keys.entry(&operation.key).or_default().push(operation);
@@ -19,24 +19,26 @@ pub(in crate::faults) fn check(operations: &[RawOperation], replicas: &[(String,
     for (key, operations) in &keys {
         for (name, records) in replicas {
             let winner = records.get(*key);
-            found.extend(not_the_winner(operations, winner).map(|why| format!("{name}: {key}: {why}")));
+            violations.extend(
+                check_last_write_wins(operations, winner).map(|reason| format!("{name}: {key}: {reason}")),
+            );
         }
-        found.extend(sessions(operations));
+        violations.extend(check_sessions(operations));
     }
     let known: BTreeSet<&str> = keys.into_keys().collect();
     for (name, records) in replicas {
-        let strangers = records.keys().filter(|key| !known.contains(key.as_str()));
-        found.extend(strangers.map(|key| format!("{name}: nobody wrote {key}")));
+        let unwritten = records.keys().filter(|key| !known.contains(key.as_str()));
+        violations.extend(unwritten.map(|key| format!("{name}: no client wrote {key}")));
     }
-    found
+    violations
 }
 
-fn convergence(replicas: &[(String, Records)]) -> Violations {
+fn check_convergence(replicas: &[(String, Records)]) -> Violations {
     let Some(((first, expected), others)) = replicas.split_first() else {
-        return vec!["there is no replica to look at".to_owned()];
+        return vec!["no replicas to check".to_owned()];
     };
-    let different = others.iter().filter(|(_, records)| records != expected);
-    different
+    let diverged = others.iter().filter(|(_, records)| records != expected);
+    diverged
         .map(|(name, records)| {
             let keys: BTreeSet<_> = expected.keys().chain(records.keys()).collect();
             let key = keys.into_iter().find(|key| expected.get(*key) != records.get(*key));
@@ -46,87 +48,96 @@ fn convergence(replicas: &[(String, Records)]) -> Violations {
         .collect()
 }
 
-/// Why what a key has in the end is not what its writes come to; an unknown write may have happened or not. Of writes
-/// with one timestamp, which are of different nodes, the node decides, and clients are not told which one theirs was.
-fn not_the_winner(operations: &[&RawOperation], winner: Option<&(u64, String)>) -> Option<String> {
+/// Returns a violation if a key's final value is not that of its latest write. A write with an unknown
+/// outcome may or may not have happened. Any of several writes with equal timestamps may win: the tie is
+/// broken by node, and clients do not know which node took their write.
+fn check_last_write_wins(operations: &[&RawOperation], winner: Option<&(u64, String)>) -> Option<String> {
     let acknowledged = operations.iter().filter_map(|operation| match operation.outcome {
         RawOutcome::Done(ts) => Some((ts, &operation.did)),
         _ => None,
     });
     let newest = acknowledged.clone().map(|(ts, _)| ts).max();
-    let last: Vec<&RawDid> = acknowledged.filter(|(ts, _)| Some(*ts) == newest).map(|(_, did)| did).collect();
-    let possible = |wanted: &RawDid| {
-        let mut unknown = operations.iter().filter(|note| matches!(note.outcome, RawOutcome::Unknown(_)));
-        unknown.any(|operation| operation.did == *wanted)
+    let latest_writes: Vec<&RawAction> =
+        acknowledged.filter(|(ts, _)| Some(*ts) == newest).map(|(_, action)| action).collect();
+    let may_have_happened = |action: &RawAction| {
+        let mut unknown =
+            operations.iter().filter(|operation| matches!(operation.outcome, RawOutcome::Unknown(_)));
+        unknown.any(|operation| operation.did == *action)
     };
     match (newest, winner) {
         (None, None) => None,
         (Some(ts), None) => {
-            let deleted = last.contains(&&RawDid::Delete) || possible(&RawDid::Delete);
-            (!deleted).then(|| format!("{last:?} of {ts} is lost"))
+            let deleted =
+                latest_writes.contains(&&RawAction::Delete) || may_have_happened(&RawAction::Delete);
+            (!deleted).then(|| format!("{latest_writes:?} of {ts} is lost"))
         }
-        (Some(ts), Some((found, value))) if *found < ts => {
-            Some(format!("{last:?} of {ts} is lost: there is {value:?} of {found}"))
+        (Some(ts), Some((final_ts, value))) if *final_ts < ts => {
+            Some(format!("{latest_writes:?} of {ts} is lost: there is {value:?} of {final_ts}"))
         }
-        (newest, Some((found, value))) => {
-            let put = RawDid::Put(value.clone());
-            let written = newest == Some(*found) && last.contains(&&put);
-            (!written && !possible(&put)).then(|| {
-                format!("nobody wrote {value:?} of {found}, or it was told to have failed; {last:?} is lost")
+        (newest, Some((final_ts, value))) => {
+            let put = RawAction::Put(value.clone());
+            let written = newest == Some(*final_ts) && latest_writes.contains(&&put);
+            (!written && !may_have_happened(&put)).then(|| {
+                format!("{value:?} at {final_ts} was never written, or its write failed; {latest_writes:?} is lost")
             })
         }
     }
 }
 
-/// Reads of a client that show less than it wrote or read before. Keys of which clients delete what others wrote are
-/// told apart by their timestamps only, so an absent record counts where no other client touched the key.
-fn sessions(operations: &[&RawOperation]) -> Violations {
+/// Finds reads that are older than the same client's earlier writes or reads. An absent record has no
+/// timestamp and may be due to another client's delete, so it is a violation only for keys that a single
+/// client uses.
+fn check_sessions(operations: &[&RawOperation]) -> Violations {
     let clients: BTreeSet<u32> = operations.iter().map(|operation| operation.client).collect();
-    let alone = clients.len() == 1;
-    let mut found = Violations::new();
+    let is_only_client = clients.len() == 1;
+    let mut violations = Violations::new();
     for client in clients {
-        let own = operations.iter().filter(|operation| operation.client == client);
-        let mut floor = Floor::default();
-        for operation in own {
-            found.extend(floor.take(operation, alone));
+        let client_operations = operations.iter().filter(|operation| operation.client == client);
+        let mut session = SessionState::default();
+        for operation in client_operations {
+            violations.extend(session.observe(operation, is_only_client));
         }
     }
-    found
+    violations
 }
 
-/// What a session has seen of a key.
+/// The newest state of a key that a session has observed.
 #[derive(Default)]
-struct Floor {
+struct SessionState {
     ts: u64,
-    /// Whether the record was there then.
+    /// Whether the record existed at `ts`.
     present: bool,
-    /// Writes whose outcome is not known since then.
-    unknown: bool,
+    /// Whether the session has had a write with an unknown outcome.
+    has_unknown_write: bool,
 }
 
-impl Floor {
-    fn take(&mut self, operation: &RawOperation, alone: bool) -> Option<String> {
+impl SessionState {
+    fn observe(&mut self, operation: &RawOperation, is_only_client: bool) -> Option<String> {
         match (&operation.did, &operation.outcome) {
             (_, RawOutcome::Unknown(_)) => {
-                self.unknown |= !matches!(operation.did, RawDid::Get(_));
+                self.has_unknown_write |= !matches!(operation.did, RawAction::Get(_));
                 None
             }
-            (did, RawOutcome::Done(ts)) if *ts >= self.ts => {
-                *self = Self { ts: *ts, present: matches!(did, RawDid::Put(_)), unknown: self.unknown };
+            (action, RawOutcome::Done(ts)) if *ts >= self.ts => {
+                *self = Self {
+                    ts: *ts,
+                    present: matches!(action, RawAction::Put(_)),
+                    has_unknown_write: self.has_unknown_write,
+                };
                 None
             }
             (_, RawOutcome::Found(Some((ts, _)))) if *ts < self.ts => {
                 Some(format!("the session had seen {}: {operation:?}", self.ts))
             }
             // Another client's put may have the timestamp of the delete, and win over it.
-            (_, RawOutcome::Found(Some((ts, _)))) if *ts == self.ts && !self.present && alone => {
+            (_, RawOutcome::Found(Some((ts, _)))) if *ts == self.ts && !self.present && is_only_client => {
                 Some(format!("the session had seen that deleted: {operation:?}"))
             }
-            (_, RawOutcome::Found(None)) if self.present && alone && !self.unknown => {
+            (_, RawOutcome::Found(None)) if self.present && is_only_client && !self.has_unknown_write => {
                 Some(format!("the session had seen the record of {}: {operation:?}", self.ts))
             }
             (_, RawOutcome::Found(Some((ts, _)))) => {
-                *self = Self { ts: *ts, present: true, unknown: self.unknown };
+                *self = Self { ts: *ts, present: true, has_unknown_write: self.has_unknown_write };
                 None
             }
             _ => None,
@@ -138,25 +149,25 @@ impl Floor {
 mod tests {
     use super::*;
 
-    fn note(client: u32, did: RawDid, outcome: RawOutcome) -> RawOperation {
-        RawOperation { client, key: "k".to_owned(), did, outcome, at_ms: 0 }
+    fn operation(client: u32, action: RawAction, outcome: RawOutcome) -> RawOperation {
+        RawOperation { client, key: "k".to_owned(), did: action, outcome, at_ms: 0 }
     }
 
     fn put(client: u32, value: &str, ts: u64) -> RawOperation {
-        note(client, RawDid::Put(value.to_owned()), RawOutcome::Done(ts))
+        operation(client, RawAction::Put(value.to_owned()), RawOutcome::Done(ts))
     }
 
     fn deleted(client: u32, ts: u64) -> RawOperation {
-        note(client, RawDid::Delete, RawOutcome::Done(ts))
+        operation(client, RawAction::Delete, RawOutcome::Done(ts))
     }
 
-    fn read(client: u32, found: Option<(u64, &str)>) -> RawOperation {
-        let found = found.map(|(ts, value)| (ts, value.to_owned()));
-        note(client, RawDid::Get(0), RawOutcome::Found(found))
+    fn read(client: u32, record: Option<(u64, &str)>) -> RawOperation {
+        let record = record.map(|(ts, value)| (ts, value.to_owned()));
+        operation(client, RawAction::Get(0), RawOutcome::Found(record))
     }
 
-    fn unknown(did: RawDid) -> RawOperation {
-        note(1, did, RawOutcome::Unknown(String::new()))
+    fn unknown(action: RawAction) -> RawOperation {
+        operation(1, action, RawOutcome::Unknown(String::new()))
     }
 
     fn replica(name: &str, record: Option<(u64, &str)>) -> (String, Records) {
@@ -164,80 +175,80 @@ mod tests {
         (name.to_owned(), records.into_iter().collect())
     }
 
-    fn ending(operations: &[RawOperation], record: Option<(u64, &str)>) -> Violations {
+    fn check_final(operations: &[RawOperation], record: Option<(u64, &str)>) -> Violations {
         check(operations, &[replica("a", record), replica("b", record)])
     }
 
     #[test]
-    fn the_largest_timestamp_wins_whatever_came_last() {
+    fn highest_timestamp_wins_regardless_of_order() {
         let history = [put(1, "new", 9), put(2, "old", 5)];
-        assert_eq!(ending(&history, Some((9, "new"))), Violations::new());
-        assert!(!ending(&history, Some((5, "old"))).is_empty());
-        assert!(!ending(&history, None).is_empty(), "an acknowledged write is lost");
+        assert_eq!(check_final(&history, Some((9, "new"))), Violations::new());
+        assert!(!check_final(&history, Some((5, "old"))).is_empty());
+        assert!(!check_final(&history, None).is_empty(), "an acknowledged write is lost");
     }
 
     #[test]
-    fn of_writes_with_one_timestamp_any_may_win_and_no_other() {
+    fn any_write_with_tied_timestamp_may_win() {
         let history = [put(1, "a", 9), put(2, "b", 9), put(3, "c", 5)];
-        assert_eq!(ending(&history, Some((9, "a"))), Violations::new());
-        assert_eq!(ending(&history, Some((9, "b"))), Violations::new());
-        assert!(!ending(&history, Some((9, "c"))).is_empty());
-        assert!(!ending(&history, None).is_empty());
+        assert_eq!(check_final(&history, Some((9, "a"))), Violations::new());
+        assert_eq!(check_final(&history, Some((9, "b"))), Violations::new());
+        assert!(!check_final(&history, Some((9, "c"))).is_empty());
+        assert!(!check_final(&history, None).is_empty());
         let deletes = [put(1, "a", 9), deleted(2, 9), read(2, Some((9, "a")))];
-        assert_eq!(ending(&deletes, None), Violations::new());
-        assert_eq!(ending(&deletes, Some((9, "a"))), Violations::new());
+        assert_eq!(check_final(&deletes, None), Violations::new());
+        assert_eq!(check_final(&deletes, Some((9, "a"))), Violations::new());
     }
 
     #[test]
-    fn a_delete_stays_deleted() {
+    fn older_put_does_not_undo_delete() {
         let history = [put(1, "a", 5), deleted(1, 9), put(2, "late", 7)];
-        assert_eq!(ending(&history, None), Violations::new());
-        assert!(!ending(&history, Some((7, "late"))).is_empty());
-        assert!(!ending(&history, Some((9, "late"))).is_empty());
+        assert_eq!(check_final(&history, None), Violations::new());
+        assert!(!check_final(&history, Some((7, "late"))).is_empty());
+        assert!(!check_final(&history, Some((9, "late"))).is_empty());
     }
 
     #[test]
-    fn an_unknown_write_may_have_happened_but_a_failed_one_not() {
-        let put_u = RawDid::Put("u".to_owned());
+    fn unknown_write_may_win_but_failed_write_may_not() {
+        let put_u = RawAction::Put("u".to_owned());
         let history = [put(1, "a", 5), unknown(put_u.clone())];
-        assert_eq!(ending(&history, Some((5, "a"))), Violations::new());
-        assert_eq!(ending(&history, Some((8, "u"))), Violations::new());
-        let failed = note(1, put_u, RawOutcome::Failed(String::new()));
-        assert!(!ending(&[put(1, "a", 5), failed], Some((8, "u"))).is_empty());
-        assert_eq!(ending(&[put(1, "a", 5), unknown(RawDid::Delete)], None), Violations::new());
+        assert_eq!(check_final(&history, Some((5, "a"))), Violations::new());
+        assert_eq!(check_final(&history, Some((8, "u"))), Violations::new());
+        let failed = operation(1, put_u, RawOutcome::Failed(String::new()));
+        assert!(!check_final(&[put(1, "a", 5), failed], Some((8, "u"))).is_empty());
+        assert_eq!(check_final(&[put(1, "a", 5), unknown(RawAction::Delete)], None), Violations::new());
     }
 
     #[test]
-    fn replicas_that_differ_are_rejected() {
-        let history = [put(1, "a", 5), unknown(RawDid::Put("u".to_owned()))];
-        let found = check(&history, &[replica("a", Some((5, "a"))), replica("b", Some((8, "u")))]);
-        assert_eq!(found, ["a has Some((5, \"a\")) at k, b has Some((8, \"u\"))"]);
-        assert!(!check(&history, &[]).is_empty(), "no replica was looked at");
+    fn diverged_replicas_are_rejected() {
+        let history = [put(1, "a", 5), unknown(RawAction::Put("u".to_owned()))];
+        let violations = check(&history, &[replica("a", Some((5, "a"))), replica("b", Some((8, "u")))]);
+        assert_eq!(violations, ["a has Some((5, \"a\")) at k, b has Some((8, \"u\"))"]);
+        assert!(!check(&history, &[]).is_empty(), "an empty replica list must fail");
     }
 
     #[test]
-    fn a_record_that_nobody_wrote_is_rejected() {
-        assert_eq!(ending(&[], Some((5, "a"))).len(), 2);
+    fn unwritten_record_is_rejected() {
+        assert_eq!(check_final(&[], Some((5, "a"))).len(), 2);
     }
 
     #[test]
-    fn a_session_reads_its_own_writes_and_never_less_than_it_has_read() {
-        let ends = Some((9, "b"));
-        let good = [put(1, "a", 5), read(1, Some((5, "a"))), put(1, "b", 9), read(1, ends)];
-        assert_eq!(ending(&good, ends), Violations::new());
+    fn session_requires_read_your_writes_and_monotonic_reads() {
+        let final_record = Some((9, "b"));
+        let good = [put(1, "a", 5), read(1, Some((5, "a"))), put(1, "b", 9), read(1, final_record)];
+        assert_eq!(check_final(&good, final_record), Violations::new());
         let own_write_missed = [put(1, "a", 5), put(1, "b", 9), read(1, Some((5, "a")))];
-        assert_eq!(ending(&own_write_missed, ends).len(), 1);
-        let gone_back = [put(2, "a", 5), put(2, "b", 9), read(1, ends), read(1, Some((5, "a")))];
-        assert_eq!(ending(&gone_back, ends).len(), 1);
+        assert_eq!(check_final(&own_write_missed, final_record).len(), 1);
+        let non_monotonic = [put(2, "a", 5), put(2, "b", 9), read(1, final_record), read(1, Some((5, "a")))];
+        assert_eq!(check_final(&non_monotonic, final_record).len(), 1);
         let absent = [put(1, "b", 9), read(1, None)];
-        assert_eq!(ending(&absent, ends).len(), 1);
+        assert_eq!(check_final(&absent, final_record).len(), 1);
         let undeleted = [put(1, "a", 5), deleted(1, 9), read(1, Some((5, "a")))];
-        assert_eq!(ending(&undeleted, None).len(), 1);
+        assert_eq!(check_final(&undeleted, None).len(), 1);
     }
 
     #[test]
-    fn an_absent_record_is_no_wonder_where_others_delete() {
+    fn absent_record_is_accepted_after_other_clients_delete() {
         let history = [put(1, "a", 5), deleted(2, 9), read(1, None)];
-        assert_eq!(ending(&history, None), Violations::new());
+        assert_eq!(check_final(&history, None), Violations::new());
     }
 }

@@ -1,8 +1,10 @@
-//! Replays the revisions against a model and holds every note against it.
+//! Replays the revision log into a model and checks every client operation against it.
 //!
-//! A write that was acknowledged is in the history once, at its revision; one in the history was asked for and was not
-//! told to have failed; a read shows the model as of the revision that it names; and revisions agree with time over the
-//! whole namespace, so that nothing is answered from before what somebody had seen already.
+//! - An acknowledged write appears in the log exactly once, at its revision.
+//! - Every write in the log was requested by a client and was not reported as failed.
+//! - A read matches the model at the revision that it returned.
+//! - Revisions agree with real time across the namespace: no response is older than a revision that any
+//!   client had seen before the call.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,33 +12,32 @@ use std::{
 };
 
 use super::{Event, Revision, Violations};
-use crate::faults::history::{Did, LEASED, NEVER, Operation, Outcome};
+use crate::faults::history::{Action, LEASE_PREFIX, NEVER, Operation, Outcome};
 
-/// What each key was at each revision.
+/// The value of each key at each revision.
 #[derive(Debug, Default)]
 pub(super) struct Model<'a> {
-    /// Key → the revisions that changed it, with what they made of it.
+    /// Each key's new value, by the revision that changed it.
     keys: BTreeMap<&'a str, BTreeMap<u64, Option<&'a str>>>,
-    /// Value → the first revision that wrote it.
+    /// The first revision that wrote each value.
     values: HashMap<&'a str, u64>,
-    last: u64,
+    last_revision: u64,
 }
 
 impl<'a> Model<'a> {
-    /// The whole history, and what in it does not follow from what was before.
-    pub(super) fn of(log: &'a [Revision]) -> (Self, Violations) {
+    /// Replays `log`, and returns the model and any inconsistencies within the log.
+    pub(super) fn from_log(log: &'a [Revision]) -> (Self, Violations) {
         let mut model = Self::default();
-        let found = log.iter().flat_map(|entry| model.take(entry)).collect();
-        (model, found)
+        let violations = log.iter().flat_map(|entry| model.apply(entry)).collect();
+        (model, violations)
     }
 
-    /// The revision that wrote a value.
-    pub(super) fn written(&self, value: &str) -> Option<u64> {
+    pub(super) fn revision_of_value(&self, value: &str) -> Option<u64> {
         self.values.get(value).copied()
     }
 
-    /// The revision that changed a key next after this one.
-    pub(super) fn next(&self, key: &str, revision: u64) -> Option<u64> {
+    /// Returns the first revision after `revision` that changed `key`.
+    pub(super) fn next_change(&self, key: &str, revision: u64) -> Option<u64> {
         self.keys.get(key)?.range(revision + 1..).next().map(|(next, _)| *next)
     }
 
@@ -49,175 +50,179 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// The keys that begin so, with their versions, as of a revision.
+    /// Returns the keys under `prefix` and their versions at `revision`.
     pub(super) fn list(&self, prefix: &str, revision: u64) -> Vec<(&'a str, u64)> {
         let keys = self.keys.range::<str, _>((Included(prefix), Unbounded)).map(|(key, _)| *key);
         let keys = keys.take_while(|key| key.starts_with(prefix));
         keys.map(|key| (key, self.at(key, revision).0)).filter(|(_, version)| *version > 0).collect()
     }
 
-    /// Whether a key may have been found at this version in place of another one.
-    fn refutes(&self, key: &str, expected: u64, found: u64) -> bool {
-        found != expected && (found == 0 || self.at(key, found).0 == found)
+    /// Whether a conflict that reports version `actual` instead of `expected` is consistent with the log.
+    fn is_valid_conflict(&self, key: &str, expected: u64, actual: u64) -> bool {
+        actual != expected && (actual == 0 || self.at(key, actual).0 == actual)
     }
 
-    /// Takes a revision; says what does not follow from those before it.
-    fn take(&mut self, entry: &'a Revision) -> Violations {
-        let mut found = Violations::new();
-        if entry.revision <= self.last {
-            found.push(format!("revision {} comes after {}", entry.revision, self.last));
+    /// Applies a revision and returns its inconsistencies with earlier ones.
+    fn apply(&mut self, entry: &'a Revision) -> Violations {
+        let mut violations = Violations::new();
+        if entry.revision <= self.last_revision {
+            violations.push(format!("revision {} comes after {}", entry.revision, self.last_revision));
         }
-        self.last = self.last.max(entry.revision);
+        self.last_revision = self.last_revision.max(entry.revision);
         for event in &entry.events {
             let (version, _) = self.at(&event.key, entry.revision);
             if version != event.previous {
-                found.push(format!("revision {} follows version {version}: {event:?}", entry.revision));
+                violations.push(format!("revision {} follows version {version}: {event:?}", entry.revision));
             }
             let changes = self.keys.entry(&event.key).or_default();
             changes.insert(entry.revision, event.value.as_deref());
             let Some(value) = event.value.as_deref() else { continue };
             let first = *self.values.entry(value).or_insert(entry.revision);
             if first != entry.revision {
-                found.push(format!("{value:?} was written at {first} and again at {}", entry.revision));
+                violations.push(format!("{value:?} was written at {first} and again at {}", entry.revision));
             }
         }
-        found
+        violations
     }
 }
 
-/// Everything that does not hold. `log` is the whole history of the namespace, `operations` all that clients noted.
+/// Returns all violations. `log` is the namespace's complete history, and `operations` are the clients'
+/// records.
 pub(in crate::faults) fn check(operations: &[Operation], log: &[Revision]) -> Violations {
-    let (model, mut found) = Model::of(log);
-    found.extend(operations.iter().filter_map(|operation| against_model(operation, &model)));
-    found.extend(phantoms(operations, log));
-    found.extend(against_time(operations));
-    found
+    let (model, mut violations) = Model::from_log(log);
+    violations.extend(operations.iter().filter_map(|operation| check_against_model(operation, &model)));
+    violations.extend(find_phantom_writes(operations, log));
+    violations.extend(check_real_time_order(operations));
+    violations
 }
 
-/// What a note and the model disagree on.
-fn against_model(operation: &Operation, model: &Model<'_>) -> Option<String> {
-    let Operation { key, did, outcome, .. } = operation;
-    let holds = match (did, outcome) {
-        (Did::Get, Outcome::Found(version, value, revision)) => {
-            *revision <= model.last && model.at(key, *revision) == (*version, value.as_str())
+/// Returns a violation if the operation's outcome contradicts the model.
+fn check_against_model(operation: &Operation, model: &Model<'_>) -> Option<String> {
+    let Operation { key, did: action, outcome, .. } = operation;
+    let is_valid = match (action, outcome) {
+        (Action::Get, Outcome::Found(version, value, revision)) => {
+            *revision <= model.last_revision && model.at(key, *revision) == (*version, value.as_str())
         }
-        // The version is the revision that wrote it. Whether it was still there, porcupine decides.
-        (Did::Get, Outcome::Saw(version, value)) => model.at(key, *version) == (*version, value.as_str()),
-        (Did::List, Outcome::Listed(keys, revision)) => {
-            let found: Vec<_> = keys.iter().map(|(key, version)| (key.as_str(), *version)).collect();
-            *revision <= model.last && model.list(key, *revision) == found
+        // A version is the revision that wrote the value. Porcupine checks whether it was still current.
+        (Action::Get, Outcome::Saw(version, value)) => model.at(key, *version) == (*version, value.as_str()),
+        (Action::List, Outcome::Listed(keys, revision)) => {
+            let listed: Vec<_> = keys.iter().map(|(key, version)| (key.as_str(), *version)).collect();
+            *revision <= model.last_revision && model.list(key, *revision) == listed
         }
-        (Did::Put(value), Outcome::Done(revision)) => model.at(key, *revision) == (*revision, value.as_str()),
-        (Did::Swap(expected, value), Outcome::Done(revision)) => {
+        (Action::Put(value), Outcome::Done(revision)) => {
+            model.at(key, *revision) == (*revision, value.as_str())
+        }
+        (Action::Swap(expected, value), Outcome::Done(revision)) => {
             model.at(key, *revision) == (*revision, value.as_str())
                 && model.at(key, revision.saturating_sub(1)).0 == *expected
         }
-        (Did::Delete(expected), Outcome::Done(revision)) => {
+        (Action::Delete(expected), Outcome::Done(revision)) => {
             model.at(key, *revision) == (0, "")
                 && model.at(key, revision.saturating_sub(1)).0 == *expected
                 && model.keys.get(key.as_str()).is_some_and(|changes| changes.contains_key(revision))
         }
-        (Did::Pair(other, value), Outcome::Done(revision)) => {
+        (Action::Pair(other, value), Outcome::Done(revision)) => {
             [key, other].iter().all(|key| model.at(key, *revision) == (*revision, value.as_str()))
         }
-        (Did::SwapAll(swaps), Outcome::Done(revision)) => swaps.iter().all(|swap| {
+        (Action::SwapAll(swaps), Outcome::Done(revision)) => swaps.iter().all(|swap| {
             model.at(&swap.key, *revision) == (*revision, swap.value.as_str())
                 && model.at(&swap.key, revision.saturating_sub(1)).0 == swap.expected
         }),
-        (Did::Swap(expected, _) | Did::Delete(expected), Outcome::Conflict(version)) => {
-            model.refutes(key, *expected, *version)
+        (Action::Swap(expected, _) | Action::Delete(expected), Outcome::Conflict(version)) => {
+            model.is_valid_conflict(key, *expected, *version)
         }
-        (Did::SwapAll(swaps), Outcome::Conflict(version)) => {
-            swaps.iter().any(|swap| model.refutes(&swap.key, swap.expected, *version))
+        (Action::SwapAll(swaps), Outcome::Conflict(version)) => {
+            swaps.iter().any(|swap| model.is_valid_conflict(&swap.key, swap.expected, *version))
         }
         (_, Outcome::Failed(_) | Outcome::Unknown(_)) => true,
         (_, _) => false,
     };
-    (!holds).then(|| format!("the history does not have what was answered: {operation:?}"))
+    (!is_valid).then(|| format!("response contradicts the log: {operation:?}"))
 }
 
-/// Events that nobody asked for, or whose writers were told that they failed. Keys of leases end without being asked
-/// to: whether they did so when they may, another check decides.
-fn phantoms(operations: &[Operation], log: &[Revision]) -> Violations {
+/// Finds events that no client requested, or whose write was reported as failed. Deletes of leased keys need
+/// no request, and are left to the lease checker.
+fn find_phantom_writes(operations: &[Operation], log: &[Revision]) -> Violations {
     let writers = operations.iter().filter(|operation| operation.may_have_written());
     let mut by_value: HashMap<&str, &Operation> = HashMap::new();
     let mut deletes: HashMap<&str, Vec<&Operation>> = HashMap::new();
     for writer in writers {
         by_value.extend(writer.values().map(|value| (value, writer)));
-        if let Did::Delete(_) = writer.did {
+        if let Action::Delete(_) = writer.did {
             deletes.entry(&writer.key).or_default().push(writer);
         }
     }
-    let asked = |revision: u64, event: &Event| match event.value.as_deref() {
-        Some(value) => by_value.get(value).is_some_and(|writer| explains(writer, revision, event)),
-        None if event.key.starts_with(LEASED) => true,
+    let was_requested = |revision: u64, event: &Event| match event.value.as_deref() {
+        Some(value) => by_value.get(value).is_some_and(|writer| could_have_caused(writer, revision, event)),
+        None if event.key.starts_with(LEASE_PREFIX) => true,
         None => deletes
             .get(event.key.as_str())
-            .is_some_and(|writers| writers.iter().any(|writer| explains(writer, revision, event))),
+            .is_some_and(|writers| writers.iter().any(|writer| could_have_caused(writer, revision, event))),
     };
     let events = log.iter().flat_map(|entry| entry.events.iter().map(|event| (entry.revision, event)));
     events
-        .filter(|(revision, event)| !asked(*revision, event))
-        .map(|(revision, event)| format!("nobody wrote what is at revision {revision}: {event:?}"))
+        .filter(|(revision, event)| !was_requested(*revision, event))
+        .map(|(revision, event)| format!("phantom write at revision {revision}: {event:?}"))
         .collect()
 }
 
-fn explains(writer: &Operation, revision: u64, event: &Event) -> bool {
-    let at_its_revision = match writer.outcome {
-        Outcome::Done(done) => done == revision,
+fn could_have_caused(writer: &Operation, revision: u64, event: &Event) -> bool {
+    let revision_matches = match writer.outcome {
+        Outcome::Done(committed) => committed == revision,
         _ => true,
     };
-    at_its_revision
+    revision_matches
         && match &writer.did {
-            Did::Get | Did::List => false,
-            Did::Put(_) => writer.key == event.key,
-            Did::Swap(expected, _) | Did::Delete(expected) => {
+            Action::Get | Action::List => false,
+            Action::Put(_) => writer.key == event.key,
+            Action::Swap(expected, _) | Action::Delete(expected) => {
                 writer.key == event.key && *expected == event.previous
             }
-            Did::Pair(other, _) => writer.key == event.key || *other == event.key,
-            Did::SwapAll(swaps) => {
+            Action::Pair(other, _) => writer.key == event.key || *other == event.key,
+            Action::SwapAll(swaps) => {
                 swaps.iter().any(|swap| swap.key == event.key && swap.expected == event.previous)
             }
         }
 }
 
-/// A note, as one point in the order of revisions.
+/// Returns the revision that an operation observed or created.
 pub(super) fn revision_of(operation: &Operation) -> Option<u64> {
     match operation.outcome {
         Outcome::Found(_, _, revision) | Outcome::Listed(_, revision) | Outcome::Done(revision) => {
             Some(revision)
         }
-        // The version that was found was there, so that revision had happened.
+        // Observing a version implies that its revision was committed.
         Outcome::Conflict(version) | Outcome::Saw(version, _) => Some(version),
         Outcome::Failed(_) | Outcome::Unknown(_) => None,
     }
 }
 
-/// Revisions that go back: what was called after another note had returned must not be from before it. A write is
-/// from after it.
-fn against_time(operations: &[Operation]) -> Violations {
+/// Checks real-time order. A read must be at least as new as every operation that returned before it was
+/// called, and a write must be newer.
+fn check_real_time_order(operations: &[Operation]) -> Violations {
     let mut calls: Vec<&Operation> = operations.iter().collect();
     calls.sort_by_key(|operation| operation.called);
-    let mut returns: Vec<&Operation> = calls.iter().copied().filter(|note| note.returned != NEVER).collect();
+    let mut returns: Vec<&Operation> =
+        calls.iter().copied().filter(|operation| operation.returned != NEVER).collect();
     returns.sort_by_key(|operation| operation.returned);
     let mut returned = returns.into_iter().peekable();
-    let mut seen = 0;
-    let mut found = Violations::new();
+    let mut latest_seen = 0;
+    let mut violations = Violations::new();
     for call in calls {
         while let Some(earlier) = returned.next_if(|earlier| earlier.returned < call.called) {
-            seen = seen.max(revision_of(earlier).unwrap_or(0));
+            latest_seen = latest_seen.max(revision_of(earlier).unwrap_or(0));
         }
-        let holds = match call.outcome {
-            Outcome::Found(_, _, revision) | Outcome::Listed(_, revision) => revision >= seen,
-            Outcome::Done(revision) => revision > seen,
-            // Of these only the key's own version is known; porcupine holds that against time.
+        let is_valid = match call.outcome {
+            Outcome::Found(_, _, revision) | Outcome::Listed(_, revision) => revision >= latest_seen,
+            Outcome::Done(revision) => revision > latest_seen,
+            // These outcomes reveal at most the key's own version, which porcupine checks.
             Outcome::Saw(..) | Outcome::Conflict(_) | Outcome::Failed(_) | Outcome::Unknown(_) => true,
         };
-        if !holds {
-            found.push(format!("revision {seen} had been seen before this was asked: {call:?}"));
+        if !is_valid {
+            violations.push(format!("revision {latest_seen} had been seen before this call: {call:?}"));
         }
     }
-    found
+    violations
 }
 
 #[cfg(test)]
@@ -225,110 +230,114 @@ mod tests {
     use super::{super::examples::*, *};
     use crate::faults::history::Swap;
 
-    /// A create, a swap, a read of it, a delete, a read of that.
-    fn good() -> (Vec<Operation>, Vec<Revision>) {
+    /// A create, a swap, a read, a conflict, a delete, another read, and a put with an unknown outcome.
+    fn valid_history() -> (Vec<Operation>, Vec<Revision>) {
         let operations = vec![
             swapped(0, "a", 1, 1, 2),
             swapped(1, "b", 2, 3, 4),
             read(2, "b", 2, 5, 6),
-            operation(Did::Swap(1, "x".to_owned()), Outcome::Conflict(2), 5, 6),
-            operation(Did::Delete(2), Outcome::Done(3), 7, 8),
+            operation(Action::Swap(1, "x".to_owned()), Outcome::Conflict(2), 5, 6),
+            operation(Action::Delete(2), Outcome::Done(3), 7, 8),
             read(0, "", 3, 9, 10),
-            operation(Did::Put("u".to_owned()), Outcome::Unknown(String::new()), 11, 0),
+            operation(Action::Put("u".to_owned()), Outcome::Unknown(String::new()), 11, 0),
         ];
         let log = vec![revision(1, Some("a"), 0), revision(2, Some("b"), 1), revision(3, None, 2)];
         (operations, log)
     }
 
     #[track_caller]
-    fn rejected(words: &str, change: impl FnOnce(&mut Vec<Operation>, &mut Vec<Revision>)) {
-        let (mut operations, mut log) = good();
+    fn assert_rejected(expected: &str, change: impl FnOnce(&mut Vec<Operation>, &mut Vec<Revision>)) {
+        let (mut operations, mut log) = valid_history();
         change(&mut operations, &mut log);
-        let found = check(&operations, &log);
-        assert!(found.iter().any(|violation| violation.contains(words)), "{words}: {found:#?}");
+        let violations = check(&operations, &log);
+        assert!(
+            violations.iter().any(|violation| violation.contains(expected)),
+            "{expected}: {violations:#?}"
+        );
     }
 
     #[test]
-    fn a_good_history_is_accepted_whether_or_not_the_unknown_write_happened() {
-        let (operations, mut log) = good();
+    fn valid_history_is_accepted_with_or_without_unknown_write() {
+        let (operations, mut log) = valid_history();
         assert_eq!(check(&operations, &log), Violations::new());
         log.push(revision(4, Some("u"), 0));
         assert_eq!(check(&operations, &log), Violations::new());
     }
 
     #[test]
-    fn a_lost_acknowledged_write_is_rejected() {
-        rejected("does not have what was answered", |_, log| {
+    fn lost_acknowledged_write_is_rejected() {
+        assert_rejected("contradicts the log", |_, log| {
             log.remove(1);
         });
-        rejected("does not have what was answered", |_, log| {
+        assert_rejected("contradicts the log", |_, log| {
             log.pop();
         });
     }
 
     #[test]
-    fn a_write_that_took_effect_twice_is_rejected() {
-        rejected("and again at 4", |_, log| log.push(revision(4, Some("b"), 0)));
+    fn write_applied_twice_is_rejected() {
+        assert_rejected("and again at 4", |_, log| log.push(revision(4, Some("b"), 0)));
     }
 
     #[test]
-    fn a_write_that_was_told_to_have_failed_is_rejected() {
-        rejected("nobody wrote", |operations, log| {
+    fn committed_write_reported_as_failed_is_rejected() {
+        assert_rejected("phantom write", |operations, log| {
             operations[6].outcome = Outcome::Failed("unavailable".to_owned());
             log.push(revision(4, Some("u"), 0));
         });
-        rejected("nobody wrote", |_, log| log.push(revision(4, Some("x"), 0)));
+        assert_rejected("phantom write", |_, log| log.push(revision(4, Some("x"), 0)));
     }
 
     #[test]
-    fn revisions_that_go_back_or_repeat_are_rejected() {
-        rejected("comes after", |_, log| log.swap(0, 1));
-        rejected("comes after", |_, log| log[1].revision = 1);
+    fn decreasing_or_repeated_revisions_are_rejected() {
+        assert_rejected("comes after", |_, log| log.swap(0, 1));
+        assert_rejected("comes after", |_, log| log[1].revision = 1);
     }
 
     #[test]
-    fn a_stale_read_is_rejected() {
-        // It is consistent with the revisions, but a later one had been seen before it was asked.
-        rejected("had been seen before", |operations, _| operations.push(read(2, "b", 2, 11, 12)));
-        rejected("had been seen before", |operations, _| operations.push(read(1, "a", 1, 5, 6)));
+    fn stale_read_is_rejected() {
+        // Each read matches its revision, but a later revision had been seen before the call.
+        assert_rejected("had been seen before", |operations, _| operations.push(read(2, "b", 2, 11, 12)));
+        assert_rejected("had been seen before", |operations, _| operations.push(read(1, "a", 1, 5, 6)));
     }
 
     #[test]
-    fn a_read_of_something_else_than_its_revision_has_is_rejected() {
-        rejected("does not have what was answered", |operations, _| operations[2] = read(2, "a", 2, 5, 6));
-        rejected("does not have what was answered", |operations, _| operations[2] = read(1, "a", 2, 5, 6));
-        rejected("does not have what was answered", |operations, _| operations[2] = read(2, "b", 9, 5, 6));
+    fn read_that_contradicts_its_revision_is_rejected() {
+        assert_rejected("contradicts the log", |operations, _| operations[2] = read(2, "a", 2, 5, 6));
+        assert_rejected("contradicts the log", |operations, _| operations[2] = read(1, "a", 2, 5, 6));
+        assert_rejected("contradicts the log", |operations, _| operations[2] = read(2, "b", 9, 5, 6));
     }
 
     #[test]
-    fn a_swap_over_another_version_than_expected_is_rejected() {
-        rejected("does not have what was answered", |operations, _| {
+    fn swap_from_wrong_version_is_rejected() {
+        assert_rejected("contradicts the log", |operations, _| {
             operations[1] = swapped(0, "b", 2, 3, 4);
         });
-        rejected("follows version", |_, log| log[1].events[0].previous = 0);
+        assert_rejected("follows version", |_, log| log[1].events[0].previous = 0);
     }
 
     #[test]
-    fn a_record_that_was_read_alone_was_written_by_the_revision_of_its_version() {
-        let saw = |version, value: &str| operation(Did::Get, Outcome::Saw(version, value.to_owned()), 5, 6);
-        let (mut operations, log) = good();
-        operations.extend([saw(2, "b"), saw(1, "a"), saw(0, "")]);
+    fn read_without_revision_is_checked_by_version() {
+        let point_read =
+            |version, value: &str| operation(Action::Get, Outcome::Saw(version, value.to_owned()), 5, 6);
+        let (mut operations, log) = valid_history();
+        operations.extend([point_read(2, "b"), point_read(1, "a"), point_read(0, "")]);
         assert_eq!(check(&operations, &log), Violations::new());
-        for wrong in [saw(2, "a"), saw(3, "b"), saw(0, "a")] {
-            rejected("does not have what was answered", |operations, _| operations.push(wrong));
+        for wrong in [point_read(2, "a"), point_read(3, "b"), point_read(0, "a")] {
+            assert_rejected("contradicts the log", |operations, _| operations.push(wrong));
         }
     }
 
     #[test]
-    fn writes_that_are_one_are_all_there_over_what_each_of_them_expected() {
+    fn multi_key_swap_must_be_atomic_and_match_versions() {
         let swap = |key: &str, expected, value: &str| Swap {
             key: key.to_owned(),
             expected,
             value: value.to_owned(),
         };
-        let (mut operations, mut log) = good();
-        let both = Did::SwapAll(vec![swap("k", 0, "x"), swap("l", 0, "y")]);
-        operations.push(operation(both, Outcome::Done(4), 11, 12));
+        let (mut operations, mut log) = valid_history();
+        let multi_swap = Action::SwapAll(vec![swap("k", 0, "x"), swap("l", 0, "y")]);
+        operations.push(operation(multi_swap, Outcome::Done(4), 11, 12));
         let event = |key: &str, value: &str, previous| Event {
             key: key.to_owned(),
             value: Some(value.to_owned()),
@@ -338,52 +347,52 @@ mod tests {
         log.push(Revision { revision: 4, events: vec![event("k", "x", 0), event("l", "y", 0)] });
         assert_eq!(check(&operations, &log), Violations::new());
         log[3].events.pop();
-        assert!(check(&operations, &log)[0].contains("does not have what was answered"));
+        assert!(check(&operations, &log)[0].contains("contradicts the log"));
         log[3].events.push(event("l", "y", 2));
-        assert!(check(&operations, &log).iter().any(|violation| violation.contains("nobody wrote")));
+        assert!(check(&operations, &log).iter().any(|violation| violation.contains("phantom write")));
     }
 
     #[test]
-    fn a_conflict_that_found_what_was_expected_or_what_never_was_is_rejected() {
+    fn conflict_with_expected_or_unknown_version_is_rejected() {
         for version in [1, 7] {
-            rejected("does not have what was answered", |operations, _| {
+            assert_rejected("contradicts the log", |operations, _| {
                 operations[3].outcome = Outcome::Conflict(version);
             });
         }
     }
 
     #[test]
-    fn a_write_at_a_revision_from_before_its_call_is_rejected() {
-        rejected("had been seen before", |operations, _| operations[1] = swapped(1, "b", 2, 7, 8));
-        let (mut operations, log) = good();
+    fn write_with_revision_older_than_call_is_rejected() {
+        assert_rejected("had been seen before", |operations, _| operations[1] = swapped(1, "b", 2, 7, 8));
+        let (mut operations, log) = valid_history();
         operations[1].called = 12;
         operations[1].returned = 13;
         assert!(!check(&operations, &log).is_empty());
     }
 
     #[test]
-    fn a_list_is_all_keys_of_its_revision_and_no_other() {
+    fn list_must_match_its_revision_exactly() {
         let listed = |keys: &[(&str, u64)], revision, called| {
             let keys = keys.iter().map(|(key, version)| ((*key).to_owned(), *version)).collect();
-            operation(Did::List, Outcome::Listed(keys, revision), called, called + 1)
+            operation(Action::List, Outcome::Listed(keys, revision), called, called + 1)
         };
-        let (mut operations, log) = good();
+        let (mut operations, log) = valid_history();
         operations.extend([listed(&[("k", 2)], 2, 5), listed(&[], 3, 9)]);
         assert_eq!(check(&operations, &log), Violations::new());
         for wrong in [listed(&[], 2, 5), listed(&[("k", 1)], 2, 5), listed(&[("k", 2), ("l", 2)], 2, 5)] {
-            rejected("does not have what was answered", |operations, _| operations.push(wrong));
+            assert_rejected("contradicts the log", |operations, _| operations.push(wrong));
         }
-        rejected("does not have what was answered", |operations, _| operations.push(listed(&[], 9, 11)));
-        rejected("had been seen before", |operations, _| operations.push(listed(&[("k", 2)], 2, 11)));
+        assert_rejected("contradicts the log", |operations, _| operations.push(listed(&[], 9, 11)));
+        assert_rejected("had been seen before", |operations, _| operations.push(listed(&[("k", 2)], 2, 11)));
     }
 
     #[test]
-    fn keys_of_leases_may_end_without_being_asked_to_and_others_may_not() {
-        let ended = |key: &str| {
-            let (mut operations, mut log) = good();
+    fn only_leased_keys_may_be_deleted_without_request() {
+        let check_unrequested_delete = |key: &str| {
+            let (mut operations, mut log) = valid_history();
             operations.push(Operation {
                 key: key.to_owned(),
-                ..operation(Did::Put("v".to_owned()), Outcome::Done(4), 11, 12)
+                ..operation(Action::Put("v".to_owned()), Outcome::Done(4), 11, 12)
             });
             let event = |value: Option<&str>, previous| Event {
                 key: key.to_owned(),
@@ -395,14 +404,14 @@ mod tests {
             log.push(Revision { revision: 5, events: vec![event(None, 4)] });
             check(&operations, &log)
         };
-        assert_eq!(ended("lease/1"), Violations::new());
-        assert_eq!(ended("other/1").len(), 1);
+        assert_eq!(check_unrequested_delete("lease/1"), Violations::new());
+        assert_eq!(check_unrequested_delete("other/1").len(), 1);
     }
 
     #[test]
-    fn half_a_batch_is_rejected() {
-        rejected("does not have what was answered", |operations, log| {
-            let pair = Did::Pair("other".to_owned(), "p".to_owned());
+    fn partial_batch_is_rejected() {
+        assert_rejected("contradicts the log", |operations, log| {
+            let pair = Action::Pair("other".to_owned(), "p".to_owned());
             operations.push(operation(pair, Outcome::Done(4), 11, 12));
             log.push(revision(4, Some("p"), 0));
         });

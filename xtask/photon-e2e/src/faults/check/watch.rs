@@ -2,72 +2,76 @@
 
 use super::{Event, Revision, Violations};
 
-/// What one watch delivered, over all its connections.
+/// The responses that one watch received, across reconnections.
 #[derive(Clone, Debug, Default, serde::Serialize)]
-pub(in crate::faults) struct Watched {
-    /// Who watched.
+pub(in crate::faults) struct WatchHistory {
+    /// The watcher's name.
     pub(in crate::faults) name: String,
-    /// The prefix that it watched.
     pub(in crate::faults) prefix: String,
-    /// The first revision that it asked for.
+    /// The requested start revision.
     pub(in crate::faults) from: u64,
-    /// What came, in the order in which it came; without events: progress.
+    /// The responses in arrival order. One without events is a progress notification.
     pub(in crate::faults) delivered: Vec<Revision>,
-    /// When each of that came, in milliseconds since the start of the run.
+    /// Each response's arrival time, in milliseconds since the start of the run.
     pub(in crate::faults) arrived_ms: Vec<u64>,
-    /// How many times it had to connect anew.
+    /// The number of reconnections.
     pub(in crate::faults) resumed: u32,
 }
 
-impl Watched {
-    /// The first revision that it has not got.
-    pub(in crate::faults) fn next(&self) -> u64 {
+impl WatchHistory {
+    /// The first revision not yet received.
+    pub(in crate::faults) fn next_revision(&self) -> u64 {
         self.delivered.last().map_or(self.from, |last| self.from.max(last.revision + 1))
     }
 }
 
-/// Everything that does not hold of a watch, beside the whole history.
-pub(in crate::faults) fn check(watched: &Watched, log: &[Revision]) -> Violations {
-    let mut found = in_order(watched);
-    let covered = watched.from..watched.next();
+/// Compares a watch with the complete log and returns all violations.
+pub(in crate::faults) fn check(history: &WatchHistory, log: &[Revision]) -> Violations {
+    let mut violations = check_order(history);
+    let covered = history.from..history.next_revision();
     let expected = log.iter().filter(|entry| covered.contains(&entry.revision)).filter_map(|entry| {
-        let events = sorted(entry.events.iter().filter(|event| event.key.starts_with(&watched.prefix)));
+        let events = sorted(entry.events.iter().filter(|event| event.key.starts_with(&history.prefix)));
         (!events.is_empty()).then_some((entry.revision, events))
     });
-    let delivered = watched.delivered.iter().filter(|delivery| !delivery.events.is_empty());
+    let delivered = history.delivered.iter().filter(|delivery| !delivery.events.is_empty());
     let mut delivered = delivered.map(|entry| (entry.revision, sorted(entry.events.iter()))).peekable();
     for (revision, events) in expected {
         while let Some((extra, _)) = delivered.next_if(|(number, _)| *number < revision) {
-            found.push(format!("{}: revision {extra} is not in the history", watched.name));
+            violations.push(format!("{}: revision {extra} is not in the history", history.name));
         }
         match delivered.next_if(|(number, _)| *number == revision) {
-            None => found.push(format!("{}: revision {revision} was left out", watched.name)),
-            Some((_, got)) if got != events => {
-                found.push(format!(
-                    "{}: revision {revision} has {events:?}, delivered was {got:?}",
-                    watched.name
+            None => violations.push(format!("{}: revision {revision} was left out", history.name)),
+            Some((_, actual)) if actual != events => {
+                violations.push(format!(
+                    "{}: revision {revision} has {events:?}, but the watch received {actual:?}",
+                    history.name
                 ));
             }
             Some(_) => {}
         }
     }
-    found.extend(
-        delivered.map(|(extra, _)| format!("{}: revision {extra} is not in the history", watched.name)),
+    violations.extend(
+        delivered.map(|(extra, _)| format!("{}: revision {extra} is not in the history", history.name)),
     );
-    found
+    violations
 }
 
-fn in_order(watched: &Watched) -> Violations {
-    let mut found = Violations::new();
-    let mut next = watched.from;
-    for delivery in &watched.delivered {
+fn check_order(history: &WatchHistory) -> Violations {
+    let mut violations = Violations::new();
+    let mut next = history.from;
+    for delivery in &history.delivered {
         let is_progress = delivery.events.is_empty();
         if delivery.revision < next && !(is_progress && delivery.revision + 1 == next) {
-            found.push(format!("{}: {} was delivered after {}", watched.name, delivery.revision, next - 1));
+            violations.push(format!(
+                "{}: {} was delivered after {}",
+                history.name,
+                delivery.revision,
+                next - 1
+            ));
         }
         next = next.max(delivery.revision + 1);
     }
-    found
+    violations
 }
 
 fn sorted<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<&'a Event> {
@@ -84,8 +88,8 @@ mod tests {
         vec![revision(1, Some("a"), 0), revision(2, Some("b"), 1), revision(3, None, 2)]
     }
 
-    fn watched(delivered: Vec<Revision>) -> Watched {
-        Watched { name: "w".to_owned(), from: 1, delivered, ..Watched::default() }
+    fn watch_history(delivered: Vec<Revision>) -> WatchHistory {
+        WatchHistory { name: "w".to_owned(), from: 1, delivered, ..WatchHistory::default() }
     }
 
     fn progress(revision: u64) -> Revision {
@@ -93,65 +97,72 @@ mod tests {
     }
 
     #[track_caller]
-    fn rejected(words: &str, delivered: Vec<Revision>) {
-        let found = check(&watched(delivered), &log());
-        assert!(found.iter().any(|violation| violation.contains(words)), "{words}: {found:?}");
+    fn assert_rejected(expected: &str, delivered: Vec<Revision>) {
+        let violations = check(&watch_history(delivered), &log());
+        assert!(
+            violations.iter().any(|violation| violation.contains(expected)),
+            "{expected}: {violations:?}"
+        );
     }
 
     #[test]
-    fn all_revisions_in_order_with_progress_between_them_are_accepted() {
+    fn ordered_revisions_with_progress_are_accepted() {
         let mut delivered = log();
         delivered.insert(2, progress(2));
         delivered.insert(2, progress(2));
-        assert_eq!(check(&watched(delivered), &log()), Violations::new());
-        assert_eq!(check(&watched(log()[..2].to_vec()), &log()), Violations::new(), "it may end early");
+        assert_eq!(check(&watch_history(delivered), &log()), Violations::new());
+        assert_eq!(
+            check(&watch_history(log()[..2].to_vec()), &log()),
+            Violations::new(),
+            "a watch may end early"
+        );
     }
 
     #[test]
-    fn other_prefixes_are_not_expected_but_must_not_be_skipped_into() {
-        let other = Watched { prefix: "other".to_owned(), ..watched(vec![progress(3)]) };
+    fn events_outside_prefix_must_not_be_delivered() {
+        let other = WatchHistory { prefix: "other".to_owned(), ..watch_history(vec![progress(3)]) };
         assert_eq!(check(&other, &log()), Violations::new());
-        let wrong = Watched { prefix: "other".to_owned(), ..watched(log()) };
+        let wrong = WatchHistory { prefix: "other".to_owned(), ..watch_history(log()) };
         assert!(!check(&wrong, &log()).is_empty());
     }
 
     #[test]
-    fn a_gap_is_rejected() {
+    fn gap_is_rejected() {
         let mut delivered = log();
         delivered.remove(1);
-        rejected("revision 2 was left out", delivered);
-        rejected("revision 2 was left out", vec![log()[0].clone(), progress(3)]);
+        assert_rejected("revision 2 was left out", delivered);
+        assert_rejected("revision 2 was left out", vec![log()[0].clone(), progress(3)]);
     }
 
     #[test]
-    fn a_repetition_is_rejected() {
+    fn duplicate_is_rejected() {
         let mut delivered = log();
         delivered.insert(1, delivered[0].clone());
-        rejected("1 was delivered after 1", delivered);
+        assert_rejected("1 was delivered after 1", delivered);
     }
 
     #[test]
-    fn disorder_is_rejected() {
+    fn reordering_is_rejected() {
         let mut delivered = log();
         delivered.swap(0, 1);
-        rejected("1 was delivered after 2", delivered);
+        assert_rejected("1 was delivered after 2", delivered);
         let mut delivered = log();
         delivered.insert(2, progress(0));
-        rejected("0 was delivered after 2", delivered);
+        assert_rejected("0 was delivered after 2", delivered);
     }
 
     #[test]
-    fn half_a_revision_is_rejected() {
-        let mut whole = log();
-        whole[1].events.push(Event { key: "l".to_owned(), value: None, previous: 1, meta: None });
-        let found = check(&watched(log()), &whole);
-        assert!(found[0].contains("revision 2 has"), "{found:?}");
+    fn partial_revision_is_rejected() {
+        let mut full_log = log();
+        full_log[1].events.push(Event { key: "l".to_owned(), value: None, previous: 1, meta: None });
+        let violations = check(&watch_history(log()), &full_log);
+        assert!(violations[0].contains("revision 2 has"), "{violations:?}");
     }
 
     #[test]
-    fn what_is_not_in_the_history_is_rejected() {
+    fn revision_missing_from_log_is_rejected() {
         let mut delivered = log();
         delivered.push(revision(4, Some("x"), 0));
-        rejected("4 is not in the history", delivered);
+        assert_rejected("4 is not in the history", delivered);
     }
 }

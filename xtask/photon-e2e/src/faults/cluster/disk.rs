@@ -1,4 +1,4 @@
-//! A node's disk: memory of a bounded size, which the test can fill and free; or, for much data, a folder.
+//! A node's disk: a size-limited tmpfs that the test can fill, or a plain directory for large data sets.
 
 use std::{
     fs::{self, File},
@@ -11,52 +11,46 @@ use nix::sys::statvfs::statvfs;
 
 use super::super::network::output;
 
-/// Room for the log's files, the ballast, and some minutes of data.
+/// Enough for the log files, the ballast and a few minutes of data.
 const SIZE_MIB: u32 = 512;
 const BLOCK_BYTES: usize = 1 << 20;
 const FILLER: &str = "filler";
 
-/// What nodes keep their data on.
+/// The kind of storage that nodes use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::faults) enum Disks {
-    /// Memory, which can be full.
+pub(in crate::faults) enum DiskKind {
+    /// A tmpfs that can be filled up.
     Small,
-    /// This machine's disk.
+    /// A directory on the host's disk.
     Large,
 }
 
-/// A disk; if it was mounted, it is unmounted with the value.
+/// A node's disk. A tmpfs is unmounted on drop.
 #[derive(Debug)]
 pub(in crate::faults) struct Disk {
-    folder: PathBuf,
+    dir: PathBuf,
     mounted: bool,
 }
 
 impl Disk {
-    /// An empty disk at a folder, which is made.
-    ///
-    /// # Errors
-    /// When it cannot be made or mounted.
-    pub(in crate::faults) fn new(folder: PathBuf, disks: Disks) -> Result<Self> {
-        fs::create_dir_all(&folder)?;
-        let mounted = disks == Disks::Small;
+    /// Creates an empty disk at `dir`.
+    pub(in crate::faults) fn new(dir: PathBuf, kind: DiskKind) -> Result<Self> {
+        fs::create_dir_all(&dir)?;
+        let mounted = kind == DiskKind::Small;
         if mounted {
             let size = format!("size={SIZE_MIB}m");
-            output("mount", &["-t", "tmpfs", "-o", &size, "photon-e2e", &folder.display().to_string()])?;
+            output("mount", &["-t", "tmpfs", "-o", &size, "photon-e2e", &dir.display().to_string()])?;
         }
-        Ok(Self { folder, mounted })
+        Ok(Self { dir, mounted })
     }
 
-    /// Takes the room that there is but for so many bytes; returns how many bytes that was.
-    ///
-    /// # Errors
-    /// When writing ends with another error than that of a full disk.
-    pub(in crate::faults) fn fill(&self, but_bytes: u64) -> Result<u64> {
+    /// Fills the disk until at most `leave_bytes` are free. Returns the number of bytes written.
+    pub(in crate::faults) fn fill(&self, leave_bytes: u64) -> Result<u64> {
         let block = vec![0xA5; BLOCK_BYTES];
-        let mut file = File::options().create(true).append(true).open(self.folder.join(FILLER))?;
+        let mut file = File::options().create(true).append(true).open(self.dir.join(FILLER))?;
         let mut bytes = 0_u64;
         loop {
-            if but_bytes > 0 && self.free_bytes()? <= but_bytes {
+            if leave_bytes > 0 && self.free_bytes()? <= leave_bytes {
                 return Ok(bytes);
             }
             match file.write(&block) {
@@ -68,39 +62,29 @@ impl Disk {
         }
     }
 
-    /// Gives it back.
-    ///
-    /// # Errors
-    /// When it was not taken.
+    /// Releases the space taken by [`Disk::fill`].
     pub(in crate::faults) fn free(&self) -> Result<()> {
-        fs::remove_file(self.folder.join(FILLER)).context("the disk was not filled")
+        fs::remove_file(self.dir.join(FILLER)).context("the disk was not filled")
     }
 
-    /// Bytes that are free.
-    ///
-    /// # Errors
-    /// When the kernel does not say.
     pub(in crate::faults) fn free_bytes(&self) -> Result<u64> {
-        let found = statvfs(&self.folder)?;
-        Ok(found.blocks_available() * found.fragment_size())
+        let stats = statvfs(&self.dir)?;
+        Ok(stats.blocks_available() * stats.fragment_size())
     }
 
-    /// Removes everything.
-    ///
-    /// # Errors
-    /// When something cannot be removed.
+    /// Deletes all files on the disk.
     pub(super) fn erase(&self) -> Result<()> {
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
-            let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-            removed.with_context(|| format!("{} cannot be removed", path.display()))?;
+            let result = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+            result.with_context(|| format!("cannot remove {}", path.display()))?;
         }
         Ok(())
     }
 
-    /// Where it is mounted.
-    pub(in crate::faults) fn folder(&self) -> &Path {
-        &self.folder
+    /// The disk's root directory.
+    pub(in crate::faults) fn dir(&self) -> &Path {
+        &self.dir
     }
 }
 
@@ -109,8 +93,8 @@ impl Drop for Disk {
         if !self.mounted {
             return;
         }
-        if let Err(error) = output("umount", &["--lazy", &self.folder.display().to_string()]) {
-            tracing::warn!("a disk is left behind: {error:#}");
+        if let Err(error) = output("umount", &["--lazy", &self.dir.display().to_string()]) {
+            tracing::warn!("cannot unmount a disk: {error:#}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A run's folders: one disk per slot, and files that outlive the disks.
+//! A run's directories: one disk per slot, and files that outlive the disks.
 
 use std::{
     fs,
@@ -7,35 +7,30 @@ use std::{
 
 use anyhow::Result;
 
-/// A node and where it is.
+/// A node's ID and slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::faults) struct Member {
-    /// Its id.
     pub(in crate::faults) id: u64,
-    /// Its slot.
     pub(in crate::faults) slot: usize,
 }
 
-/// The files of a run.
+/// The paths of a run's files.
 #[derive(Clone, Debug)]
-pub(in crate::faults) struct Folders {
-    folder: PathBuf,
+pub(in crate::faults) struct RunDirs {
+    root: PathBuf,
 }
 
-impl Folders {
-    /// Makes the folder of the logs.
-    ///
-    /// # Errors
-    /// When it cannot be made.
-    pub(in crate::faults) fn new(folder: &Path) -> Result<Self> {
-        let folders = Self { folder: folder.to_owned() };
-        fs::create_dir_all(folders.logs())?;
-        Ok(folders)
+impl RunDirs {
+    /// Creates the log directory under `root`.
+    pub(in crate::faults) fn new(root: &Path) -> Result<Self> {
+        let dirs = Self { root: root.to_owned() };
+        fs::create_dir_all(dirs.logs())?;
+        Ok(dirs)
     }
 
     /// Where a slot's disk is mounted.
     pub(in crate::faults) fn disk(&self, slot: usize) -> PathBuf {
-        self.folder.join(format!("disk-{slot}"))
+        self.root.join(format!("disk-{slot}"))
     }
 
     /// A node's log.
@@ -43,18 +38,17 @@ impl Folders {
         self.logs().join(format!("node-{id}.log"))
     }
 
-    /// The folder of all logs.
+    /// The log directory.
     pub(in crate::faults) fn logs(&self) -> PathBuf {
-        self.folder.join("logs")
+        self.root.join("logs")
     }
 
-    /// Everything of the run.
-    pub(in crate::faults) fn folder(&self) -> &Path {
-        &self.folder
+    pub(in crate::faults) fn root(&self) -> &Path {
+        &self.root
     }
 
-    /// A file of the test's own.
+    /// The path of a file directly under the root.
     pub(in crate::faults) fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.root.join(name)
     }
 }

@@ -1,5 +1,5 @@
-//! A power cut for one process: its syncs are made to wait, it is killed while one of them does, and what it had appended
-//! to the store's log since then is cut off. Nothing of that was acknowledged.
+//! Simulates power loss for one process. Its syncs are blocked, it is killed during one of them, and
+//! everything it has appended to the store's log since is truncated. None of that data was acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -12,73 +12,69 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     faults::services::Program,
-    trace::{HELD, SYNCS, Tracer},
+    trace::{BLOCK_SYNCS, SYNCS, Tracer},
     wait::wait_for,
 };
 
-const WRITTEN_AT_MOST: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const WRITES: &str = ",write";
-/// RocksDB's own log.
-const LOG_FILE: &str = ".log";
+/// The suffix of RocksDB's write-ahead log files.
+const WAL_SUFFIX: &str = ".log";
 
-/// A process whose syncs wait.
-pub(super) struct Cut(Tracer);
+/// A process whose syncs are blocked.
+pub(super) struct PowerCut(Tracer);
 
-impl Cut {
-    /// From now on nothing that it writes gets to the disk.
-    ///
-    /// # Errors
-    /// When strace is missing, or cannot attach.
+impl PowerCut {
+    /// Blocks the process's syncs with strace, so that no further write becomes durable.
     pub(super) async fn begin(pid: u32, logs: &Path) -> Result<Self> {
-        Ok(Self(Tracer::attach(pid, logs, HELD, WRITES).await?))
+        Ok(Self(Tracer::attach(pid, logs, BLOCK_SYNCS, WRITES).await?))
     }
 
-    /// Kills it; returns how many bytes were lost.
-    ///
-    /// # Errors
-    /// When it wrote nothing in time.
-    pub(super) async fn take(self, program: &mut Program) -> Result<u64> {
-        let held = wait_for("a sync of the log to wait", WRITTEN_AT_MOST, async || {
-            self.0.calls().ok().filter(|calls| waits(calls)).map(drop)
+    /// Waits for a blocked sync, kills the process and truncates its logs. Returns the number of bytes lost.
+    pub(super) async fn finish(self, program: &mut Program) -> Result<u64> {
+        let wait_result = wait_for("a sync of the log to block", WRITE_TIMEOUT, async || {
+            self.0.calls().ok().filter(|calls| has_blocked_sync(calls)).map(drop)
         })
         .await;
-        program.strike()?;
+        program.kill_without_waiting()?;
         let calls = self.0.kill()?;
         program.kill_9()?;
-        held?;
+        wait_result?;
         let lost = unsynced(&calls);
         for (file, bytes) in &lost {
-            let opened = File::options().write(true).open(file);
-            let opened = opened.with_context(|| format!("{} cannot be opened", file.display()))?;
-            let length = opened.metadata()?.len();
+            let handle = File::options().write(true).open(file);
+            let handle = handle.with_context(|| format!("cannot open {}", file.display()))?;
+            let length = handle.metadata()?.len();
             ensure!(length >= *bytes, "{} is shorter than what was written", file.display());
-            opened.set_len(length - bytes)?;
+            handle.set_len(length - bytes)?;
         }
         Ok(lost.values().sum())
     }
 }
 
-/// Whether a sync of the log waits behind a write.
-fn waits(calls: &str) -> bool {
-    let syncs = |line: &str| SYNCS.split(',').any(|name| line.contains(&format!("{name}(")));
-    !unsynced(calls).is_empty() && calls.lines().any(|line| syncs(line) && line.contains(LOG_FILE))
+/// Whether the trace shows a log write and a blocked sync of the log.
+fn has_blocked_sync(calls: &str) -> bool {
+    let is_sync = |line: &str| SYNCS.split(',').any(|name| line.contains(&format!("{name}(")));
+    !unsynced(calls).is_empty() && calls.lines().any(|line| is_sync(line) && line.contains(WAL_SUFFIX))
 }
 
-/// How much was appended to which log. No sync has ended since strace was there.
+/// Returns the bytes appended to each log. All are unsynced, because no sync completes while strace is
+/// attached.
 fn unsynced(calls: &str) -> BTreeMap<PathBuf, u64> {
     let mut lost = BTreeMap::new();
-    for (file, bytes) in calls.lines().filter_map(written) {
+    for (file, bytes) in calls.lines().filter_map(parse_log_write) {
         *lost.entry(file).or_default() += bytes;
     }
     lost
 }
 
-/// `PID write(FD<PATH>, ""..., LENGTH) = WRITTEN`, or what it wrote is told later and the sync comes after that.
-fn written(line: &str) -> Option<(PathBuf, u64)> {
+/// Parses `PID write(FD<PATH>, ""..., LENGTH) = WRITTEN` for a log file. Uses `LENGTH`, because strace may
+/// print the result on a later line.
+fn parse_log_write(line: &str) -> Option<(PathBuf, u64)> {
     let (_, rest) = line.split_once(" write(")?;
     let (path, rest) = rest.split_once('<')?.1.split_once('>')?;
     let (_, length) = rest.split_once("..., ")?;
-    path.ends_with(LOG_FILE).then_some(())?;
+    path.ends_with(WAL_SUFFIX).then_some(())?;
     Some((path.into(), length.split([')', ' ']).next()?.parse().ok()?))
 }
 
@@ -87,13 +83,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_appended_since_the_last_sync_is_read_from_the_calls() {
+    fn unsynced_bytes_are_parsed_from_trace() {
         let calls = "71 write(12</d/000005.log>, \"\"..., 300) = 300\n\
                      71 write(1</d/out.txt>, \"\"..., 9) = 9\n\
                      71 write(12</d/000005.log>, \"\"..., 20 <unfinished ...>\n\
                      71 <... write resumed>) = 20\n";
         assert_eq!(unsynced(calls), BTreeMap::from([("/d/000005.log".into(), 320)]));
-        assert!(!waits(calls));
-        assert!(waits(&format!("{calls}71 fdatasync(12</d/000005.log> <unfinished ...>\n")));
+        assert!(!has_blocked_sync(calls));
+        assert!(has_blocked_sync(&format!("{calls}71 fdatasync(12</d/000005.log> <unfinished ...>\n")));
     }
 }

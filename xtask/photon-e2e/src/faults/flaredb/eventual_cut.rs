@@ -1,4 +1,4 @@
-//! A follower that is cut off from its peers, and falls visibly behind for readers of timestamped records.
+//! Partitions a follower from its peers and checks that Eventual reads there report their staleness.
 
 use std::time::{Duration, Instant};
 
@@ -9,85 +9,96 @@ use super::{EVENTUAL, Flaredb};
 use crate::{
     budget,
     faults::{
-        nemesis::{Arena, CAUGHT_UP_AT_MOST, Proof, both_ways},
+        nemesis::{CATCH_UP_TIMEOUT, Nemesis, Proof, isolation_rules},
         network::{End, cut},
     },
     wait::wait_for,
 };
 
-const CONVERGED_AT_MOST: Duration = Duration::from_secs(2);
+const CONVERGENCE_BUDGET: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const LAG_ALLOWED: Duration = Duration::from_secs(1);
-/// Between a packet that gets through and the first that does not.
+/// Allows for the time between the last delivered packet and the first dropped one.
 const LAG_TOLERANCE_MS: u64 = 500;
-const KEPT: &str = "cut-kept";
-const DELETED: &str = "cut-deleted";
+const PUT_KEY: &str = "cut-kept";
+const DELETED_KEY: &str = "cut-deleted";
 
-impl Arena<Flaredb> {
+impl Nemesis<Flaredb> {
     pub(super) async fn eventual_cut(&mut self) -> Result<Proof> {
-        let (victim, _) = self.any_follower().await?;
+        let (victim, _) = self.random_follower().await?;
         let others = self.others(victim);
         let writer = self.cluster.client(&others, READ_TIMEOUT * 10)?;
         let reader = self.cluster.client(&[victim], READ_TIMEOUT)?;
-        let secret = format!("kept-{}", self.now_ms());
-        writer.raw_put(EVENTUAL, DELETED, secret.as_str()).await?;
+        let marker = format!("kept-{}", self.now_ms());
+        writer.raw_put(EVENTUAL, DELETED_KEY, marker.as_str()).await?;
         reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
         ensure!(
-            reader.raw_get(EVENTUAL, DELETED).await?.record.is_some(),
+            reader.raw_get(EVENTUAL, DELETED_KEY).await?.record.is_some(),
             "a session did not read its write"
         );
-        let length = if self.long { Duration::from_secs(30) } else { Duration::from_secs(4) };
+        let duration = if self.allows_long_faults { Duration::from_secs(30) } else { Duration::from_secs(4) };
         let peers: Vec<End> = others.iter().copied().map(End::Node).collect();
-        let cut = cut(&both_ways(End::Node(victim), &peers))?;
+        let partition = cut(&isolation_rules(End::Node(victim), &peers))?;
         let started = Instant::now();
-        // The first writes after a cut may have to wait for an election.
-        writer.raw_put(EVENTUAL, KEPT, secret.as_str()).await?;
-        writer.raw_delete(EVENTUAL, DELETED).await?;
-        self.last(length.saturating_sub(started.elapsed())).await;
-        let cut_ms = u64::try_from(started.elapsed().as_millis())?;
-        let lag_ms = self.tells_its_lag(&reader, cut_ms, &secret).await?;
-        let dropped = cut.heal()?;
+        // The first writes after the partition may have to wait for an election.
+        writer.raw_put(EVENTUAL, PUT_KEY, marker.as_str()).await?;
+        writer.raw_delete(EVENTUAL, DELETED_KEY).await?;
+        self.hold(duration.saturating_sub(started.elapsed())).await;
+        let partition_ms = u64::try_from(started.elapsed().as_millis())?;
+        let lag_ms = self.check_reported_lag(&reader, partition_ms, &marker).await?;
+        let dropped = partition.heal()?;
         ensure!(dropped > 0, "no packet was dropped");
-        let converged = self.converges(&reader, &writer, &secret).await?;
+        let convergence_time = self.measure_convergence(&reader, &writer, &marker).await?;
         Ok(Proof {
-            what: format!("{} was cut off for {cut_ms} ms: {dropped} packets dropped", self.name(victim)),
+            evidence: format!(
+                "{} was cut off for {partition_ms} ms: {dropped} packets dropped",
+                self.name(victim)
+            ),
             effect: format!(
-                "it told a lag of {lag_ms} ms; a read that allows 1,000 ms and one with a newer session were \
+                "it reported a lag of {lag_ms} ms; a read that allows 1,000 ms and one with a newer session were \
                  refused; it converged in {} ms and the delete stayed",
-                converged.as_millis()
+                convergence_time.as_millis()
             ),
         })
     }
 
-    /// What a reader at a follower that is cut off must be told.
-    async fn tells_its_lag(&self, reader: &RdbClient, cut_ms: u64, secret: &str) -> Result<u64> {
-        let stale = reader.raw_get(EVENTUAL, DELETED).await?;
+    /// Checks that the partitioned follower reports its lag and rejects a read with a tighter bound. Returns
+    /// the lag in milliseconds.
+    async fn check_reported_lag(&self, reader: &RdbClient, partition_ms: u64, marker: &str) -> Result<u64> {
+        let stale = reader.raw_get(EVENTUAL, DELETED_KEY).await?;
         let lag_ms = stale.staleness.lag_ms;
         ensure!(
-            lag_ms + LAG_TOLERANCE_MS >= cut_ms,
-            "cut off for {cut_ms} ms, it tells a lag of {lag_ms} ms"
+            lag_ms + LAG_TOLERANCE_MS >= partition_ms,
+            "cut off for {partition_ms} ms, but the follower reports a lag of {lag_ms} ms"
         );
         let value = stale.record.map(|record| record.value).unwrap_or_default();
-        ensure!(value == secret.as_bytes(), "a node that was cut off knows what it cannot know");
-        match reader.raw_get_within(EVENTUAL, KEPT, LAG_ALLOWED).await {
+        ensure!(value == marker.as_bytes(), "the partitioned node lost its stale value");
+        match reader.raw_get_within(EVENTUAL, PUT_KEY, LAG_ALLOWED).await {
             Err(Error::Unavailable { .. }) => Ok(lag_ms),
-            Err(error) => Err(error).context("a read with a smaller allowed lag ended otherwise"),
+            Err(error) => {
+                Err(error).context("a read with a smaller allowed lag failed with an unexpected error")
+            }
             Ok(read) => bail!("a read that allows 1,000 ms of lag was answered: {read:?}"),
         }
     }
 
-    /// How long until the follower has what was written while it was away.
-    async fn converges(&self, reader: &RdbClient, writer: &RdbClient, secret: &str) -> Result<Duration> {
-        let healed = Instant::now();
-        wait_for("the follower to have what it missed", CAUGHT_UP_AT_MOST, async || {
-            let kept = reader.raw_get(EVENTUAL, KEPT).await.ok()?.record?;
-            (kept.value == secret.as_bytes()).then_some(())
+    /// Returns how long the follower takes to receive the writes that it missed.
+    async fn measure_convergence(
+        &self,
+        reader: &RdbClient,
+        writer: &RdbClient,
+        marker: &str,
+    ) -> Result<Duration> {
+        let healed_at = Instant::now();
+        wait_for("the follower to catch up", CATCH_UP_TIMEOUT, async || {
+            let record = reader.raw_get(EVENTUAL, PUT_KEY).await.ok()?.record?;
+            (record.value == marker.as_bytes()).then_some(())
         })
         .await?;
-        let converged = healed.elapsed();
+        let convergence_time = healed_at.elapsed();
         reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
-        ensure!(reader.raw_get(EVENTUAL, DELETED).await?.record.is_none(), "a delete did not stay");
-        budget::time("converging", converged, CONVERGED_AT_MOST)?;
-        Ok(converged)
+        ensure!(reader.raw_get(EVENTUAL, DELETED_KEY).await?.record.is_none(), "a deleted record reappeared");
+        budget::time("converging", convergence_time, CONVERGENCE_BUDGET)?;
+        Ok(convergence_time)
     }
 }

@@ -1,5 +1,5 @@
-//! Processes that do not belong: a node of another cluster that knows where ours is, and a second process with the
-//! identity of one of ours.
+//! Faults with misconfigured processes: a node from another cluster that contacts ours, and a second process
+//! with a member's ID.
 
 use std::{
     fs,
@@ -13,76 +13,78 @@ use super::Flaredb;
 use crate::{
     faults::{
         cluster::{CLUSTER, Member, Plan},
-        nemesis::{Arena, Proof},
+        nemesis::{Nemesis, Proof},
         subject::Load as _,
     },
     process::Process,
     wait::wait_for,
 };
 
-/// Ids of certificates for strangers.
-const STRANGER: u64 = 901;
-const KNOCKS: u32 = 3;
-const KNOCKS_AT_MOST: Duration = Duration::from_secs(15);
-const ENDS_AT_MOST: Duration = Duration::from_secs(10);
-/// What a node says when it refuses one of another cluster.
-const REFUSAL: &str = "a node of another cluster was refused";
+/// The node ID in the certificates of these processes.
+const INTRUDER_ID: u64 = 901;
+const ATTEMPTS: u32 = 3;
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The message that a node logs when it rejects a node from another cluster.
+const REJECTION_MESSAGE: &str = "a node of another cluster was refused";
 
-impl Arena<Flaredb> {
-    /// A machine that stands still for a moment gives cause for an election by itself, so one of three knocks without
-    /// any is enough: a stranger that can bring one about does so each time.
+impl Nemesis<Flaredb> {
+    /// Checks that a foreign node cannot trigger an election. A brief stall of the host can also cause one,
+    /// so a single clean attempt is enough: a disruptive node would cause an election every time.
     pub(super) async fn foreign_node(&mut self) -> Result<Proof> {
-        for _ in 0..KNOCKS {
-            if let Some(proof) = self.knock().await? {
+        for _ in 0..ATTEMPTS {
+            if let Some(proof) = self.try_foreign_node().await? {
                 return Ok(proof);
             }
         }
-        bail!("a stranger has brought {KNOCKS} elections about");
+        bail!("a foreign node caused an election in all {ATTEMPTS} attempts");
     }
 
-    /// `None`: there was an election meanwhile.
-    async fn knock(&self) -> Result<Option<Proof>> {
+    /// Runs a foreign node once. Returns `None` if an election happened meanwhile.
+    async fn try_foreign_node(&self) -> Result<Option<Proof>> {
         let (leader, term) = self.cluster.leader().await?;
         let logs: Vec<(PathBuf, u64)> = self.log_lengths()?;
-        let stranger = self.stranger(STRANGER, "another", "stranger")?;
-        let knocked = Instant::now();
-        let refusals = wait_for("the stranger to be refused", KNOCKS_AT_MOST, async || {
-            let refusals: usize = logs.iter().map(|(log, from)| refusals(log, *from)).sum();
-            (refusals > 0).then_some(refusals)
+        let intruder = self.start_intruder(INTRUDER_ID, "another", "stranger")?;
+        let started = Instant::now();
+        let rejections = wait_for("the foreign node to be rejected", REJECTION_TIMEOUT, async || {
+            let rejections: usize = logs.iter().map(|(log, offset)| count_rejections(log, *offset)).sum();
+            (rejections > 0).then_some(rejections)
         })
         .await;
-        let refusals = refusals.with_context(|| format!("it says:\n{}", stranger.last_words()))?;
-        self.last(self.strangers_stay()).await;
+        let rejections =
+            rejections.with_context(|| format!("its log ends with:\n{}", intruder.log_tail()))?;
+        self.hold(self.intruder_lifetime()).await;
         if self.cluster.leader().await? != (leader, term) {
             return Ok(None);
         }
         Ok(Some(Proof {
-            what: format!(
-                "a node of cluster \"another\" knocked for {} ms and was refused (first {refusals} times at once)",
-                knocked.elapsed().as_millis()
+            evidence: format!(
+                "a node of cluster \"another\" tried to connect for {} ms and was rejected ({rejections} times at the first check)",
+                started.elapsed().as_millis()
             ),
-            effect: format!("{} leads on in term {term}", self.name(leader)),
+            effect: format!("{} is still the leader in term {term}", self.name(leader)),
         }))
     }
 
     pub(super) async fn twin_node(&mut self) -> Result<Proof> {
-        let (victim, leader) = self.any_follower().await?;
-        let (id, term) = (self.cluster.id(victim)?, self.cluster.standing(leader).await?.term);
-        let refused = self.second_on_one_folder(victim).await?;
+        let (victim, leader) = self.random_follower().await?;
+        let id = self.cluster.id(victim)?;
+        let term = self.cluster.replica_status(leader).await?.term;
+        let exit_status = self.start_on_locked_dir(victim).await?;
         let before = self.load.recorder().totals();
-        let mut twin = self.stranger(id, CLUSTER, "twin")?;
-        self.last(self.strangers_stay()).await;
-        ensure!(twin.ended()?.is_none(), "the twin did not run:\n{}", twin.last_words());
+        let mut twin = self.start_intruder(id, CLUSTER, "twin")?;
+        self.hold(self.intruder_lifetime()).await;
+        ensure!(twin.ended()?.is_none(), "the twin did not run:\n{}", twin.log_tail());
         let after = self.load.recorder().totals();
-        let (_, now_term) = self.cluster.leader().await?;
+        let (_, term_after) = self.cluster.leader().await?;
         drop(twin);
         Ok(Proof {
-            what: format!(
-                "a second process on the folder of node {id} ended ({refused}); another with its id and an empty \
-                 folder ran beside it"
+            evidence: format!(
+                "a second process on the directory of node {id} exited ({exit_status}); another with its id and an empty \
+                 directory ran beside it"
             ),
             effect: format!(
-                "{} writes acknowledged meanwhile; term {term}, then {now_term}",
+                "{} writes acknowledged meanwhile; term {term}, then {term_after}",
                 after.0 - before.0
             ),
         })
@@ -92,69 +94,79 @@ impl Arena<Flaredb> {
         &self.cluster.subject().plan
     }
 
-    fn strangers_stay(&self) -> Duration {
-        if self.long { Duration::from_secs(4) } else { Duration::from_secs(2) }
+    fn intruder_lifetime(&self) -> Duration {
+        if self.allows_long_faults { Duration::from_secs(4) } else { Duration::from_secs(2) }
     }
 
     fn log_lengths(&self) -> Result<Vec<(PathBuf, u64)>> {
         let logs = self.cluster.members().into_iter().map(|slot| {
-            let log = self.cluster.folders().log(self.cluster.id(slot)?);
+            let log = self.cluster.dirs().log(self.cluster.id(slot)?);
             let length = fs::metadata(&log)?.len();
             Ok((log, length))
         });
         logs.collect()
     }
 
-    /// Starts a node in the spare slot that takes our nodes for its members.
-    fn stranger(&self, id: u64, cluster: &str, name: &str) -> Result<Process> {
-        let (slot, plan, folders) = (self.cluster.spare()?, self.plan(), self.cluster.folders());
-        let us = Member { id, slot };
-        plan.issue(Member { id: STRANGER, slot })?;
-        let mut members = vec![us];
+    /// Starts a node in the spare slot that lists this cluster's nodes as its members.
+    fn start_intruder(&self, id: u64, cluster: &str, name: &str) -> Result<Process> {
+        let slot = self.cluster.spare()?;
+        let plan = self.plan();
+        let dirs = self.cluster.dirs();
+        let intruder = Member { id, slot };
+        plan.issue(Member { id: INTRUDER_ID, slot })?;
+        let mut members = vec![intruder];
         for slot in self.cluster.members() {
             members.push(Member { id: self.cluster.id(slot)?, slot });
         }
-        let folder = self.cluster.slot(slot)?.disk.folder().join(name);
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?;
+        let data_dir = self.cluster.slot(slot)?.disk.dir().join(name);
+        if data_dir.exists() {
+            fs::remove_dir_all(&data_dir)?;
         }
-        let text = plan.configuration(us, STRANGER, &unique(members), cluster, &folder);
-        let (config, log) =
-            (folders.file(&format!("{name}.toml")), folders.logs().join(format!("{name}.log")));
+        let text = plan.configuration(intruder, INTRUDER_ID, &unique(members), cluster, &data_dir);
+        let config = dirs.file(&format!("{name}.toml"));
+        let log = dirs.logs().join(format!("{name}.log"));
         fs::write(&config, text)?;
-        self.cluster.start_beside(slot, &self.plan().command(&config)?, &log)
+        self.cluster.spawn_in_slot(slot, &self.plan().command(&config)?, &log)
     }
 
-    /// Starts a node a second time on the same folder, elsewhere; it must end by itself and say why.
-    async fn second_on_one_folder(&self, victim: usize) -> Result<String> {
-        let (slot, plan, id) = (self.cluster.spare()?, self.plan(), self.cluster.id(victim)?);
-        let (us, folders) = (Member { id, slot }, self.cluster.folders());
-        plan.issue(Member { id: STRANGER, slot })?;
-        let folder = self.cluster.slot(victim)?.disk.folder().join("node");
-        let (config, log) = (folders.file("second.toml"), folders.logs().join("second.log"));
-        fs::write(&config, plan.configuration(us, STRANGER, &[us], CLUSTER, &folder))?;
-        let mut second = self.cluster.start_beside(slot, &self.plan().command(&config)?, &log)?;
-        let ended = wait_for("it to end", ENDS_AT_MOST, async || second.ended().ok().flatten()).await;
-        let Ok(status) = ended else { bail!("it runs on a folder that is in use:\n{}", second.last_words()) };
-        ensure!(!status.success(), "it ended with 0");
+    /// Starts a second process on a running node's data directory. It must exit with an error.
+    async fn start_on_locked_dir(&self, victim: usize) -> Result<String> {
+        let slot = self.cluster.spare()?;
+        let plan = self.plan();
+        let id = self.cluster.id(victim)?;
+        let intruder = Member { id, slot };
+        let dirs = self.cluster.dirs();
+        plan.issue(Member { id: INTRUDER_ID, slot })?;
+        let data_dir = self.cluster.slot(victim)?.disk.dir().join("node");
+        let config = dirs.file("second.toml");
+        let log = dirs.logs().join("second.log");
+        fs::write(&config, plan.configuration(intruder, INTRUDER_ID, &[intruder], CLUSTER, &data_dir))?;
+        let mut second = self.cluster.spawn_in_slot(slot, &self.plan().command(&config)?, &log)?;
+        let result =
+            wait_for("the second process to exit", EXIT_TIMEOUT, async || second.ended().ok().flatten())
+                .await;
+        let Ok(status) = result else {
+            bail!("a second process runs on a directory that is in use:\n{}", second.log_tail())
+        };
+        ensure!(!status.success(), "the second process exited with status 0");
         Ok(status.to_string())
     }
 }
 
-/// Each id once, the first of it.
+/// Keeps the first member with each ID.
 fn unique(members: Vec<Member>) -> Vec<Member> {
-    let mut kept: Vec<Member> = Vec::new();
+    let mut distinct: Vec<Member> = Vec::new();
     for member in members {
-        if kept.iter().all(|other| other.id != member.id) {
-            kept.push(member);
+        if distinct.iter().all(|other| other.id != member.id) {
+            distinct.push(member);
         }
     }
-    kept
+    distinct
 }
 
-/// How often a log says, behind this length, that a stranger was refused.
-fn refusals(log: &Path, from: u64) -> usize {
+/// Counts the rejections of foreign nodes that were logged after byte `offset`.
+fn count_rejections(log: &Path, offset: u64) -> usize {
     let text = fs::read(log).unwrap_or_default();
-    let new = text.get(usize::try_from(from).unwrap_or(usize::MAX)..).unwrap_or_default();
-    String::from_utf8_lossy(new).matches(REFUSAL).count()
+    let appended = text.get(usize::try_from(offset).unwrap_or(usize::MAX)..).unwrap_or_default();
+    String::from_utf8_lossy(appended).matches(REJECTION_MESSAGE).count()
 }

@@ -1,5 +1,5 @@
-//! FlareDB's clients: writes go through the client library with all endpoints, reads to one node at a time, so that a
-//! node that should not answer is asked as well.
+//! The FlareDB workload. Writes use the client library with all endpoints. Reads target one node at a time,
+//! so they also reach nodes that must not serve them.
 
 mod eventual;
 mod requests;
@@ -11,56 +11,58 @@ use flaredb_client::{Error, RdbClient};
 use futures::StreamExt as _;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
-use super::{Flaredb, STRONG, watch_stream::Responses};
+use super::{Flaredb, STRONG, watch_stream::RawWatchFeed};
 use crate::faults::{
-    check::{Event, Revision, watch::Watched},
+    check::{Event, Revision, watch::WatchHistory},
     cluster::{Cluster, SLOTS},
     history::Recorder,
     load::{
         NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
-        watchers::{PAIRS, Watcher},
+        watchers::{PAIR_PREFIX, Watcher},
     },
     subject,
 };
 
 const EVENTUAL_CLIENTS: u32 = 4;
-const HISTORY_SILENCE_AT_MOST: Duration = Duration::from_secs(20);
+const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The running clients.
 #[derive(Debug)]
 pub(in crate::faults) struct Load {
     shared: Arc<Shared>,
     clients: JoinSet<()>,
-    watchers: JoinSet<Watched>,
+    watchers: JoinSet<WatchHistory>,
 }
 
-/// What is left when the clients have stopped.
+/// The data collected after the clients have stopped.
 #[derive(Debug)]
 pub(super) struct Observations {
-    /// What the watches delivered.
-    pub(super) watched: Vec<Watched>,
+    pub(super) watches: Vec<WatchHistory>,
     /// The whole history of the Strong namespace.
     pub(super) log: Vec<Revision>,
 }
 
 impl subject::Load<Flaredb> for Load {
     fn start(cluster: &Cluster<Flaredb>, seed: u64) -> Result<Self> {
-        let all: Vec<usize> = (0..SLOTS).collect();
-        let nodes =
-            || all.iter().map(|&slot| cluster.client(&[slot], NODE_TIMEOUT)).collect::<Result<Vec<_>>>();
+        let all_slots: Vec<usize> = (0..SLOTS).collect();
+        let nodes = || {
+            all_slots.iter().map(|&slot| cluster.client(&[slot], NODE_TIMEOUT)).collect::<Result<Vec<_>>>()
+        };
         let shared = Arc::new(Shared::new(cluster.members(), PACE));
-        let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
+        let mut clients = JoinSet::new();
+        let mut watchers = JoinSet::new();
         let readers = Arc::new(nodes()?);
         for number in 0..STRONG_CLIENTS {
-            let requests = requests::Routed::new(cluster.client(&all, TIMEOUT)?, Arc::clone(&readers));
+            let requests =
+                requests::RoutedRequests::new(cluster.client(&all_slots, TIMEOUT)?, Arc::clone(&readers));
             clients.spawn(strong::run(Arc::clone(&shared), requests, number, seed));
         }
         for number in 0..EVENTUAL_CLIENTS {
-            let router = cluster.client(&all, TIMEOUT)?;
+            let router = cluster.client(&all_slots, TIMEOUT)?;
             clients.spawn(eventual::run(Arc::clone(&shared), router, nodes()?, number, seed));
         }
         for number in 0..WATCHERS {
-            let watcher = Watcher::new(Responses::new(cluster)?, number, PAIRS);
+            let watcher = Watcher::new(RawWatchFeed::new(cluster)?, number, PAIR_PREFIX);
             watchers.spawn(watcher.run(Arc::clone(&shared), seed));
         }
         Ok(Self { shared, clients, watchers })
@@ -70,26 +72,27 @@ impl subject::Load<Flaredb> for Load {
         &self.shared.recorder
     }
 
-    fn members_are(&self, members: Vec<usize>) {
-        self.shared.members_are(members);
+    fn set_members(&self, members: Vec<usize>) {
+        self.shared.set_members(members);
     }
 
-    async fn read_at(
+    async fn prepare_reads(
         &mut self,
         cluster: &Cluster<Flaredb>,
         slot: usize,
-        (times, patience): (u32, Duration),
-        go: &watch::Receiver<bool>,
+        (count, read_timeout): (u32, Duration),
+        start_signal: &watch::Receiver<bool>,
     ) -> Result<()> {
-        for number in 0..times {
-            let client = cluster.client(&[slot], patience)?;
+        for number in 0..count {
+            let client = cluster.client(&[slot], read_timeout)?;
             client.maintenance().state_hash().await?;
-            let (shared, mut go) = (Arc::clone(&self.shared), go.clone());
+            let shared = Arc::clone(&self.shared);
+            let mut start_signal = start_signal.clone();
             self.clients.spawn(async move {
-                if go.wait_for(|go| *go).await.is_err() {
+                if start_signal.wait_for(|has_started| *has_started).await.is_err() {
                     return;
                 }
-                let read = async |key: &str| requests::found(client.get(STRONG, key.to_owned()).await);
+                let read = async |key: &str| requests::read_outcome(client.get(STRONG, key.to_owned()).await);
                 strong::read_once(&shared, number, read).await;
             });
         }
@@ -98,39 +101,37 @@ impl subject::Load<Flaredb> for Load {
 }
 
 impl Load {
-    /// Stops the clients, then the watches when they have got everything.
-    ///
-    /// # Errors
-    /// When a client panicked, or the history cannot be read back.
+    /// Stops the clients, reads back the history, and stops the watchers once they have caught up.
     pub(super) async fn stop(&mut self, cluster: &Cluster<Flaredb>) -> Result<Observations> {
         self.shared.stop(&mut self.clients).await?;
         let client = cluster.admin()?;
-        let last = client.get(STRONG, "end").await.context("the last revision is not told")?.revision;
-        let log = history(&client, last).await?;
-        let watched = self.shared.end(last, &mut self.watchers).await?;
-        Ok(Observations { watched, log })
+        let last_revision =
+            client.get(STRONG, "end").await.context("cannot read the last revision")?.revision;
+        let log = read_history(&client, last_revision).await?;
+        let watches = self.shared.finish_watches(last_revision, &mut self.watchers).await?;
+        Ok(Observations { watches, log })
     }
 }
 
-/// Everything that ever happened in the Strong namespace.
-async fn history(client: &RdbClient, last: u64) -> Result<Vec<Revision>> {
+/// Reads the Strong namespace's complete history through a watch.
+async fn read_history(client: &RdbClient, last_revision: u64) -> Result<Vec<Revision>> {
     let mut log = Vec::new();
     let mut revisions = client.watch(STRONG, b"", 1).await.context("the history cannot be read back")?;
-    let mut seen = 0;
-    while seen < last {
+    let mut received_revision = 0;
+    while received_revision < last_revision {
         let next =
-            timeout(HISTORY_SILENCE_AT_MOST, revisions.next()).await.context("the history ends early")?;
+            timeout(HISTORY_IDLE_TIMEOUT, revisions.next()).await.context("timed out reading the history")?;
         let response = next.context("the history ended")??;
-        seen = response.revision;
+        received_revision = response.revision;
         if !response.events.is_empty() {
-            log.push(revision_of(response));
+            log.push(to_revision(response));
         }
     }
     Ok(log)
 }
 
-/// A response of a watch, without what the checks do not look at.
-pub(super) fn revision_of(response: flaredb_client::WatchResponse) -> Revision {
+/// Converts a watch response to the form that the checkers use.
+pub(super) fn to_revision(response: flaredb_client::WatchResponse) -> Revision {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let events = response.events.iter().map(|event| Event {
         key: text(&event.key),
@@ -141,8 +142,8 @@ pub(super) fn revision_of(response: flaredb_client::WatchResponse) -> Revision {
     Revision { revision: response.revision, events: events.collect() }
 }
 
-/// Whether an error leaves open what happened; with its words.
-fn unknown(error: &Error) -> (bool, String) {
+/// Returns whether the request's outcome is unknown, and the error's message.
+fn classify_error(error: &Error) -> (bool, String) {
     let source = std::error::Error::source(error).map(|source| format!(": {source}")).unwrap_or_default();
     (matches!(error, Error::Indeterminate { .. }), format!("{error}{source}"))
 }

@@ -1,5 +1,5 @@
-//! A node that died for good, with much data, is replaced by an empty one while clients read and write: the new one
-//! catches up by snapshot and log, and memory does not grow with the data.
+//! Replaces a dead node of a cluster with a large data set while clients read and write. The empty new node
+//! must catch up from a snapshot and the log, and memory use must stay bounded.
 
 use std::{
     path::Path,
@@ -18,7 +18,7 @@ use super::{Flaredb, STRONG};
 use crate::{
     bulk_load::{BulkLoad, commit, put},
     faults::{
-        cluster::{Cluster, Disks, url},
+        cluster::{Cluster, DiskKind, url},
         subject::Subject as _,
     },
     wait::wait_for,
@@ -30,81 +30,87 @@ const WRITERS: u32 = 8;
 const PACE: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
-const CAUGHT_UP_AT_MOST: Duration = Duration::from_secs(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 const RESIDENT_BYTES_MAX: u64 = 512 << 20;
 
-/// Fills a cluster with so many records of 4 KiB, kills a node, and replaces it.
-///
-/// # Errors
-/// When anything that is promised does not hold.
-pub(in crate::faults) async fn play(folder: &Path, records: u64, say: &mut dyn FnMut(&str)) -> Result<()> {
-    let mut cluster = Cluster::start(folder, Disks::Large).await?;
-    Flaredb::furnish(&cluster).await?;
+/// Writes `records` records of 4 KiB, kills a node and replaces it.
+pub(in crate::faults) async fn run(dir: &Path, records: u64, print: &mut dyn FnMut(&str)) -> Result<()> {
+    let mut cluster = Cluster::start(dir, DiskKind::Large).await?;
+    Flaredb::initialize(&cluster).await?;
     let client = cluster.client(&cluster.members(), TIMEOUT)?;
     let started = Instant::now();
-    let filling = BulkLoad { namespace: STRONG, numbers: 0..records, value_bytes: VALUE_BYTES, batch: BATCH };
-    filling.write(&client).await?;
+    let bulk_load =
+        BulkLoad { namespace: STRONG, numbers: 0..records, value_bytes: VALUE_BYTES, batch: BATCH };
+    bulk_load.write(&client).await?;
     let mib = (records * u64::try_from(VALUE_BYTES)?) >> 20;
-    say(&format!("{mib} MiB were written in {} s; {}", started.elapsed().as_secs(), memory(&cluster)?));
+    print(&format!(
+        "{mib} MiB were written in {} s; {}",
+        started.elapsed().as_secs(),
+        check_peak_memory(&cluster)?
+    ));
     let load = Load::start(&cluster)?;
-    let words = replace(&mut cluster).await?;
-    let load = load.stop().await?;
-    say(&words);
-    say(&format!("{load}; {}", memory(&cluster)?));
-    say(&format!("all replicas hold the same: {}", same_hashes(&cluster).await?));
+    let summary = replace(&mut cluster).await?;
+    let load_summary = load.stop().await?;
+    print(&summary);
+    print(&format!("{load_summary}; {}", check_peak_memory(&cluster)?));
+    print(&format!("all replicas have the same hash: {}", ensure_hashes_match(&cluster).await?));
     Ok(())
 }
 
-/// The most that nodes have had in RAM, if that was not too much.
-fn memory(cluster: &Cluster<Flaredb>) -> Result<String> {
-    let most: Vec<u64> =
+/// Checks and describes each node's peak resident memory.
+fn check_peak_memory(cluster: &Cluster<Flaredb>) -> Result<String> {
+    let peaks: Vec<u64> =
         cluster.members().into_iter().map(|slot| cluster.resident_bytes_max(slot)).collect::<Result<_>>()?;
-    let each: Vec<_> = most.iter().map(|bytes| (bytes >> 20).to_string()).collect();
-    let words = format!("at most {} MiB resident (VmHWM)", each.join(", "));
-    ensure!(most.iter().all(|&bytes| bytes <= RESIDENT_BYTES_MAX), "{words}");
-    Ok(words)
+    let peaks_mib: Vec<_> = peaks.iter().map(|bytes| (bytes >> 20).to_string()).collect();
+    let summary = format!("at most {} MiB resident (VmHWM)", peaks_mib.join(", "));
+    ensure!(peaks.iter().all(|&bytes| bytes <= RESIDENT_BYTES_MAX), "{summary}");
+    Ok(summary)
 }
 
-/// Kills a node that does not lead, and puts an empty one in its place.
+/// Kills a follower and replaces it with an empty node.
 async fn replace(cluster: &mut Cluster<Flaredb>) -> Result<String> {
     let (leader, _) = cluster.leader().await?;
     let dead = cluster.members().into_iter().find(|&slot| slot != leader).context("there is no follower")?;
     let old_id = cluster.id(dead)?;
-    let died = cluster.kill_9(dead)?;
+    let exit = cluster.kill_9(dead)?;
     let started = Instant::now();
     let slot = cluster.spare()?;
     cluster.vacate(dead)?;
-    let id = cluster.settle(slot, &[])?;
+    let id = cluster.provision(slot, &[])?;
     let admin = cluster.admin()?;
-    let cut = async || {
-        cluster.standing(leader).await.is_ok_and(|standing| standing.purged_index > Some(0)).then_some(())
+    let is_compacted = async || {
+        cluster.replica_status(leader).await.is_ok_and(|status| status.purged_index > Some(0)).then_some(())
     };
-    wait_for("the log to be cut", CAUGHT_UP_AT_MOST, cut).await?;
-    let goal = cluster.standing(leader).await?.committed_index;
+    wait_for("the log to be compacted", CATCH_UP_TIMEOUT, is_compacted).await?;
+    let target_index = cluster.replica_status(leader).await?.committed_index;
     let endpoint = url(slot);
-    let added = async || admin.cluster().add(id, &endpoint, true).await.ok().map(drop);
-    wait_for("the new node to be added", CAUGHT_UP_AT_MOST, added).await?;
-    let caught_up = async || {
-        cluster.standing(slot).await.is_ok_and(|standing| standing.applied_index >= goal).then_some(())
+    let try_add = async || admin.cluster().add(id, &endpoint, true).await.ok().map(drop);
+    wait_for("the new node to be added", CATCH_UP_TIMEOUT, try_add).await?;
+    let has_caught_up = async || {
+        cluster
+            .replica_status(slot)
+            .await
+            .is_ok_and(|status| status.applied_index >= target_index)
+            .then_some(())
     };
-    wait_for("the new node to catch up", CAUGHT_UP_AT_MOST, caught_up).await?;
-    let took = started.elapsed();
-    let votes = async || admin.cluster().promote(id).await.ok().map(drop);
-    wait_for("the new node to vote", CAUGHT_UP_AT_MOST, votes).await?;
-    let voted = started.elapsed();
-    let gone = async || admin.cluster().remove(old_id).await.ok().map(drop);
-    wait_for("the dead node to be removed", CAUGHT_UP_AT_MOST, gone).await?;
-    let purged = cluster.standing(slot).await?.purged_index;
+    wait_for("the new node to catch up", CATCH_UP_TIMEOUT, has_caught_up).await?;
+    let catch_up_time = started.elapsed();
+    let try_promote = async || admin.cluster().promote(id).await.ok().map(drop);
+    wait_for("the new node to be promoted", CATCH_UP_TIMEOUT, try_promote).await?;
+    let promotion_time = started.elapsed();
+    let try_remove = async || admin.cluster().remove(old_id).await.ok().map(drop);
+    wait_for("the dead node to be removed", CATCH_UP_TIMEOUT, try_remove).await?;
+    let purged = cluster.replica_status(slot).await?.purged_index;
     ensure!(purged > Some(0), "the new node got the whole log and no snapshot");
     Ok(format!(
-        "node {old_id}: {died}; node {id} took its place empty, held a snapshot and the log up to entry {goal} after \
+        "node {old_id}: {exit}; node {id} took its place empty, held a snapshot and the log up to entry {target_index} after \
          {:.1} s, and voted after {:.1} s",
-        took.as_secs_f64(),
-        voted.as_secs_f64()
+        catch_up_time.as_secs_f64(),
+        promotion_time.as_secs_f64()
     ))
 }
 
-/// Clients that read and write all the while.
+/// Clients that read and write throughout the replacement.
 struct Load {
     stop: Arc<AtomicBool>,
     failures: Arc<AtomicU64>,
@@ -113,7 +119,8 @@ struct Load {
 
 impl Load {
     fn start(cluster: &Cluster<Flaredb>) -> Result<Self> {
-        let (stop, failures) = <(Arc<AtomicBool>, Arc<AtomicU64>)>::default();
+        let stop = Arc::new(AtomicBool::new(false));
+        let failures = Arc::new(AtomicU64::new(0));
         let mut writers = JoinSet::new();
         for writer in 0..WRITERS {
             let client = cluster.client(&cluster.members(), TIMEOUT)?;
@@ -125,11 +132,11 @@ impl Load {
     async fn stop(mut self) -> Result<String> {
         self.stop.store(true, Ordering::SeqCst);
         let mut written = 0;
-        while let Some(ended) = self.writers.join_next().await {
-            written += ended??;
+        while let Some(result) = self.writers.join_next().await {
+            written += result??;
         }
         let failures = self.failures.load(Ordering::SeqCst);
-        Ok(format!("{written} writes and reads meanwhile, of which {failures} had to be asked for again"))
+        Ok(format!("{written} writes and reads meanwhile, of which {failures} were retried"))
     }
 }
 
@@ -141,7 +148,8 @@ async fn read_and_write(
 ) -> Result<u64> {
     let mut written = 0;
     while !stop.load(Ordering::SeqCst) {
-        let (key, value) = (format!("load/{writer}/{}", written % 1000), format!("{written}"));
+        let key = format!("load/{writer}/{}", written % 1000);
+        let value = format!("{written}");
         let committed = commit(&client, STRONG, vec![put(key.clone(), value.clone().into())]).await?;
         failures.fetch_add(committed.failures.into(), Ordering::SeqCst);
         let mut read = client.get(STRONG, key.clone()).await;
@@ -149,15 +157,15 @@ async fn read_and_write(
             failures.fetch_add(1, Ordering::SeqCst);
             read = client.get(STRONG, key).await;
         }
-        let found = read.context("a retry did not cure it")?.record.context("a record is lost")?;
-        ensure!(found.value == value, "{:?} was read where {value} was written", found.value);
+        let record = read.context("a read failed twice")?.record.context("a record is lost")?;
+        ensure!(record.value == value, "{:?} was read where {value} was written", record.value);
         written += 1;
         tokio::time::sleep(PACE).await;
     }
     Ok(written)
 }
 
-async fn same_hashes(cluster: &Cluster<Flaredb>) -> Result<String> {
+async fn ensure_hashes_match(cluster: &Cluster<Flaredb>) -> Result<String> {
     let mut hashes = Vec::new();
     for slot in cluster.members() {
         hashes.push(cluster.client(&[slot], HASH_TIMEOUT)?.maintenance().state_hash().await?);

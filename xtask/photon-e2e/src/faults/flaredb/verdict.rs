@@ -1,4 +1,5 @@
-//! The end of a run: the clients stop, the replicas settle, and everything is read back and held against the notes.
+//! The final checks of a FlareDB run: stops the clients, waits for the replicas to converge, and compares
+//! their data with the recorded history.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::{
         check::{Revision, Violations, eventual},
         cluster::Cluster,
         history::{self, RawOperation, RawOutcome},
-        nemesis::Arena,
+        nemesis::Nemesis,
         subject::Load as _,
         verdict::Verdict,
     },
@@ -21,75 +22,77 @@ use crate::{
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const SAME_HASH_AT_MOST: Duration = Duration::from_secs(30);
-/// Stops the load and checks everything. Notes are written to the folder, for whoever looks into a failure.
-///
-/// # Errors
-/// When the cluster does not let itself be read back.
-pub(super) async fn judge(arena: &mut Arena<Flaredb>) -> Result<Verdict> {
-    let cluster = &arena.cluster;
-    let notes = |name: &str| cluster.folders().file(name);
-    let harvest = arena.load.stop(cluster).await;
-    let recorder = arena.load.recorder();
-    let (operations, raw) = (recorder.operations(), recorder.raw_operations());
-    history::save(&notes("strong.jsonl"), &operations)?;
-    history::save(&notes("eventual.jsonl"), &raw)?;
-    let harvest = harvest?;
-    history::save(&notes("revisions.jsonl"), &harvest.log)?;
-    history::save(&notes("watches.jsonl"), &harvest.watched)?;
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Stops the load and runs all checks. The histories are saved in the run's directory for debugging.
+pub(super) async fn verify(nemesis: &mut Nemesis<Flaredb>) -> Result<Verdict> {
+    let cluster = &nemesis.cluster;
+    let path = |name: &str| cluster.dirs().file(name);
+    let observations = nemesis.load.stop(cluster).await;
+    let recorder = nemesis.load.recorder();
+    let operations = recorder.operations();
+    let raw = recorder.raw_operations();
+    history::save(&path("strong.jsonl"), &operations)?;
+    history::save(&path("eventual.jsonl"), &raw)?;
+    let observations = observations?;
+    history::save(&path("revisions.jsonl"), &observations.log)?;
+    history::save(&path("watches.jsonl"), &observations.watches)?;
     let mut verdict = Verdict::default();
     let (acknowledged, failed) = recorder.totals();
     verdict.lines.push(format!(
         "{} operations, {acknowledged} writes acknowledged, {failed} requests refused or unanswered",
         operations.len() + raw.len()
     ));
-    verdict.strong(&operations, &harvest.log);
-    verdict.watches(&harvest.watched, &harvest.log);
-    judge_eventual(&mut verdict, &raw, cluster).await?;
-    judge_durability(&mut verdict, &harvest.log, cluster).await?;
-    judge_state(&mut verdict, cluster).await?;
+    verdict.check_operations(&operations, &observations.log);
+    verdict.check_watches(&observations.watches, &observations.log);
+    check_eventual(&mut verdict, &raw, cluster).await?;
+    check_durability(&mut verdict, &observations.log, cluster).await?;
+    check_replica_state(&mut verdict, cluster).await?;
     Ok(verdict)
 }
 
-async fn judge_eventual(
+async fn check_eventual(
     verdict: &mut Verdict,
     operations: &[RawOperation],
     cluster: &Cluster<Flaredb>,
 ) -> Result<()> {
-    let same = same_hashes(cluster).await;
+    let convergence = wait_for_equal_hashes(cluster).await;
     let mut replicas = Vec::new();
     for slot in cluster.members() {
         let client = cluster.client(&[slot], READ_TIMEOUT)?;
-        replicas.push((format!("slot {slot}"), records(&client).await?));
+        replicas.push((format!("slot {slot}"), eventual_records(&client).await?));
     }
-    if let Err(error) = same {
+    if let Err(error) = convergence {
         verdict.violations.push(format!("state hashes: {error:#}"));
     }
-    // Keys of single faults are not of the load.
+    // These keys are written by the eventual-cut fault and are not in the recorded history.
     for (_, records) in &mut replicas {
         records.retain(|key, _| !key.starts_with("cut-"));
     }
-    let mut found = eventual::check(operations, &replicas);
+    let mut violations = eventual::check(operations, &replicas);
     if !operations.iter().any(|operation| matches!(operation.outcome, RawOutcome::Done(_))) {
-        found.push("no write was acknowledged".to_owned());
+        violations.push("no write was acknowledged".to_owned());
     }
-    verdict.add("eventual", &format!("{} notes, {} replicas", operations.len(), replicas.len()), found);
+    verdict.add(
+        "eventual",
+        &format!("{} operations, {} replicas", operations.len(), replicas.len()),
+        violations,
+    );
     Ok(())
 }
 
-/// Reads every record back.
-async fn judge_durability(verdict: &mut Verdict, log: &[Revision], cluster: &Cluster<Flaredb>) -> Result<()> {
+/// Reads every record back and compares it with the log.
+async fn check_durability(verdict: &mut Verdict, log: &[Revision], cluster: &Cluster<Flaredb>) -> Result<()> {
     let client = cluster.admin()?;
     let records: Vec<_> =
         client.scan_prefix(STRONG, b"").try_collect().await.context("the final scan failed")?;
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-    let found =
+    let stored =
         records.iter().map(|record| (text(&record.key), (record.version, text(&record.value)))).collect();
-    verdict.durable(&found, log);
+    verdict.check_durability(&stored, log);
     Ok(())
 }
 
-async fn judge_state(verdict: &mut Verdict, cluster: &Cluster<Flaredb>) -> Result<()> {
+async fn check_replica_state(verdict: &mut Verdict, cluster: &Cluster<Flaredb>) -> Result<()> {
     let mut violations = Violations::new();
     for slot in cluster.members() {
         let quarantined = cluster.subject().status(slot).await?.quarantined;
@@ -97,36 +100,36 @@ async fn judge_state(verdict: &mut Verdict, cluster: &Cluster<Flaredb>) -> Resul
             violations.push(format!("slot {slot} is quarantined: {quarantined}"));
         }
     }
-    let words = match same_hashes(cluster).await {
+    let summary = match wait_for_equal_hashes(cluster).await {
         Ok((index, hash)) => format!("all replicas at {index}: {hash}"),
         Err(error) => {
             violations.push(format!("{error:#}"));
             "replicas".to_owned()
         }
     };
-    verdict.add("state hashes", &words, violations);
+    verdict.add("state hashes", &summary, violations);
     Ok(())
 }
 
-/// The index and the hash that all replicas have.
-async fn same_hashes(cluster: &Cluster<Flaredb>) -> Result<(u64, String)> {
+/// Waits until all replicas have the same index and state hash, and returns them.
+async fn wait_for_equal_hashes(cluster: &Cluster<Flaredb>) -> Result<(u64, String)> {
     let clients: Vec<RdbClient> =
         cluster.members().iter().map(|&slot| cluster.client(&[slot], READ_TIMEOUT)).collect::<Result<_>>()?;
-    let mut last = Vec::new();
-    let same = wait_for("all replicas to have the same state", SAME_HASH_AT_MOST, async || {
-        last.clear();
+    let mut hashes = Vec::new();
+    let convergence = wait_for("all replicas to have the same state", CONVERGENCE_TIMEOUT, async || {
+        hashes.clear();
         for client in &clients {
-            last.push(client.maintenance().state_hash().await.ok()?);
+            hashes.push(client.maintenance().state_hash().await.ok()?);
         }
-        let first = last.first()?;
-        last.iter().all(|other| other == first).then(|| first.clone())
+        let first = hashes.first()?;
+        hashes.iter().all(|other| other == first).then(|| first.clone())
     })
     .await;
-    let (index, hash) = same.with_context(|| format!("the last hashes were {last:?}"))?;
+    let (index, hash) = convergence.with_context(|| format!("the last hashes were {hashes:?}"))?;
     Ok((index, hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect()))
 }
 
-async fn records(client: &RdbClient) -> Result<eventual::Records> {
+async fn eventual_records(client: &RdbClient) -> Result<eventual::Records> {
     let records: Vec<_> = client.raw_scan_prefix(EVENTUAL, b"").try_collect().await?;
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     Ok(records.iter().map(|record| (text(&record.key), (record.ts, text(&record.value)))).collect())

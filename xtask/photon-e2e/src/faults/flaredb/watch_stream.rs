@@ -8,53 +8,49 @@ use photon_runtime::client::BearerToken;
 use photon_runtime::client::Endpoint;
 use tonic::{Streaming, service::interceptor::InterceptedService, transport::Channel};
 
-use super::{Flaredb, STRONG, load::revision_of};
+use super::{Flaredb, STRONG, load::to_revision};
 use crate::faults::{
-    check::{Revision, watch::Watched},
+    check::{Revision, watch::WatchHistory},
     cluster::{Cluster, SLOTS, url},
     load::watchers::Feed,
 };
 
-const CONNECT_AT_MOST: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The responses of a watch as a server sends them.
+/// Opens raw watch streams on any slot's node.
 #[derive(Debug)]
-pub(super) struct Responses {
+pub(super) struct RawWatchFeed {
     endpoints: Vec<Endpoint>,
     token: BearerToken,
 }
 
-impl Responses {
-    /// From any slot.
-    ///
-    /// # Errors
-    /// When the credentials cannot be used.
+impl RawWatchFeed {
     pub(super) fn new(cluster: &Cluster<Flaredb>) -> Result<Self> {
         let credentials = cluster.credentials();
-        let endpoint = |slot| anyhow::Ok(credentials.endpoint(&url(slot))?.connect_timeout(CONNECT_AT_MOST));
+        let endpoint = |slot| anyhow::Ok(credentials.endpoint(&url(slot))?.connect_timeout(CONNECT_TIMEOUT));
         let endpoints = (0..SLOTS).map(endpoint).collect::<Result<_>>()?;
         Ok(Self { endpoints, token: credentials.bearer() })
     }
 }
 
-impl Feed for Responses {
+impl Feed for RawWatchFeed {
     type Stream = Streaming<WatchResponse>;
 
-    async fn open(&self, slot: usize, watched: &Watched) -> Option<Self::Stream> {
+    async fn open(&self, slot: usize, history: &WatchHistory) -> Option<Self::Stream> {
         let request = WatchRequest {
             namespace: STRONG.to_owned(),
-            prefix: watched.prefix.clone().into(),
-            from_revision: watched.next(),
+            prefix: history.prefix.clone().into(),
+            from_revision: history.next_revision(),
             fragment: false,
         };
         let channel: Channel = self.endpoints.get(slot)?.connect().await.ok()?;
         let service = InterceptedService::new(channel, self.token.clone());
-        let opened = KvCasClient::new(service).watch(request).await;
-        let opened = opened.inspect_err(|status| tracing::debug!(%status, "a watch was refused")).ok()?;
-        Some(opened.into_inner())
+        let response = KvCasClient::new(service).watch(request).await;
+        let response = response.inspect_err(|status| tracing::debug!(%status, "a watch was refused")).ok()?;
+        Some(response.into_inner())
     }
 
     async fn next(stream: &mut Self::Stream) -> Option<Vec<Revision>> {
-        Some(vec![revision_of(stream.message().await.ok()??)])
+        Some(vec![to_revision(stream.message().await.ok()??)])
     }
 }

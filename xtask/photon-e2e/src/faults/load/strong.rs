@@ -1,4 +1,4 @@
-//! One client of the registers: reads, swaps, deletes, puts and pairs, each noted before and after.
+//! A register client, which sends and records gets, swaps, deletes, puts and two-key writes.
 
 use std::{
     collections::HashMap,
@@ -12,145 +12,154 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::Shared;
 use crate::{
-    faults::history::{Did, NEVER, Operation, Outcome, REGISTERS},
+    faults::history::{Action, NEVER, Operation, Outcome, REGISTER_PREFIX},
     wait::wait_for,
 };
 
 /// Register keys in use at the same time.
 const KEYS: u64 = 4;
-/// Requests to a register key before a fresh one takes its place.
-const REQUESTS: u64 = 240;
-/// Readers of single faults have numbers from here.
-const EXTRA_READERS: u32 = 100;
-const LAST_CLIENT: u32 = 99;
+/// The number of requests after which a register key is retired.
+const REQUESTS_PER_KEY: u64 = 240;
+/// The first client ID of the readers that individual faults add.
+const FIRST_EXTRA_READER_ID: u32 = 100;
+const FINAL_WRITER_ID: u32 = 99;
 /// The key that is written last.
-const LAST: &str = "pair/end";
-const LAST_AT_MOST: Duration = Duration::from_secs(20);
+const FINAL_KEY: &str = "pair/end";
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a store is asked.
+/// The store-specific transport for register operations.
 pub(in crate::faults) trait Requests: Send + 'static {
-    /// Asks once, as the store's users do; some reads are for one node and no other.
-    fn ask(
+    /// Sends one request as an ordinary client would. Some reads are pinned to a single node.
+    fn execute(
         &mut self,
         shared: &Shared,
         key: &str,
-        did: &Did,
-        random: &mut StdRng,
+        action: &Action,
+        rng: &mut StdRng,
     ) -> impl Future<Output = Outcome> + Send;
 
-    /// Whether several keys can be written in one step.
+    /// Whether the store can write several keys atomically.
     fn writes_pairs(&self) -> bool {
         true
     }
 }
 
-/// The key for a request.
-fn key_of(ticket: u64) -> String {
-    format!("{REGISTERS}{}-{}", ticket / (KEYS * REQUESTS), ticket % KEYS)
+/// The key for the request with this sequence number.
+fn register_key(ticket: u64) -> String {
+    format!("{REGISTER_PREFIX}{}-{}", ticket / (KEYS * REQUESTS_PER_KEY), ticket % KEYS)
 }
 
-/// What the register keys in use begin with.
-pub(in crate::faults) fn in_use(shared: &Shared) -> String {
-    format!("{REGISTERS}{}-", shared.tickets.load(Ordering::SeqCst) / (KEYS * REQUESTS))
+/// The prefix of the register keys currently in use.
+pub(in crate::faults) fn active_prefix(shared: &Shared) -> String {
+    format!("{REGISTER_PREFIX}{}-", shared.tickets.load(Ordering::SeqCst) / (KEYS * REQUESTS_PER_KEY))
 }
 
-/// Asks until it is told to stop.
+/// Sends requests until the load is stopped.
 pub(in crate::faults) async fn run(shared: Arc<Shared>, requests: impl Requests, number: u32, seed: u64) {
-    let mut pace = interval(shared.pace);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let random = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
-    let mut client = Client { shared, requests, number, random, sequence: 0, versions: HashMap::new() };
-    while client.shared.runs() {
-        pace.tick().await;
-        client.ask().await;
+    let mut ticker = interval(shared.pace);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let rng = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
+    let mut client = Client { shared, requests, number, rng, sequence: 0, versions: HashMap::new() };
+    while client.shared.is_running() {
+        ticker.tick().await;
+        client.send_random_request().await;
     }
 }
 
-/// Asks, and notes it.
-pub(in crate::faults) async fn noted(
+pub(in crate::faults) async fn execute_and_record(
     shared: &Shared,
     requests: &mut impl Requests,
-    (client, key, did): (u32, &str, Did),
-    random: &mut StdRng,
+    (client, key, action): (u32, &str, Action),
+    rng: &mut StdRng,
 ) -> Outcome {
-    let (at_ms, called) = (shared.recorder.now_ms(), shared.recorder.tick());
-    let outcome = requests.ask(shared, key, &did, random).await;
-    let (key, answer) = (key.to_owned(), outcome.clone());
-    shared.recorder.note(Operation { client, key, did, outcome, called, returned: NEVER, at_ms });
-    answer
+    let at_ms = shared.recorder.now_ms();
+    let called = shared.recorder.tick();
+    let outcome = requests.execute(shared, key, &action, rng).await;
+    let key = key.to_owned();
+    let result = outcome.clone();
+    shared.recorder.record(Operation { client, key, did: action, outcome, called, returned: NEVER, at_ms });
+    result
 }
 
-/// A write that all watches see, so that each knows when it has got everything; returns its revision.
-///
-/// # Errors
-/// When none is acknowledged in time.
+/// Commits a final write that every watch sees, so that each can detect the end of the history. Returns its
+/// revision.
 pub(in crate::faults) async fn last_write(shared: &Shared, requests: &mut impl Requests) -> Result<u64> {
-    let (mut last, mut number, mut random) = (None, 0, StdRng::seed_from_u64(0));
-    let done = wait_for("the last write", LAST_AT_MOST, async || {
+    let mut last_outcome = None;
+    let mut number = 0;
+    let mut rng = StdRng::seed_from_u64(0);
+    let result = wait_for("the last write", FINAL_WRITE_TIMEOUT, async || {
         number += 1;
-        let write = (LAST_CLIENT, LAST, Did::Put(format!("end-{number}")));
-        let outcome = last.insert(noted(shared, requests, write, &mut random).await);
+        let write = (FINAL_WRITER_ID, FINAL_KEY, Action::Put(format!("end-{number}")));
+        let outcome = last_outcome.insert(execute_and_record(shared, requests, write, &mut rng).await);
         if let Outcome::Done(revision) = outcome { Some(*revision) } else { None }
     })
     .await;
-    done.with_context(|| format!("it ended with {last:?}"))
+    result.with_context(|| format!("the last outcome was {last_outcome:?}"))
 }
 
-/// Notes a read, by `read`, of one of the keys in use.
+/// Calls `read` on one of the active keys and records the operation.
 pub(in crate::faults) async fn read_once(
     shared: &Shared,
     number: u32,
     read: impl AsyncFnOnce(&str) -> Outcome,
 ) {
-    let key = key_of(shared.tickets.load(Ordering::SeqCst) / KEYS * KEYS + u64::from(number) % KEYS);
+    let key = register_key(shared.tickets.load(Ordering::SeqCst) / KEYS * KEYS + u64::from(number) % KEYS);
     let called = shared.recorder.tick();
-    let (client, at_ms) = (EXTRA_READERS + number, shared.recorder.now_ms());
+    let client = FIRST_EXTRA_READER_ID + number;
+    let at_ms = shared.recorder.now_ms();
     let outcome = read(&key).await;
-    shared.recorder.note(Operation { client, key, did: Did::Get, outcome, called, returned: NEVER, at_ms });
+    shared.recorder.record(Operation {
+        client,
+        key,
+        did: Action::Get,
+        outcome,
+        called,
+        returned: NEVER,
+        at_ms,
+    });
 }
 
-/// A client and what it remembers.
 struct Client<R> {
     shared: Arc<Shared>,
     requests: R,
     number: u32,
-    random: StdRng,
+    rng: StdRng,
     sequence: u64,
-    /// The version at which it last saw each key in use.
+    /// The last version that this client saw of each active key.
     versions: HashMap<String, u64>,
 }
 
 impl<R: Requests> Client<R> {
-    async fn ask(&mut self) {
-        let key = key_of(self.shared.tickets.fetch_add(1, Ordering::SeqCst));
+    async fn send_random_request(&mut self) {
+        let key = register_key(self.shared.tickets.fetch_add(1, Ordering::SeqCst));
         let expected = self.versions.get(&key).copied().unwrap_or(0);
         self.sequence += 1;
         let value = format!("{}-{}", self.number, self.sequence);
-        match self.random.random_range(0..100) {
-            0..45 => self.one(key, Did::Get).await,
-            45..75 => self.one(key, Did::Swap(expected, value)).await,
-            75..83 if expected > 0 => self.one(key, Did::Delete(expected)).await,
-            75..92 => self.one(key, Did::Put(value)).await,
+        match self.rng.random_range(0..100) {
+            0..45 => self.send(key, Action::Get).await,
+            45..75 => self.send(key, Action::Swap(expected, value)).await,
+            75..83 if expected > 0 => self.send(key, Action::Delete(expected)).await,
+            75..92 => self.send(key, Action::Put(value)).await,
             _ => {
                 let name = |half: u8| format!("pair/{}-{}-{half}", self.number, self.sequence % 64);
-                let pairs = self.requests.writes_pairs();
-                let did = if pairs { Did::Pair(name(1), value) } else { Did::Put(value) };
-                self.one(name(0), did).await;
+                let supports_pairs = self.requests.writes_pairs();
+                let action = if supports_pairs { Action::Pair(name(1), value) } else { Action::Put(value) };
+                self.send(name(0), action).await;
             }
         }
     }
 
-    /// Asks, and notes it.
-    async fn one(&mut self, key: String, did: Did) {
-        let asked = (self.number, key.as_str(), did.clone());
-        let outcome = noted(&self.shared, &mut self.requests, asked, &mut self.random).await;
-        self.remember(&key, &did, &outcome);
+    /// Sends and records a request, and remembers the resulting version.
+    async fn send(&mut self, key: String, action: Action) {
+        let request = (self.number, key.as_str(), action.clone());
+        let outcome = execute_and_record(&self.shared, &mut self.requests, request, &mut self.rng).await;
+        self.remember(&key, &action, &outcome);
     }
 
-    fn remember(&mut self, key: &str, did: &Did, outcome: &Outcome) {
+    fn remember(&mut self, key: &str, action: &Action, outcome: &Outcome) {
         let version = match outcome {
             Outcome::Found(version, ..) | Outcome::Saw(version, _) | Outcome::Conflict(version) => *version,
-            Outcome::Done(_) if matches!(did, Did::Delete(_)) => 0,
+            Outcome::Done(_) if matches!(action, Action::Delete(_)) => 0,
             Outcome::Done(revision) => *revision,
             Outcome::Listed(..) | Outcome::Failed(_) | Outcome::Unknown(_) => return,
         };

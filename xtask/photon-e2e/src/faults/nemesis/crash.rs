@@ -4,68 +4,69 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::{Arena, Proof};
+use super::{Nemesis, Proof};
 use crate::{
     budget,
     faults::subject::{Load as _, Subject},
 };
 
-/// From when all nodes were started again until a write goes on, in a build without optimization on a busy machine.
-const RESUMED_AT_MOST: Duration = Duration::from_secs(5);
+/// The time from restarting all nodes to the first write. It allows for a debug build on a busy host.
+const RESUME_BUDGET: Duration = Duration::from_secs(5);
 
-impl<S: Subject> Arena<S> {
-    /// How long until a write went on is told as well.
-    pub(super) async fn leader_dies(&mut self) -> Result<(Proof, Duration)> {
+impl<S: Subject> Nemesis<S> {
+    /// Kills the leader. Also returns how long writes took to resume.
+    pub(super) async fn kill_leader(&mut self) -> Result<(Proof, Duration)> {
         let (leader, term) = self.cluster.leader().await?;
-        let died = self.cluster.kill_9(leader)?;
-        let since = self.now_ms();
-        let resumed = self.load.resumed(since).await?;
-        let (new, new_term) = self.cluster.leader_but(&[leader]).await?;
+        let exit = self.cluster.kill_9(leader)?;
+        let since_ms = self.now_ms();
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
+        let (new_leader, new_term) = self.cluster.leader_excluding(&[leader]).await?;
         ensure!(new_term > term, "there was no election");
         self.cluster.run(leader, &[])?;
         let proof = Proof {
-            what: format!("{} led in term {term}; {died}", self.name(leader)),
+            evidence: format!("{} led in term {term}; {exit}", self.name(leader)),
             effect: format!(
                 "{} leads in term {new_term}; first new write after {} ms",
-                self.name(new),
-                resumed.as_millis()
+                self.name(new_leader),
+                downtime.as_millis()
             ),
         };
-        Ok((proof, resumed))
+        Ok((proof, downtime))
     }
 
     pub(super) async fn kill_any(&mut self) -> Result<Proof> {
-        let victim = self.any_member()?;
-        let died = self.cluster.kill_9(victim)?;
-        let since = self.now_ms();
-        let resumed = self.load.resumed(since).await?;
+        let victim = self.random_member()?;
+        let exit = self.cluster.kill_9(victim)?;
+        let since_ms = self.now_ms();
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
         self.cluster.run(victim, &[])?;
         Ok(Proof {
-            what: format!("{}: {died}", self.name(victim)),
-            effect: format!("next write after {} ms", resumed.as_millis()),
+            evidence: format!("{}: {exit}", self.name(victim)),
+            effect: format!("next write after {} ms", downtime.as_millis()),
         })
     }
 
     pub(super) async fn kill_all(&mut self) -> Result<Proof> {
         let members = self.cluster.members();
-        let mut deaths = Vec::new();
+        let mut exits = Vec::new();
         for &slot in &members {
-            deaths.push(self.cluster.kill_9(slot)?);
+            exits.push(self.cluster.kill_9(slot)?);
         }
-        let since = self.now_ms();
+        let since_ms = self.now_ms();
         for &slot in &members {
             self.cluster.run(slot, &[])?;
         }
-        let resumed = self.load.resumed(since).await?;
-        budget::time("resuming writes", resumed, RESUMED_AT_MOST)?;
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
+        budget::time("resuming writes", downtime, RESUME_BUDGET)?;
         Ok(Proof {
-            what: deaths.join(", "),
-            effect: format!("first write {} ms after all were started again", resumed.as_millis()),
+            evidence: exits.join(", "),
+            effect: format!("first write {} ms after all were started again", downtime.as_millis()),
         })
     }
 
     pub(super) async fn rolling_restart(&mut self) -> Result<Proof> {
-        let (mut stopped, before) = (Vec::new(), self.load.recorder().totals());
+        let mut stopped = Vec::new();
+        let before = self.load.recorder().totals();
         for slot in self.cluster.members() {
             let pid = self.cluster.pid(slot)?;
             self.cluster.stop(slot)?;
@@ -75,7 +76,7 @@ impl<S: Subject> Arena<S> {
         }
         let after = self.load.recorder().totals();
         Ok(Proof {
-            what: format!("{} ended in order after SIGTERM", stopped.join(", ")),
+            evidence: format!("{} exited cleanly after SIGTERM", stopped.join(", ")),
             effect: format!(
                 "{} writes acknowledged meanwhile, {} requests without an answer",
                 after.0 - before.0,

@@ -1,115 +1,121 @@
-//! Disks without room. Nothing acknowledged may be lost, reads go on, and writes do so by themselves once there is
-//! room again.
+//! Full disks. No acknowledged write may be lost, reads must keep working, and writes must resume without
+//! intervention once space is freed.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Arena, Proof};
+use super::{Nemesis, Proof};
 use crate::{
     budget,
     faults::subject::{Load as _, Subject},
     wait::wait_for,
 };
 
-/// Less than a write's overhead.
-const NO_ROOM_BYTES: u64 = 64 << 10;
-/// Less than a node needs for a flush, more than makes it give up its ballast.
-const LAST_BYTES: u64 = 24 << 20;
-const BEFORE_THE_LAST: Duration = Duration::from_millis(500);
+/// A disk with less free space counts as full: this is below the overhead of one write.
+const FULL_THRESHOLD_BYTES: u64 = 64 << 10;
+/// Free space after the first stage of filling: too little for a flush, but enough that the node keeps its
+/// ballast.
+const FIRST_STAGE_FREE_BYTES: u64 = 24 << 20;
+const STAGE_DELAY: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A read waits for the writes before it, of which the last may be waiting for the room that the ballast gives: RocksDB
-/// looks for it every 5 s.
-const READ_AT_MOST: Duration = Duration::from_secs(15);
-const REFUSED_AT_MOST: Duration = Duration::from_secs(15);
-const RESUMED_AT_MOST: Duration = Duration::from_secs(10);
+/// A read waits for earlier writes, and those may be waiting for the space that the ballast frees. RocksDB
+/// checks for free space every 5 s.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const RESUME_BUDGET: Duration = Duration::from_secs(10);
 
-impl<S: Subject> Arena<S> {
+impl<S: Subject> Nemesis<S> {
     pub(super) async fn disk_full_one(&mut self) -> Result<Proof> {
-        let victim = self.any_member()?;
+        let victim = self.random_member()?;
         let (leader, _) = self.cluster.leader().await?;
-        let (before, length) = (self.load.recorder().totals(), self.length(2_500, 5_000));
-        let filled = self.fill(victim).await?;
-        self.last(length).await;
-        let reads = self.reads_go_on(victim).await;
-        let resumed = self.free_and_resume(&[victim]).await?;
-        reads?;
+        let before = self.load.recorder().totals();
+        let duration = self.fault_duration(2_500, 5_000);
+        let fill_report = self.fill(victim).await?;
+        self.hold(duration).await;
+        let read_result = self.ensure_serves_reads(victim).await;
+        let downtime = self.free_and_resume(&[victim]).await?;
+        read_result?;
         let after = self.load.recorder().totals();
         let role = if victim == leader { "the leader" } else { "a follower" };
         Ok(Proof {
-            what: format!("{filled} on {role}, {}, for {} ms", self.name(victim), length.as_millis()),
+            evidence: format!(
+                "{fill_report} on {role}, {}, for {} ms",
+                self.name(victim),
+                duration.as_millis()
+            ),
             effect: format!(
-                "{} writes acknowledged, {} requests refused or unanswered; reads went on there; next write {} ms \
-                 after there was room",
+                "{} writes acknowledged, {} requests refused or unanswered; the node still served reads; next write {} ms \
+                 after space was freed",
                 after.0 - before.0,
                 after.1 - before.1,
-                resumed.as_millis()
+                downtime.as_millis()
             ),
         })
     }
 
     pub(super) async fn disk_full_all(&mut self) -> Result<Proof> {
         let members = self.cluster.members();
-        let mut filled = Vec::new();
+        let mut fill_report = Vec::new();
         for &slot in &members {
-            filled.push(format!("{}: {}", self.name(slot), self.fill(slot).await?));
+            fill_report.push(format!("{}: {}", self.name(slot), self.fill(slot).await?));
         }
-        let refused = self.refused_for_space().await;
-        let mut reads = Ok(());
+        let rejection = self.wait_for_no_space_error().await;
+        let mut read_result = Ok(());
         for &slot in &members {
-            reads = reads.and(self.reads_go_on(slot).await);
+            read_result = read_result.and(self.ensure_serves_reads(slot).await);
         }
-        let resumed = self.free_and_resume(&members).await?;
-        let refused = refused?;
-        reads?;
+        let downtime = self.free_and_resume(&members).await?;
+        let rejection = rejection?;
+        read_result?;
         Ok(Proof {
-            what: filled.join(", "),
+            evidence: fill_report.join(", "),
             effect: format!(
-                "writes were refused ({refused}); reads went on everywhere; next write {} ms after there was room",
-                resumed.as_millis()
+                "writes were refused ({rejection}); all nodes still served reads; next write {} ms after space was freed",
+                downtime.as_millis()
             ),
         })
     }
 
-    /// Not at the speed of memory, at which no disk is filled: what a node had begun to write in good faith has ended
-    /// when the last of the room goes.
+    /// Fills a disk in two stages. A real disk does not fill at memory speed, so writes already in progress
+    /// get time to finish.
     async fn fill(&self, slot: usize) -> Result<String> {
-        let filled = self.fill_up(slot).await;
-        if filled.is_err() {
+        let fill_report = self.fill_in_stages(slot).await;
+        if fill_report.is_err() {
             self.cluster.slot(slot)?.disk.free()?;
         }
-        filled
+        fill_report
     }
 
-    async fn fill_up(&self, slot: usize) -> Result<String> {
+    async fn fill_in_stages(&self, slot: usize) -> Result<String> {
         let disk = &self.cluster.slot(slot)?.disk;
-        let mut bytes = disk.fill(LAST_BYTES)?;
-        self.last(BEFORE_THE_LAST).await;
+        let mut bytes = disk.fill(FIRST_STAGE_FREE_BYTES)?;
+        self.hold(STAGE_DELAY).await;
         bytes += disk.fill(0)?;
-        let left = disk.free_bytes()?;
-        ensure!(left < NO_ROOM_BYTES, "the disk has {left} bytes left");
-        Ok(format!("{} MiB filled, {left} bytes left", bytes >> 20))
+        let free_bytes = disk.free_bytes()?;
+        ensure!(free_bytes < FULL_THRESHOLD_BYTES, "the disk has {free_bytes} bytes left");
+        Ok(format!("{} MiB filled, {free_bytes} bytes left", bytes >> 20))
     }
 
-    /// The words with which a write is refused that is certain not to have happened.
-    async fn refused_for_space(&self) -> Result<String> {
-        let refused = async || S::refused_for_space(&self.cluster, PROBE_TIMEOUT).await;
-        wait_for("a write to be refused for lack of space", REFUSED_AT_MOST, refused).await
+    /// Waits until a write is definitely rejected for lack of space, and returns the error message.
+    async fn wait_for_no_space_error(&self) -> Result<String> {
+        let rejection = async || S::probe_no_space(&self.cluster, PROBE_TIMEOUT).await;
+        wait_for("a write to be refused for lack of space", REJECTION_TIMEOUT, rejection).await
     }
 
-    async fn reads_go_on(&self, slot: usize) -> Result<()> {
-        let read = S::read(&self.cluster, slot, READ_AT_MOST).await;
+    async fn ensure_serves_reads(&self, slot: usize) -> Result<()> {
+        let read = S::read(&self.cluster, slot, READ_TIMEOUT).await;
         read.with_context(|| format!("{} does not answer reads", self.name(slot)))
     }
 
-    /// How long after there was room a write was acknowledged that was sent after that.
+    /// Frees the disks and returns the time until a new write is acknowledged.
     async fn free_and_resume(&self, slots: &[usize]) -> Result<Duration> {
         for &slot in slots {
             self.cluster.slot(slot)?.disk.free()?;
         }
-        let since = self.now_ms();
-        let resumed = self.load.resumed(since).await?;
-        budget::time("resuming writes", resumed, RESUMED_AT_MOST)?;
-        Ok(resumed)
+        let since_ms = self.now_ms();
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
+        budget::time("resuming writes", downtime, RESUME_BUDGET)?;
+        Ok(downtime)
     }
 }

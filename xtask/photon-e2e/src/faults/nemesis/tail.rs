@@ -1,36 +1,36 @@
-//! The end of the log after a power cut: of what was written and not synced, nothing is there, or a part.
+//! Simulates power loss, which discards all or part of the unsynced end of the Raft log.
 //!
-//! A killed process loses nothing that it has written, because the kernel keeps it. So the node's syncs are made to
-//! wait, it is killed while one of them does, and what it had written to its log since the last finished sync is taken
-//! out of the file, whole or up to a byte in the middle of a record. Nothing of that was acknowledged by this node.
+//! Killing a process loses no writes, because they are in the page cache. So the node's syncs are blocked, it
+//! is killed during one, and its log writes since the last completed sync are zeroed, either entirely or from
+//! the middle of a record. This node has acknowledged none of them.
 
 use std::{collections::BTreeMap, fs::File, os::unix::fs::FileExt as _, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use rand::RngExt as _;
 
-use super::{Arena, Proof};
+use super::{Nemesis, Proof};
 use crate::{
     faults::subject::{Load as _, Subject},
-    trace::{HELD, SYNCS, Tracer},
+    trace::{BLOCK_SYNCS, SYNCS, Tracer},
     wait::wait_for,
 };
 
-const WRITTEN_AT_MOST: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const WRITES: &str = ",pwrite64";
-/// How long clients go on when no sync ends any more.
-const DARK: Duration = Duration::from_millis(700);
+/// How long clients keep sending while all syncs are blocked.
+const BLACKOUT_DURATION: Duration = Duration::from_millis(700);
 const LOG_FILE: &str = ".raftlog>";
 
-/// A range of a file.
+/// The byte range of one write to a log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Written {
+struct LogWrite {
     file: PathBuf,
     offset: u64,
     bytes: u64,
 }
 
-impl<S: Subject> Arena<S> {
+impl<S: Subject> Nemesis<S> {
     pub(super) async fn torn_tail(&mut self) -> Result<Proof> {
         self.power_cut(true).await
     }
@@ -40,121 +40,128 @@ impl<S: Subject> Arena<S> {
     }
 
     async fn power_cut(&mut self, torn: bool) -> Result<Proof> {
-        let victim = self.any_member()?;
+        let victim = self.random_member()?;
         let (leader, _) = self.cluster.leader().await?;
-        let (pid, logs) = (self.cluster.pid(victim)?, self.cluster.folders().logs());
-        let tracer = Tracer::attach(pid, &logs, HELD, WRITES).await?;
-        let held = wait_for("a sync of the log to wait", WRITTEN_AT_MOST, async || {
-            tracer.calls().ok().filter(|calls| !unsynced(calls).is_empty() && waits(calls)).map(drop)
+        let pid = self.cluster.pid(victim)?;
+        let logs = self.cluster.dirs().logs();
+        let tracer = Tracer::attach(pid, &logs, BLOCK_SYNCS, WRITES).await?;
+        let wait_result = wait_for("a sync of the log to block", WRITE_TIMEOUT, async || {
+            tracer
+                .calls()
+                .ok()
+                .filter(|calls| !unsynced(calls).is_empty() && has_blocked_sync(calls))
+                .map(drop)
         })
         .await;
-        self.cluster.strike(victim)?;
+        self.cluster.kill_without_waiting(victim)?;
         let calls = tracer.kill()?;
-        let died = self.cluster.kill_9(victim)?;
-        let since = self.now_ms();
-        held?;
+        let exit = self.cluster.kill_9(victim)?;
+        let since_ms = self.now_ms();
+        wait_result?;
         let lost = unsynced(&calls);
         let (first, last) = lost.first().zip(lost.last()).context("nothing was written")?;
-        ensure!(first.bytes > 1, "the first write had no middle");
-        let kept = if torn { self.random.random_range(1..first.bytes) } else { 0 };
-        tear(&lost, kept)?;
-        let resumed = self.load.resumed(since).await?;
+        ensure!(first.bytes > 1, "the first write is too short to tear");
+        let kept_bytes = if torn { self.rng.random_range(1..first.bytes) } else { 0 };
+        tear(&lost, kept_bytes)?;
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
         self.cluster.run(victim, &[])?;
         let role = if victim == leader { "the leader" } else { "a follower" };
-        let bytes: u64 = lost.iter().map(|written| written.bytes).sum();
+        let bytes: u64 = lost.iter().map(|write| write.bytes).sum();
         Ok(Proof {
-            what: format!(
-                "{role}, {}: {died}; of {} writes with {bytes} bytes at the log's end (up to {}) {kept} bytes were left",
+            evidence: format!(
+                "{role}, {}: {exit}; of {} writes with {bytes} bytes at the log's end (up to {}) {kept_bytes} bytes were left",
                 self.name(victim),
                 lost.len(),
                 last.offset + last.bytes
             ),
-            effect: format!("next write after {} ms; it opened its log again", resumed.as_millis()),
+            effect: format!("next write after {} ms; it opened its log again", downtime.as_millis()),
         })
     }
 }
 
-impl<S: Subject> Arena<S> {
-    /// All nodes at once. Whatever is acknowledged while nothing gets to any disk is gone afterwards.
+impl<S: Subject> Nemesis<S> {
+    /// Cuts the power on all nodes. Any write acknowledged while syncs are blocked will be detected as lost.
     pub(super) async fn blackout(&mut self) -> Result<Proof> {
-        let (members, logs) = (self.cluster.members(), self.cluster.folders().logs());
+        let members = self.cluster.members();
+        let logs = self.cluster.dirs().logs();
         let mut tracers = Vec::new();
         for &slot in &members {
-            tracers.push(Tracer::attach(self.cluster.pid(slot)?, &logs, HELD, WRITES).await?);
+            tracers.push(Tracer::attach(self.cluster.pid(slot)?, &logs, BLOCK_SYNCS, WRITES).await?);
         }
-        let writes = |tracer: &Tracer| tracer.calls().is_ok_and(|calls| !unsynced(&calls).is_empty());
-        let written = wait_for("each node to write to its log", WRITTEN_AT_MOST, async || {
-            tracers.iter().all(writes).then_some(())
+        let has_written = |tracer: &Tracer| tracer.calls().is_ok_and(|calls| !unsynced(&calls).is_empty());
+        let wait_result = wait_for("each node to write to its log", WRITE_TIMEOUT, async || {
+            tracers.iter().all(has_written).then_some(())
         })
         .await;
         let before = self.load.recorder().totals();
-        self.last(DARK).await;
+        self.hold(BLACKOUT_DURATION).await;
         let after = self.load.recorder().totals();
         for &slot in &members {
-            self.cluster.strike(slot)?;
+            self.cluster.kill_without_waiting(slot)?;
         }
         let mut lost = Vec::new();
         for (&slot, tracer) in members.iter().zip(tracers) {
-            let calls = unsynced(&tracer.kill()?);
+            let lost_writes = unsynced(&tracer.kill()?);
             self.cluster.kill_9(slot)?;
-            tear(&calls, 0)?;
-            let bytes: u64 = calls.iter().map(|written| written.bytes).sum();
+            tear(&lost_writes, 0)?;
+            let bytes: u64 = lost_writes.iter().map(|write| write.bytes).sum();
             lost.push(format!("{} lost {bytes} bytes", self.name(slot)));
         }
-        let since = self.now_ms();
+        let since_ms = self.now_ms();
         for &slot in &members {
             self.cluster.run(slot, &[])?;
         }
-        written?;
-        let resumed = self.load.resumed(since).await?;
+        wait_result?;
+        let downtime = self.load.wait_for_new_write(since_ms).await?;
         Ok(Proof {
-            what: lost.join(", "),
+            evidence: lost.join(", "),
             effect: format!(
-                "{} writes were acknowledged while no sync ended; next write {} ms after all were started again",
+                "{} writes were acknowledged while syncs were blocked; next write {} ms after all were started again",
                 after.0 - before.0,
-                resumed.as_millis()
+                downtime.as_millis()
             ),
         })
     }
 }
 
-/// Whether a sync of the log was entered and has not ended.
-fn waits(calls: &str) -> bool {
+/// Whether a sync of the log has started since the last write.
+fn has_blocked_sync(calls: &str) -> bool {
     calls.lines().rev().take_while(|line| !line.contains("pwrite64")).any(|line| {
         line.contains(LOG_FILE) && SYNCS.split(',').any(|name| line.contains(&format!("{name}(")))
     })
 }
 
-/// What was written to the log, in order. One thread writes and syncs it in turns, and no sync has ended since strace
-/// was there, so none of it was ever synced.
-fn unsynced(calls: &str) -> Vec<Written> {
-    calls.lines().filter_map(written).collect()
+/// Returns the log writes in order. All are unsynced: one thread alternates between writing and syncing, and
+/// no sync completes while strace is attached.
+fn unsynced(calls: &str) -> Vec<LogWrite> {
+    calls.lines().filter_map(parse_log_write).collect()
 }
 
-/// `PID pwrite64(FD<PATH>, ""..., LENGTH, OFFSET) = WRITTEN`.
-fn written(line: &str) -> Option<Written> {
+/// Parses `PID pwrite64(FD<PATH>, ""..., LENGTH, OFFSET) = WRITTEN` for a log file.
+fn parse_log_write(line: &str) -> Option<LogWrite> {
     let (_, rest) = line.split_once("pwrite64(")?;
     let (_, rest) = rest.split_once('<')?;
     let (path, rest) = rest.split_once('>')?;
     path.ends_with(LOG_FILE.trim_end_matches('>')).then_some(())?;
     let (arguments, _) = rest.split_once(')').or_else(|| rest.split_once(" <unfinished"))?;
     let mut numbers = arguments.rsplit(", ");
-    let (offset, bytes) = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
-    Some(Written { file: path.into(), offset, bytes })
+    let offset = numbers.next()?.parse().ok()?;
+    let bytes = numbers.next()?.parse().ok()?;
+    Some(LogWrite { file: path.into(), offset, bytes })
 }
 
-/// Takes everything out but so many bytes of the first write.
-fn tear(lost: &[Written], kept: u64) -> Result<()> {
+/// Zeroes the `lost` writes, except for the first `kept_bytes` of the first one.
+fn tear(lost: &[LogWrite], kept_bytes: u64) -> Result<()> {
     let mut files = BTreeMap::new();
-    let mut spared = kept;
-    for Written { file, offset, bytes } in lost {
+    let mut skip_bytes = kept_bytes;
+    for LogWrite { file, offset, bytes } in lost {
         if !files.contains_key(file) {
-            let opened = File::options().write(true).open(file);
-            files.insert(file, opened.with_context(|| format!("{} cannot be opened", file.display()))?);
+            let handle = File::options().write(true).open(file);
+            files.insert(file, handle.with_context(|| format!("cannot open {}", file.display()))?);
         }
-        let zeros = vec![0; usize::try_from(bytes - spared)?];
-        files[file].write_all_at(&zeros, offset + spared)?;
-        spared = 0;
+        let zeros = vec![0; usize::try_from(bytes - skip_bytes)?];
+        files[file].write_all_at(&zeros, offset + skip_bytes)?;
+        skip_bytes = 0;
     }
     Ok(())
 }
@@ -168,20 +175,20 @@ mod tests {
                          71 fdatasync(12</d/log/0000000000000001.raftlog> <unfinished ...>\n";
 
     #[test]
-    fn what_was_written_to_the_log_is_read_from_the_calls() {
-        let log = Written { file: "/d/log/0000000000000001.raftlog".into(), offset: 4096, bytes: 300 };
+    fn log_writes_are_parsed_from_trace() {
+        let log = LogWrite { file: "/d/log/0000000000000001.raftlog".into(), offset: 4096, bytes: 300 };
         assert_eq!(unsynced(CALLS), [log]);
-        assert!(waits(CALLS));
-        assert!(!waits(CALLS.rsplit_once("71 fdatasync").unwrap().0));
+        assert!(has_blocked_sync(CALLS));
+        assert!(!has_blocked_sync(CALLS.rsplit_once("71 fdatasync").unwrap().0));
     }
 
     #[test]
-    fn torn_write_keeps_its_beginning_and_later_ones_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("log");
+    fn tear_keeps_only_start_of_first_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("log");
         std::fs::write(&file, [7; 10]).unwrap();
-        let written = |offset, bytes| Written { file: file.clone(), offset, bytes };
-        tear(&[written(2, 4), written(6, 3)], 1).unwrap();
+        let write = |offset, bytes| LogWrite { file: file.clone(), offset, bytes };
+        tear(&[write(2, 4), write(6, 3)], 1).unwrap();
         assert_eq!(std::fs::read(&file).unwrap(), [7, 7, 7, 0, 0, 0, 0, 0, 0, 7]);
     }
 }

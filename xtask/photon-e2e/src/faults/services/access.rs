@@ -7,24 +7,24 @@ use rand::rngs::StdRng;
 use tonic::{Code, Status};
 
 use super::{
-    backend::Home,
+    backend::MetadataBackend,
     balancers,
     dns::{FlashDns, Zone},
-    forms::{Form, Writer},
+    forms::{ServiceKind, ServiceSchema},
     hosts, nets,
     objects::{self, Bucket},
     program::Program,
-    resources::{Api, ResourceWorkload, of_clients},
+    resources::{Api, ResourceWorkload, to_client_log},
 };
 use crate::faults::{
-    check::{Revision, dated::dated},
-    history::{Did, Operation, Outcome},
+    check::{Revision, dated::assign_revisions},
+    history::{Action, Operation, Outcome},
     load::{Shared, strong::Requests},
 };
 
-/// What they ask.
+/// The API client of one service.
 #[derive(Clone, Debug)]
-pub(super) enum Access {
+pub(super) enum ServiceClient {
     Dns(Zone),
     Objects(Bucket),
     Balancers(ResourceWorkload<balancers::Server>),
@@ -32,8 +32,9 @@ pub(super) enum Access {
     Hosts(ResourceWorkload<hosts::Server>),
 }
 
-/// Whether what was asked for has certainly not happened. What the connection says instead of the server may be anything.
-pub(super) fn is_refused(status: &Status) -> bool {
+/// Whether the request definitely had no effect. Other codes may come from the transport and leave the
+/// outcome unknown.
+pub(super) fn is_definite_failure(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Aborted
@@ -45,55 +46,57 @@ pub(super) fn is_refused(status: &Status) -> bool {
     )
 }
 
-impl Requests for Access {
-    async fn ask(&mut self, shared: &Shared, key: &str, did: &Did, random: &mut StdRng) -> Outcome {
+impl Requests for ServiceClient {
+    async fn execute(&mut self, shared: &Shared, key: &str, action: &Action, rng: &mut StdRng) -> Outcome {
         match self {
-            Self::Dns(zone) => zone.ask(shared, key, did, random).await,
-            Self::Objects(bucket) => bucket.ask(shared, key, did, random).await,
-            Self::Balancers(things) => things.ask(shared, key, did, random).await,
-            Self::Nets(things) => things.ask(shared, key, did, random).await,
-            Self::Hosts(things) => things.ask(shared, key, did, random).await,
+            Self::Dns(zone) => zone.execute(shared, key, action, rng).await,
+            Self::Objects(bucket) => bucket.execute(shared, key, action, rng).await,
+            Self::Balancers(workload) => workload.execute(shared, key, action, rng).await,
+            Self::Nets(workload) => workload.execute(shared, key, action, rng).await,
+            Self::Hosts(workload) => workload.execute(shared, key, action, rng).await,
         }
     }
 
-    /// S3 writes one object at a time, and the others one thing.
+    /// Only FlashDNS can write several keys in one request.
     fn writes_pairs(&self) -> bool {
         matches!(self, Self::Dns(_))
     }
 }
 
-impl Access {
-    /// How a service is asked that has its records at home, and its processes.
-    ///
-    /// # Errors
-    /// When the store does not let it have its records, or a process does not serve.
-    pub(super) async fn open(home: &Home, form: Form, folder: &Path) -> Result<(Vec<Program>, Self)> {
-        Ok(match form.writer {
-            Writer::FlashDns => {
-                let (program, dns) = FlashDns::start(home, form, folder).await?;
+impl ServiceClient {
+    /// Starts a service, and returns its processes and a client.
+    pub(super) async fn open(
+        metadata: &MetadataBackend,
+        schema: ServiceSchema,
+        dir: &Path,
+    ) -> Result<(Vec<Program>, Self)> {
+        Ok(match schema.kind {
+            ServiceKind::FlashDns => {
+                let (program, dns) = FlashDns::start(metadata, schema, dir).await?;
                 (vec![program], Self::Dns(dns.client()?))
             }
-            Writer::LightningStor => {
-                let (programs, bucket) = objects::start(home, form, folder).await?;
+            ServiceKind::LightningStor => {
+                let (programs, bucket) = objects::start(metadata, schema, dir).await?;
                 (programs, Self::Objects(bucket))
             }
-            Writer::FiberLb => {
-                let (programs, things) = balancers::start(home, form, folder).await?;
-                (programs, Self::Balancers(things))
+            ServiceKind::FiberLb => {
+                let (programs, workload) = balancers::start(metadata, schema, dir).await?;
+                (programs, Self::Balancers(workload))
             }
-            Writer::PrismNet => {
-                let (programs, things) = nets::start(home, form, folder).await?;
-                (programs, Self::Nets(things))
+            ServiceKind::PrismNet => {
+                let (programs, workload) = nets::start(metadata, schema, dir).await?;
+                (programs, Self::Nets(workload))
             }
-            Writer::PlasmaVmc => {
-                let (programs, things) = hosts::start(home, form, folder).await?;
-                (programs, Self::Hosts(things))
+            ServiceKind::PlasmaVmc => {
+                let (programs, workload) = hosts::start(metadata, schema, dir).await?;
+                (programs, Self::Hosts(workload))
             }
         })
     }
 
-    /// What its tenants want, by what the keys begin with; nothing if it has none.
-    pub(super) fn wanted(&self) -> &'static [&'static str] {
+    /// The key prefixes of the resources that tenant clients create. Empty if the service has no tenant
+    /// workload.
+    pub(super) fn tenant_kinds(&self) -> &'static [&'static str] {
         match self {
             Self::Dns(_) | Self::Objects(_) => &[],
             Self::Balancers(_) => balancers::Server::KINDS,
@@ -102,20 +105,21 @@ impl Access {
         }
     }
 
-    /// The history as the clients' notes know it, and the notes with its revisions.
-    pub(super) fn matched<'a>(
+    /// Makes the operations and the log comparable: assigns revisions to the operations and maps the log to
+    /// the clients' keys, as the service requires.
+    pub(super) fn normalize_history<'a>(
         &self,
-        notes: Vec<Operation>,
+        operations: Vec<Operation>,
         log: &'a [Revision],
     ) -> (Vec<Operation>, Cow<'a, [Revision]>) {
         match self {
-            Self::Dns(_) => (notes, log.into()),
-            Self::Objects(_) => (dated(&notes, log), log.into()),
-            Self::Balancers(_) => (notes, of_clients(log, balancers::Server::read).into()),
-            Self::Nets(_) => (notes, of_clients(log, nets::Server::read).into()),
+            Self::Dns(_) => (operations, log.into()),
+            Self::Objects(_) => (assign_revisions(&operations, log), log.into()),
+            Self::Balancers(_) => (operations, to_client_log(log, balancers::Server::read).into()),
+            Self::Nets(_) => (operations, to_client_log(log, nets::Server::read).into()),
             Self::Hosts(_) => {
-                let log = of_clients(log, hosts::Server::read);
-                (dated(&notes, &log), log.into())
+                let log = to_client_log(log, hosts::Server::read);
+                (assign_revisions(&operations, &log), log.into())
             }
         }
     }

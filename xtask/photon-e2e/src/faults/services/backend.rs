@@ -6,44 +6,39 @@ use anyhow::{Context as _, Result};
 use metadata_store::{Backend, Credentials, MetadataConfig, Namespace, OpenError};
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
-use super::{forms::Form, records::Records};
+use super::{forms::ServiceSchema, records::ServiceStore};
 use crate::{
     faults::{cluster::Plan, load::TIMEOUT},
     wait::Timeout,
 };
 
-/// The certificate of a service is for the machine that the clients are on.
+/// The address in the services' certificates. Services run on the same host as the clients.
 const HOST: &str = "127.0.0.1";
 
-/// A place for the records of all services.
+/// The metadata store that all services use.
 #[derive(Clone, Debug)]
-pub(in crate::faults) struct Home {
-    /// Makes their certificates.
+pub(in crate::faults) struct MetadataBackend {
+    /// Issues the services' certificates.
     pub(in crate::faults) plan: Plan,
-    /// What keeps the records.
     pub(in crate::faults) backend: Backend,
-    /// Its nodes.
     pub(in crate::faults) endpoints: Vec<String>,
-    /// Of the embedded backend: the folder of all services' folders.
-    pub(in crate::faults) folder: Option<PathBuf>,
+    /// For the embedded backend, the parent of the services' data directories.
+    pub(in crate::faults) data_dir: Option<PathBuf>,
 }
 
-impl Home {
-    /// What a service's configuration says of its metadata.
+impl MetadataBackend {
+    /// A service's `metadata` configuration section.
     pub(super) fn config(&self, namespace: Namespace) -> MetadataConfig {
         MetadataConfig {
             backend: self.backend,
             endpoints: self.endpoints.clone(),
-            data_dir: self.folder.as_ref().map(|folder| folder.join(namespace.name)),
+            data_dir: self.data_dir.as_ref().map(|dir| dir.join(namespace.name)),
             timeout_ms: u64::try_from(TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             ..MetadataConfig::default()
         }
     }
 
-    /// Issues a service's certificate.
-    ///
-    /// # Errors
-    /// When `photon` refuses.
+    /// Returns a service's credential files, issuing its certificate on first use.
     pub(super) fn identity(&self, service: &str) -> Result<CredentialFiles> {
         let files = self.plan.identity(service, 1);
         if files.identity.as_ref().is_some_and(|(certificate, _)| !certificate.exists()) {
@@ -52,20 +47,18 @@ impl Home {
         Ok(files)
     }
 
-    /// A service's records.
-    ///
-    /// # Errors
-    /// When the cluster does not let the service have them, or another process has the folder.
-    pub(super) async fn records(&self, form: Form) -> Result<Records> {
-        let ClientTls { ca_pem, identity_pem, .. } = ClientTls::read(&self.identity(form.namespace.name)?)?;
+    /// Opens a service's metadata store. An embedded store can be opened only after the service has stopped.
+    pub(super) async fn records(&self, schema: ServiceSchema) -> Result<ServiceStore> {
+        let ClientTls { ca_pem, identity_pem, .. } = ClientTls::read(&self.identity(schema.namespace.name)?)?;
         let credentials = Credentials { ca_pem, identity_pem, ..Credentials::default() };
-        let (config, patience) = (self.config(form.namespace), Timeout::new("the store", STARTED_AT_MOST));
+        let config = self.config(schema.namespace);
+        let timeout = Timeout::new("the store", START_TIMEOUT);
         loop {
-            match metadata_store::open(&config, form.namespace, credentials.clone()).await {
-                Ok(store) => return Ok(Records { store, form }),
-                // It passes by itself.
+            match metadata_store::open(&config, schema.namespace, credentials.clone()).await {
+                Ok(store) => return Ok(ServiceStore { store, schema }),
+                // Store errors are transient.
                 Err(OpenError::Store(error)) => {
-                    patience.look_again().await.with_context(|| format!("it says: {error}"))?;
+                    timeout.tick().await.with_context(|| format!("last error: {error}"))?;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -73,5 +66,5 @@ impl Home {
     }
 }
 
-/// How long a service may take to be there.
-pub(super) const STARTED_AT_MOST: Duration = Duration::from_secs(30);
+/// The time allowed for a service to start.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,8 @@
-//! FiberLB at work: its clients make, change and delete load balancers, listeners and members. The registers are load balancers. The tenants want more
-//! ports than there are.
+//! The FiberLB workload: clients create, update and delete load balancers, listeners and members. Load
+//! balancers serve as the registers, and tenants compete for a limited number of ports.
 //!
-//! Two processes share what is kept in a cluster, so that clients of both fight for the same ports. They have no `[node]`: nothing is balanced.
+//! With a clustered store, two processes share the metadata, so their clients contend for the same ports.
+//! They have no `[node]` section and carry no traffic.
 
 mod api;
 mod records;
@@ -15,36 +16,34 @@ use tonic::Status;
 use self::api::COMMON;
 pub(super) use self::api::Server;
 use super::{
-    backend::Home,
-    forms::Form,
-    program::{Program, apis, serving},
-    resources::{ResourceWorkload, answered, is_there},
+    backend::MetadataBackend,
+    forms::ServiceSchema,
+    program::{Program, apis, start_processes},
+    resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
 };
 
-/// Where the processes answer: the control API, and `/readyz` one above it.
+/// Each process's API port. Its admin port is one higher.
 const PORTS: &[u16] = &[7_600, 7_610];
 
-/// Starts them, and makes what the clients' listeners and members belong to.
-///
-/// # Errors
-/// When one is not built, or is not ready in time; with its last words.
+/// Starts the processes and creates the shared load balancer and pool.
 pub(super) async fn start(
-    home: &Home,
-    form: Form,
-    folder: &Path,
+    metadata: &MetadataBackend,
+    schema: ServiceSchema,
+    dir: &Path,
 ) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
-    let programs = serving(home, form, PORTS, folder, |_port| Vec::new()).await?;
-    let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
-    let made = answered(async || create_common(&servers[0]).await).await;
-    made.context("the load balancer of all listeners cannot be made")?;
+    let programs = start_processes(metadata, schema, PORTS, dir, |_port| Vec::new()).await?;
+    let servers: Vec<Server> =
+        apis(metadata, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
+    let result = retry_until_definite(async || create_common(&servers[0]).await).await;
+    result.context("cannot create the shared load balancer")?;
     Ok((programs, ResourceWorkload::new(servers)))
 }
 
-/// The load balancer of all listeners, and the pool of all members.
+/// Creates the load balancer that holds all listeners, and the pool that holds all members.
 async fn create_common(server: &Server) -> Result<(), Status> {
     let name = Some(COMMON.to_owned());
     let pools = vec![PoolSpec { name: name.clone(), ..PoolSpec::default() }];
     let spec = Some(LoadBalancerSpec { name, pools, ..LoadBalancerSpec::default() });
     let request = CreateLoadBalancerRequest { spec, ..CreateLoadBalancerRequest::default() };
-    is_there(server.balancers().create_load_balancer(request).await)
+    ignore_already_exists(server.balancers().create_load_balancer(request).await)
 }

@@ -1,4 +1,5 @@
-//! FlashDNS at work: its clients ask for record sets by its own API, and what DNS answers is held against them.
+//! The FlashDNS workload: clients read and write record sets through the API, and DNS responses are compared
+//! with the stored records.
 
 use std::path::Path;
 
@@ -13,16 +14,16 @@ use serde_json::json;
 use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    access::is_refused,
-    backend::{Home, STARTED_AT_MOST},
-    forms::{Form, ZONE, name_of},
+    access::is_definite_failure,
+    backend::{MetadataBackend, START_TIMEOUT},
+    forms::{ServiceSchema, ZONE, dns_name},
     program::{Program, address, configuration},
 };
 use crate::{
-    dns::{Asking, DnsClient, Query},
+    dns::{DnsClient, Query, QueryLoop},
     faults::{
         check::Violations,
-        history::{Did, Outcome},
+        history::{Action, Outcome},
         load::{Shared, TIMEOUT, strong::Requests},
         verdict::Records,
     },
@@ -34,43 +35,44 @@ const DNS_PORT: u16 = 5300;
 const SOA: u16 = 6;
 const TXT: u16 = 16;
 const TTL_S: u32 = 60;
-/// Where a packet says how many answers it has, as long as they are fewer than 256.
-const ANSWERS: usize = 7;
+/// The offset of the low byte of ANCOUNT in a DNS message.
+const ANCOUNT_OFFSET: usize = 7;
 
-/// How it is called.
+/// Creates clients for the FlashDNS API.
 #[derive(Debug)]
 pub(super) struct FlashDns {
     credentials: ClientTls,
 }
 
 impl FlashDns {
-    /// Starts it with its records at home, and makes the zone.
-    ///
-    /// # Errors
-    /// When it is not built, or does not serve in time; with its last words.
-    pub(super) async fn start(home: &Home, form: Form, folder: &Path) -> Result<(Program, Self)> {
-        let config = folder.join("flashdns.json");
-        let own = vec![("dns", json!({ "listen": [address(DNS_PORT)], "workers": 1 }))];
-        std::fs::write(&config, configuration(home, form, API_PORT, folder, own)?)?;
+    /// Starts FlashDNS and creates the zone.
+    pub(super) async fn start(
+        metadata: &MetadataBackend,
+        schema: ServiceSchema,
+        dir: &Path,
+    ) -> Result<(Program, Self)> {
+        let config = dir.join("flashdns.json");
+        let settings = vec![("dns", json!({ "listen": [address(DNS_PORT)], "workers": 1 }))];
+        std::fs::write(&config, configuration(metadata, schema, API_PORT, dir, settings)?)?;
         let binary = crate::cloud::binary("flashdns")?.display().to_string();
-        let words = vec![binary, "--config".to_owned(), config.display().to_string()];
-        let mut program = Program::start(words, &folder.join("flashdns.log"))?;
-        let started = Self { credentials: home.plan.credentials()? };
-        started.make_zone(&mut program).await?;
-        Ok((program, started))
+        let command = vec![binary, "--config".to_owned(), config.display().to_string()];
+        let mut program = Program::start(command, &dir.join("flashdns.log"))?;
+        let flashdns = Self { credentials: metadata.plan.credentials()? };
+        flashdns.create_zone(&mut program).await?;
+        Ok((program, flashdns))
     }
 
-    async fn make_zone(&self, program: &mut Program) -> Result<()> {
+    async fn create_zone(&self, program: &mut Program) -> Result<()> {
         let (channel, token) = self.channel()?;
         let mut zones = ZonesClient::with_interceptor(channel, token);
         let request = CreateZoneRequest { name: ZONE.to_owned(), ..CreateZoneRequest::default() };
-        let patience = Timeout::new("FlashDNS to have a zone", STARTED_AT_MOST);
+        let timeout = Timeout::new("FlashDNS to have a zone", START_TIMEOUT);
         while let Err(status) = zones.create_zone(request.clone()).await {
             if status.code() == Code::AlreadyExists {
                 break;
             }
-            program.lives()?;
-            patience.look_again().await.with_context(|| format!("it answers {status}"))?;
+            program.ensure_running()?;
+            timeout.tick().await.with_context(|| format!("last error: {status}"))?;
         }
         Ok(())
     }
@@ -80,55 +82,52 @@ impl FlashDns {
         Ok((endpoint.timeout(TIMEOUT).connect_lazy(), self.credentials.bearer()))
     }
 
-    /// One of its clients.
-    ///
-    /// # Errors
-    /// When the credentials cannot be used.
     pub(super) fn client(&self) -> Result<Zone> {
         let (channel, token) = self.channel()?;
         Ok(Zone(RecordSetsClient::with_interceptor(channel, token)))
     }
 }
 
-/// What DNS answers for each of these keys.
-///
-/// # Errors
-/// When a question has no answer.
-pub(super) fn answers<'a>(keys: impl IntoIterator<Item = &'a str>) -> Result<Vec<(String, Vec<u8>)>> {
-    let mut asker = DnsClient::new(DNS_PORT, TIMEOUT)?;
-    keys.into_iter().map(|key| Ok((key.to_owned(), asker.ask(&Query::new(&name_of(key), TXT))?))).collect()
+/// Returns the DNS response for each key.
+pub(super) fn query_all<'a>(keys: impl IntoIterator<Item = &'a str>) -> Result<Vec<(String, Vec<u8>)>> {
+    let mut client = DnsClient::new(DNS_PORT, TIMEOUT)?;
+    keys.into_iter()
+        .map(|key| Ok((key.to_owned(), client.query(&Query::new(&dns_name(key), TXT))?)))
+        .collect()
 }
 
-/// Asks for the zone itself, whatever happens to the store.
-pub(super) fn ask_always() -> Asking {
-    Asking::start(DNS_PORT, Query::new(ZONE, SOA), |answer| answer.get(ANSWERS) == Some(&1))
+/// Queries the zone's SOA continuously. FlashDNS must answer during every store fault.
+pub(super) fn start_soa_queries() -> QueryLoop {
+    QueryLoop::start(DNS_PORT, Query::new(ZONE, SOA), |response| response.get(ANCOUNT_OFFSET) == Some(&1))
 }
 
-/// Answers that are not what is recorded.
-pub(super) fn check(answers: &[(String, Vec<u8>)], records: &Records) -> Violations {
-    let differs = answers.iter().filter(|(key, answer)| match records.get(key) {
-        Some((_, value)) => !answer.windows(value.len()).any(|part| part == value.as_bytes()),
-        None => answer.get(ANSWERS) != Some(&0),
+/// Reports responses that differ from the stored records.
+pub(super) fn check(responses: &[(String, Vec<u8>)], records: &Records) -> Violations {
+    let mismatches = responses.iter().filter(|(key, response)| match records.get(key) {
+        Some((_, value)) => !response.windows(value.len()).any(|part| part == value.as_bytes()),
+        None => response.get(ANCOUNT_OFFSET) != Some(&0),
     });
-    differs.map(|(key, answer)| format!("{key} is {:?}, answered is {answer:x?}", records.get(key))).collect()
+    mismatches
+        .map(|(key, response)| format!("{key} is {:?}, but the response was {response:x?}", records.get(key)))
+        .collect()
 }
 
-/// The zone's record sets, as one of FlashDNS's clients has them.
+/// A client for the zone's record sets.
 #[derive(Clone, Debug)]
 pub(in crate::faults) struct Zone(RecordSetsClient<InterceptedService<Channel, BearerToken>>);
 
 impl Requests for Zone {
-    async fn ask(&mut self, _shared: &Shared, key: &str, did: &Did, _random: &mut StdRng) -> Outcome {
-        match did {
-            Did::Get => self.get(key).await,
-            Did::List => Outcome::Failed("it is not asked for lists".to_owned()),
-            Did::Put(value) => self.change(vec![change(key, None, Some(value))]).await,
-            Did::Swap(version, value) => self.change(vec![change(key, Some(*version), Some(value))]).await,
-            Did::Delete(version) => self.change(vec![change(key, Some(*version), None)]).await,
-            Did::Pair(other, value) => {
+    async fn execute(&mut self, _shared: &Shared, key: &str, action: &Action, _rng: &mut StdRng) -> Outcome {
+        match action {
+            Action::Get => self.get(key).await,
+            Action::List => Outcome::Failed("lists are not supported".to_owned()),
+            Action::Put(value) => self.change(vec![change(key, None, Some(value))]).await,
+            Action::Swap(version, value) => self.change(vec![change(key, Some(*version), Some(value))]).await,
+            Action::Delete(version) => self.change(vec![change(key, Some(*version), None)]).await,
+            Action::Pair(other, value) => {
                 self.change([key, other].map(|key| change(key, None, Some(value))).to_vec()).await
             }
-            Did::SwapAll(swaps) => {
+            Action::SwapAll(swaps) => {
                 let swaps =
                     swaps.iter().map(|swap| change(&swap.key, Some(swap.expected), Some(&swap.value)));
                 self.change(swaps.collect()).await
@@ -140,12 +139,12 @@ impl Requests for Zone {
 impl Zone {
     async fn get(&mut self, key: &str) -> Outcome {
         let request =
-            GetRecordSetRequest { zone: ZONE.to_owned(), name: name_of(key), r#type: "TXT".to_owned() };
+            GetRecordSetRequest { zone: ZONE.to_owned(), name: dns_name(key), r#type: "TXT".to_owned() };
         match self.0.get_record_set(request).await {
-            Ok(found) => {
-                let found = found.into_inner();
-                let text = found.data.first().map(|text| text.trim_matches('"').to_owned());
-                Outcome::Saw(found.version, text.unwrap_or_default())
+            Ok(response) => {
+                let record_set = response.into_inner();
+                let text = record_set.data.first().map(|text| text.trim_matches('"').to_owned());
+                Outcome::Saw(record_set.version, text.unwrap_or_default())
             }
             Err(status) if status.code() == Code::NotFound => Outcome::Saw(0, String::new()),
             Err(status) => Outcome::Failed(status.to_string()),
@@ -156,14 +155,15 @@ impl Zone {
         let request =
             ChangeRecordSetsRequest { zone: ZONE.to_owned(), changes, ..ChangeRecordSetsRequest::default() };
         match self.0.change_record_sets(request).await {
-            Ok(changed) => Outcome::Done(changed.into_inner().version),
-            Err(status) if is_refused(&status) => Outcome::Failed(status.to_string()),
+            Ok(response) => Outcome::Done(response.into_inner().version),
+            Err(status) if is_definite_failure(&status) => Outcome::Failed(status.to_string()),
             Err(status) => Outcome::Unknown(status.to_string()),
         }
     }
 }
 
-/// At any version (`None`), at none (0), or at this one.
+/// Builds a change. `version` is `None` for no precondition, 0 if the record set must be absent, or else the
+/// expected version.
 fn change(key: &str, version: Option<u64>, value: Option<&String>) -> RecordSetChange {
     let precondition = match version {
         None => Precondition::None,
@@ -171,7 +171,7 @@ fn change(key: &str, version: Option<u64>, value: Option<&String>) -> RecordSetC
         Some(_) => Precondition::Present,
     };
     RecordSetChange {
-        name: name_of(key),
+        name: dns_name(key),
         r#type: "TXT".to_owned(),
         ttl_s: TTL_S,
         data: value.into_iter().map(|value| format!("\"{value}\"")).collect(),

@@ -1,30 +1,31 @@
-//! Represents the services' records in the history, as short texts unique to each write.
+//! Maps the services' stored records to the history's keys and values, which are short strings unique to each
+//! write.
 //!
-//! Of FlashDNS, a note's key is a name in a zone, and its value the text found there; of LightningSTOR, an object's key, and what its own metadata says.
-//! The records of the others are told as they are: a change of one thing writes several of them, and `things` reads what the notes know out of all.
+//! For FlashDNS, the key is a name in the zone and the value is its TXT data. For LightningSTOR, they are the
+//! object's key and a user metadata header. Other services' records pass through unchanged: one API call
+//! writes several of them, and the `resources` module interprets them.
 
 use metadata_store::{Namespace, SERVICES};
 use serde_json::Value;
 
 use crate::{
-    faults::{check::Event, load::watchers::PAIRS},
+    faults::{check::Event, load::watchers::PAIR_PREFIX},
     s3,
 };
 
-/// The zone that holds the notes' keys as names.
+/// The zone in which workload keys are stored as names.
 pub(super) const ZONE: &str = "matrix.example";
-/// Where FlashDNS keeps the record sets of its zones; the generation of the zone follows.
+/// The prefix of FlashDNS's record sets. The zone's generation follows.
 const RECORD_SETS: &str = "/flashdns/rr/";
-/// The zone's own name and the type, around a name in a key of FlashDNS's.
-const AROUND: (&str, &str) = ("example.matrix.", "/TXT");
-/// Where LightningSTOR keeps the heads of objects; the id of the bucket follows.
+/// The reversed zone name and the record type, which surround the name in a FlashDNS key.
+const NAME_AFFIXES: (&str, &str) = ("example.matrix.", "/TXT");
+/// The prefix of LightningSTOR's object metadata. The bucket ID follows.
 const OBJECTS: &str = "/lightningstor/objects/";
-/// What stands before a header's value in a head, behind its name: that it is field 2, and text.
-const VALUE: u8 = 2 << 3 | 2;
+/// The protobuf tag between a stored header's name and its value: field 2, length-delimited.
+const HEADER_VALUE_TAG: u8 = 2 << 3 | 2;
 
-/// Which service writes the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Writer {
+pub(super) enum ServiceKind {
     FiberLb,
     FlashDns,
     LightningStor,
@@ -32,80 +33,83 @@ pub(super) enum Writer {
     PlasmaVmc,
 }
 
-/// A service's records.
+/// Describes where a service stores its records and how to decode them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::faults) struct Form {
-    /// Whose.
+pub(in crate::faults) struct ServiceSchema {
     pub(in crate::faults) namespace: Namespace,
-    /// Which one that is.
-    pub(super) writer: Writer,
+    pub(super) kind: ServiceKind,
 }
 
-/// Every service, in the order of the table of namespaces.
-pub(in crate::faults) fn forms() -> [Form; 5] {
-    let writers =
-        [Writer::FiberLb, Writer::FlashDns, Writer::LightningStor, Writer::PrismNet, Writer::PlasmaVmc];
-    std::array::from_fn(|number| Form { namespace: SERVICES[number], writer: writers[number] })
+/// Returns every service's schema, in the order of [`SERVICES`].
+pub(in crate::faults) fn schemas() -> [ServiceSchema; 5] {
+    let kinds = [
+        ServiceKind::FiberLb,
+        ServiceKind::FlashDns,
+        ServiceKind::LightningStor,
+        ServiceKind::PrismNet,
+        ServiceKind::PlasmaVmc,
+    ];
+    std::array::from_fn(|index| ServiceSchema { namespace: SERVICES[index], kind: kinds[index] })
 }
 
-impl Form {
-    /// What the keys of some of the records begin with, which one of the watches is for.
-    pub(super) fn part(&self) -> &'static str {
-        match self.writer {
-            Writer::FiberLb => "balancers/",
-            Writer::PrismNet => "ports/",
-            Writer::PlasmaVmc => "volumes/",
-            Writer::FlashDns | Writer::LightningStor => PAIRS,
+impl ServiceSchema {
+    /// The key prefix for the watcher that covers only some of the records.
+    pub(super) fn watch_prefix(&self) -> &'static str {
+        match self.kind {
+            ServiceKind::FiberLb => "balancers/",
+            ServiceKind::PrismNet => "ports/",
+            ServiceKind::PlasmaVmc => "volumes/",
+            ServiceKind::FlashDns | ServiceKind::LightningStor => PAIR_PREFIX,
         }
     }
 
-    /// What a record says. What is none of the clients' is told as it is, which only the checks of `things` accept.
+    /// Extracts the workload value from a record. Other records are returned verbatim, and only the
+    /// `resources` checks accept those.
     pub(super) fn decode(&self, value: &[u8]) -> String {
-        let said = match self.writer {
-            Writer::LightningStor => in_head(value),
-            Writer::FlashDns => in_record_set(value),
-            Writer::FiberLb | Writer::PrismNet | Writer::PlasmaVmc => None,
+        let decoded = match self.kind {
+            ServiceKind::LightningStor => object_write_id(value),
+            ServiceKind::FlashDns => txt_value(value),
+            ServiceKind::FiberLb | ServiceKind::PrismNet | ServiceKind::PlasmaVmc => None,
         };
-        said.unwrap_or_else(|| String::from_utf8_lossy(value).into_owned())
+        decoded.unwrap_or_else(|| String::from_utf8_lossy(value).into_owned())
     }
 
-    /// The note's key of a record; `None`: it is none of the clients'.
+    /// Returns the workload key of a record, or `None` if the record is not part of the workload.
     pub(super) fn key(&self, path: &str) -> Option<String> {
-        match self.writer {
-            Writer::FiberLb | Writer::PrismNet | Writer::PlasmaVmc => {
+        match self.kind {
+            ServiceKind::FiberLb | ServiceKind::PrismNet | ServiceKind::PlasmaVmc => {
                 path.strip_prefix(self.namespace.prefix).map(str::to_owned)
             }
-            Writer::FlashDns => {
+            ServiceKind::FlashDns => {
                 let (_, name) = path.strip_prefix(RECORD_SETS)?.split_once('/')?;
-                Some(name.strip_prefix(AROUND.0)?.strip_suffix(AROUND.1)?.replace('.', "/"))
+                Some(name.strip_prefix(NAME_AFFIXES.0)?.strip_suffix(NAME_AFFIXES.1)?.replace('.', "/"))
             }
-            Writer::LightningStor => Some(path.strip_prefix(OBJECTS)?.split_once('/')?.1.to_owned()),
+            ServiceKind::LightningStor => Some(path.strip_prefix(OBJECTS)?.split_once('/')?.1.to_owned()),
         }
     }
 
-    /// A change, as the notes have it.
+    /// Converts a store event to a history event.
     pub(super) fn event(&self, event: metadata_store::Event) -> Option<Event> {
         let value = event.value.as_deref().map(|value| self.decode(value));
         Some(Event { key: self.key(&event.key)?, value, previous: event.previous.0, meta: None })
     }
 }
 
-/// What a record set of texts says.
-fn in_record_set(value: &[u8]) -> Option<String> {
+fn txt_value(value: &[u8]) -> Option<String> {
     let value = serde_json::from_slice::<Value>(value).ok()?;
     Some(value["record"]["data"][0].as_str()?.trim_matches('"').to_owned())
 }
 
-/// What the head of an object says of the write that it comes from: a header that was given with the object.
-fn in_head(head: &[u8]) -> Option<String> {
-    let name = s3::WRITTEN.as_bytes();
-    let at = head.windows(name.len()).position(|part| part == name)?;
-    let [VALUE, length, rest @ ..] = &head[at + name.len()..] else { return None };
+/// Extracts the user metadata header that identifies the write from an object's stored metadata.
+fn object_write_id(head: &[u8]) -> Option<String> {
+    let name = s3::WRITE_ID_HEADER.as_bytes();
+    let offset = head.windows(name.len()).position(|part| part == name)?;
+    let [HEADER_VALUE_TAG, length, rest @ ..] = &head[offset + name.len()..] else { return None };
     String::from_utf8(rest.get(..usize::from(*length))?.to_vec()).ok()
 }
 
-/// The name in the zone that stands for a note's key: the first part is the highest label.
-pub(super) fn name_of(key: &str) -> String {
+/// Returns the DNS name for a workload key. The key's first segment becomes the label next to the zone.
+pub(super) fn dns_name(key: &str) -> String {
     key.rsplit('/').chain([ZONE, ""]).collect::<Vec<_>>().join(".")
 }
 
@@ -114,9 +118,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_flashdns_are_the_keys_that_they_stand_for() {
-        let dns = forms()[1];
-        assert_eq!(name_of("register/0-1"), "0-1.register.matrix.example.");
+    fn dns_names_map_to_workload_keys() {
+        let dns = schemas()[1];
+        assert_eq!(dns_name("register/0-1"), "0-1.register.matrix.example.");
         let key = dns.key("/flashdns/rr/5e1f/example.matrix.register.0-1/TXT");
         assert_eq!(key.as_deref(), Some("register/0-1"));
         assert_eq!(dns.key("/flashdns/rr/5e1f/example.matrix/NS"), None);
@@ -126,19 +130,19 @@ mod tests {
     }
 
     #[test]
-    fn records_of_things_are_told_as_they_are() {
-        let nets = forms()[3];
+    fn resource_records_pass_through_unchanged() {
+        let nets = schemas()[3];
         assert_eq!(nets.key("/prismnet/ports/default/5e1f").as_deref(), Some("ports/default/5e1f"));
         let record = r#"{"kind":"NetworkPort","schema":1,"record":{}}"#;
         assert_eq!(nets.decode(record.as_bytes()), record);
-        for form in forms() {
-            assert!(form.namespace.name.eq_ignore_ascii_case(&format!("{:?}", form.writer)), "{form:?}");
+        for schema in schemas() {
+            assert!(schema.namespace.name.eq_ignore_ascii_case(&format!("{:?}", schema.kind)), "{schema:?}");
         }
     }
 
     #[test]
-    fn objects_say_in_their_heads_which_write_they_come_from() {
-        let objects = forms()[2];
+    fn object_metadata_identifies_write() {
+        let objects = schemas()[2];
         assert_eq!(objects.key("/lightningstor/objects/5e1f/pair/end").as_deref(), Some("pair/end"));
         assert_eq!(objects.key("/lightningstor/buckets/matrix"), None);
         let header = b"\x01\x03abc\x12\x1a\x0a\x12x-amz-meta-written\x12\x043-17 and the data";

@@ -7,128 +7,127 @@ use futures::StreamExt as _;
 use tokio::time::timeout;
 
 use super::{
-    Service, access::Access, dns, forms::Writer, invariants, objects, program::Program, records::Records,
-    resources::Stop,
+    Service, access::ServiceClient, dns, forms::ServiceKind, invariants, objects, program::Program,
+    records::ServiceStore, resources::WorkloadEnd,
 };
 use crate::faults::{
-    check::{Revision, watch::Watched},
+    check::{Revision, watch::WatchHistory},
     history::{self, Operation},
     load::strong,
     verdict::{self, Verdict},
 };
 
-const SILENCE_AT_MOST: Duration = Duration::from_secs(20);
+const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Service {
-    /// Ends it, and writes its notes to the folder.
-    ///
-    /// # Errors
-    /// When its history cannot be read back.
-    pub(super) async fn judge(&mut self, folder: &Path) -> Result<Verdict> {
+    /// Stops the service, saves its history in `dir` and runs all checks.
+    pub(super) async fn verify(&mut self, dir: &Path) -> Result<Verdict> {
         let name = self.name();
-        let notes = |what: &str| folder.join(format!("{name}-{what}.jsonl"));
+        let path = |label: &str| dir.join(format!("{name}-{label}.jsonl"));
         self.shared.stop(&mut self.clients).await?;
         let last = strong::last_write(&self.shared, &mut self.access).await;
         let operations = self.shared.recorder.operations();
-        history::save(&notes("operations"), &operations)?;
+        history::save(&path("operations"), &operations)?;
         let last = last?;
-        let stop = Stop::new(last, &operations);
-        let watched = self.watched(last).await?;
-        history::save(&notes("watches"), &watched)?;
+        let stop = WorkloadEnd::new(last, &operations);
+        let watches = self.finish_watches(last).await?;
+        history::save(&path("watches"), &watches)?;
         let mut verdict = Verdict::default();
-        let answers = self.answers(&operations, &mut verdict).await?;
+        let final_reads = self.read_final_state(&operations, &mut verdict).await?;
         self.programs.iter_mut().try_for_each(Program::stop)?;
-        let records = self.home.records(self.form).await?;
-        if !self.access.wanted().is_empty() {
-            records.end().await?;
+        let records = self.metadata.records(self.schema).await?;
+        if !self.access.tenant_kinds().is_empty() {
+            records.write_end_marker().await?;
         }
-        let found = records.all().await?;
-        let log = history(&records, last_revision(&found)?).await?;
-        history::save(&notes("revisions"), &log)?;
-        let (operations, known) = self.access.matched(operations, &log);
-        verdict.strong(&operations, &known);
-        if !watched.is_empty() {
-            verdict.watches(&watched, &log);
+        let stored = records.scan_all().await?;
+        let log = read_history(&records, last_revision(&stored)?).await?;
+        history::save(&path("revisions"), &log)?;
+        let (operations, client_log) = self.access.normalize_history(operations, &log);
+        verdict.check_operations(&operations, &client_log);
+        if !watches.is_empty() {
+            verdict.check_watches(&watches, &log);
         }
-        verdict.durable(&found, &log);
+        verdict.check_durability(&stored, &log);
         match &self.access {
-            Access::Balancers(things) => things.judge(&log, &stop, &mut verdict),
-            Access::Nets(things) => things.judge(&log, &stop, &mut verdict),
-            Access::Hosts(things) => things.judge(&log, &stop, &mut verdict),
-            Access::Objects(_) => {
-                let what = format!("{} asked for", answers.len());
-                verdict.add("objects", &what, objects::check(&answers, &found));
+            ServiceClient::Balancers(workload) => workload.verify(&log, &stop, &mut verdict),
+            ServiceClient::Nets(workload) => workload.verify(&log, &stop, &mut verdict),
+            ServiceClient::Hosts(workload) => workload.verify(&log, &stop, &mut verdict),
+            ServiceClient::Objects(_) => {
+                let label = format!("{} read", final_reads.len());
+                verdict.add("objects", &label, objects::check(&final_reads, &stored));
             }
-            Access::Dns(_) => judge_names(&answers, &found, &log, &mut verdict),
+            ServiceClient::Dns(_) => check_dns(&final_reads, &stored, &log, &mut verdict),
         }
         Ok(verdict)
     }
 
-    /// What watches were told, once they have the last write.
-    async fn watched(&mut self, told: u64) -> Result<Vec<Watched>> {
-        let mut last = told;
-        // S3 does not tell the revision.
-        if self.form.writer == Writer::LightningStor && !self.watchers.is_empty() {
-            let found = self.home.records(self.form).await?.all().await?;
-            last = last_revision(&found)?;
+    /// Waits until the watchers have received the final write, and returns their histories.
+    async fn finish_watches(&mut self, reported_revision: u64) -> Result<Vec<WatchHistory>> {
+        let mut last = reported_revision;
+        // S3 does not report revisions.
+        if self.schema.kind == ServiceKind::LightningStor && !self.watchers.is_empty() {
+            let stored = self.metadata.records(self.schema).await?.scan_all().await?;
+            last = last_revision(&stored)?;
         }
-        self.shared.end(last, &mut self.watchers).await
+        self.shared.finish_watches(last, &mut self.watchers).await
     }
 
-    /// What a service answers in the end for each key that was ever asked for; and whether FlashDNS always answered.
-    async fn answers(
+    /// Reads every key of the workload through the service. Also checks that FlashDNS answered throughout the
+    /// run.
+    async fn read_final_state(
         &mut self,
         operations: &[Operation],
         verdict: &mut Verdict,
     ) -> Result<Vec<(String, Vec<u8>)>> {
-        if let Some(asking) = self.asking.take() {
-            match asking.stop().await {
-                Ok(answers) => {
-                    verdict.add("DNS", &format!("{answers} questions, always answered"), Vec::new())
-                }
-                Err(error) => verdict.add("DNS", "one question after the other", vec![format!("{error:#}")]),
+        if let Some(queries) = self.dns_queries.take() {
+            match queries.stop().await {
+                Ok(count) => verdict.add("DNS", &format!("{count} queries, all answered"), Vec::new()),
+                Err(error) => verdict.add("DNS", "continuous queries", vec![format!("{error:#}")]),
             }
         }
         let keys: BTreeSet<_> = operations.iter().map(|operation| operation.key.as_str()).collect();
         match &mut self.access {
-            Access::Dns(_) => dns::answers(keys),
-            Access::Objects(bucket) => bucket.answers(keys).await,
-            Access::Balancers(things) => things.end(verdict).await.map(|()| Vec::new()),
-            Access::Nets(things) => things.end(verdict).await.map(|()| Vec::new()),
-            Access::Hosts(things) => things.end(verdict).await.map(|()| Vec::new()),
+            ServiceClient::Dns(_) => dns::query_all(keys),
+            ServiceClient::Objects(bucket) => bucket.read_all(keys).await,
+            ServiceClient::Balancers(workload) => {
+                workload.collect_listings(verdict).await.map(|()| Vec::new())
+            }
+            ServiceClient::Nets(workload) => workload.collect_listings(verdict).await.map(|()| Vec::new()),
+            ServiceClient::Hosts(workload) => workload.collect_listings(verdict).await.map(|()| Vec::new()),
         }
     }
 }
 
-/// What must hold of names in DNS, which are written in pairs.
-fn judge_names(
-    answers: &[(String, Vec<u8>)],
-    found: &verdict::Records,
+/// Checks FlashDNS's cross-record invariants and its final responses.
+fn check_dns(
+    final_reads: &[(String, Vec<u8>)],
+    stored: &verdict::Records,
     log: &[Revision],
     verdict: &mut Verdict,
 ) {
-    let (bonds, mut broken) = invariants::check(log);
-    if bonds == 0 {
-        broken.push("none was made".to_owned());
+    let (links, mut violations) = invariants::check(log);
+    if links == 0 {
+        violations.push("no link was created".to_owned());
     }
-    verdict.add("bonds", &format!("{bonds} were made"), broken);
-    verdict.add("names", &format!("{} asked for", answers.len()), dns::check(answers, found));
+    verdict.add("links", &format!("{links} created"), violations);
+    verdict.add("names", &format!("{} queried", final_reads.len()), dns::check(final_reads, stored));
 }
 
-/// The revision of the last write. One that was not answered may have come after the last that was.
-fn last_revision(found: &verdict::Records) -> Result<u64> {
-    let versions = found.values().map(|(version, _)| *version);
-    versions.max().context("what was written last is not there")
+/// The newest stored version. An unacknowledged write may be newer than the last acknowledged one.
+fn last_revision(stored: &verdict::Records) -> Result<u64> {
+    let versions = stored.values().map(|(version, _)| *version);
+    versions.max().context("the final write is missing")
 }
 
-/// Everything that ever happened, up to a revision.
-async fn history(records: &Records, last: u64) -> Result<Vec<Revision>> {
+/// Reads the complete history up to revision `last`.
+async fn read_history(records: &ServiceStore, last: u64) -> Result<Vec<Revision>> {
     let mut changes = records.changes(1).await.context("the history cannot be read back")?;
     let mut log: Vec<Revision> = Vec::new();
     while log.last().is_none_or(|entry| entry.revision < last) {
-        let next = timeout(SILENCE_AT_MOST, changes.next()).await.context("the history ends early")?;
+        let next =
+            timeout(HISTORY_IDLE_TIMEOUT, changes.next()).await.context("timed out reading the history")?;
         let next = next.context("the history ended")?;
-        // The last one is kept also without a change: reads may be of it.
+        // Keep the last revision even if it has no events, because reads may refer to it.
         log.extend((!next.events.is_empty() || next.revision >= last).then_some(next));
     }
     Ok(log)

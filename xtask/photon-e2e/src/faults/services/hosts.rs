@@ -1,8 +1,9 @@
-//! PlasmaVMC at work: its clients make, change and delete volumes, instances, key pairs and groups. The registers are volumes. The tenants want more
-//! instances than there are volumes for them to boot from, and processors.
+//! The PlasmaVMC workload: clients create, update and delete volumes, instances, key pairs and groups.
+//! Volumes serve as the registers, and tenants compete for boot volumes and CPUs.
 //!
-//! Two processes share what is kept in a cluster. Instances need a machine that has said what it has, and that lets go of them when they are deleted:
-//! the first process has a `[node]`. As instances stay off, it runs no guest.
+//! With a clustered store, two processes share the metadata. Instances need a node that reports its capacity
+//! and completes their deletion, so the first process has a `[node]` section. The instances stay powered off,
+//! so no guest runs.
 
 mod api;
 mod records;
@@ -17,50 +18,48 @@ use tonic::Status;
 pub(super) use self::api::Server;
 use self::api::{DISK_BYTES, DISKS};
 use super::{
-    backend::Home,
-    forms::Form,
-    program::{Program, apis, serving},
-    resources::{ResourceWorkload, answered, is_there},
+    backend::MetadataBackend,
+    forms::ServiceSchema,
+    program::{Program, apis, start_processes},
+    resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
 };
 use crate::wait::wait_for;
 
-/// Where the processes answer: the control API, and `/readyz` one above it. The first one drives the machine.
+/// Each process's API port. Its admin port is one higher. The first process runs the node agent.
 const PORTS: &[u16] = &[7_900, 7_910];
-/// One for each instance, so that there are fewer than volumes.
+/// Each instance takes one CPU, so CPUs run out before boot volumes do.
 const CPUS: u32 = 6;
-const KNOWN_AT_MOST: Duration = Duration::from_secs(30);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts them, and makes the volumes that instances boot from.
-///
-/// # Errors
-/// When one is not built, or is not ready in time; with its last words.
+/// Starts the processes and creates the boot volumes.
 pub(super) async fn start(
-    home: &Home,
-    form: Form,
-    folder: &Path,
+    metadata: &MetadataBackend,
+    schema: ServiceSchema,
+    dir: &Path,
 ) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
-    let own = |port: u16| {
+    let settings = |port: u16| {
         let node = json!({ "name": "matrix", "accelerator": "tcg", "cpus": CPUS });
         if port == PORTS[0] { vec![("node", node)] } else { Vec::new() }
     };
-    let programs = serving(home, form, PORTS, folder, own).await?;
-    let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
+    let programs = start_processes(metadata, schema, PORTS, dir, settings).await?;
+    let servers: Vec<Server> =
+        apis(metadata, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
     for number in 0..DISKS {
-        let made = answered(async || create_disk(&servers[0], number).await).await;
-        made.context("a volume for instances cannot be made")?;
+        let result = retry_until_definite(async || create_disk(&servers[0], number).await).await;
+        result.context("cannot create a boot volume")?;
     }
     for server in &servers {
-        let known = async || server.has_machine().await.then_some(());
-        wait_for("the machine to take instances", KNOWN_AT_MOST, known).await?;
+        let has_node = async || server.has_node().await.then_some(());
+        wait_for("the node to register", REGISTRATION_TIMEOUT, has_node).await?;
     }
     Ok((programs, ResourceWorkload::new(servers)))
 }
 
 async fn create_disk(server: &Server, number: u64) -> Result<(), Status> {
     let request = CreateVolumeRequest {
-        name: api::disk(number),
+        name: api::boot_volume_name(number),
         size_bytes: DISK_BYTES,
         ..CreateVolumeRequest::default()
     };
-    is_there(server.volumes().create_volume(request).await)
+    ignore_already_exists(server.volumes().create_volume(request).await)
 }

@@ -1,7 +1,7 @@
-//! Cross-record invariants.
+//! A cross-record invariant for services with atomic batches: each item has at most one holder.
 //!
-//! What must hold of two records at once, where clients write several in one batch: what is one's is no other's. Whoever takes a thing writes it into
-//! both records, over what it has just read of them.
+//! A client reads a holder and an item, and then links or unlinks both records in one compare-and-swap batch.
+//! Links must be symmetric at every revision.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,95 +14,102 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::faults::{
     check::{Revision, Violations},
-    history::{Did, Outcome, Swap},
+    history::{Action, Outcome, Swap},
     load::{
         Shared,
-        strong::{Requests, noted},
+        strong::{Requests, execute_and_record},
     },
 };
 
-/// One change of hands for each client in so long.
+/// The interval between a client's attempts.
 const PACE: Duration = Duration::from_millis(150);
-/// Numbers of its clients begin here.
-const FIRST_CLIENT: u32 = 40;
+const FIRST_CLIENT_ID: u32 = 40;
 const HOLDERS: u32 = 4;
-/// Fewer than there are holders, so that they are fought for.
-const THINGS: u32 = 5;
+/// Fewer than all clients' holders together, to cause contention.
+const ITEMS: u32 = 5;
 
-/// A client that takes things and gives them back until it is told to stop.
+/// A client that acquires and releases items.
 struct Client<R> {
     shared: Arc<Shared>,
     requests: R,
     number: u32,
-    random: StdRng,
+    rng: StdRng,
     sequence: u64,
 }
 
-/// Asks until it is told to stop.
+/// Acquires and releases items until the load is stopped.
 pub(super) async fn run(shared: Arc<Shared>, requests: impl Requests, number: u32, seed: u64) {
-    let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let number = FIRST_CLIENT + number;
-    let random = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
-    let mut client = Client { shared, requests, number, random, sequence: 0 };
-    while client.shared.runs() {
-        pace.tick().await;
-        // What could not be read is read again the next time.
-        let _unread = client.trade().await;
+    let mut ticker = interval(PACE);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let number = FIRST_CLIENT_ID + number;
+    let rng = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
+    let mut client = Client { shared, requests, number, rng, sequence: 0 };
+    while client.shared.is_running() {
+        ticker.tick().await;
+        // After a failed read, try again on the next tick.
+        let _skipped = client.acquire_or_release().await;
     }
 }
 
 impl<R: Requests> Client<R> {
-    /// A holder gives back what it has, or takes something that is free.
-    async fn trade(&mut self) -> Option<()> {
-        let holder = format!("holders/{}-{}", self.number, self.random.random_range(0..HOLDERS));
-        let (version, held) = self.read(&holder).await?;
-        let gives = !held.is_empty();
-        let thing = if gives { held } else { format!("things/{}", self.random.random_range(0..THINGS)) };
-        let (thing_version, owner) = self.read(&thing).await?;
-        if !gives && !owner.is_empty() {
+    /// Makes a random holder release its item, or acquire a free one if it has none.
+    async fn acquire_or_release(&mut self) -> Option<()> {
+        let holder = format!("holders/{}-{}", self.number, self.rng.random_range(0..HOLDERS));
+        let (version, held_item) = self.read(&holder).await?;
+        let is_release = !held_item.is_empty();
+        let item = if is_release { held_item } else { format!("things/{}", self.rng.random_range(0..ITEMS)) };
+        let (item_version, owner) = self.read(&item).await?;
+        if !is_release && !owner.is_empty() {
             return None;
         }
-        let swaps = [(&holder, version, &thing), (&thing, thing_version, &holder)];
-        let swaps = swaps.map(|(key, expected, to)| {
+        let swaps = [(&holder, version, &item), (&item, item_version, &holder)];
+        let swaps = swaps.map(|(key, expected, target)| {
             self.sequence += 1;
-            let to = if gives { "" } else { to.as_str() };
-            Swap { key: key.clone(), expected, value: format!("{}-{}>{to}", self.number, self.sequence) }
+            let target = if is_release { "" } else { target.as_str() };
+            Swap { key: key.clone(), expected, value: format!("{}-{}>{target}", self.number, self.sequence) }
         });
-        self.one(&holder, Did::SwapAll(swaps.to_vec())).await;
+        self.send(&holder, Action::SwapAll(swaps.to_vec())).await;
         Some(())
     }
 
-    /// A record's version, and what it is bound to.
+    /// Returns a record's version and the key that it links to.
     async fn read(&mut self, key: &str) -> Option<(u64, String)> {
-        let Outcome::Saw(version, value) = self.one(key, Did::Get).await else { return None };
-        Some((version, value.split_once('>').map_or_else(String::new, |(_, to)| to.to_owned())))
+        let Outcome::Saw(version, value) = self.send(key, Action::Get).await else { return None };
+        Some((version, value.split_once('>').map_or_else(String::new, |(_, target)| target.to_owned())))
     }
 
-    async fn one(&mut self, key: &str, did: Did) -> Outcome {
-        noted(&self.shared, &mut self.requests, (self.number, key, did), &mut self.random).await
+    async fn send(&mut self, key: &str, action: Action) -> Outcome {
+        execute_and_record(&self.shared, &mut self.requests, (self.number, key, action), &mut self.rng).await
     }
 }
 
-/// Every revision after which a record is bound to one that is not bound to it; with how many bonds there were.
+/// Returns the number of links written, and a violation for each link that is asymmetric after a revision.
 pub(super) fn check(log: &[Revision]) -> (usize, Violations) {
-    let (mut bound, mut bonds, mut found) = (BTreeMap::<&str, &str>::new(), 0, Violations::new());
+    let mut links = BTreeMap::<&str, &str>::new();
+    let mut link_count = 0;
+    let mut violations = Violations::new();
     for entry in log {
         let mut touched = BTreeSet::new();
         for event in &entry.events {
-            let to = event.value.as_deref().and_then(|value| value.split_once('>')).map(|(_, to)| to);
-            let Some(to) = to else { continue };
-            bonds += usize::from(!to.is_empty());
-            touched.extend([event.key.as_str(), to]);
-            touched.extend(bound.insert(&event.key, to));
+            let target =
+                event.value.as_deref().and_then(|value| value.split_once('>')).map(|(_, target)| target);
+            let Some(target) = target else { continue };
+            link_count += usize::from(!target.is_empty());
+            touched.extend([event.key.as_str(), target]);
+            touched.extend(links.insert(&event.key, target));
         }
-        let to = |key: &str| bound.get(key).copied().unwrap_or_default();
-        let broken = touched.iter().filter(|key| !to(key).is_empty() && to(to(key)) != **key);
-        found.extend(broken.map(|key| {
-            format!("at revision {}, {key} has {}, which has {:?}", entry.revision, to(key), to(to(key)))
+        let target = |key: &str| links.get(key).copied().unwrap_or_default();
+        let asymmetric = touched.iter().filter(|key| !target(key).is_empty() && target(target(key)) != **key);
+        violations.extend(asymmetric.map(|key| {
+            format!(
+                "at revision {}, {key} has {}, which has {:?}",
+                entry.revision,
+                target(key),
+                target(target(key))
+            )
         }));
     }
-    (bonds, found)
+    (link_count, violations)
 }
 
 #[cfg(test)]
@@ -121,13 +128,13 @@ mod tests {
     }
 
     #[test]
-    fn a_thing_has_the_holder_that_has_it() {
-        let taken = revision(1, &[("h1", "t"), ("t", "h1")]);
-        let given = revision(2, &[("h1", ""), ("t", "")]);
-        assert_eq!(check(&[taken.clone(), given, revision(3, &[("h2", "t"), ("t", "h2")])]), (4, vec![]));
-        for half in [&[("h2", "t"), ("t", "h2")][..], &[("t", "")], &[("h1", "")]] {
-            let (_, found) = check(&[taken.clone(), revision(2, half)]);
-            assert_eq!(found.len(), 1, "{half:?}: {found:?}");
+    fn asymmetric_links_are_rejected() {
+        let acquire = revision(1, &[("h1", "t"), ("t", "h1")]);
+        let release = revision(2, &[("h1", ""), ("t", "")]);
+        assert_eq!(check(&[acquire.clone(), release, revision(3, &[("h2", "t"), ("t", "h2")])]), (4, vec![]));
+        for partial_update in [&[("h2", "t"), ("t", "h2")][..], &[("t", "")], &[("h1", "")]] {
+            let (_, violations) = check(&[acquire.clone(), revision(2, partial_update)]);
+            assert_eq!(violations.len(), 1, "{partial_update:?}: {violations:?}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! PrismNET at work: its clients make, change and delete ports, networks and rules. The registers are ports. The tenants want more addresses of one
-//! subnet than that has.
+//! The PrismNET workload: clients create, update and delete ports, networks and security groups. Ports serve
+//! as the registers, and tenants compete for the addresses of a small subnet.
 
 mod api;
 mod records;

@@ -1,75 +1,72 @@
-//! A service's records as the metadata store has them: what there is, and what has happened, which is what its clients' notes are held against.
+//! Reads a service's current records and their history directly from the metadata store, as the reference for
+//! the checks.
 
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::BoxStream};
 use metadata_store::{MetadataStore, StoreError, Version};
 
-use super::forms::Form;
+use super::forms::ServiceSchema;
 use crate::faults::{
-    check::{Revision, watch::Watched},
+    check::{Revision, watch::WatchHistory},
     load::watchers::Feed,
     verdict,
 };
 
-/// A service's store, as the service has it.
+/// A service's metadata store, opened with the service's credentials.
 #[derive(Clone, Debug)]
-pub(in crate::faults) struct Records {
-    /// Where the records are.
+pub(in crate::faults) struct ServiceStore {
     pub(super) store: Arc<dyn MetadataStore>,
-    /// What they are.
-    pub(super) form: Form,
+    pub(super) schema: ServiceSchema,
 }
 
-impl Records {
-    /// Writes a record behind everything: the last change of a service may have left none by which anybody could know how far its history goes.
-    ///
-    /// # Errors
-    /// When the store does not take it.
-    pub(super) async fn end(&self) -> Result<(), StoreError> {
-        let key = format!("{}end", self.form.namespace.prefix);
+impl ServiceStore {
+    /// Writes a record whose version marks the end of the history. The service's last change may have been a
+    /// delete, which leaves no version behind.
+    pub(super) async fn write_end_marker(&self) -> Result<(), StoreError> {
+        let key = format!("{}end", self.schema.namespace.prefix);
         self.store.create(&key, "{}".into()).await.map(drop)
     }
 
-    /// Every record of the clients'.
-    ///
-    /// # Errors
-    /// When the store does not answer.
-    pub(super) async fn all(&self) -> Result<verdict::Records, StoreError> {
-        let (mut found, mut token) = (verdict::Records::new(), None);
+    /// Returns all records of the workload.
+    pub(super) async fn scan_all(&self) -> Result<verdict::Records, StoreError> {
+        let mut records = verdict::Records::new();
+        let mut token = None;
         loop {
-            let page = self.store.scan(self.form.namespace.prefix, 0, token.as_ref()).await?;
-            found.extend(page.records.iter().filter_map(|record| {
-                Some((self.form.key(&record.key)?, (record.version.0, self.form.decode(&record.value))))
+            let page = self.store.scan(self.schema.namespace.prefix, 0, token.as_ref()).await?;
+            records.extend(page.records.iter().filter_map(|record| {
+                Some((self.schema.key(&record.key)?, (record.version.0, self.schema.decode(&record.value))))
             }));
             token = page.next;
             if token.is_none() {
-                return Ok(found);
+                return Ok(records);
             }
         }
     }
 
-    /// What happens from a revision on, as the notes have it; it ends where the store's watch does.
+    /// Streams the changes from revision `from`, mapped to workload keys. The stream ends at the first watch
+    /// error.
     pub(super) async fn changes(&self, from: u64) -> Result<BoxStream<'static, Revision>, StoreError> {
-        let (watch, form) = (self.store.watch(self.form.namespace.prefix, Version(from)).await?, self.form);
-        let told =
+        let watch = self.store.watch(self.schema.namespace.prefix, Version(from)).await?;
+        let schema = self.schema;
+        let revisions =
             watch.take_while(|next| std::future::ready(next.is_ok())).filter_map(async |next| next.ok());
         let revision = move |next: metadata_store::Revision| Revision {
             revision: next.version.0,
-            events: next.events.into_iter().filter_map(|event| form.event(event)).collect(),
+            events: next.events.into_iter().filter_map(|event| schema.event(event)).collect(),
         };
-        Ok(told.map(revision).boxed())
+        Ok(revisions.map(revision).boxed())
     }
 }
 
-/// It resumes by itself where it can, so what is checked is what services see.
-impl Feed for Records {
+/// The store's watch resumes transparently, so this checks the stream that services actually see.
+impl Feed for ServiceStore {
     type Stream = (String, BoxStream<'static, Revision>);
 
-    async fn open(&self, _slot: usize, watched: &Watched) -> Option<Self::Stream> {
-        let changes = self.changes(watched.next()).await;
+    async fn open(&self, _slot: usize, history: &WatchHistory) -> Option<Self::Stream> {
+        let changes = self.changes(history.next_revision()).await;
         let changes = changes.inspect_err(|error| tracing::debug!(%error, "a watch was refused")).ok()?;
-        Some((watched.prefix.clone(), changes))
+        Some((history.prefix.clone(), changes))
     }
 
     async fn next((prefix, changes): &mut Self::Stream) -> Option<Vec<Revision>> {

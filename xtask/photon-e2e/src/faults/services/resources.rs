@@ -1,7 +1,8 @@
-//! Services at work whose clients make, change and delete things by the control API, each time at any of the processes: FiberLB, PrismNET and
-//! PlasmaVMC.
+//! The workload for FiberLB, PrismNET and PlasmaVMC. Clients create, update and delete resources through the
+//! control API, sending each request to a random process.
 //!
-//! What a client knows by a key is one of these things. Beside the clients of the registers, tenants take and give back what only one can have.
+//! Each workload key names one resource. In addition to the register clients, tenant clients allocate and
+//! release exclusive resources.
 
 mod final_state;
 mod ledger;
@@ -21,83 +22,88 @@ use tonic::{Code, Status};
 
 use self::final_state::FinalState;
 pub(super) use self::{
-    final_state::Stop,
-    resource::{Said, Thing, field, named, number_of, of_clients, text},
+    final_state::WorkloadEnd,
+    resource::{RecordFacts, Resource, field, hash_text, label, name_claims, to_client_log},
     tenants::{TENANTS, run},
 };
-use super::{access::is_refused, backend::STARTED_AT_MOST};
+use super::{access::is_definite_failure, backend::START_TIMEOUT};
 use crate::{
     faults::{
         check::{Revision, Violations},
-        history::{Did, Outcome},
+        history::{Action, Outcome},
         load::{Shared, strong::Requests},
         verdict::Verdict,
     },
     wait::Timeout,
 };
 
-/// Times that a client changes what is there, or makes what is not, until it is neither.
+/// How often a put alternates between update and create before it gives up.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// The control API of one of a service's processes, by the keys that the clients' notes have for things; and what the service's records say.
+/// Adapts one service process's control API to workload keys, and interprets the service's stored records.
 pub(super) trait Api: Clone + Debug + Send + Sync + 'static {
-    /// What the keys of the tenants' things begin with, the more often the more of them there are.
+    /// The key prefixes of the tenants' resources. Repeating a prefix increases its weight.
     const KINDS: &'static [&'static str];
 
-    /// What the record at a path below the service's prefix says.
-    fn read(path: &str, record: &Value) -> Said;
+    /// Interprets the record at `path`, which is relative to the service's prefix.
+    fn read(path: &str, record: &Value) -> RecordFacts;
 
-    /// What there is.
-    fn get(&self, key: &str) -> impl Future<Output = Result<Option<Thing>, Status>> + Send;
+    /// Returns the resource, or `None` if it does not exist.
+    fn get(&self, key: &str) -> impl Future<Output = Result<Option<Resource>, Status>> + Send;
 
-    /// Makes it, if it is not there.
-    fn create(&self, key: &str, value: &str) -> impl Future<Output = Result<Thing, Status>> + Send;
+    /// Creates the resource. Fails if it already exists.
+    fn create(&self, key: &str, value: &str) -> impl Future<Output = Result<Resource, Status>> + Send;
 
-    /// Changes what a register stands for, at this version; 0: at any.
+    /// Updates a register's resource if it is at `version`, or unconditionally if `version` is 0.
     fn update(
         &self,
         key: &str,
         version: u64,
         value: &str,
-    ) -> impl Future<Output = Result<Thing, Status>> + Send;
+    ) -> impl Future<Output = Result<Resource, Status>> + Send;
 
-    /// Deletes it at this version; returns that of the change.
+    /// Deletes the resource if it is at `version`. Returns the version of the change.
     fn delete(&self, key: &str, version: u64) -> impl Future<Output = Result<u64, Status>> + Send;
 
-    /// All things.
-    async fn list(&self) -> Result<BTreeSet<Thing>, Status>;
+    /// Lists all resources.
+    async fn list(&self) -> Result<BTreeSet<Resource>, Status>;
 
-    /// What only this service does when its clients have stopped.
+    /// Runs service-specific checks after the clients have stopped.
     async fn finish(&self, _verdict: &mut Verdict) -> Result<()> {
         Ok(())
     }
 }
 
-/// The things, as the clients have them. Clones share what they were told.
+/// A workload client for a service's resources. Clones share the set of observed resources.
 #[derive(Clone, Debug)]
 pub(super) struct ResourceWorkload<A> {
     servers: Vec<A>,
-    told: Arc<Mutex<BTreeSet<Thing>>>,
-    /// What each process lists in the end.
-    listed: Vec<BTreeSet<Thing>>,
+    observed: Arc<Mutex<BTreeSet<Resource>>>,
+    /// Each process's final listing.
+    listings: Vec<BTreeSet<Resource>>,
 }
 
 impl<A: Api> Requests for ResourceWorkload<A> {
-    async fn ask(&mut self, _shared: &Shared, key: &str, did: &Did, random: &mut StdRng) -> Outcome {
-        let server = self.servers[random.random_range(0..self.servers.len())].clone();
-        let asked = match did {
-            Did::Get => server.get(key).await.map(|found| found.map_or_else(absent, |thing| self.saw(thing))),
-            Did::Put(value) => put(&server, key, value).await.map(|thing| self.done(thing)),
-            Did::Swap(0, value) => server.create(key, value).await.map(|thing| self.done(thing)),
-            Did::Swap(version, value) => {
-                server.update(key, *version, value).await.map(|thing| self.done(thing))
+    async fn execute(&mut self, _shared: &Shared, key: &str, action: &Action, rng: &mut StdRng) -> Outcome {
+        let server = self.servers[rng.random_range(0..self.servers.len())].clone();
+        let result = match action {
+            Action::Get => server
+                .get(key)
+                .await
+                .map(|current| current.map_or_else(absent, |resource| self.observe_read(resource))),
+            Action::Put(value) => put(&server, key, value).await.map(|resource| self.observe_write(resource)),
+            Action::Swap(0, value) => {
+                server.create(key, value).await.map(|resource| self.observe_write(resource))
             }
-            Did::Delete(version) => server.delete(key, *version).await.map(Outcome::Done),
-            Did::List | Did::Pair(..) | Did::SwapAll(_) => {
-                Err(Status::invalid_argument("it is asked for one thing at a time"))
+            Action::Swap(version, value) => {
+                server.update(key, *version, value).await.map(|resource| self.observe_write(resource))
+            }
+            Action::Delete(version) => server.delete(key, *version).await.map(Outcome::Done),
+            Action::List | Action::Pair(..) | Action::SwapAll(_) => {
+                Err(Status::invalid_argument("multi-key operations are not supported"))
             }
         };
-        asked.unwrap_or_else(|status| match matches!(did, Did::Get) || is_refused(&status) {
+        result.unwrap_or_else(|status| match matches!(action, Action::Get) || is_definite_failure(&status) {
             true => Outcome::Failed(status.to_string()),
             false => Outcome::Unknown(status.to_string()),
         })
@@ -108,36 +114,39 @@ fn absent() -> Outcome {
     Outcome::Saw(0, String::new())
 }
 
-/// Changes what is there, or makes it.
-async fn put(server: &impl Api, key: &str, value: &str) -> Result<Thing, Status> {
+/// Updates the resource, or creates it if it does not exist.
+async fn put(server: &impl Api, key: &str, value: &str) -> Result<Resource, Status> {
     for _ in 0..ATTEMPTS_MAX {
         match server.update(key, 0, value).await {
             Err(status) if status.code() == Code::NotFound => {}
-            answer => return answer,
+            result => return result,
         }
         match server.create(key, value).await {
             Err(status) if status.code() == Code::AlreadyExists => {}
-            answer => return answer,
+            result => return result,
         }
     }
-    Err(Status::aborted("others make and delete it all the time"))
+    Err(Status::aborted("too many concurrent creates and deletes"))
 }
 
-/// Asks until there is an answer: a process may just have begun anew.
-pub(super) async fn answered<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
-    let patience = Timeout::new("an answer", STARTED_AT_MOST);
+/// Retries until the result is definite, because the process may have just restarted.
+pub(super) async fn retry_until_definite<T>(
+    mut send: impl AsyncFnMut() -> Result<T, Status>,
+) -> Result<T, Status> {
+    let timeout = Timeout::new("an answer", START_TIMEOUT);
     loop {
-        let answer = ask().await;
-        let is_away = matches!(&answer, Err(status) if !is_refused(status));
-        if !is_away || patience.look_again().await.is_err() {
-            return answer;
+        let result = send().await;
+        let is_unavailable = matches!(&result, Err(status) if !is_definite_failure(status));
+        if !is_unavailable || timeout.tick().await.is_err() {
+            return result;
         }
     }
 }
 
-/// What was made, also if an attempt without an answer has made it.
-pub(super) fn is_there<T>(made: Result<T, Status>) -> Result<(), Status> {
-    match made {
+/// Treats `AlreadyExists` as success, because an earlier unacknowledged attempt may have created the
+/// resource.
+pub(super) fn ignore_already_exists<T>(result: Result<T, Status>) -> Result<(), Status> {
+    match result {
         Err(status) if status.code() != Code::AlreadyExists => Err(status),
         _ => Ok(()),
     }
@@ -145,49 +154,50 @@ pub(super) fn is_there<T>(made: Result<T, Status>) -> Result<(), Status> {
 
 impl<A: Api> ResourceWorkload<A> {
     pub(super) fn new(servers: Vec<A>) -> Self {
-        Self { servers, told: Arc::default(), listed: Vec::new() }
+        Self { servers, observed: Arc::default(), listings: Vec::new() }
     }
 
-    fn told(&self) -> MutexGuard<'_, BTreeSet<Thing>> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn observed(&self) -> MutexGuard<'_, BTreeSet<Resource>> {
+        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn saw(&self, thing: Thing) -> Outcome {
-        let outcome = Outcome::Saw(thing.version, thing.said().to_owned());
-        self.told().insert(thing);
+    fn observe_read(&self, resource: Resource) -> Outcome {
+        let outcome = Outcome::Saw(resource.version, resource.value().to_owned());
+        self.observed().insert(resource);
         outcome
     }
 
-    fn done(&self, thing: Thing) -> Outcome {
-        let outcome = Outcome::Done(thing.version);
-        self.told().insert(thing);
+    fn observe_write(&self, resource: Resource) -> Outcome {
+        let outcome = Outcome::Done(resource.version);
+        self.observed().insert(resource);
         outcome
     }
 
-    /// Has each process list what there is, once the service has done what only it does.
-    ///
-    /// # Errors
-    /// When a process does not answer.
-    pub(super) async fn end(&mut self, verdict: &mut Verdict) -> Result<()> {
+    /// Runs the service-specific checks, then records each process's listing.
+    pub(super) async fn collect_listings(&mut self, verdict: &mut Verdict) -> Result<()> {
         self.servers[0].finish(verdict).await?;
         for server in &self.servers {
-            let listed = answered(async || server.list().await).await;
-            self.listed.push(listed.context("a process does not list what there is")?);
+            let listing = retry_until_definite(async || server.list().await).await;
+            self.listings.push(listing.context("cannot list the resources")?);
         }
         Ok(())
     }
 
-    /// Holds what clients were told, and what is there, against everything that the records ever were.
-    pub(super) fn judge(&self, log: &[Revision], stop: &Stop, verdict: &mut Verdict) {
-        let (told, (ever, left)) = (self.told(), resource::recorded(log, A::read));
-        let untrue = told.difference(&ever).map(|thing| format!("it never was what was told: {thing:?}"));
-        verdict.add("answers", &format!("{} of things", told.len()), untrue.collect());
-        let ending = FinalState::new(log, stop, A::read);
-        let differs = self.listed.iter().flat_map(|listed| ending.check(listed));
-        let words = format!("{} things, listed by each of {} processes", left.len(), self.listed.len());
-        verdict.add("lists", &words, differs.collect::<Violations>());
-        let (given, broken) = ledger::check(log, A::read);
-        let words = format!("{given} times something was given out that only one can have");
-        verdict.add("owners", &words, broken);
+    /// Checks the API responses, the final listings and resource ownership against the log.
+    pub(super) fn verify(&self, log: &[Revision], stop: &WorkloadEnd, verdict: &mut Verdict) {
+        let observed = self.observed();
+        let (all_versions, remaining) = resource::replay_resources(log, A::read);
+        let never_stored = observed
+            .difference(&all_versions)
+            .map(|resource| format!("returned but never stored: {resource:?}"));
+        verdict.add("answers", &format!("{} resource versions", observed.len()), never_stored.collect());
+        let final_state = FinalState::new(log, stop, A::read);
+        let mismatches = self.listings.iter().flat_map(|listing| final_state.check(listing));
+        let summary =
+            format!("{} resources, listed by each of {} processes", remaining.len(), self.listings.len());
+        verdict.add("lists", &summary, mismatches.collect::<Violations>());
+        let (grant_count, violations) = ledger::check(log, A::read);
+        let summary = format!("{grant_count} exclusive allocations");
+        verdict.add("owners", &summary, violations);
     }
 }

@@ -1,24 +1,24 @@
-//! ChainFire's own program.
+//! Runs ChainFire as the store under test.
 
 use anyhow::{Context as _, Result};
 use chainfire_proto::etcdserverpb::Member as Listed;
 
 use super::{Program, V3};
 use crate::faults::{
-    cluster::{Cluster, Folders, MEMBERS, Member, Plan, url},
+    cluster::{Cluster, MEMBERS, Member, Plan, RunDirs, url},
     nemesis::Fault,
     network::{End, address},
 };
 
 const CLIENT_PORT: u16 = 2379;
-/// Where a node tells its counters, to its own machine alone.
+/// The metrics endpoint, which is reachable only inside the node's namespace.
 const METRICS: &str = "http://127.0.0.1:7401/metrics";
-const INSTALLED: &str = "chainfire_raft_snapshots_installed_total ";
-/// Much is cut from the log, so that short absences need snapshots.
+const SNAPSHOTS_METRIC: &str = "chainfire_raft_snapshots_installed_total ";
+/// Keeps a short Raft log, so that brief outages require a snapshot.
 const STORAGE: &str =
     "[storage]\nlog_entries_kept = 200\ncheckpoint_interval_ms = 1000\naudit_interval_ms = 5000\n";
 
-/// ChainFire, of which clients need no certificate here: what is tested is the store.
+/// ChainFire with plaintext client ports, because TLS is not under test here.
 #[derive(Debug)]
 pub(in crate::faults) struct Chainfire {
     plan: Plan,
@@ -46,26 +46,26 @@ impl Program for Chainfire {
         Fault::SnapshotCatchUp,
         Fault::Membership,
     ];
-    const KEPT: Option<&'static str> = Some("node/state/LOG");
+    const ON_DISK_LOG: Option<&'static str> = Some("node/state/LOG");
 
-    fn new(folders: &Folders) -> Result<Self> {
-        Ok(Self { plan: Plan::new(folders, "chainfire", more)? })
+    fn new(dirs: &RunDirs) -> Result<Self> {
+        Ok(Self { plan: Plan::new(dirs, "chainfire", extra_config)? })
     }
 
-    fn prepare(&self, _folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>> {
-        // A node that is added to a cluster finds the others by itself once the leader knows of it.
-        let founds = node.id <= u64::try_from(MEMBERS)?;
-        self.plan.prepare(node, if founds { members } else { &[] })
+    fn prepare(&self, _dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>> {
+        // A node that joins later discovers its peers once the leader knows about it.
+        let is_initial_member = node.id <= u64::try_from(MEMBERS)?;
+        self.plan.prepare(node, if is_initial_member { members } else { &[] })
     }
 
     fn plan(&self) -> Option<&Plan> {
         Some(&self.plan)
     }
 
-    fn snapshots(cluster: &Cluster<V3<Self>>, slot: usize) -> Result<Option<u64>> {
+    fn installed_snapshots(cluster: &Cluster<V3<Self>>, slot: usize) -> Result<Option<u64>> {
         let metrics = cluster.output_in(slot, &["curl", "--silent", "--fail", METRICS])?;
-        let line = metrics.lines().find_map(|line| line.strip_prefix(INSTALLED));
-        Ok(Some(line.context("it does not count its snapshots")?.trim().parse()?))
+        let line = metrics.lines().find_map(|line| line.strip_prefix(SNAPSHOTS_METRIC));
+        Ok(Some(line.context("the snapshot counter is missing")?.trim().parse()?))
     }
 
     fn url(slot: usize) -> String {
@@ -76,16 +76,16 @@ impl Program for Chainfire {
         url(slot)
     }
 
-    fn id_of_new(listed: &Listed, _next: u64) -> u64 {
-        listed.id
+    fn new_node_id(member: &Listed, _next: u64) -> u64 {
+        member.id
     }
 
-    fn is_node(listed: &Listed, id: u64) -> bool {
-        listed.id == id
+    fn is_node(member: &Listed, id: u64) -> bool {
+        member.id == id
     }
 }
 
-fn more(node: Member) -> String {
+fn extra_config(node: Member) -> String {
     let host = address(End::Node(node.slot));
     format!("[client]\nlisten = \"{host}:{CLIENT_PORT}\"\ntls = \"off\"\n\n{STORAGE}")
 }

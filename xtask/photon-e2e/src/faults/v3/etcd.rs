@@ -1,4 +1,4 @@
-//! etcd's own program, as Debian has it: the peer that the harness is measured by, and that ChainFire is compared with.
+//! Runs Debian's etcd as the store under test, to validate the harness and to compare ChainFire with it.
 
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 
 use super::{Program, V3};
 use crate::faults::{
-    cluster::{Cluster, Folders, MEMBERS, Member, Plan},
+    cluster::{Cluster, MEMBERS, Member, Plan, RunDirs},
     nemesis::Fault,
     network::{End, address},
 };
@@ -16,8 +16,8 @@ use crate::faults::{
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 
-/// etcd. It is not put to a clock that jumps, because a Go program reads the clock without the libc that the harness
-/// could put itself before; nor to a full disk, on which it ends, as its manual says.
+/// Upstream etcd. The clock fault does not apply, because Go reads the clock without libc, which defeats
+/// `LD_PRELOAD`. The full-disk faults do not apply, because etcd is documented to exit then.
 #[derive(Debug)]
 pub(in crate::faults) struct Etcd;
 
@@ -35,44 +35,45 @@ impl Program for Etcd {
         Fault::RollingRestart,
         Fault::Membership,
     ];
-    const KEPT: Option<&'static str> = None;
+    const ON_DISK_LOG: Option<&'static str> = None;
 
-    /// It ends by the signal that asked it to, once it has closed its files.
-    fn ended_well(status: ExitStatus) -> bool {
+    /// etcd re-raises SIGTERM after it has closed its files.
+    fn is_clean_exit(status: ExitStatus) -> bool {
         status.success() || status.signal() == Some(Signal::SIGTERM as i32)
     }
 
-    fn new(_folders: &Folders) -> Result<Self> {
+    fn new(_dirs: &RunDirs) -> Result<Self> {
         Ok(Self)
     }
 
-    fn prepare(&self, folders: &Folders, node: Member, members: &[Member]) -> Result<Vec<String>> {
+    fn prepare(&self, dirs: &RunDirs, node: Member, members: &[Member]) -> Result<Vec<String>> {
         let cluster: Vec<_> = members
             .iter()
-            .map(|member| format!("{}={}", name_of(member.id), Self::peer_url(member.slot)))
+            .map(|member| format!("{}={}", node_name(member.id), Self::peer_url(member.slot)))
             .collect();
-        // A cluster is founded by its first members; the others have been added to it before they start.
+        // The initial members bootstrap the cluster. Later nodes are added to it before they start.
         let state = if node.id <= u64::try_from(MEMBERS)? { "new" } else { "existing" };
-        let (client, peer) = (Self::url(node.slot), Self::peer_url(node.slot));
-        let folder = folders.disk(node.slot).join(format!("etcd-{}", node.id)).display().to_string();
+        let client = Self::url(node.slot);
+        let peer = Self::peer_url(node.slot);
+        let data_dir = dirs.disk(node.slot).join(format!("etcd-{}", node.id)).display().to_string();
         #[rustfmt::skip]
-        let words = [
-            "etcd", "--name", &name_of(node.id), "--data-dir", &folder,
+        let command = [
+            "etcd", "--name", &node_name(node.id), "--data-dir", &data_dir,
             "--listen-client-urls", &client, "--advertise-client-urls", &client,
             "--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer,
             "--initial-cluster", &cluster.join(","), "--initial-cluster-state", state,
-            // By default every ten minutes, and as much of the log is kept as a run writes.
+            // The defaults are progress every ten minutes and a log that would hold a whole run.
             "--experimental-watch-progress-notify-interval", "500ms", "--snapshot-count", "200",
             "--logger", "zap", "--log-level", "info",
         ];
-        Ok(words.into_iter().map(str::to_owned).collect())
+        Ok(command.into_iter().map(str::to_owned).collect())
     }
 
     fn plan(&self) -> Option<&Plan> {
         None
     }
 
-    fn snapshots(_cluster: &Cluster<V3<Self>>, _slot: usize) -> Result<Option<u64>> {
+    fn installed_snapshots(_cluster: &Cluster<V3<Self>>, _slot: usize) -> Result<Option<u64>> {
         Ok(None)
     }
 
@@ -84,15 +85,15 @@ impl Program for Etcd {
         format!("http://{}:{PEER_PORT}", address(End::Node(slot)))
     }
 
-    fn id_of_new(_listed: &Listed, next: u64) -> u64 {
+    fn new_node_id(_member: &Listed, next: u64) -> u64 {
         next
     }
 
-    fn is_node(listed: &Listed, id: u64) -> bool {
-        listed.name == name_of(id)
+    fn is_node(member: &Listed, id: u64) -> bool {
+        member.name == node_name(id)
     }
 }
 
-fn name_of(id: u64) -> String {
+fn node_name(id: u64) -> String {
     format!("n{id}")
 }

@@ -1,5 +1,5 @@
-//! Members by etcd's API: a node is added as a learner before it starts, gets a vote when the leader finds that it has
-//! caught up, and is removed by the id that the cluster gave it.
+//! Membership changes through the etcd API. A node is added as a learner before it starts, promoted once the
+//! leader considers it caught up, and removed by its cluster-assigned member ID.
 
 use std::time::Duration;
 
@@ -14,106 +14,115 @@ use super::{Program, V3, channel};
 use crate::{
     faults::{
         cluster::{Cluster, Member},
-        nemesis::CHANGED_AT_MOST,
+        nemesis::MEMBERSHIP_TIMEOUT,
     },
     wait::wait_for,
 };
 
-/// How long one call may take before another node is asked.
+/// The timeout per call, after which the next node is tried.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Adds a learner at the slot's address, and starts the node.
-pub(super) async fn welcome<P: Program>(cluster: &mut Cluster<V3<P>>, slot: usize) -> Result<u64> {
+pub(super) async fn add_learner<P: Program>(cluster: &mut Cluster<V3<P>>, slot: usize) -> Result<u64> {
     let url = P::peer_url(slot);
-    let is_there = |listed: &[Listed]| listed.iter().any(|member| member.peer_ur_ls.contains(&url));
+    let is_member =
+        |member_list: &[Listed]| member_list.iter().any(|member| member.peer_ur_ls.contains(&url));
     let request = MemberAddRequest { peer_ur_ls: vec![url.clone()], is_learner: true };
-    changed(cluster, is_there, async |mut asked: ClusterClient<Channel>, _| {
-        asked.member_add(request.clone()).await.map(drop)
+    change_membership(cluster, is_member, async |mut client: ClusterClient<Channel>, _| {
+        client.member_add(request.clone()).await.map(drop)
     })
     .await?;
-    let listed = members(cluster).await?;
-    let own = listed.iter().find(|member| member.peer_ur_ls.contains(&url)).context("it is no member")?;
-    let id = P::id_of_new(own, cluster.next_id());
+    let member_list = members(cluster).await?;
+    let new_member = member_list
+        .iter()
+        .find(|member| member.peer_ur_ls.contains(&url))
+        .context("the new node is not a member")?;
+    let id = P::new_node_id(new_member, cluster.next_id());
     let mut nodes = vec![Member { id, slot }];
     for slot in cluster.members() {
         nodes.push(Member { id: cluster.id(slot)?, slot });
     }
-    cluster.settle_as(id, slot, &nodes)?;
+    cluster.provision_with_id(id, slot, &nodes)?;
     Ok(id)
 }
 
 pub(super) async fn promote<P: Program>(cluster: &Cluster<V3<P>>, id: u64) -> Result<()> {
-    let votes = |listed: &[Listed]| listed.iter().any(|member| P::is_node(member, id) && !member.is_learner);
-    changed(cluster, votes, async |mut asked: ClusterClient<Channel>, listed| match number::<P>(listed, id) {
-        Some(id) => asked.member_promote(MemberPromoteRequest { id }).await.map(drop),
-        None => Err(Status::not_found("it has not told its name yet")),
+    let is_voter = |member_list: &[Listed]| {
+        member_list.iter().any(|member| P::is_node(member, id) && !member.is_learner)
+    };
+    change_membership(cluster, is_voter, async |mut client: ClusterClient<Channel>, member_list| {
+        match member_id::<P>(member_list, id) {
+            Some(id) => client.member_promote(MemberPromoteRequest { id }).await.map(drop),
+            None => Err(Status::not_found("the node has not published its name yet")),
+        }
     })
     .await
 }
 
 pub(super) async fn remove<P: Program>(cluster: &Cluster<V3<P>>, id: u64) -> Result<()> {
-    let is_gone = |listed: &[Listed]| !listed.iter().any(|member| P::is_node(member, id));
-    changed(cluster, is_gone, async |mut asked: ClusterClient<Channel>, listed| {
-        match number::<P>(listed, id) {
-            Some(id) => asked.member_remove(MemberRemoveRequest { id }).await.map(drop),
+    let is_removed = |member_list: &[Listed]| !member_list.iter().any(|member| P::is_node(member, id));
+    change_membership(cluster, is_removed, async |mut client: ClusterClient<Channel>, member_list| {
+        match member_id::<P>(member_list, id) {
+            Some(id) => client.member_remove(MemberRemoveRequest { id }).await.map(drop),
             None => Ok(()),
         }
     })
     .await
 }
 
-/// The ids of those of our nodes that vote.
+/// Returns the voters' node IDs. Fails if the cluster has an unknown voter.
 pub(super) async fn voters<P: Program>(cluster: &Cluster<V3<P>>) -> Result<Vec<u64>> {
-    let listed = members(cluster).await?;
+    let member_list = members(cluster).await?;
     let mut voters = Vec::new();
     for slot in cluster.members() {
         let id = cluster.id(slot)?;
-        if listed.iter().any(|member| P::is_node(member, id) && !member.is_learner) {
+        if member_list.iter().any(|member| P::is_node(member, id) && !member.is_learner) {
             voters.push(id);
         }
     }
     ensure!(
-        voters.len() == listed.iter().filter(|member| !member.is_learner).count(),
-        "not all are ours: {listed:?}"
+        voters.len() == member_list.iter().filter(|member| !member.is_learner).count(),
+        "unknown voters: {member_list:?}"
     );
     Ok(voters)
 }
 
-fn number<P: Program>(listed: &[Listed], id: u64) -> Option<u64> {
-    listed.iter().find(|member| P::is_node(member, id)).map(|member| member.id)
+fn member_id<P: Program>(member_list: &[Listed], id: u64) -> Option<u64> {
+    member_list.iter().find(|member| P::is_node(member, id)).map(|member| member.id)
 }
 
-/// The members that the leader knows.
+/// Lists the members through the leader.
 async fn members<P: Program>(cluster: &Cluster<V3<P>>) -> Result<Vec<Listed>> {
     let (leader, _) = cluster.leader().await?;
     let mut client = ClusterClient::new(channel::<P>(leader, CALL_TIMEOUT)?);
-    list(&mut client).await.context("the members are not told")
+    list(&mut client).await.context("cannot list the members")
 }
 
-async fn list(asked: &mut ClusterClient<Channel>) -> Result<Vec<Listed>, Status> {
-    Ok(asked.member_list(MemberListRequest { linearizable: true }).await?.into_inner().members)
+async fn list(client: &mut ClusterClient<Channel>) -> Result<Vec<Listed>, Status> {
+    Ok(client.member_list(MemberListRequest { linearizable: true }).await?.into_inner().members)
 }
 
-/// Makes a change until the members are as wanted: what is refused for now, or of unknown outcome, is looked at and
-/// asked for again, of one node after the other.
-async fn changed<P: Program>(
+/// Retries `change`, rotating through the nodes, until the member list satisfies `is_applied`. The list is
+/// read before each attempt, because a failed attempt may have been committed.
+async fn change_membership<P: Program>(
     cluster: &Cluster<V3<P>>,
-    is_wanted: impl Fn(&[Listed]) -> bool,
+    is_applied: impl Fn(&[Listed]) -> bool,
     change: impl AsyncFn(ClusterClient<Channel>, &[Listed]) -> Result<(), Status>,
 ) -> Result<()> {
     let channels: Vec<Channel> =
         cluster.members().into_iter().map(|slot| channel::<P>(slot, CALL_TIMEOUT)).collect::<Result<_>>()?;
-    let mut turns = channels.iter().cycle();
-    let mut last = None;
-    let done = wait_for("the members to change", CHANGED_AT_MOST, async || {
-        let mut asked = ClusterClient::new(turns.next()?.clone());
-        let listed = list(&mut asked).await.inspect_err(|status| last = Some(status.clone())).ok()?;
-        if is_wanted(&listed) {
+    let mut rotation = channels.iter().cycle();
+    let mut last_error = None;
+    let result = wait_for("the members to change", MEMBERSHIP_TIMEOUT, async || {
+        let mut client = ClusterClient::new(rotation.next()?.clone());
+        let member_list =
+            list(&mut client).await.inspect_err(|status| last_error = Some(status.clone())).ok()?;
+        if is_applied(&member_list) {
             return Some(());
         }
-        change(asked, &listed).await.inspect_err(|status| last = Some(status.clone())).ok()?;
+        change(client, &member_list).await.inspect_err(|status| last_error = Some(status.clone())).ok()?;
         None
     })
     .await;
-    done.with_context(|| format!("the last refusal was {last:?}"))
+    result.with_context(|| format!("the last error was {last_error:?}"))
 }

@@ -1,4 +1,5 @@
-//! A raw watch at one node. Events are grouped as they arrive, so a revision split over two responses is detected.
+//! A raw watch at one node. Events are grouped as they arrive, so a revision split over two responses is
+//! detected.
 
 use anyhow::Result;
 use chainfire_proto::{
@@ -16,53 +17,51 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use super::{CONNECT_AT_MOST, PING_EVERY, Program};
+use super::{CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, Program};
 use crate::faults::{
-    check::{Event, Meta, Revision, watch::Watched},
+    check::{Event, Meta, Revision, watch::WatchHistory},
     cluster::SLOTS,
     load::watchers::Feed,
 };
 
-/// The responses of a watch as a server sends them.
+/// Opens raw watch streams on any slot's node.
 #[derive(Debug)]
-pub(super) struct Responses {
+pub(super) struct RawWatchFeed {
     endpoints: Vec<Endpoint>,
 }
 
-/// A watch that is open; it ends when no more requests can come.
+/// An open watch. Dropping the request sender ends it.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct OpenWatch {
     _requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
 }
 
-impl Responses {
-    /// From any slot.
-    ///
-    /// # Errors
-    /// When an address cannot be used.
+impl RawWatchFeed {
     pub(super) fn new<P: Program>() -> Result<Self> {
         let endpoint = |slot| {
-            let endpoint = Endpoint::from_shared(P::url(slot))?.connect_timeout(CONNECT_AT_MOST);
-            anyhow::Ok(endpoint.http2_keep_alive_interval(PING_EVERY).keep_alive_timeout(PING_EVERY))
+            let endpoint = Endpoint::from_shared(P::url(slot))?.connect_timeout(CONNECT_TIMEOUT);
+            anyhow::Ok(
+                endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_timeout(KEEPALIVE_INTERVAL),
+            )
         };
         Ok(Self { endpoints: (0..SLOTS).map(endpoint).collect::<Result<_>>()? })
     }
 }
 
-impl Feed for Responses {
-    type Stream = Open;
+impl Feed for RawWatchFeed {
+    type Stream = OpenWatch;
 
-    async fn open(&self, slot: usize, watched: &Watched) -> Option<Open> {
+    async fn open(&self, slot: usize, history: &WatchHistory) -> Option<OpenWatch> {
         let channel: Channel = self.endpoints.get(slot)?.connect().await.ok()?;
-        let (requests, received) = mpsc::channel(1);
-        requests.send(request(&watched.prefix, watched.next())).await.ok()?;
-        let opened = WatchClient::new(channel).watch(ReceiverStream::new(received)).await;
-        let opened = opened.inspect_err(|status| tracing::debug!(%status, "a watch was refused")).ok()?;
-        Some(Open { _requests: requests, responses: opened.into_inner() })
+        let (requests, receiver) = mpsc::channel(1);
+        requests.send(request(&history.prefix, history.next_revision())).await.ok()?;
+        let response = WatchClient::new(channel).watch(ReceiverStream::new(receiver)).await;
+        let response = response.inspect_err(|status| tracing::debug!(%status, "a watch was refused")).ok()?;
+        Some(OpenWatch { _requests: requests, responses: response.into_inner() })
     }
 
-    async fn next(stream: &mut Open) -> Option<Vec<Revision>> {
+    async fn next(stream: &mut OpenWatch) -> Option<Vec<Revision>> {
         let response = stream.responses.message().await.ok()??;
         if response.canceled {
             tracing::debug!(reason = response.cancel_reason, "a watch was cancelled");
@@ -75,7 +74,7 @@ impl Feed for Responses {
 fn request(prefix: &str, from_revision: u64) -> WatchRequest {
     let (key, range_end) = KeyRange::prefix(prefix.to_owned()).into_request();
     let create = WatchCreateRequest {
-        // etcd takes the empty key for none.
+        // etcd treats an empty key as missing.
         key: if key.is_empty() { "\0".into() } else { key },
         range_end,
         start_revision: i64::try_from(from_revision).unwrap_or(i64::MAX),
@@ -86,43 +85,44 @@ fn request(prefix: &str, from_revision: u64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-/// The revisions in a response; without events, it is progress up to its header's.
+/// Groups a response's events by revision. A response without events is a progress notification for its
+/// header's revision.
 fn revisions(response: &WatchResponse) -> Vec<Revision> {
     if response.created {
         return Vec::new();
     }
     if response.events.is_empty() {
-        let revision = response.header.as_ref().map_or(0, |header| number(header.revision));
+        let revision = response.header.as_ref().map_or(0, |header| to_u64(header.revision));
         return vec![Revision { revision, events: Vec::new() }];
     }
     let mut revisions: Vec<Revision> = Vec::new();
-    for event in response.events.iter().filter_map(|event| Some((event, event.kv.as_ref()?))) {
-        let revision = number(event.1.mod_revision);
+    for (event, record) in response.events.iter().filter_map(|event| Some((event, event.kv.as_ref()?))) {
+        let revision = to_u64(record.mod_revision);
         match revisions.last_mut().filter(|last| last.revision == revision) {
-            Some(last) => last.events.push(changed(event.0, event.1)),
-            None => revisions.push(Revision { revision, events: vec![changed(event.0, event.1)] }),
+            Some(last) => last.events.push(to_event(event, record)),
+            None => revisions.push(Revision { revision, events: vec![to_event(event, record)] }),
         }
     }
     revisions
 }
 
-fn changed(event: &mvccpb::Event, record: &mvccpb::KeyValue) -> Event {
+fn to_event(event: &mvccpb::Event, record: &mvccpb::KeyValue) -> Event {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let is_put = event.r#type() == mvccpb::event::EventType::Put;
     Event {
         key: text(&record.key),
         value: is_put.then(|| text(&record.value)),
-        previous: event.prev_kv.as_ref().map_or(0, |previous| number(previous.mod_revision)),
+        previous: event.prev_kv.as_ref().map_or(0, |previous| to_u64(previous.mod_revision)),
         meta: is_put.then(|| Meta {
-            create_revision: number(record.create_revision),
-            version: number(record.version),
+            create_revision: to_u64(record.create_revision),
+            version: to_u64(record.version),
             lease: record.lease,
         }),
     }
 }
 
-/// What is never negative. If it is after all, it is taken for something that no check accepts.
-pub(super) fn number(value: i64) -> u64 {
+/// Converts a revision or version. A negative value becomes `u64::MAX`, which no checker accepts.
+pub(super) fn to_u64(value: i64) -> u64 {
     u64::try_from(value).unwrap_or(u64::MAX)
 }
 
@@ -138,15 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn events_of_a_response_are_grouped_by_their_revision_in_the_order_in_which_they_came() {
+    fn events_are_grouped_by_revision_in_arrival_order() {
         let events = vec![event("a", 4), event("b", 4), event("a", 3), event("a", 4)];
-        let found = revisions(&WatchResponse { events, ..WatchResponse::default() });
-        let shape: Vec<_> = found.iter().map(|entry| (entry.revision, entry.events.len())).collect();
+        let grouped = revisions(&WatchResponse { events, ..WatchResponse::default() });
+        let shape: Vec<_> = grouped.iter().map(|entry| (entry.revision, entry.events.len())).collect();
         assert_eq!(shape, [(4, 2), (3, 1), (4, 1)]);
     }
 
     #[test]
-    fn a_response_without_events_is_progress_but_for_the_first() {
+    fn empty_response_is_progress_unless_created() {
         let header = Some(ResponseHeader { revision: 9, ..ResponseHeader::default() });
         let progress = WatchResponse { header, ..WatchResponse::default() };
         assert_eq!(revisions(&progress), [Revision { revision: 9, events: Vec::new() }]);

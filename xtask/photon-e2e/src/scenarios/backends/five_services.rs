@@ -15,7 +15,7 @@ use crate::{
     cloud::{binary, is_ready},
     ports,
     process::Process,
-    scenarios::{Run, suites::done},
+    scenarios::{Run, suites::run_in_dir},
     wait::wait_for,
 };
 
@@ -24,7 +24,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const RESOURCES: [&str; 5] = ["lb", "dns zone", "storage bucket", "net", "vm group"];
 
 pub(crate) async fn one_command_migrates_five_services(run: Run) -> Result<()> {
-    let layout = plan(&run.folder)?;
+    let layout = plan(&run.dir)?;
     let backends = Backends::of(&layout);
     backends.choose(Cluster::Chainfire)?;
     prepare(&layout)?;
@@ -46,7 +46,7 @@ pub(crate) async fn one_command_migrates_five_services(run: Run) -> Result<()> {
         ensure!(has_resources(&records), "namespace {name} has only: {records}");
         let status = cli(&layout, &format!("photon --output json migrate status {name}"))?;
         let status: Value = serde_json::from_str(&status)?;
-        // The one key is the gate.
+        // The only record left in the source is the migration gate key.
         ensure!(status[0]["phase"] == "completed" && status[0]["source_records"] == 1, "{status}");
         let settings = backends.settings(name)?.context("a configuration file is gone")?;
         ensure!(settings.metadata.backend == Backend::Flaredb, "{name} has {settings:?}");
@@ -145,7 +145,7 @@ async fn start(layout: &Layout, programs: &[&str]) -> Result<Vec<Process>> {
     }
     for (plan, process) in plans.iter().zip(&processes) {
         let ready = async || is_ready(plan.admin_port).await.then_some(());
-        wait_for(&plan.name, READY_TIMEOUT, ready).await.with_context(|| process.last_words())?;
+        wait_for(&plan.name, READY_TIMEOUT, ready).await.with_context(|| process.log_tail())?;
     }
     Ok(processes)
 }
@@ -158,5 +158,5 @@ fn cli(layout: &Layout, command: &str) -> Result<String> {
 fn execute(layout: &Layout, program: &str, arguments: &[impl AsRef<std::ffi::OsStr>]) -> Result<String> {
     let mut command = Command::new(binary(program)?);
     command.args(arguments).env("PHOTON_CONFIG", layout.folder.join("contexts.toml"));
-    done(&layout.folder, &mut command)
+    run_in_dir(&layout.folder, &mut command)
 }

@@ -1,7 +1,8 @@
-//! Machines die that have an address of a load balancer. Each of them is a network namespace on one bridge; the clients are at its end.
+//! Failover of a load balancer's address when the node that holds it dies. Each node is a network namespace
+//! on a bridge, and the clients use the bridge's own address.
 //!
-//! The machines get their plan while they are all in one place, and then go on without a database, each on its own: nothing but what they say to
-//! each other decides who has the address.
+//! The nodes first load their configuration in a shared namespace, then restart in separate ones without a
+//! database. Only the protocol between them decides which one holds the address.
 
 use std::{
     fs,
@@ -13,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::time::timeout;
 
-use super::{Member, NAME, Run, clients::answer, say};
+use super::{Member, NAME, Run, clients::request_member_name, print_note};
 use crate::{
     budget,
     cloud::{Cloud, Layout, binary},
@@ -25,142 +26,138 @@ use crate::{
     wait::wait_for,
 };
 
-const MACHINES: usize = 3;
+const NODES: usize = 3;
 const RANGE: &str = "10.213.0.200-10.213.0.202";
 const ADDRESS: &str = "10.213.0.200";
-/// From the death of a machine on.
-const SERVED_AT_MOST: Duration = Duration::from_secs(1);
-/// A machine that starts gives the database a moment before it goes on without it.
-const STARTED_AT_MOST: Duration = Duration::from_secs(20);
-/// An answer takes a millisecond. Packets to a machine that is dead are not waited for.
-const ANSWERED_SOON: Duration = Duration::from_millis(100);
-/// For clients that nothing is to happen to, however busy the tests' machine is.
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(10);
-/// How long an address is watched that is not to move.
-const WATCHED: Duration = Duration::from_secs(2);
-/// What a machine says when it goes on without the database.
-const ON_ITS_OWN: &str = "load is balanced from the checkpoint";
+/// Measured from the node's death.
+const FAILOVER_BUDGET: Duration = Duration::from_secs(1);
+/// A starting node waits briefly for the database before it uses its checkpoint.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// A response takes about a millisecond, so probes sent to a dead node can be abandoned quickly.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+/// For requests that must succeed even on a busy host.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to check that the address does not move.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(2);
+/// The message that a node logs when it starts without the database.
+const CHECKPOINT_MESSAGE: &str = "load is balanced from the checkpoint";
 
-/// A process of FiberLB on a machine of its own.
-struct Machine {
+/// A FiberLB process in its own namespace.
+struct Node {
     slot: usize,
     log: PathBuf,
     process: Process,
 }
 
-/// Once its process is killed, and once the whole machine is gone. The one that returns takes nothing back.
-pub(in crate::scenarios) async fn address_of_a_dead_machine_is_served_within_a_second(
-    run: Run,
-) -> Result<()> {
-    Isolated::start(move || lose_machines(run.folder)).outcome().await
+/// Kills the holder's process, and then the next holder's process and link. A returning node must not reclaim
+/// the address.
+pub(in crate::scenarios) async fn address_fails_over_within_a_second(run: Run) -> Result<()> {
+    Isolated::start(move || fail_nodes(run.dir)).outcome().await
 }
 
-async fn lose_machines(folder: PathBuf) -> Result<()> {
-    let network = Network::new(MACHINES)?;
-    let layout = Layout { dns: false, balancers: MACHINES, ..Layout::default() };
-    let mut cloud = Cloud::start(&folder, layout).await?;
-    let place = format!("{}:{}", address(End::Clients), ports::free(1)?[0]);
-    let member = Member::start(&folder, "one", place).await?;
+async fn fail_nodes(dir: PathBuf) -> Result<()> {
+    let network = Network::new(NODES)?;
+    let layout = Layout { dns: false, balancers: NODES, ..Layout::default() };
+    let mut cloud = Cloud::start(&dir, layout).await?;
+    let member_address = format!("{}:{}", address(End::Clients), ports::free(1)?[0]);
+    let member = Member::start(&dir, "one", member_address).await?;
     let pool = ["lb", "address-pool", "create", "office", "--range", RANGE, "--interface", "eth0"];
     cloud.photon(&pool)?;
-    let to = ["--member", &member.address, "--check", "none"];
-    cloud
-        .photon(&[&["lb", "create", NAME, "--address-pool", "office", "--listen", "80"], &to[..]].concat())?;
+    let member_flags = ["--member", &member.address, "--check", "none"];
+    cloud.photon(
+        &[&["lb", "create", NAME, "--address-pool", "office", "--listen", "80"], &member_flags[..]].concat(),
+    )?;
     // The first process is the database.
-    (1..=MACHINES).try_for_each(|number| cloud.stop_node(number))?;
+    (1..=NODES).try_for_each(|number| cloud.stop_node(number))?;
 
-    let start = |slot| start(&cloud, &network, &folder, slot);
-    let mut machines = (0..MACHINES).map(start).collect::<Result<Vec<_>>>()?;
-    wait_for("the address to be served", STARTED_AT_MOST, is_served).await?;
+    let start = |slot| start(&cloud, &network, &dir, slot);
+    let mut nodes = (0..NODES).map(start).collect::<Result<Vec<_>>>()?;
+    wait_for("the address to be served", START_TIMEOUT, is_served).await?;
 
-    let mut first = take_holder(&network, &mut machines)?;
+    let mut first = take_holder(&network, &mut nodes)?;
     first.process.kill_9()?;
-    let process_died = until_served().await.context("after a process was killed")?;
+    let process_failover = measure_failover().await.context("after a process was killed")?;
     let slot = first.slot;
-    machines.push(start(slot)?);
-    stays(&network, &machines).await?;
+    nodes.push(start(slot)?);
+    ensure_no_preemption(&network, &nodes).await?;
 
-    let mut second = take_holder(&network, &mut machines)?;
-    ensure!(second.slot != slot, "the machine that has returned has taken the address back");
+    let mut second = take_holder(&network, &mut nodes)?;
+    ensure!(second.slot != slot, "the restarted node reclaimed the address");
     output(Command::new("ip").args(["link", "set", &format!("node{}", second.slot), "down"]))?;
     second.process.kill_9()?;
-    let machine_died = until_served().await.context("after a machine was lost")?;
-    for machine in &mut machines {
-        let status = machine.process.terminate()?;
-        ensure!(status.success(), "a machine ended with {status}: {}", machine.process.last_words());
-        ensure!(!has_address(&network, machine.slot)?, "an address stays where no process is");
+    let node_failover = measure_failover().await.context("after a node was lost")?;
+    for node in &mut nodes {
+        let status = node.process.terminate()?;
+        ensure!(status.success(), "a node exited with {status}: {}", node.process.log_tail());
+        ensure!(!has_address(&network, node.slot)?, "a stopped node still has the address");
     }
-    say(&format!(
-        "served again {} ms after a process was killed, and {} ms after a machine was lost",
-        process_died.as_millis(),
-        machine_died.as_millis()
+    print_note(&format!(
+        "served again {} ms after a process was killed, and {} ms after a node was lost",
+        process_failover.as_millis(),
+        node_failover.as_millis()
     ));
     Ok(())
 }
 
-fn start(cloud: &Cloud, network: &Network, folder: &Path, slot: usize) -> Result<Machine> {
-    let [enter, namespace] = network.wrapper(slot)?;
+fn start(cloud: &Cloud, network: &Network, dir: &Path, slot: usize) -> Result<Node> {
+    let [nsenter, namespace] = network.wrapper(slot)?;
     let fiberlb = binary("fiberlb")?.display().to_string();
     let config = cloud.balancer_config(slot).display().to_string();
-    let words = [namespace.as_str(), &fiberlb, "serve", "--config", &config];
-    let log = folder.join(format!("machine-{slot}.log"));
-    Ok(Machine { slot, process: Process::start(&enter, &words, &log)?, log })
+    let args = [namespace.as_str(), &fiberlb, "serve", "--config", &config];
+    let log = dir.join(format!("machine-{slot}.log"));
+    Ok(Node { slot, process: Process::start(&nsenter, &args, &log)?, log })
 }
 
 fn has_address(network: &Network, slot: usize) -> Result<bool> {
-    let [enter, namespace] = network.wrapper(slot)?;
-    let listed =
-        output(Command::new(enter).arg(namespace).args(["ip", "-o", "address", "show", "dev", "eth0"]))?;
-    Ok(listed.contains(&format!("{ADDRESS}/")))
+    let [nsenter, namespace] = network.wrapper(slot)?;
+    let addresses =
+        output(Command::new(nsenter).arg(namespace).args(["ip", "-o", "address", "show", "dev", "eth0"]))?;
+    Ok(addresses.contains(&format!("{ADDRESS}/")))
 }
 
-/// The machine that has the address, which is no longer among the others.
-fn take_holder(network: &Network, machines: &mut Vec<Machine>) -> Result<Machine> {
-    for index in 0..machines.len() {
-        if has_address(network, machines[index].slot)? {
-            return Ok(machines.remove(index));
+/// Removes the node that holds the address from `nodes` and returns it.
+fn take_holder(network: &Network, nodes: &mut Vec<Node>) -> Result<Node> {
+    for index in 0..nodes.len() {
+        if has_address(network, nodes[index].slot)? {
+            return Ok(nodes.remove(index));
         }
     }
-    anyhow::bail!("no machine has the address")
+    anyhow::bail!("no node has the address")
 }
 
-/// Whether a new client gets an answer at once.
+/// Whether a new connection gets a prompt response.
 async fn is_served() -> Option<()> {
-    is_answered(ANSWERED_SOON).await
+    responds_within(PROBE_TIMEOUT).await
 }
 
-async fn is_answered(at_most: Duration) -> Option<()> {
-    let asked = async {
+async fn responds_within(time_limit: Duration) -> Option<()> {
+    let request = async {
         let mut connection = Connection::open(&format!("{ADDRESS}:80")).await?;
-        answer(&mut connection).await
+        request_member_name(&mut connection).await
     };
-    timeout(at_most, asked).await.ok()?.ok().map(drop)
+    timeout(time_limit, request).await.ok()?.ok().map(drop)
 }
 
-/// How long it takes until the address is served again.
-async fn until_served() -> Result<Duration> {
-    let died = Instant::now();
-    wait_for("the address to be served again", STARTED_AT_MOST, is_served).await?;
-    let took = died.elapsed();
-    budget::time("failover", took, SERVED_AT_MOST)?;
-    Ok(took)
+/// Returns the time until the address is served again.
+async fn measure_failover() -> Result<Duration> {
+    let died_at = Instant::now();
+    wait_for("the address to be served again", START_TIMEOUT, is_served).await?;
+    let elapsed = died_at.elapsed();
+    budget::time("failover", elapsed, FAILOVER_BUDGET)?;
+    Ok(elapsed)
 }
 
-/// Sees to it that no client notices that the last machine has returned.
-async fn stays(network: &Network, machines: &[Machine]) -> Result<()> {
-    let returned = machines.last().context("there is no node")?;
-    let starts = || fs::read_to_string(&returned.log).unwrap_or_default().matches(ON_ITS_OWN).count();
+/// Checks that the return of the last node in `nodes` neither disturbs clients nor moves the address.
+async fn ensure_no_preemption(network: &Network, nodes: &[Node]) -> Result<()> {
+    let restarted = nodes.last().context("there is no node")?;
+    let starts =
+        || fs::read_to_string(&restarted.log).unwrap_or_default().matches(CHECKPOINT_MESSAGE).count();
     let is_back = async || (starts() > 1).then_some(());
-    wait_for("the machine to return", STARTED_AT_MOST, is_back).await?;
-    let began = Instant::now();
-    while began.elapsed() < WATCHED {
-        is_answered(ANSWERED_AT_MOST)
-            .await
-            .context("a client gets no answer after a machine has returned")?;
+    wait_for("the node to return", START_TIMEOUT, is_back).await?;
+    let started = Instant::now();
+    while started.elapsed() < OBSERVATION_PERIOD {
+        responds_within(REQUEST_TIMEOUT).await.context("a request failed after a node restarted")?;
     }
-    ensure!(
-        !has_address(network, returned.slot)?,
-        "the machine that has returned has taken the address back"
-    );
+    ensure!(!has_address(network, restarted.slot)?, "the restarted node reclaimed the address");
     Ok(())
 }

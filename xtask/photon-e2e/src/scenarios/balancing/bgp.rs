@@ -1,7 +1,8 @@
-//! Machines that have an address together, and a router that spreads clients over them while they die, are replaced and end.
+//! Nodes announce the same address over BGP, and a router spreads clients across them with ECMP while they
+//! crash, upgrade and shut down.
 //!
-//! The router is BIRD in this process's namespace. The machines are at one side of it, as in `addresses`, and the clients at the other. Each
-//! machine has a server of its own on loopback, so that an answer tells who has balanced.
+//! The router is BIRD in this process's namespace, with the nodes on one side, as in `addresses`, and the
+//! clients on the other. Each node has its own backend on loopback, so a response identifies the node.
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +15,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Run, say};
+use super::{Run, print_note};
 use crate::{
     budget,
     cloud::{Cloud, Layout, binary},
@@ -24,103 +25,107 @@ use crate::{
     wait::wait_for,
 };
 
-/// The servers, by their machines.
+/// The name of each node's backend.
 const NAMES: [&str; 2] = ["one", "two"];
-/// Where the clients are.
-const CLIENTS: usize = NAMES.len();
+const CLIENT_SLOT: usize = NAMES.len();
 const MEMBER: &str = "127.0.0.1:8080";
-/// For each kind: a name, what the pool has, and the address that the first load balancer gets.
+/// For IPv4 and IPv6: the pool's name, its range, and the first address that it assigns.
 const POOLS: [(&str, &str, &str); 2] =
     [("public", "192.0.2.0/28", "192.0.2.0"), ("public6", "2001:db8::/124", "[2001:db8::]")];
 const PASSWORD: &str = "hunter2";
 
-const STARTED_AT_MOST: Duration = Duration::from_secs(20);
-/// From the death of a process on.
-const SERVED_AT_MOST: Duration = Duration::from_secs(1);
-/// How long clients ask after a death.
-const WATCHED: Duration = Duration::from_secs(2);
-/// New clients at a time, of whom each machine gets some: there is one exception in 30,000.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Measured from the process's death.
+const FAILOVER_BUDGET: Duration = Duration::from_secs(1);
+/// How long clients keep sending requests after a kill.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(2);
+/// Connections per sample. The chance that all go to the same node is about 1 in 30,000.
 const NEW_CLIENTS: usize = 16;
-/// What a new process says when the old one has left it everything.
+/// The message that a new process logs when its takeover is complete.
 const TAKEN_OVER: &str = "this process has taken over";
 
-/// The machines without a database, and the router between them and their clients.
-struct Site {
+/// The nodes, the clients and the router between them.
+struct Topology {
     members: Vec<Process>,
     _router: Process,
     cloud: Cloud,
     network: Network,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-pub(in crate::scenarios) async fn routers_spread_clients_over_machines(run: Run) -> Result<()> {
-    Isolated::start(move || spread(run.folder)).outcome().await
+pub(in crate::scenarios) async fn bgp_router_spreads_clients_over_nodes(run: Run) -> Result<()> {
+    Isolated::start(move || run_scenario(run.dir)).outcome().await
 }
 
-async fn spread(folder: PathBuf) -> Result<()> {
-    let site = Site::new(folder).await?;
-    let mut machines = (0..NAMES.len()).map(|slot| site.start(slot)).collect::<Result<Vec<_>>>()?;
-    site.until_answered_by(&NAMES).await.with_context(|| machines[0].last_words())?;
+async fn run_scenario(dir: PathBuf) -> Result<()> {
+    let topology = Topology::new(dir).await?;
+    let mut nodes = (0..NAMES.len()).map(|slot| topology.start(slot)).collect::<Result<Vec<_>>>()?;
+    topology.wait_for_responses_from(&NAMES).await.with_context(|| nodes[0].log_tail())?;
 
-    machines[0].kill_9()?;
-    let (died, mut failed) = (Instant::now(), Duration::ZERO);
-    while died.elapsed() < WATCHED {
-        if POOLS.iter().any(|&(_, _, address)| site.ask(address).is_err()) {
-            failed = died.elapsed();
+    nodes[0].kill_9()?;
+    let died_at = Instant::now();
+    let mut last_failure = Duration::ZERO;
+    while died_at.elapsed() < OBSERVATION_PERIOD {
+        if POOLS.iter().any(|&(_, _, address)| topology.request(address).is_err()) {
+            last_failure = died_at.elapsed();
         }
     }
-    budget::time("withdrawing the route", failed, SERVED_AT_MOST)?;
-    site.until_answered_by(&NAMES[1..]).await?;
-    machines[0] = site.start(0)?;
-    site.until_answered_by(&NAMES).await.context("a machine has returned")?;
+    budget::time("withdrawing the route", last_failure, FAILOVER_BUDGET)?;
+    topology.wait_for_responses_from(&NAMES[1..]).await?;
+    nodes[0] = topology.start(0)?;
+    topology.wait_for_responses_from(&NAMES).await.context("after a node restarted")?;
 
-    site.replace(&mut machines[0])?;
-    site.until_answered_by(&NAMES).await.context("a program was replaced")?;
+    topology.replace(&mut nodes[0])?;
+    topology.wait_for_responses_from(&NAMES).await.context("after a takeover")?;
 
-    machines[0].ask_to_end()?;
+    nodes[0].send_sigterm()?;
     let mut lost = 0;
-    while machines[0].ended()?.is_none() {
-        lost += usize::from(site.ask(POOLS[0].2).is_err());
+    while nodes[0].ended()?.is_none() {
+        lost += usize::from(topology.request(POOLS[0].2).is_err());
     }
-    ensure!(lost <= 1, "{lost} clients were lost at the end of a machine, and one at most was under way");
-    site.until_answered_by(&NAMES[1..]).await?;
-    let left = site.on(0, &["ip", "-o", "address", "show", "dev", "lo"])?;
-    ensure!(!left.contains("192.0.2."), "an address stays where no process is: {left}");
-    let status = machines[1].terminate()?;
-    ensure!(status.success(), "a machine ended with {status}: {}", machines[1].last_words());
-    say(&format!("clients were sent elsewhere {} ms after a process was killed", failed.as_millis()));
+    ensure!(lost <= 1, "{lost} requests failed during a node's shutdown, but at most one was in flight");
+    topology.wait_for_responses_from(&NAMES[1..]).await?;
+    let addresses = topology.output_in(0, &["ip", "-o", "address", "show", "dev", "lo"])?;
+    ensure!(!addresses.contains("192.0.2."), "a stopped node still has the address: {addresses}");
+    let status = nodes[1].terminate()?;
+    ensure!(status.success(), "a node exited with {status}: {}", nodes[1].log_tail());
+    print_note(&format!(
+        "clients were sent elsewhere {} ms after a process was killed",
+        last_failure.as_millis()
+    ));
     Ok(())
 }
 
-fn ip(words: &[&str]) -> Result<()> {
-    output(Command::new("ip").args(words)).map(drop)
+fn ip(args: &[&str]) -> Result<()> {
+    output(Command::new("ip").args(args)).map(drop)
 }
 
-impl Site {
-    /// The machines get their plan while they are all in one place, and go on without a database.
-    async fn new(folder: PathBuf) -> Result<Self> {
+impl Topology {
+    /// Lets the nodes load their configuration in a shared namespace, so that they can later run without the
+    /// database.
+    async fn new(dir: PathBuf) -> Result<Self> {
         let network = Network::new(NAMES.len() + 1)?;
         let layout = Layout { dns: false, balancers: NAMES.len(), ..Layout::default() };
-        let mut cloud = Cloud::start(&folder, layout).await?;
+        let mut cloud = Cloud::start(&dir, layout).await?;
         for (name, range, _) in POOLS {
             cloud.photon(&["lb", "address-pool", "create", name, "--range", range, "--announce", "bgp"])?;
-            let to = ["--listen", "80", "--member", MEMBER, "--check", "none"];
-            cloud.photon(&[&["lb", "create", name, "--address-pool", name][..], &to].concat())?;
+            let flags = ["--listen", "80", "--member", MEMBER, "--check", "none"];
+            cloud.photon(&[&["lb", "create", name, "--address-pool", name][..], &flags].concat())?;
         }
         // The first process is the database.
         (1..=NAMES.len()).try_for_each(|number| cloud.stop_node(number))?;
-        let mut site = Self { members: Vec::new(), _router: route(&folder)?, cloud, network, folder };
-        site.connect()?;
+        let mut topology = Self { members: Vec::new(), _router: start_router(&dir)?, cloud, network, dir };
+        topology.connect()?;
         for (slot, name) in NAMES.iter().enumerate() {
-            site.configure(slot)?;
-            let own = std::env::current_exe()?.display().to_string();
-            let member = site.run(slot, &[&own, "http-member", MEMBER, name], name)?;
-            site.members.push(member);
+            topology.configure(slot)?;
+            let current_exe = std::env::current_exe()?.display().to_string();
+            let member = topology.run(slot, &[&current_exe, "http-member", MEMBER, name], name)?;
+            topology.members.push(member);
         }
-        Ok(site)
+        Ok(topology)
     }
 
-    /// Has the machines and the clients reach each other through the router alone.
+    /// Routes all traffic between the nodes and the clients through the router.
     fn connect(&self) -> Result<()> {
         for file in [
             "ipv4/ip_forward",
@@ -133,18 +138,18 @@ impl Site {
         }
         ip(&["-6", "address", "add", "fd00:213::fe/64", "dev", "br0", "nodad"])?;
         for slot in 0..NAMES.len() {
-            let own = format!("fd00:213::{}/64", slot + 1);
-            self.on(slot, &["ip", "-6", "address", "add", &own, "dev", "eth0", "nodad"])?;
-            self.on(slot, &["ip", "route", "add", "10.214.0.0/24", "via", "10.213.0.254"])?;
-            self.on(slot, &["ip", "-6", "route", "add", "fd00:214::/64", "via", "fd00:213::fe"])?;
+            let node_address = format!("fd00:213::{}/64", slot + 1);
+            self.output_in(slot, &["ip", "-6", "address", "add", &node_address, "dev", "eth0", "nodad"])?;
+            self.output_in(slot, &["ip", "route", "add", "10.214.0.0/24", "via", "10.213.0.254"])?;
+            self.output_in(slot, &["ip", "-6", "route", "add", "fd00:214::/64", "via", "fd00:213::fe"])?;
         }
-        let [_, place] = self.network.wrapper(CLIENTS)?;
-        let place = place.rsplit('/').next().unwrap_or_default();
-        ip(&["link", "add", "clients", "type", "veth", "peer", "name", "eth1", "netns", place])?;
+        let [_, namespace] = self.network.wrapper(CLIENT_SLOT)?;
+        let namespace = namespace.rsplit('/').next().unwrap_or_default();
+        ip(&["link", "add", "clients", "type", "veth", "peer", "name", "eth1", "netns", namespace])?;
         ip(&["address", "add", "10.214.0.1/24", "dev", "clients"])?;
         ip(&["-6", "address", "add", "fd00:214::1/64", "dev", "clients", "nodad"])?;
         ip(&["link", "set", "clients", "up"])?;
-        for words in [
+        for args in [
             "link set eth0 down",
             "address add 10.214.0.2/24 dev eth1",
             "-6 address add fd00:214::2/64 dev eth1 nodad",
@@ -152,18 +157,19 @@ impl Site {
             "route add 192.0.2.0/24 via 10.214.0.1",
             "-6 route add 2001:db8::/64 via fd00:214::1",
         ] {
-            let words: Vec<&str> = ["ip"].into_iter().chain(words.split(' ')).collect();
-            self.on(CLIENTS, &words)?;
+            let args: Vec<&str> = ["ip"].into_iter().chain(args.split(' ')).collect();
+            self.output_in(CLIENT_SLOT, &args)?;
         }
         Ok(())
     }
 
-    /// Tells a machine where its router is.
+    /// Adds the router as a BGP neighbor in a node's configuration.
     fn configure(&self, slot: usize) -> Result<()> {
-        let password = self.folder.join("password");
+        let password = self.dir.join("password");
         fs::write(&password, PASSWORD)?;
         let mut config = File::options().append(true).open(self.cloud.balancer_config(slot))?;
-        let (router, password) = (address(End::Clients), password.display());
+        let router = address(End::Clients);
+        let password = password.display();
         write!(
             config,
             "\n[bgp]\nas = 64512\n\n\
@@ -172,17 +178,17 @@ impl Site {
         Ok(())
     }
 
-    /// Starts a program on a machine.
-    fn run(&self, slot: usize, words: &[&str], log: &str) -> Result<Process> {
-        let [enter, namespace] = self.network.wrapper(slot)?;
-        let words = [&[namespace.as_str()][..], words].concat();
-        Process::start(&enter, &words, &self.folder.join(format!("{log}.log")))
+    /// Starts a program in a node's namespace.
+    fn run(&self, slot: usize, args: &[&str], log: &str) -> Result<Process> {
+        let [nsenter, namespace] = self.network.wrapper(slot)?;
+        let args = [&[namespace.as_str()][..], args].concat();
+        Process::start(&nsenter, &args, &self.dir.join(format!("{log}.log")))
     }
 
-    /// What a command says on a machine, or where the clients are.
-    fn on(&self, slot: usize, words: &[&str]) -> Result<String> {
-        let [enter, namespace] = self.network.wrapper(slot)?;
-        output(Command::new(enter).arg(namespace).args(words))
+    /// Runs a command in a slot's namespace and returns its output.
+    fn output_in(&self, slot: usize, args: &[&str]) -> Result<String> {
+        let [nsenter, namespace] = self.network.wrapper(slot)?;
+        output(Command::new(nsenter).arg(namespace).args(args))
     }
 
     fn start(&self, slot: usize) -> Result<Process> {
@@ -191,54 +197,55 @@ impl Site {
         self.run(slot, &[&fiberlb, "serve", "--config", &config], &format!("machine-{slot}"))
     }
 
-    /// Has another process take over from one on the first machine. Neither clients nor the router notice.
-    fn replace(&self, machine: &mut Process) -> Result<()> {
-        let log = self.folder.join("machine-0.log");
+    /// Replaces the first node's process by takeover. No request may fail, and the BGP session must stay up.
+    fn replace(&self, process: &mut Process) -> Result<()> {
+        let log = self.dir.join("machine-0.log");
         let takeovers = || fs::read_to_string(&log).unwrap_or_default().matches(TAKEN_OVER).count();
-        let (before, began) = (self.session()?, Instant::now());
-        let mut old = std::mem::replace(machine, self.start(0)?);
+        let before = self.session()?;
+        let started = Instant::now();
+        let mut old = std::mem::replace(process, self.start(0)?);
         while takeovers() == 0 || old.ended()?.is_none() {
-            self.ask(POOLS[0].2).context("a client was lost while the program was replaced")?;
-            ensure!(began.elapsed() < STARTED_AT_MOST, "no process takes over: {}", machine.last_words());
+            self.request(POOLS[0].2).context("a client was lost while the program was replaced")?;
+            ensure!(started.elapsed() < START_TIMEOUT, "no process takes over: {}", process.log_tail());
         }
         let after = self.session()?;
         ensure!(before == after, "the router has lost its session: {before:?} became {after:?}");
         Ok(())
     }
 
-    /// What the router says of the first machine, and since when.
+    /// The router's status line for its session with the first node, which includes the time of the last
+    /// state change.
     fn session(&self) -> Result<String> {
-        let control = self.folder.join("bird.ctl");
-        let shown =
+        let control = self.dir.join("bird.ctl");
+        let protocols =
             output(Command::new("birdc").arg("-s").arg(control).args(["show", "protocols", "machine1"]))?;
-        let line = shown.lines().find(|line| line.starts_with("machine1"));
-        Ok(line.context("the router does not know the first machine")?.to_owned())
+        let line = protocols.lines().find(|line| line.starts_with("machine1"));
+        Ok(line.context("the router does not know the first node")?.to_owned())
     }
 
-    /// Who has answered a new client.
-    fn ask(&self, address: &str) -> Result<String> {
+    /// Sends a request on a new connection and returns the backend's name.
+    fn request(&self, address: &str) -> Result<String> {
         let url = format!("http://{address}/");
-        self.on(
-            CLIENTS,
+        self.output_in(
+            CLIENT_SLOT,
             &["curl", "--silent", "--show-error", "--fail", "--globoff", "--max-time", "1", &url],
         )
     }
 
-    /// Waits until new clients get answers of these servers, and of no others, at both addresses.
-    async fn until_answered_by(&self, names: &[&str]) -> Result<()> {
+    /// Waits until exactly these backends serve new connections on both addresses.
+    async fn wait_for_responses_from(&self, names: &[&str]) -> Result<()> {
         let names: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let is_answered = |address: &str| {
-            let answers = (0..NEW_CLIENTS).map(|_| self.ask(address)).collect::<Result<BTreeSet<_>>>();
-            answers.is_ok_and(|answers| answers == names)
+        let matches_at = |address: &str| {
+            let responders = (0..NEW_CLIENTS).map(|_| self.request(address)).collect::<Result<BTreeSet<_>>>();
+            responders.is_ok_and(|responders| responders == names)
         };
-        let are_answered = async || POOLS.iter().all(|&(_, _, address)| is_answered(address)).then_some(());
-        wait_for(&format!("answers of {names:?}"), STARTED_AT_MOST, are_answered).await
+        let all_match = async || POOLS.iter().all(|&(_, _, address)| matches_at(address)).then_some(());
+        wait_for(&format!("responses from {names:?}"), START_TIMEOUT, all_match).await
     }
 }
 
-/// Starts the router.
-fn route(folder: &Path) -> Result<Process> {
-    let machines: String = (0..NAMES.len())
+fn start_router(dir: &Path) -> Result<Process> {
+    let neighbors: String = (0..NAMES.len())
         .map(|slot| {
             let neighbor = address(End::Node(slot));
             format!("protocol bgp machine{} from fiberlb {{ neighbor {neighbor} as 64512; }}\n", slot + 1)
@@ -249,11 +256,12 @@ fn route(folder: &Path) -> Result<Process> {
          protocol kernel {{ merge paths on; ipv4 {{ import none; export all; }}; }}\n\
          protocol kernel {{ merge paths on; ipv6 {{ import none; export all; }}; }}\n\
          template bgp fiberlb {{\n  local as 64513;\n  passive on;\n  ttl security on;\n  password \"{PASSWORD}\";\n  \
-         ipv4 {{ import all; export none; }};\n  ipv6 {{ import all; export none; }};\n}}\n{machines}",
+         ipv4 {{ import all; export none; }};\n  ipv6 {{ import all; export none; }};\n}}\n{neighbors}",
         address(End::Clients)
     );
-    let (file, control) = (folder.join("bird.conf"), folder.join("bird.ctl"));
+    let file = dir.join("bird.conf");
+    let control = dir.join("bird.ctl");
     fs::write(&file, config)?;
-    let words = ["-f".as_ref(), "-c".as_ref(), file.as_os_str(), "-s".as_ref(), control.as_os_str()];
-    Process::start("bird", &words, &folder.join("bird.log"))
+    let args = ["-f".as_ref(), "-c".as_ref(), file.as_os_str(), "-s".as_ref(), control.as_os_str()];
+    Process::start("bird", &args, &dir.join("bird.log"))
 }

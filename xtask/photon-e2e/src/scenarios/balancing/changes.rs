@@ -1,11 +1,12 @@
-//! Members are drained, removed, added and weighed while clients ask, and hundreds take over from them. No client notices.
+//! Drains, removes, adds and reweights members under load, then switches to a pool of hundreds. No request
+//! may fail.
 
 use std::{path::Path, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use fiberlb_proto::v1::{CreateMemberRequest, DeleteMemberRequest, MemberSpec, UpdateMemberRequest};
 
-use super::{Clients, Member, NAME, Run, clients::answer, create, members, say};
+use super::{Clients, Member, NAME, Run, clients::request_member_name, create, print_note, start_members};
 use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
@@ -15,60 +16,63 @@ use crate::{
 const CHANGES: usize = 200;
 /// Requests after the last change.
 const REQUESTS_AFTER: usize = 20;
-/// Members that are created at once: not many fewer than one request may have.
-const MANY: usize = 400;
+/// The size of the large pool, which is close to the limit per request.
+const LARGE_POOL_SIZE: usize = 400;
 
-/// Two of the three members are there at any time.
+/// At least two of the three members are active at any time.
 pub(in crate::scenarios) async fn no_request_fails_while_members_change_200_times(run: Run) -> Result<()> {
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let members = members(&run.folder, &["one", "two", "three"]).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let members = start_members(&run.dir, &["one", "two", "three"]).await?;
     let port = create(&cloud, &members)?;
     let mut clients = Clients::start(port);
-    clients.until_answered_by(&["one", "two", "three"]).await?;
+    clients.wait_for_responses_from(&["one", "two", "three"]).await?;
     let started = Instant::now();
     for number in 0..CHANGES {
         let member = &members[number / 4 % members.len()];
-        let changed = change(&cloud, &member.address, number % 4).await;
-        changed.with_context(|| format!("change {number} of {}", member.address))?;
+        let result = change(&cloud, &member.address, number % 4).await;
+        result.with_context(|| format!("change {number} of {}", member.address))?;
     }
-    let took = started.elapsed().as_secs_f64();
-    clients.until_answered_by(&["one", "two", "three"]).await?;
+    let elapsed_s = started.elapsed().as_secs_f64();
+    clients.wait_for_responses_from(&["one", "two", "three"]).await?;
 
-    // These commands return when the change is in force.
+    // These commands wait until the change has taken effect.
     cloud.photon(&["lb", "member", "drain", NAME, &members[0].address])?;
     cloud.photon(&["lb", "member", "remove", NAME, &members[1].address])?;
     let mut connection = Connection::open(&format!("127.0.0.1:{port}")).await?;
     for _ in 0..REQUESTS_AFTER {
-        let (name, _) = answer(&mut connection).await?;
+        let (name, _) = request_member_name(&mut connection).await?;
         ensure!(name == "three", "{name} still gets requests");
     }
 
-    let _many = many_take_over(&cloud, &run.folder, &format!("{NAME}-{port}")).await?;
-    clients.until_answered_by(&["many"]).await?;
-    let answers = clients.end().await?;
+    let _large_pool_server = switch_to_large_pool(&cloud, &run.dir, &format!("{NAME}-{port}")).await?;
+    clients.wait_for_responses_from(&["many"]).await?;
+    let response_count = clients.stop().await?;
     cloud.photon(&["lb", "delete", NAME, "--cascade"])?;
-    let left = cloud.photon(&["lb", "list"])?;
-    ensure!(!left.contains(NAME), "a load balancer that was deleted is listed: {left}");
-    say(&format!("{answers} requests were answered, beside {CHANGES} changes in {took:.1} s; none failed"));
+    let listing = cloud.photon(&["lb", "list"])?;
+    ensure!(!listing.contains(NAME), "a load balancer that was deleted is listed: {listing}");
+    print_note(&format!(
+        "{response_count} requests were answered during {CHANGES} changes in {elapsed_s:.1} s; none failed"
+    ));
     Ok(())
 }
 
-/// Gives a listener another pool: one server, at hundreds of addresses.
-async fn many_take_over(cloud: &Cloud, folder: &Path, listener: &str) -> Result<Member> {
+/// Switches a listener to a pool whose hundreds of addresses all reach one server.
+async fn switch_to_large_pool(cloud: &Cloud, dir: &Path, listener: &str) -> Result<Member> {
     let port = ports::free(1)?[0];
-    let server = Member::start(folder, "many", format!("0.0.0.0:{port}")).await?;
+    let server = Member::start(dir, "many", format!("0.0.0.0:{port}")).await?;
     let address = |number: usize| format!("127.0.{}.{}:{port}", 2 + number / 200, 1 + number % 200);
-    let addresses = (0..MANY).map(address).collect::<Vec<_>>().join(",");
+    let addresses = (0..LARGE_POOL_SIZE).map(address).collect::<Vec<_>>().join(",");
     cloud.photon(&["lb", "pool", "create", NAME, "many", "--member", &addresses])?;
     cloud.photon(&["lb", "listener", "update", listener, "--pool", "many"])?;
     Ok(server)
 }
 
-/// The steps of a member, in turn: drained, removed, added, with twice the weight.
+/// Applies one step of a member's cycle: drain, remove, add, double the weight.
 async fn change(cloud: &Cloud, address: &str, step: usize) -> Result<()> {
     let mut client = cloud.members()?;
-    let (pool, member) = (NAME.to_owned(), address.to_owned());
+    let pool = NAME.to_owned();
+    let member = address.to_owned();
     match step {
         1 => drop(client.delete_member(DeleteMemberRequest { pool, member, ..Default::default() }).await?),
         2 => {

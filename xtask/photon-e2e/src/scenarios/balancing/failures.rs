@@ -1,11 +1,12 @@
-//! Members fail in the middle of answers: one is killed, one hangs, one becomes slow. No request is lost that another member can answer.
+//! Members fail with requests in flight: one is killed, one hangs and one becomes slow. Every request that
+//! another member can serve must succeed.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
-use super::{Clients, Member, NAME, Run, TOLD_AT_MOST, create, members, say};
+use super::{Clients, Member, NAME, Run, STATUS_TIMEOUT, create, print_note, start_members};
 use crate::{
     budget,
     cloud::{Backend, Cloud, Layout},
@@ -13,16 +14,16 @@ use crate::{
     wait::wait_for,
 };
 
-/// The only process, which has the records itself.
+/// The index of the only process, which uses the embedded store.
 const BALANCER: usize = 0;
 const NAMES: [&str; 3] = ["one", "two", "three"];
 const INTERVAL_MS: u64 = 500;
 const FALL: u64 = 2;
-const FOUND_WITHIN: Duration = Duration::from_millis(INTERVAL_MS * FALL + 1_000);
-/// Long enough for each member to have requests at any time.
-const USUAL_MS: u64 = 20;
-/// Longer than checks and requests wait.
-const SLOW_MS: u64 = 3_000;
+const DETECTION_BUDGET: Duration = Duration::from_millis(INTERVAL_MS * FALL + 1_000);
+/// Long enough that every member always has requests in flight.
+const NORMAL_DELAY_MS: u64 = 20;
+/// Longer than the health check and request timeouts.
+const SLOW_DELAY_MS: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -32,46 +33,45 @@ enum Fault {
 }
 
 impl Fault {
-    async fn begin(self, member: &mut Member) -> Result<()> {
+    async fn inject(self, member: &mut Member) -> Result<()> {
         match self {
             Self::Killed => member.process.kill_9(),
             Self::Hung => member.process.signal(Signal::SIGSTOP),
-            Self::Slow => pause(member, SLOW_MS).await,
+            Self::Slow => set_response_delay(member, SLOW_DELAY_MS).await,
         }
     }
 
-    async fn end(self, member: &mut Member) -> Result<()> {
+    async fn heal(self, member: &mut Member) -> Result<()> {
         match self {
-            Self::Killed => member.start_again(),
+            Self::Killed => member.restart(),
             Self::Hung => member.process.signal(Signal::SIGCONT),
-            Self::Slow => pause(member, USUAL_MS).await,
+            Self::Slow => set_response_delay(member, NORMAL_DELAY_MS).await,
         }
     }
 }
 
-/// Has a member take so long for each answer.
-async fn pause(member: &Member, pause_ms: u64) -> Result<()> {
+async fn set_response_delay(member: &Member, pause_ms: u64) -> Result<()> {
     let mut connection = Connection::open(&member.address).await?;
     connection.send(format!("GET /pause/{pause_ms} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await?;
-    connection.answer().await?.must_be(200).map(drop)
+    connection.read_response().await?.expect_status(200).map(drop)
 }
 
-async fn until_in_state(cloud: &Cloud, state: &str, members: u64) -> Result<()> {
-    let is_so = async || {
-        let found = cloud.members_in_state(BALANCER, state).await.ok()?;
-        (found == members).then_some(())
+async fn wait_for_members_in_state(cloud: &Cloud, state: &str, members: u64) -> Result<()> {
+    let has_count = async || {
+        let count = cloud.members_in_state(BALANCER, state).await.ok()?;
+        (count == members).then_some(())
     };
-    let what = format!("{members} members to be {state}");
-    wait_for(&what, TOLD_AT_MOST, is_so).await
+    let description = format!("{members} members to be {state}");
+    wait_for(&description, STATUS_TIMEOUT, has_count).await
 }
 
-/// Each member has another fault, while clients ask.
-pub(in crate::scenarios) async fn members_that_fail_are_found_in_time_and_no_request_is_lost(
+/// Injects a different fault into each member, under load.
+pub(in crate::scenarios) async fn failed_members_are_detected_without_losing_requests(
     run: Run,
 ) -> Result<()> {
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let mut members = members(&run.folder, &NAMES).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let mut members = start_members(&run.dir, &NAMES).await?;
     let port = create(&cloud, &members)?;
     let interval = INTERVAL_MS.to_string();
     #[rustfmt::skip]
@@ -82,24 +82,30 @@ pub(in crate::scenarios) async fn members_that_fail_are_found_in_time_and_no_req
     let listener = format!("{NAME}-{port}");
     cloud.photon(&["lb", "listener", "update", &listener, "--timeout-member-data-ms", "1000"])?;
     for member in &members {
-        pause(member, USUAL_MS).await?;
+        set_response_delay(member, NORMAL_DELAY_MS).await?;
     }
     let mut clients = Clients::start(port);
-    clients.until_answered_by(&NAMES).await?;
+    clients.wait_for_responses_from(&NAMES).await?;
 
-    let mut found = Vec::new();
+    let mut detection_times = Vec::new();
     for (fault, member) in [Fault::Killed, Fault::Hung, Fault::Slow].into_iter().zip(&mut members) {
-        until_in_state(&cloud, "up", 3).await?;
-        let began = Instant::now();
-        fault.begin(member).await?;
-        until_in_state(&cloud, "down", 1).await.with_context(|| format!("{fault:?}"))?;
-        let took = began.elapsed();
-        found.push(format!("{fault:?}: {} ms", took.as_millis()));
-        budget::time("detecting a failed member", took, FOUND_WITHIN)?;
-        fault.end(member).await?;
-        clients.until_answered_by(&NAMES).await.with_context(|| format!("after a member was {fault:?}"))?;
+        wait_for_members_in_state(&cloud, "up", 3).await?;
+        let started = Instant::now();
+        fault.inject(member).await?;
+        wait_for_members_in_state(&cloud, "down", 1).await.with_context(|| format!("{fault:?}"))?;
+        let elapsed = started.elapsed();
+        detection_times.push(format!("{fault:?}: {} ms", elapsed.as_millis()));
+        budget::time("detecting a failed member", elapsed, DETECTION_BUDGET)?;
+        fault.heal(member).await?;
+        clients
+            .wait_for_responses_from(&NAMES)
+            .await
+            .with_context(|| format!("after a member was {fault:?}"))?;
     }
-    let answers = clients.end().await.context("a request is lost")?;
-    say(&format!("found after {}; {answers} requests were answered, none was lost", found.join(", ")));
+    let response_count = clients.stop().await.context("a request is lost")?;
+    print_note(&format!(
+        "detected after {}; {response_count} requests were answered, none was lost",
+        detection_times.join(", ")
+    ));
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! What servers could read differently: whatever FiberLB passes on of it, nginx, HAProxy and Envoy take for the same requests.
+//! A differential test against request smuggling. Whatever FiberLB forwards of an ambiguous request, nginx,
+//! HAProxy and Envoy must all parse as the same requests.
 
 mod peers;
 mod recorder;
@@ -15,7 +16,7 @@ use tokio::{
 
 use self::{peers::Peer, recorder::Recorder, requests::REQUESTS};
 use super::{
-    super::{Run, say},
+    super::{Run, print_note},
     NAME,
 };
 use crate::{
@@ -23,60 +24,75 @@ use crate::{
     ports,
 };
 
-/// Follows each request on its connection. To whom the first one ends elsewhere, this is another one, or none.
-const NEXT: &[u8] = b"GET /next HTTP/1.1\r\nHost: next\r\nConnection: close\r\n\r\n";
-const NEXT_READ: &str = "GET /next for next with \"\"";
-const ENDED_AFTER_AT_MOST: Duration = Duration::from_secs(20);
+/// Sent after each test request. A parser that misplaces the end of the first request misreads this one.
+const SENTINEL: &[u8] = b"GET /next HTTP/1.1\r\nHost: next\r\nConnection: close\r\n\r\n";
+const SENTINEL_SUMMARY: &str = "GET /next for next with \"\"";
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Each request of the list goes through FiberLB, and what comes out of it to all others.
-pub(in crate::scenarios) async fn members_get_nothing_that_two_servers_read_differently(
-    run: Run,
-) -> Result<()> {
+/// Sends each test request through FiberLB, and replays the forwarded bytes to the other proxies.
+pub(in crate::scenarios) async fn forwarded_requests_have_unambiguous_framing(run: Run) -> Result<()> {
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let (member, port) = (Recorder::start().await?, ports::free(1)?[0]);
-    let (listen, behind) = (port.to_string(), member.address.to_string());
-    cloud.photon(&["lb", "create", NAME, "--listen", &listen, "--member", &behind, "--check", "none"])?;
-    let peers = Peer::start_all(&run.folder).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let member = Recorder::start().await?;
+    let port = ports::free(1)?[0];
+    let listen = port.to_string();
+    let member_address = member.address.to_string();
+    cloud.photon(&[
+        "lb",
+        "create",
+        NAME,
+        "--listen",
+        &listen,
+        "--member",
+        &member_address,
+        "--check",
+        "none",
+    ])?;
+    let peers = Peer::start_all(&run.dir).await?;
 
-    let (address, mut passed, mut differences) = (format!("127.0.0.1:{port}"), 0, Vec::new());
+    let address = format!("127.0.0.1:{port}");
+    let mut forwarded_count = 0;
+    let mut differences = Vec::new();
     for (name, request) in REQUESTS {
-        let asked = ask(&address, &[request.as_bytes(), NEXT].concat()).await;
-        let got = member.take();
-        let text = String::from_utf8_lossy(&got.bytes).into_owned();
-        asked.with_context(|| format!("{name}: FiberLB passed {text:?}, and then nothing happened"))?;
-        if got.bytes.is_empty() {
+        let exchange = send_until_closed(&address, &[request.as_bytes(), SENTINEL].concat()).await;
+        let forwarded = member.take();
+        let text = String::from_utf8_lossy(&forwarded.bytes).into_owned();
+        exchange.with_context(|| format!("{name}: FiberLB passed {text:?}, and then nothing happened"))?;
+        if forwarded.bytes.is_empty() {
             continue;
         }
-        passed += 1;
-        let expected = [got.requests, vec![NEXT_READ.to_owned()]].concat();
+        forwarded_count += 1;
+        let expected = [forwarded.requests, vec![SENTINEL_SUMMARY.to_owned()]].concat();
         for peer in &peers {
-            let read = peer.read(&[&got.bytes[..], NEXT].concat()).await;
-            let read = read.with_context(|| format!("{name}: FiberLB passed {text:?} to {}", peer.name))?;
-            if read != expected {
+            let parsed = peer.parse(&[&forwarded.bytes[..], SENTINEL].concat()).await;
+            let parsed =
+                parsed.with_context(|| format!("{name}: FiberLB passed {text:?} to {}", peer.name))?;
+            if parsed != expected {
                 let peer = peer.name;
                 differences.push(format!(
-                    "{name}: FiberLB passed {text:?}, which is {expected:?} to its member, and {read:?} to {peer}"
+                    "{name}: FiberLB passed {text:?}, which is {expected:?} to its member, and {parsed:?} to {peer}"
                 ));
             }
         }
     }
     ensure!(differences.is_empty(), "{}", differences.join("\n"));
-    ensure!(passed > 0, "FiberLB refuses everything");
-    let refused = REQUESTS.len() - passed;
-    say(&format!("{refused} requests were refused, and {passed} are the same to nginx, HAProxy and Envoy"));
+    ensure!(forwarded_count > 0, "FiberLB refuses everything");
+    let rejected_count = REQUESTS.len() - forwarded_count;
+    print_note(&format!(
+        "{rejected_count} requests were refused, and {forwarded_count} are the same to nginx, HAProxy and Envoy"
+    ));
     Ok(())
 }
 
-/// Sends bytes, and waits until the other side has ended the connection.
-async fn ask(address: &str, bytes: &[u8]) -> Result<()> {
+/// Sends `bytes` and waits until the server closes the connection.
+async fn send_until_closed(address: &str, bytes: &[u8]) -> Result<()> {
     let mut stream = TcpStream::connect(address).await?;
-    let asked = async {
+    let exchange = async {
         stream.write_all(bytes).await?;
         stream.read_to_end(&mut Vec::new()).await
     };
-    match timeout(ENDED_AFTER_AT_MOST, asked).await.context("the connection stays open")? {
-        // Who refuses a request need not read what is behind it.
+    match timeout(CLOSE_TIMEOUT, exchange).await.context("the connection stays open")? {
+        // A server that rejects a request may close without reading the rest.
         Err(error) if !matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) => {
             Err(error.into())
         }

@@ -1,11 +1,11 @@
-//! Types the commands of `docs/guides/fiberlb.md`, whose machines are in a network of their own here.
+//! Runs the commands of `docs/guides/fiberlb.md` in an isolated network that has the guide's addresses.
 
 use std::{path::PathBuf, process::Command};
 
 use anyhow::Result;
 
 use super::{
-    super::{Run, guide::type_all},
+    super::{Run, guide::run_guide},
     Member,
 };
 use crate::{
@@ -16,25 +16,25 @@ use crate::{
 
 const PAGE: &str = "docs/guides/fiberlb.md";
 const GUIDE: &str = include_str!("../../../../../docs/guides/fiberlb.md");
-/// Where the page has its servers, by their names here.
+/// A name for each backend address in the guide.
 const SERVERS: [(&str, &str); 3] =
     [("one", "10.0.0.5:8080"), ("two", "10.0.0.6:8080"), ("three", "10.0.0.7:8080")];
 
-/// From the first load balancer to its end.
-pub(in crate::scenarios) async fn guide_to_load_balancers_works_as_it_is_typed(run: Run) -> Result<()> {
-    Isolated::start(move || type_apart(run.folder)).outcome().await
+/// Covers the guide from creating the first load balancer to deleting it.
+pub(in crate::scenarios) async fn load_balancer_guide_commands_work(run: Run) -> Result<()> {
+    Isolated::start(move || run_guide(run.dir)).outcome().await
 }
 
-async fn type_apart(folder: PathBuf) -> Result<()> {
+async fn run_guide(dir: PathBuf) -> Result<()> {
     for address in ["10.0.0.1", "10.0.0.5", "10.0.0.6", "10.0.0.7"] {
         output(Command::new("ip").args(["address", "add", address, "dev", "lo"]))?;
     }
     let mut servers = Vec::new();
     for (name, address) in SERVERS {
-        servers.push(Member::start(&folder, name, address.to_owned()).await?);
+        servers.push(Member::start(&dir, name, address.to_owned()).await?);
     }
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&folder, layout).await?;
+    let cloud = Cloud::start(&dir, layout).await?;
     let contexts = format!("PHOTON_CONFIG={}", cloud.contexts().display());
-    type_all(PAGE, GUIDE, &folder, &[&contexts]).await
+    run_guide(PAGE, GUIDE, &dir, &[&contexts]).await
 }

@@ -1,4 +1,4 @@
-//! WebSockets and a download through a load balancer, on which something is always under way.
+//! Long-lived, continuously active connections through a load balancer: WebSockets and a slow download.
 
 use std::time::Duration;
 
@@ -12,70 +12,66 @@ use tokio::{
 };
 
 const SOCKETS: usize = 100;
-/// Between two words on a socket.
-const BETWEEN_WORDS: Duration = Duration::from_millis(500);
-/// By itself, the download takes more than three minutes.
+const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// At the throttled rate, the download takes more than three minutes.
 const DOWNLOAD_BYTES: usize = 64 << 20;
-const PIECE_BYTES: usize = 16 << 10;
-const BETWEEN_PIECES: Duration = Duration::from_millis(50);
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(10);
+const CHUNK_BYTES: usize = 16 << 10;
+const CHUNK_INTERVAL: Duration = Duration::from_millis(50);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The connections, and the server behind the load balancer. That one has to get what is asked for below `/lasting/`.
+/// The clients and their backend. The load balancer must route `/lasting/` to that backend.
 pub(super) struct LongLivedClients {
-    /// Where the server is.
+    /// The backend's address.
     pub(super) member: String,
     _server: JoinSet<Result<()>>,
     clients: JoinSet<Result<()>>,
-    is_over: watch::Sender<bool>,
+    should_finish: watch::Sender<bool>,
 }
 
 impl LongLivedClients {
-    /// Starts the server.
+    /// Starts the backend.
     pub(super) async fn new() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let member = listener.local_addr()?.to_string();
-        let (is_over, told) = watch::channel(false);
+        let (should_finish, finish_signal) = watch::channel(false);
         let mut server = JoinSet::new();
-        server.spawn(serve(listener, told));
-        Ok(Self { member, _server: server, clients: JoinSet::new(), is_over })
+        server.spawn(serve(listener, finish_signal));
+        Ok(Self { member, _server: server, clients: JoinSet::new(), should_finish })
     }
 
-    /// Has all clients connect at a port of the load balancer.
-    pub(super) async fn begin(&mut self, port: u16) -> Result<()> {
+    /// Opens all connections to the load balancer's `port`.
+    pub(super) async fn connect(&mut self, port: u16) -> Result<()> {
         for _ in 0..SOCKETS {
             let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
-            let socket = ask(port, "/lasting/socket", upgrade, "HTTP/1.1 101 ").await?;
-            self.clients.spawn(talk(socket, self.is_over.subscribe()));
+            let socket = open_request(port, "/lasting/socket", upgrade, "HTTP/1.1 101 ").await?;
+            self.clients.spawn(ping_loop(socket, self.should_finish.subscribe()));
         }
-        let download = ask(port, "/lasting/download", "", "HTTP/1.1 200 ").await?;
+        let download = open_request(port, "/lasting/download", "", "HTTP/1.1 200 ").await?;
         self.clients.spawn(receive(download));
         Ok(())
     }
 
-    /// Has all come to its end.
-    ///
-    /// # Errors
-    /// When something has broken off.
-    pub(super) async fn end(mut self) -> Result<()> {
-        self.is_over.send_replace(true);
-        while let Some(ended) = self.clients.join_next().await {
-            ended??;
+    /// Lets all connections finish. Fails if any of them broke.
+    pub(super) async fn finish(mut self) -> Result<()> {
+        self.should_finish.send_replace(true);
+        while let Some(result) = self.clients.join_next().await {
+            result??;
         }
         Ok(())
     }
 }
 
-/// Sends a request, and reads the head of its answer.
-async fn ask(port: u16, path: &str, headers: &str, expected: &str) -> Result<TcpStream> {
+/// Sends a request on a new connection and checks the response's status line.
+async fn open_request(port: u16, path: &str, headers: &str, expected: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n{headers}\r\n").as_bytes()).await?;
-    let head = timeout(ANSWERED_AT_MOST, head(&mut stream)).await.context("no answer in time")??;
+    let head = timeout(READ_TIMEOUT, read_head(&mut stream)).await.context("no answer in time")??;
     ensure!(head.starts_with(expected), "{path} is answered with {head}");
     Ok(stream)
 }
 
-/// Reads up to the end of a head, and nothing behind it.
-async fn head(stream: &mut TcpStream) -> Result<String> {
+/// Reads a message head without consuming anything after it.
+async fn read_head(stream: &mut TcpStream) -> Result<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await?);
@@ -83,56 +79,57 @@ async fn head(stream: &mut TcpStream) -> Result<String> {
     Ok(String::from_utf8(head)?)
 }
 
-/// Says words, and hears each of them again.
-async fn talk(mut socket: TcpStream, is_over: watch::Receiver<bool>) -> Result<()> {
-    while !*is_over.borrow() {
-        let mut word = [0; 4];
+/// Sends pings and checks their echoes.
+async fn ping_loop(mut socket: TcpStream, should_finish: watch::Receiver<bool>) -> Result<()> {
+    while !*should_finish.borrow() {
+        let mut reply = [0; 4];
         socket.write_all(b"ping").await?;
-        timeout(ANSWERED_AT_MOST, socket.read_exact(&mut word)).await.context("a socket is silent")??;
-        ensure!(&word == b"ping", "a socket answers {word:?}");
-        sleep(BETWEEN_WORDS).await;
+        timeout(READ_TIMEOUT, socket.read_exact(&mut reply)).await.context("a socket is silent")??;
+        ensure!(&reply == b"ping", "a socket answers {reply:?}");
+        sleep(PING_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Reads the download to its end.
 async fn receive(mut stream: TcpStream) -> Result<()> {
-    let (mut room, mut arrived) = (vec![0_u8; PIECE_BYTES], 0);
-    while arrived < DOWNLOAD_BYTES {
-        let read = timeout(ANSWERED_AT_MOST, stream.read(&mut room)).await;
+    let mut buffer = vec![0_u8; CHUNK_BYTES];
+    let mut received = 0;
+    while received < DOWNLOAD_BYTES {
+        let read = timeout(READ_TIMEOUT, stream.read(&mut buffer)).await;
         let read = read.context("the download has stopped")??;
-        ensure!(read > 0, "the download broke off after {arrived} bytes");
-        arrived += read;
+        ensure!(read > 0, "the download broke off after {received} bytes");
+        received += read;
     }
     Ok(())
 }
 
-/// A server whose answers last.
-async fn serve(listener: TcpListener, is_over: watch::Receiver<bool>) -> Result<()> {
+/// Runs the backend.
+async fn serve(listener: TcpListener, should_finish: watch::Receiver<bool>) -> Result<()> {
     let mut clients = JoinSet::new();
     loop {
         let (stream, _address) = listener.accept().await?;
-        clients.spawn(answer(stream, is_over.clone()));
+        clients.spawn(serve_connection(stream, should_finish.clone()));
     }
 }
 
-/// A download, slowly until it is to end, or all that comes, as another protocol.
-async fn answer(mut stream: TcpStream, is_over: watch::Receiver<bool>) -> Result<()> {
-    if head(&mut stream).await?.starts_with("GET /lasting/download ") {
-        let (head, piece) =
-            (format!("HTTP/1.1 200 OK\r\nContent-Length: {DOWNLOAD_BYTES}\r\n\r\n"), vec![0_u8; PIECE_BYTES]);
+/// Serves the download, throttled until `should_finish` is set. Any other request is upgraded and echoed.
+async fn serve_connection(mut stream: TcpStream, should_finish: watch::Receiver<bool>) -> Result<()> {
+    if read_head(&mut stream).await?.starts_with("GET /lasting/download ") {
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {DOWNLOAD_BYTES}\r\n\r\n");
+        let chunk = vec![0_u8; CHUNK_BYTES];
         stream.write_all(head.as_bytes()).await?;
-        for _ in 0..DOWNLOAD_BYTES / PIECE_BYTES {
-            stream.write_all(&piece).await?;
-            if !*is_over.borrow() {
-                sleep(BETWEEN_PIECES).await;
+        for _ in 0..DOWNLOAD_BYTES / CHUNK_BYTES {
+            stream.write_all(&chunk).await?;
+            if !*should_finish.borrow() {
+                sleep(CHUNK_INTERVAL).await;
             }
         }
         return Ok(());
     }
     let switch = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     stream.write_all(switch.as_bytes()).await?;
-    let (mut from, mut to) = stream.split();
-    copy(&mut from, &mut to).await?;
+    let (mut reader, mut writer) = stream.split();
+    copy(&mut reader, &mut writer).await?;
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Packets that the kernel balances, while the process that told it to is there, stopped, dead, back and ended.
+//! In-kernel load balancing while the FiberLB process is running, suspended, killed, restarted and shut down.
 //!
-//! The machine is a network namespace, as in `addresses`. Clients and members are at the other end of its network. That the kernel answers, and
-//! not the process, is seen when the process is stopped.
+//! The node is a network namespace, as in `addresses`, with clients and members at the other end of its link.
+//! A response while the process is suspended proves that the kernel forwards the packets.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use nix::{
 };
 use tokio::time::timeout;
 
-use super::{Member, NAME, Run, clients::answer, say};
+use super::{Member, NAME, Run, clients::request_member_name, print_note};
 use crate::{
     budget,
     cloud::{Cloud, Layout, binary},
@@ -31,97 +31,101 @@ use crate::{
 
 const RANGE: &str = "10.213.0.200-10.213.0.202";
 const ADDRESS: &str = "10.213.0.200";
-const STARTED_AT_MOST: Duration = Duration::from_secs(20);
-/// An answer takes a millisecond. Who is stopped gives none.
-const ANSWERED_SOON: Duration = Duration::from_millis(500);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// A response takes about a millisecond, or never arrives if it depends on a suspended process.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const NEW_CLIENTS: usize = 200;
-/// What a process says when its program is in place.
-const IN_PLACE: &str = "packets are balanced in the kernel";
+/// The message that a process logs once its eBPF program is attached.
+const ATTACHED_MESSAGE: &str = "packets are balanced in the kernel";
 
 pub(in crate::scenarios) async fn kernel_balances_packets_without_the_process(run: Run) -> Result<()> {
-    Isolated::start(move || balance(run.folder)).outcome().await
+    Isolated::start(move || run_scenario(run.dir)).outcome().await
 }
 
-async fn balance(folder: PathBuf) -> Result<()> {
-    // What is kept there goes with this mount.
+async fn run_scenario(dir: PathBuf) -> Result<()> {
+    // Pinned eBPF objects disappear with this private mount.
     output(Command::new("mount").args(["-t", "bpf", "bpf", "/sys/fs/bpf"]))?;
     let network = Network::new(1)?;
-    let mut cloud = Cloud::start(&folder, Layout { dns: false, balancers: 1, ..Layout::default() }).await?;
+    let mut cloud = Cloud::start(&dir, Layout { dns: false, balancers: 1, ..Layout::default() }).await?;
     let mut members = Vec::new();
     for (name, port) in ["one", "two"].into_iter().zip(ports::free(2)?) {
-        members.push(Member::start(&folder, name, format!("{}:{port}", address(End::Clients))).await?);
+        members.push(Member::start(&dir, name, format!("{}:{port}", address(End::Clients))).await?);
     }
     let pool = ["lb", "address-pool", "create", "office", "--range", RANGE, "--interface", "eth0"];
     cloud.photon(&pool)?;
-    let both = format!("{},{}", members[0].address, members[1].address);
-    let to = ["--member", &both, "--check", "none"];
+    let member_list = format!("{},{}", members[0].address, members[1].address);
+    let member_flags = ["--member", &member_list, "--check", "none"];
     let create = ["lb", "create", NAME, "--address-pool", "office", "--listen", "80/tcp"];
-    cloud.photon(&[&create[..], &to].concat())?;
+    cloud.photon(&[&create[..], &member_flags].concat())?;
     cloud.photon(&["lb", "listener", "update", &format!("{NAME}-80"), "--kernel-path", "nat"])?;
-    // The machine goes on without the database, by what it knows.
+    // The node restarts from its checkpoint, without the database.
     cloud.stop_node(1)?;
 
-    let [enter, namespace] = network.wrapper(0)?;
-    let (fiberlb, config) = (binary("fiberlb")?.display().to_string(), cloud.balancer_config(0));
+    let [nsenter, namespace] = network.wrapper(0)?;
+    let fiberlb = binary("fiberlb")?.display().to_string();
+    let config = cloud.balancer_config(0);
     let config = config.display().to_string();
-    let words = [namespace.as_str(), &fiberlb, "serve", "--config", &config];
-    let log = folder.join("machine.log");
-    let mut process = Process::start(&enter, &words, &log)?;
-    let times_in_place = || fs::read_to_string(&log).unwrap_or_default().matches(IN_PLACE).count();
-    // A process that is stopped again and again takes no address. It is stopped once it has one.
-    let is_in_place = async || (times_in_place() > 0).then_some(());
-    wait_for("the program to be in place", STARTED_AT_MOST, is_in_place).await?;
-    wait_for("the address to be served", STARTED_AT_MOST, async || ask(ANSWERED_SOON).await.ok()).await?;
-    let in_kernel = async || connect_past(&process).await;
-    let mut client = wait_for("the kernel to answer for the process", STARTED_AT_MOST, in_kernel).await?;
+    let args = [namespace.as_str(), &fiberlb, "serve", "--config", &config];
+    let log = dir.join("machine.log");
+    let mut process = Process::start(&nsenter, &args, &log)?;
+    let attach_count = || fs::read_to_string(&log).unwrap_or_default().matches(ATTACHED_MESSAGE).count();
+    // A process that is repeatedly suspended never acquires the address, so wait for that first.
+    let is_attached = async || (attach_count() > 0).then_some(());
+    wait_for("the eBPF program to be attached", START_TIMEOUT, is_attached).await?;
+    wait_for("the address to be served", START_TIMEOUT, async || probe(PROBE_TIMEOUT).await.ok()).await?;
+    let in_kernel = async || connect_while_suspended(&process).await;
+    let mut client = wait_for("the kernel to answer for the process", START_TIMEOUT, in_kernel).await?;
 
     process.kill_9()?;
-    answer(&mut client).await.context("the process was killed under a client")?;
-    let began = Instant::now();
+    request_member_name(&mut client).await.context("a connection broke when the process was killed")?;
+    let started = Instant::now();
     let mut names = Vec::new();
     for _ in 0..NEW_CLIENTS {
         names.push(
-            ask(budget::deadline(ANSWERED_SOON))
+            probe(budget::deadline(PROBE_TIMEOUT))
                 .await
                 .context("a new client gets no answer without the process")?,
         );
     }
-    let took = began.elapsed();
+    let elapsed = started.elapsed();
     for name in ["one", "two"] {
         ensure!(names.iter().any(|other| other == name), "{name} gets no clients");
     }
 
-    process = Process::start(&enter, &words, &log)?;
-    let is_replaced = async || (times_in_place() > 1).then_some(());
-    wait_for("the next process to replace the program", STARTED_AT_MOST, is_replaced).await?;
-    answer(&mut client).await.context("the next process has taken over under a client")?;
+    process = Process::start(&nsenter, &args, &log)?;
+    let is_replaced = async || (attach_count() > 1).then_some(());
+    wait_for("the next process to replace the program", START_TIMEOUT, is_replaced).await?;
+    request_member_name(&mut client).await.context("a connection broke when the next process started")?;
     let status = process.terminate()?;
-    ensure!(status.success(), "the machine ended with {status}: {}", process.last_words());
-    answer(&mut client).await.context("the process has ended under a client")?;
-    ensure!(ask(ANSWERED_SOON).await.is_err(), "there are new clients where no process is");
-    say(&format!("{NEW_CLIENTS} clients were answered in {} ms without the process", took.as_millis()));
+    ensure!(status.success(), "the node exited with {status}: {}", process.log_tail());
+    request_member_name(&mut client).await.context("a connection broke when the process shut down")?;
+    ensure!(probe(PROBE_TIMEOUT).await.is_err(), "new connections are accepted after shutdown");
+    print_note(&format!(
+        "{NEW_CLIENTS} clients were answered in {} ms without the process",
+        elapsed.as_millis()
+    ));
     Ok(())
 }
 
-/// Who has answered a new client.
-async fn ask(limit: Duration) -> Result<String> {
-    let asked = async {
+/// Sends a request on a new connection and returns the member's name.
+async fn probe(limit: Duration) -> Result<String> {
+    let request = async {
         let mut connection = Connection::open(&format!("{ADDRESS}:80")).await?;
-        Ok(answer(&mut connection).await?.0)
+        Ok(request_member_name(&mut connection).await?.0)
     };
-    timeout(limit, asked).await?
+    timeout(limit, request).await?
 }
 
-/// A client that has got an answer while the process was stopped.
-async fn connect_past(process: &Process) -> Option<Connection> {
+/// Suspends the process and returns a connection that gets a response meanwhile.
+async fn connect_while_suspended(process: &Process) -> Option<Connection> {
     let pid = Pid::from_raw(i32::try_from(process.pid()).ok()?);
     kill(pid, Signal::SIGSTOP).ok()?;
-    let asked = async {
+    let request = async {
         let mut connection = Connection::open(&format!("{ADDRESS}:80")).await.ok()?;
-        answer(&mut connection).await.ok()?;
+        request_member_name(&mut connection).await.ok()?;
         Some(connection)
     };
-    let asked = timeout(ANSWERED_SOON, asked).await.ok().flatten();
+    let connection = timeout(PROBE_TIMEOUT, request).await.ok().flatten();
     kill(pid, Signal::SIGCONT).ok()?;
-    asked
+    connection
 }

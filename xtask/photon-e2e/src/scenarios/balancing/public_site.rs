@@ -1,4 +1,4 @@
-//! What a public site needs of its load balancer. The scenarios are scripts.
+//! Load balancer features that a public website needs. The scenarios are shell scripts.
 
 use anyhow::Result;
 

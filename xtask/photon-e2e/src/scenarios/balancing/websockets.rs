@@ -1,4 +1,4 @@
-//! Autobahn's cases for WebSocket servers, once at a server itself and once through a load balancer.
+//! Runs the Autobahn WebSocket test suite against a server, both directly and through a load balancer.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
 
@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
-use super::{super::openstack::venv, NAME, Run, say};
+use super::{super::openstack::venv, NAME, Run, print_note};
 use crate::{
     cloud::{Backend, Cloud, Layout},
     ports,
@@ -16,19 +16,19 @@ use crate::{
 
 const PACKAGES: [&str; 2] = ["kosoku==0.1.0", "websockets==15.0.1"];
 const SERVER: &str = include_str!("websockets/echo.py");
-const STARTED_AT_MOST: Duration = Duration::from_secs(20);
-/// The groups about large messages and compression, which take far longer than all others.
-const LONG: [&str; 3] = ["9.*", "12.*", "13.*"];
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The test groups for large messages and compression, which take far longer than the others.
+const SLOW_GROUPS: [&str; 3] = ["9.*", "12.*", "13.*"];
 
-/// Some of the cases.
+/// A subset of the test cases.
 #[derive(Debug, Clone, Copy)]
 struct Cases {
-    /// Kosoku's option that includes the long groups, or leaves them out.
+    /// The kosoku option that includes or excludes the slow groups.
     option: &'static str,
     count: usize,
 }
 
-/// How a server has behaved in a case, and in the end of its connection.
+/// Autobahn's verdict on a test case and on its closing handshake.
 #[derive(Debug, Clone, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 struct Verdict {
@@ -38,75 +38,79 @@ struct Verdict {
 
 type Verdicts = BTreeMap<String, Verdict>;
 
-/// Some cases end in two ways at the server itself, as what it gets comes together or in parts. So those that differ are played again.
-const ROUNDS: usize = 4;
+/// Some cases have two possible outcomes even without a load balancer, depending on how the input is
+/// segmented. The suite is therefore repeated while verdicts differ.
+const ROUNDS_MAX: usize = 4;
 
-/// Plays the cases with the server at a port.
-fn judge(venv: &Path, folder: &Path, port: u16, Cases { option, count }: Cases) -> Result<Verdicts> {
-    let (reports, server) = (format!("reports-{port}"), format!("127.0.0.1:{port}"));
-    let mut cases = Command::new(venv.join("bin/kosoku"));
-    cases.args(LONG.iter().flat_map(|group| [option, group])).args(["-p", "4", "-o", &reports, &server]);
-    // It ends with an error if a case fails, which some do at the server itself.
-    let ran = cases.current_dir(folder).output().context("kosoku cannot be run")?;
-    let index = fs::read_to_string(folder.join(reports).join("index.json"));
-    let index = index.with_context(|| String::from_utf8_lossy(&ran.stderr).into_owned())?;
+/// Runs the cases against the server on `port`.
+fn run_cases(venv: &Path, dir: &Path, port: u16, Cases { option, count }: Cases) -> Result<Verdicts> {
+    let reports = format!("reports-{port}");
+    let server = format!("127.0.0.1:{port}");
+    let mut command = Command::new(venv.join("bin/kosoku"));
+    command
+        .args(SLOW_GROUPS.iter().flat_map(|group| [option, group]))
+        .args(["-p", "4", "-o", &reports, &server]);
+    // Ignore the exit status: kosoku fails if any case does, and some fail even without a load balancer.
+    let output = command.current_dir(dir).output().context("kosoku cannot be run")?;
+    let index = fs::read_to_string(dir.join(reports).join("index.json"));
+    let index = index.with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
     let servers: BTreeMap<String, Verdicts> = serde_json::from_str(&index)?;
-    let verdicts = servers.into_values().next().context("no server was judged")?;
-    ensure!(verdicts.len() == count, "{} cases were played instead of {count}", verdicts.len());
+    let verdicts = servers.into_values().next().context("the report lists no server")?;
+    ensure!(verdicts.len() == count, "{} cases ran instead of {count}", verdicts.len());
     Ok(verdicts)
 }
 
-/// None differs.
-pub(in crate::scenarios) async fn cases_of_autobahn_end_the_same_through_a_load_balancer(
-    run: Run,
-) -> Result<()> {
+/// Runs all cases except the slow groups.
+pub(in crate::scenarios) async fn autobahn_verdicts_match_through_load_balancer(run: Run) -> Result<()> {
     compare(run, Cases { option: "-x", count: 247 }).await
 }
 
-/// The rest of the cases.
-pub(in crate::scenarios) async fn large_and_compressed_messages_of_autobahn_end_the_same(
-    run: Run,
-) -> Result<()> {
+/// Runs the slow groups.
+pub(in crate::scenarios) async fn autobahn_large_and_compressed_verdicts_match(run: Run) -> Result<()> {
     compare(run, Cases { option: "-i", count: 270 }).await
 }
 
 async fn compare(run: Run, cases: Cases) -> Result<()> {
     let venv = venv(&PACKAGES)?;
-    let free = ports::free(2)?;
-    let (own, listen) = (free[0], free[1]);
-    let script = run.folder.join("echo.py");
+    let free_ports = ports::free(2)?;
+    let server_port = free_ports[0];
+    let listener_port = free_ports[1];
+    let script = run.dir.join("echo.py");
     fs::write(&script, SERVER)?;
     let python = venv.join("bin/python").display().to_string();
-    let words = [script.display().to_string(), own.to_string()];
-    let server = Process::start(&python, &words, &run.folder.join("echo.log"))?;
-    let reached = async || TcpStream::connect(("127.0.0.1", own)).await.ok().map(drop);
-    wait_for("the server to listen", STARTED_AT_MOST, reached).await.with_context(|| server.last_words())?;
+    let args = [script.display().to_string(), server_port.to_string()];
+    let server = Process::start(&python, &args, &run.dir.join("echo.log"))?;
+    let is_listening = async || TcpStream::connect(("127.0.0.1", server_port)).await.ok().map(drop);
+    wait_for("the server to listen", START_TIMEOUT, is_listening).await.with_context(|| server.log_tail())?;
 
     let layout = Layout { backend: Backend::Embedded, dns: false, balancers: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let member = format!("127.0.0.1:{own}");
-    cloud.photon(&["lb", "create", NAME, "--listen", &listen.to_string(), "--member", &member])?;
-    let (mut direct, mut through) = (Vec::new(), Vec::new());
-    let others = loop {
-        direct.push(judge(&venv, &run.folder, own, cases)?);
-        through.push(judge(&venv, &run.folder, listen, cases)?);
-        let of = |rounds: &[Verdicts], case: &String| -> Vec<Option<Verdict>> {
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let member = format!("127.0.0.1:{server_port}");
+    cloud.photon(&["lb", "create", NAME, "--listen", &listener_port.to_string(), "--member", &member])?;
+    let mut direct = Vec::new();
+    let mut proxied = Vec::new();
+    let mismatches = loop {
+        direct.push(run_cases(&venv, &run.dir, server_port, cases)?);
+        proxied.push(run_cases(&venv, &run.dir, listener_port, cases)?);
+        let verdicts_for = |rounds: &[Verdicts], case: &String| -> Vec<Option<Verdict>> {
             rounds.iter().map(|round| round.get(case).cloned()).collect()
         };
-        let cases = direct[0].keys().map(|case| (case, of(&direct, case), of(&through, case)));
-        let others: Vec<String> = cases
-            .filter(|(_, direct, through)| !direct.iter().any(|verdict| through.contains(verdict)))
-            .map(|(case, direct, through)| format!("{case}: {direct:?}, but {through:?}"))
+        let cases =
+            direct[0].keys().map(|case| (case, verdicts_for(&direct, case), verdicts_for(&proxied, case)));
+        let mismatches: Vec<String> = cases
+            .filter(|(_, direct, proxied)| !direct.iter().any(|verdict| proxied.contains(verdict)))
+            .map(|(case, direct, proxied)| format!("{case}: {direct:?}, but {proxied:?}"))
             .collect();
-        if others.is_empty() || direct.len() == ROUNDS {
-            break others;
+        if mismatches.is_empty() || direct.len() == ROUNDS_MAX {
+            break mismatches;
         }
     };
-    let passed = through[0].values().filter(|verdict| verdict.behavior == "OK").count();
-    let (all, differing) = (cases.count, others.len());
-    say(&format!(
-        "of {all} cases, {differing} have another verdict through the load balancer, and {passed} are OK"
+    let passed = proxied[0].values().filter(|verdict| verdict.behavior == "OK").count();
+    let total = cases.count;
+    let differing = mismatches.len();
+    print_note(&format!(
+        "of {total} cases, {differing} have a different verdict through the load balancer, and {passed} are OK"
     ));
-    ensure!(others.is_empty(), "other verdicts:\n{}", others.join("\n"));
+    ensure!(mismatches.is_empty(), "verdicts differ:\n{}", mismatches.join("\n"));
     Ok(())
 }

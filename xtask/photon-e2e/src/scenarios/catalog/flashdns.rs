@@ -3,19 +3,19 @@
 use super::{Backend, Scenario, Tier};
 
 pub(super) const SCENARIOS: &[Scenario] = scenarios! {
-    Gate Embedded    8 differential::answers_agree_with_nsd_and_knot_where_those_agree "nsd knotd",
+    Gate Embedded    8 differential::responses_match_nsd_and_knot "nsd knotd",
     Gate Embedded    1 prefixes::flashdns_serves_from_the_embedded_backend "",
     Gate Chainfire   3 prefixes::flashdns_serves_from_the_chainfire_backend "",
     Gate Chainfire   3 prefixes::flashdns_serves_from_etcd "etcd",
     Gate Flaredb     2 prefixes::flashdns_serves_from_the_flaredb_backend "",
     Gate Embedded    1 examples::standalone_example_serves_a_zone "",
     Gate Embedded    2 examples::http_api_example_publishes_a_record "python3",
-    Gate Embedded    2 typed::records_are_published_as_they_are_typed "dig",
-    Gate Embedded    5 zone_files::zone_files_are_read_as_bind_reads_them "dig named-compilezone",
+    Gate Embedded    2 typed::cli_records_are_published_as_entered "dig",
+    Gate Embedded    5 zone_files::zone_file_import_matches_bind "dig named-compilezone",
     Gate Flaredb    10 public_dns::knot_and_bind_follow_a_changing_zone "root ip jq python3 dig nsupdate knotd named named-compilezone nft iptables qemu-system-x86_64 qemu-img",
     Gate Flaredb    15 public_dns::nsupdate_and_certbot_stay_within_their_keys "root ip curl openssl dig nsupdate named certbot pebble nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    25 isolation::projects_manage_their_own_zones "root ip jq dig nsupdate openssl socat nft",
     Full Flaredb   110 public_dns::unbound_validates_through_rollovers_and_an_outage "root ip jq dig nsupdate unbound",
-    Full Flaredb    32 edits::every_change_is_answered_within_100_ms_of_the_command "dig" timed,
-    Full Embedded    2 typed::import_outlasts_the_time_out "dig",
+    Full Flaredb    32 edits::dns_changes_are_served_within_100_ms "dig" timed,
+    Full Embedded    2 typed::zone_import_outlasts_cli_timeout "dig",
 };

@@ -1,6 +1,6 @@
-//! FlareDB's nodes as what keeps the data.
+//! The conformance harness for a FlareDB cluster.
 //!
-//! They retain little history, so that the suite can get behind it by writing on.
+//! The nodes retain little history, so the suite can trigger compaction by writing more revisions.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
     wait::Timeout,
 };
 
-/// Revisions that history keeps for certain.
-const RETAINED: u64 = 1_000;
-const STORAGE: &str =
+/// The minimum number of revisions that the history retains.
+const RETAINED_REVISIONS: u64 = 1_000;
+const STORAGE_CONFIG: &str =
     "\n[storage]\nhistory_revisions_max = 1000\nhistory_age_min_ms = 1000\nhistory_check_ms = 200\n";
-const COMPACTED_AT_MOST: Duration = Duration::from_secs(60);
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 const WRITERS: usize = 32;
 
 /// A cloud without FlashDNS.
@@ -32,31 +32,33 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts it.
-    ///
-    /// # Errors
-    /// When a node does not become ready.
-    pub(super) async fn start(folder: &Path, nodes: usize) -> Result<Self> {
-        let layout =
-            Layout { nodes, dns: false, services: &[NAMESPACE.name], storage: STORAGE, ..Layout::default() };
-        Ok(Self { cloud: Mutex::new(Cloud::start(folder, layout).await?), nodes })
+    /// Starts the cluster and waits until its nodes are ready.
+    pub(super) async fn start(dir: &Path, nodes: usize) -> Result<Self> {
+        let layout = Layout {
+            nodes,
+            dns: false,
+            services: &[NAMESPACE.name],
+            flaredb_config: STORAGE_CONFIG,
+            ..Layout::default()
+        };
+        Ok(Self { cloud: Mutex::new(Cloud::start(dir, layout).await?), nodes })
     }
 
-    /// The oldest revision that history retains.
-    async fn oldest(&self) -> Result<u64> {
+    async fn oldest_revision(&self) -> Result<u64> {
         let client = self.cloud.lock().await.rdb().await?;
         Ok(client.namespaces().describe(NAMESPACE.name).await?.oldest_revision)
     }
 
-    /// As many revisions as history keeps.
-    async fn write_on(&self) -> Result<()> {
+    /// Writes enough revisions to push all existing ones out of the history.
+    async fn write_filler(&self) -> Result<()> {
         let store = self.cloud.lock().await.store(NAMESPACE).await?;
         let mut writes = JoinSet::new();
-        for number in 0..=RETAINED {
+        for number in 0..=RETAINED_REVISIONS {
             if writes.len() == WRITERS {
-                writes.join_next().await.context("no write was on its way")???;
+                writes.join_next().await.context("no write was in flight")???;
             }
-            let (store, key) = (Arc::clone(&store), format!("{}filler/{number}", NAMESPACE.prefix));
+            let store = Arc::clone(&store);
+            let key = format!("{}filler/{number}", NAMESPACE.prefix);
             writes.spawn(async move { anyhow::Ok(touch(store.as_ref(), &key).await?) });
         }
         writes.join_all().await.into_iter().collect()
@@ -74,7 +76,7 @@ impl Cluster {
     }
 }
 
-/// One revision.
+/// Creates one revision by writing `key`.
 async fn touch(store: &dyn MetadataStore, key: &str) -> Result<(), StoreError> {
     let write = Write::Put { key: key.to_owned(), value: "{}".into() };
     store.commit(Commit { writes: vec![write], ..Commit::default() }).await.map(drop)
@@ -95,10 +97,10 @@ impl Harness for Cluster {
     }
 
     async fn compact(&self, up_to: Version) -> Result<(), Cause> {
-        self.write_on().await.context("history was not written on")?;
-        let patience = Timeout::new("history to be forgotten", COMPACTED_AT_MOST);
-        while self.oldest().await? <= up_to.0 {
-            patience.look_again().await?;
+        self.write_filler().await.context("cannot write filler revisions")?;
+        let timeout = Timeout::new("history to be compacted", COMPACTION_TIMEOUT);
+        while self.oldest_revision().await? <= up_to.0 {
+            timeout.tick().await?;
         }
         Ok(())
     }

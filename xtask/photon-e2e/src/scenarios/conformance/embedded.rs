@@ -1,7 +1,7 @@
-//! A folder as what keeps the data.
+//! The conformance harness for the embedded store.
 //!
-//! A crash is what would be in the folder after SIGKILL: a copy of it in the middle of its work, in which the store
-//! goes on under another name. Whoever still has the old store gets no more answers from it.
+//! To simulate SIGKILL, the harness copies the directory of the running store and reopens the store from the
+//! copy. All calls on handles to the old store then fail.
 
 use std::{
     collections::BTreeSet,
@@ -24,10 +24,9 @@ use tokio::sync::{Mutex, watch};
 use super::NAMESPACE;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Copies that may be disturbed by files that come and go.
-const COPIES_MAX: u32 = 50;
+/// A copy is retried if files are created or deleted while it runs.
+const COPY_ATTEMPTS_MAX: u32 = 50;
 
-/// The folder and its store.
 #[derive(Debug)]
 pub(super) struct Embedded {
     root: PathBuf,
@@ -36,36 +35,36 @@ pub(super) struct Embedded {
 
 #[derive(Debug, Default)]
 struct Running {
-    /// How many crashes there were; names the folder.
+    /// The number of crashes so far, which is part of the directory name.
     generation: u32,
-    store: Option<Mortal>,
+    store: Option<CrashableStore>,
 }
 
-/// A store until its crash.
+/// A store wrapper that fails every call after a simulated crash.
 #[derive(Clone, Debug)]
-struct Mortal {
+struct CrashableStore {
     store: EmbeddedStore,
     crashed: watch::Sender<bool>,
 }
 
 impl Embedded {
-    /// A store below `root`, opened when it is asked for.
+    /// Creates a harness whose store is opened lazily under `root`.
     pub(super) fn new(root: &Path) -> Self {
         Self { root: root.to_owned(), running: Mutex::default() }
     }
 
-    fn folder(&self, generation: u32) -> PathBuf {
+    fn store_dir(&self, generation: u32) -> PathBuf {
         self.root.join(format!("store-{generation}"))
     }
 
-    async fn store(&self) -> Result<Mortal, Cause> {
+    async fn store(&self) -> Result<CrashableStore, Cause> {
         let mut running = self.running.lock().await;
         if let Some(store) = &running.store {
             return Ok(store.clone());
         }
-        let folder = self.folder(running.generation);
-        let store = EmbeddedStore::open(&folder, NAMESPACE, CALL_TIMEOUT).await?;
-        Ok(running.store.insert(Mortal { store, crashed: watch::Sender::new(false) }).clone())
+        let dir = self.store_dir(running.generation);
+        let store = EmbeddedStore::open(&dir, NAMESPACE, CALL_TIMEOUT).await?;
+        Ok(running.store.insert(CrashableStore { store, crashed: watch::Sender::new(false) }).clone())
     }
 }
 
@@ -81,11 +80,11 @@ impl Harness for Embedded {
 
     async fn crash(&self) -> Result<(), Cause> {
         let mut running = self.running.lock().await;
-        // Whatever is answered from now on need not be in the copy.
+        // Fail all calls first, because later writes may be missing from the copy.
         if let Some(store) = running.store.take() {
             store.crashed.send_replace(true);
         }
-        copy(&self.folder(running.generation), &self.folder(running.generation + 1))?;
+        copy_live_dir(&self.store_dir(running.generation), &self.store_dir(running.generation + 1))?;
         running.generation += 1;
         Ok(())
     }
@@ -95,47 +94,48 @@ impl Harness for Embedded {
     }
 }
 
-/// Copies a folder while it is written to: files only grow, so a copy during which none came or went is one moment.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    for _ in 0..COPIES_MAX {
+/// Copies a directory that is being written to. Files are append-only, so the copy is consistent if no file
+/// was created or deleted meanwhile.
+fn copy_live_dir(from: &Path, to: &Path) -> Result<()> {
+    for _ in 0..COPY_ATTEMPTS_MAX {
         fs::create_dir_all(to)?;
-        let names = files(from)?;
-        // The manifest comes before what it names, which may then be newer but not older.
-        let copied: io::Result<()> =
+        let names = file_names(from)?;
+        // Copy the manifest first, so that the files it lists may be newer than it but never older.
+        let result: io::Result<()> =
             names.iter().rev().try_for_each(|name| fs::copy(from.join(name), to.join(name)).map(drop));
-        match copied {
-            Ok(()) if files(from)? == names => return Ok(()),
+        match result {
+            Ok(()) if file_names(from)? == names => return Ok(()),
             Ok(()) => fs::remove_dir_all(to)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => fs::remove_dir_all(to)?,
             Err(error) => return Err(error).with_context(|| format!("{} cannot be copied", from.display())),
         }
     }
-    bail!("files came and went during each of {COPIES_MAX} copies of {}", from.display())
+    bail!("files were created or deleted during each of {COPY_ATTEMPTS_MAX} copies of {}", from.display())
 }
 
-/// The names of the store's files.
-fn files(folder: &Path) -> Result<BTreeSet<OsString>> {
-    let names = fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.file_name()));
+/// Lists the store's files, except the lock file.
+fn file_names(dir: &Path) -> Result<BTreeSet<OsString>> {
+    let names = fs::read_dir(dir)?.map(|entry| entry.map(|entry| entry.file_name()));
     Ok(names.filter(|name| !name.as_ref().is_ok_and(|name| name == "LOCK")).collect::<io::Result<_>>()?)
 }
 
-impl Mortal {
+impl CrashableStore {
     fn is_crashed(&self) -> bool {
         *self.crashed.borrow()
     }
 
-    async fn read<T>(&self, answer: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-        let answer = answer.await;
-        if self.is_crashed() { Err(gone()) } else { answer }
+    async fn read<T>(&self, operation: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+        let result = operation.await;
+        if self.is_crashed() { Err(crash_error()) } else { result }
     }
 }
 
-fn gone() -> StoreError {
+fn crash_error() -> StoreError {
     StoreError::unavailable("the store has crashed")
 }
 
 #[async_trait]
-impl MetadataStore for Mortal {
+impl MetadataStore for CrashableStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         self.read(self.store.get(key, at_least)).await
     }
@@ -146,18 +146,22 @@ impl MetadataStore for Mortal {
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
         if self.is_crashed() {
-            return Err(gone());
+            return Err(crash_error());
         }
         let id = commit.idempotency_id.clone();
-        let answer = self.store.commit(commit).await;
-        if self.is_crashed() { Err(StoreError::Indeterminate { id, source: gone().into() }) } else { answer }
+        let result = self.store.commit(commit).await;
+        if self.is_crashed() {
+            Err(StoreError::Indeterminate { id, source: crash_error().into() })
+        } else {
+            result
+        }
     }
 
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         let revisions = self.read(self.store.watch(prefix, from)).await?;
         let mut crashed = self.crashed.subscribe();
         let crash = async move { crashed.wait_for(|crashed| *crashed).await.map(drop).ok() };
-        let end = stream::once(async { Err(gone()) });
+        let end = stream::once(async { Err(crash_error()) });
         Ok(revisions.take_until(crash.boxed()).chain(end).boxed())
     }
 }

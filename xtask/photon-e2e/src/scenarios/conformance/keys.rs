@@ -1,4 +1,4 @@
-//! Processes that serve etcd's API as what keeps the data.
+//! The conformance harness for clusters that serve the etcd API.
 
 use std::{path::Path, sync::Arc};
 
@@ -10,30 +10,24 @@ use tokio::sync::Mutex;
 use super::NAMESPACE;
 use crate::etcd::{Etcd, free_ports};
 
-/// A cluster in plaintext.
+/// An etcd or ChainFire cluster without TLS.
 #[derive(Debug)]
-pub(super) struct Keys(Mutex<Etcd>);
+pub(super) struct EtcdHarness(Mutex<Etcd>);
 
-impl Keys {
-    /// Starts etcd's own.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
-    pub(super) async fn etcd(folder: &Path, nodes: usize) -> Result<Self> {
-        Ok(Self(Mutex::new(Etcd::start(folder, nodes, None).await?)))
+impl EtcdHarness {
+    /// Starts an etcd cluster and waits for a leader.
+    pub(super) async fn etcd(dir: &Path, nodes: usize) -> Result<Self> {
+        Ok(Self(Mutex::new(Etcd::start(dir, nodes, None).await?)))
     }
 
-    /// Starts ChainFire's.
-    ///
-    /// # Errors
-    /// When nobody leads in time.
-    pub(super) async fn chainfire(folder: &Path, nodes: usize) -> Result<Self> {
-        Ok(Self(Mutex::new(Etcd::start_chainfire(folder, &free_ports(nodes)?).await?)))
+    /// Starts a ChainFire cluster and waits for a leader.
+    pub(super) async fn chainfire(dir: &Path, nodes: usize) -> Result<Self> {
+        Ok(Self(Mutex::new(Etcd::start_chainfire(dir, &free_ports(nodes)?).await?)))
     }
 }
 
 #[async_trait]
-impl Harness for Keys {
+impl Harness for EtcdHarness {
     fn namespace(&self) -> Namespace {
         NAMESPACE
     }

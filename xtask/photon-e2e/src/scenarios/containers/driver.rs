@@ -1,4 +1,4 @@
-//! The child process that drives the containers, at the daemon that `DOCKER_HOST` names.
+//! The child process that drives the containers through the Docker daemon at `DOCKER_HOST`.
 
 mod clusters;
 mod nix_images;
@@ -15,82 +15,83 @@ use rand::{SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use xtask::image::{self, Program};
 
 use self::{
-    clusters::{Clusters, MACHINES},
+    clusters::{Clusters, NODE_IDS},
     writers::Writers,
 };
-use crate::scenarios::say;
+use crate::scenarios::print_note;
 
-/// Whose records are written.
+/// The namespace that the writers use.
 const SERVICE: Namespace = SERVICES[4];
 const STORES: &[Program] = &[image::CHAINFIRE, image::FLAREDB];
 
-/// What the process that has the containers is told.
+/// The driver's arguments.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// Where its files go.
+    /// The working directory.
     folder: PathBuf,
-    /// Of the choices that it makes.
+    /// The random seed.
     seed: u64,
-    /// Run the five services in place of the faults.
+    /// Run the five services instead of injecting faults.
     #[arg(long)]
     services: bool,
-    /// Use the images that Nix has built in the folder.
+    /// Use the Nix-built images in the working directory.
     #[arg(long, requires = "services")]
     nix: bool,
 }
 
-/// The scenario, at the daemon that the environment names.
-///
-/// # Errors
-/// When something was lost, or does not work.
+/// Runs the scenario, and saves the container logs if it fails.
 pub(crate) async fn run(options: Options) -> Result<()> {
     let stores = clusters::plan(&options.folder, SERVICE.name)?;
-    let mut clusters = Clusters::prepare(if options.services { services::beside(stores)? } else { stores })?;
+    let mut clusters =
+        Clusters::prepare(if options.services { services::add_to_layout(stores)? } else { stores })?;
     let outcome = match options.services {
         true => {
             let images = match options.nix {
                 true => nix_images::load(&options.folder)?,
-                false => clusters.load(&image::ALL, "1").await?,
+                false => clusters.load_images(&image::ALL, "1").await?,
             };
             services::run(&mut clusters, &images).await
         }
         false => kill_and_upgrade(&mut clusters, options.seed).await,
     };
     if outcome.is_err() {
-        clusters.keep_logs().await;
+        clusters.save_logs().await;
     }
     outcome
 }
 
 async fn kill_and_upgrade(clusters: &mut Clusters, seed: u64) -> Result<()> {
-    let old = clusters.load(STORES, "1").await?;
-    let new = clusters.load(STORES, "2").await?;
-    ensure!(old.iter().zip(&new).all(|(old, new)| old.id != new.id), "the upgrade is none: {old:?}, {new:?}");
-    clusters.start(&MACHINES, &old).await?;
+    let old = clusters.load_images(STORES, "1").await?;
+    let new = clusters.load_images(STORES, "2").await?;
+    ensure!(
+        old.iter().zip(&new).all(|(old, new)| old.id != new.id),
+        "the old and new images must differ: {old:?}, {new:?}"
+    );
+    clusters.start(&NODE_IDS, &old).await?;
     let mut writers = Writers::default();
     for backend in [Backend::Flaredb, Backend::Chainfire] {
         writers.start(backend, clusters.store(backend, SERVICE).await?, SERVICE);
     }
-    writers.run_on().await?;
-    let machine = MACHINES.choose(&mut StdRng::seed_from_u64(seed)).copied().unwrap_or_default();
-    clusters.kill(&[machine]).await?;
-    writers.run_on().await?;
-    clusters.start(&[machine], &old).await?;
-    for machine in MACHINES {
-        clusters.stop(machine).await?;
-        writers.run_on().await?;
-        clusters.start(&[machine], &new).await?;
+    writers.wait_for_progress().await?;
+    let node = NODE_IDS.choose(&mut StdRng::seed_from_u64(seed)).copied().unwrap_or_default();
+    clusters.kill(&[node]).await?;
+    writers.wait_for_progress().await?;
+    clusters.start(&[node], &old).await?;
+    for node in NODE_IDS {
+        clusters.stop(node).await?;
+        writers.wait_for_progress().await?;
+        clusters.start(&[node], &new).await?;
     }
-    writers.run_on().await?;
-    clusters.are_healthy().await?;
-    let written = writers.end().await?;
-    clusters.kill(&MACHINES).await?;
-    clusters.start(&MACHINES, &new).await?;
-    for written in &written {
-        written.is_there().await?;
+    writers.wait_for_progress().await?;
+    clusters.wait_until_healthy().await?;
+    let write_logs = writers.finish().await?;
+    clusters.kill(&NODE_IDS).await?;
+    clusters.start(&NODE_IDS, &new).await?;
+    for write_log in &write_logs {
+        write_log.verify().await?;
     }
-    ensure!(clusters.load(STORES, "2").await? == new, "made again, the images are others than {new:?}");
+    ensure!(clusters.load_images(STORES, "2").await? == new, "the rebuilt images differ from {new:?}");
     let sizes = new.iter().map(|image| format!("{} {} MiB", image.name, image.size_bytes >> 20));
-    say(&sizes.collect::<Vec<_>>().join(", "));
+    print_note(&sizes.collect::<Vec<_>>().join(", "));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Us, NSD and Knot on the same zones.
+//! Starts FlashDNS, NSD and Knot with the same zones.
 
 use std::{fmt::Write as _, fs, path::Path, time::Duration};
 
@@ -13,34 +13,32 @@ use crate::{
     wait::wait_for,
 };
 
-const LOADED_AT_MOST: Duration = Duration::from_secs(30);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const SOA: u16 = 6;
 
-/// The three servers; they end with this value.
+/// The three servers, which stop on drop.
 #[derive(Debug)]
 pub(super) struct Servers {
-    /// Ports of us, NSD and Knot.
+    /// The ports of FlashDNS, NSD and Knot, in that order.
     pub(super) ports: [u16; 3],
-    _ours: Cloud,
+    _flashdns: Cloud,
     _peers: [Process; 2],
 }
 
-/// Starts all three and waits until each answers for each zone.
-///
-/// # Errors
-/// When one is not installed, or refuses a zone.
-pub(super) async fn start_all(folder: &Path, zones: &[Zone]) -> Result<Servers> {
+/// Starts all three servers and waits until each serves every zone.
+pub(super) async fn start_all(dir: &Path, zones: &[Zone]) -> Result<Servers> {
     let ports = ports::free(2)?;
-    let ours = Cloud::start(&folder.join("ours"), Layout { backend: Backend::Embedded, ..Layout::default() })
-        .await?;
+    let flashdns =
+        Cloud::start(&dir.join("ours"), Layout { backend: Backend::Embedded, ..Layout::default() }).await?;
     for zone in zones {
-        ours.import_zone(&zone.name, zone.text.clone()).await.with_context(|| zone.text.clone())?;
-        fs::write(folder.join(file_name(zone)), &zone.text)?;
+        flashdns.import_zone(&zone.name, zone.text.clone()).await.with_context(|| zone.text.clone())?;
+        fs::write(dir.join(file_name(zone)), &zone.text)?;
     }
-    let peers = [nsd(folder, ports[0], zones)?, knot(folder, ports[1], zones)?];
-    let servers = Servers { ports: [ours.dns_port(), ports[0], ports[1]], _ours: ours, _peers: peers };
+    let peers = [start_nsd(dir, ports[0], zones)?, start_knot(dir, ports[1], zones)?];
+    let servers =
+        Servers { ports: [flashdns.dns_port(), ports[0], ports[1]], _flashdns: flashdns, _peers: peers };
     for port in servers.ports {
-        wait_for("every zone to be loaded", LOADED_AT_MOST, async || serves_all(port, zones)).await?;
+        wait_for("every zone to be loaded", LOAD_TIMEOUT, async || serves_all(port, zones)).await?;
     }
     Ok(servers)
 }
@@ -50,15 +48,15 @@ fn file_name(zone: &Zone) -> String {
 }
 
 fn serves_all(port: u16, zones: &[Zone]) -> Option<()> {
-    let mut asker = DnsClient::new(port, Duration::from_millis(200)).ok()?;
+    let mut client = DnsClient::new(port, Duration::from_millis(200)).ok()?;
     zones
         .iter()
-        .all(|zone| asker.ask(&Query::new(&zone.name, SOA)).is_ok_and(|answer| answer[7] == 1))
+        .all(|zone| client.query(&Query::new(&zone.name, SOA)).is_ok_and(|response| response[7] == 1))
         .then_some(())
 }
 
-fn nsd(folder: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
-    let home = folder.display();
+fn start_nsd(dir: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
+    let home = dir.display();
     let mut config = format!(
         "server:\n  ip-address: 127.0.0.1@{port}\n  server-count: 1\n  database: \"\"\n  username: \"\"\n  chroot: \"\"\n  \
          zonesdir: \"{home}\"\n  pidfile: \"{home}/nsd.pid\"\n  xfrdfile: \"{home}/xfrd.state\"\n  \
@@ -68,13 +66,13 @@ fn nsd(folder: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
     for zone in zones {
         writeln!(config, "zone:\n  name: {}\n  zonefile: {}", zone.name, file_name(zone))?;
     }
-    let file = folder.join("nsd.conf");
+    let file = dir.join("nsd.conf");
     fs::write(&file, config)?;
-    Process::start("nsd", &["-d".as_ref(), "-c".as_ref(), file.as_os_str()], &folder.join("nsd.out"))
+    Process::start("nsd", &["-d".as_ref(), "-c".as_ref(), file.as_os_str()], &dir.join("nsd.out"))
 }
 
-fn knot(folder: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
-    let home = folder.display();
+fn start_knot(dir: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
+    let home = dir.display();
     let mut config = format!(
         "server:\n    rundir: {home}\n    listen: 127.0.0.1@{port}\n    udp-workers: 1\n    tcp-workers: 1\n\
          log:\n  - target: stderr\n    any: error\ndatabase:\n    storage: {home}\nzone:\n"
@@ -88,7 +86,7 @@ fn knot(folder: &Path, port: u16, zones: &[Zone]) -> Result<Process> {
             file_name(zone)
         )?;
     }
-    let file = folder.join("knot.conf");
+    let file = dir.join("knot.conf");
     fs::write(&file, config)?;
-    Process::start("knotd", &["-c".as_ref(), file.as_os_str()], &folder.join("knot.out"))
+    Process::start("knotd", &["-c".as_ref(), file.as_os_str()], &dir.join("knot.out"))
 }

@@ -2,12 +2,12 @@
 
 use anyhow::{Result, ensure};
 
-use super::{Ctl, printed, refused};
+use super::{Etcdctl, expect_error, expect_output};
 
 const ROOT: [&str; 2] = ["--user", "root:secret"];
 
-/// While auth is on, nobody does what no role of theirs allows; afterwards everybody does everything again.
-pub(super) fn users_do_what_their_roles_allow(ctl: &Ctl) -> Result<()> {
+/// With authentication enabled, users are limited to their roles. Disabling it restores full access.
+pub(super) fn check_authorization(ctl: &Etcdctl) -> Result<()> {
     ctl.run(&["user", "add", "root:secret"])?;
     ctl.run(&["role", "add", "root"])?;
     ctl.run(&["user", "grant-role", "root", "root"])?;
@@ -17,28 +17,28 @@ pub(super) fn users_do_what_their_roles_allow(ctl: &Ctl) -> Result<()> {
     ctl.run(&["role", "grant-permission", "reader", "readwrite", "/hers"])?;
     ctl.run(&["user", "grant-role", "ada", "reader"])?;
     ctl.run(&["put", "/open/1", "x"])?;
-    printed(&ctl.run(&["auth", "enable"])?, "Authentication Enabled\n")?;
-    let allowed = while_it_is_on(ctl);
-    printed(&ctl.run(&["auth", "disable", ROOT[0], ROOT[1]])?, "Authentication Disabled\n")?;
-    allowed?;
-    printed(&ctl.run(&["del", "/open/1"])?, "1\n")
+    expect_output(&ctl.run(&["auth", "enable"])?, "Authentication Enabled\n")?;
+    let result = check_permissions_enforced(ctl);
+    expect_output(&ctl.run(&["auth", "disable", ROOT[0], ROOT[1]])?, "Authentication Disabled\n")?;
+    result?;
+    expect_output(&ctl.run(&["del", "/open/1"])?, "1\n")
 }
 
-fn while_it_is_on(ctl: &Ctl) -> Result<()> {
-    let as_ada = |words: &[&str]| {
-        let words: Vec<_> = words.iter().copied().chain(["--user", "ada:lovelace"]).collect();
-        ctl.run(&words)
+fn check_permissions_enforced(ctl: &Etcdctl) -> Result<()> {
+    let as_ada = |args: &[&str]| {
+        let args: Vec<_> = args.iter().copied().chain(["--user", "ada:lovelace"]).collect();
+        ctl.run(&args)
     };
-    printed(&as_ada(&["get", "/open/1", "--print-value-only"])?, "x\n")?;
-    printed(&as_ada(&["put", "/hers", "y"])?, "OK\n")?;
-    refused(as_ada(&["put", "/open/1", "y"]), "permission denied")?;
-    refused(as_ada(&["get", "/", "--prefix"]), "permission denied")?;
-    refused(as_ada(&["role", "add", "more"]), "permission denied")?;
-    refused(ctl.run(&["get", "/open/1"]), "user name is empty")?;
-    refused(ctl.run(&["get", "/open/1", "--user", "ada:wrong"]), "authentication failed")?;
-    let told = ctl.run(&["user", "get", "ada", "--detail", ROOT[0], ROOT[1]])?;
-    ensure!(told.contains("reader") && told.contains("/hers"), "of the user it told {told:?}");
-    printed(&ctl.run(&["del", "/hers", ROOT[0], ROOT[1]])?, "1\n")?;
+    expect_output(&as_ada(&["get", "/open/1", "--print-value-only"])?, "x\n")?;
+    expect_output(&as_ada(&["put", "/hers", "y"])?, "OK\n")?;
+    expect_error(as_ada(&["put", "/open/1", "y"]), "permission denied")?;
+    expect_error(as_ada(&["get", "/", "--prefix"]), "permission denied")?;
+    expect_error(as_ada(&["role", "add", "more"]), "permission denied")?;
+    expect_error(ctl.run(&["get", "/open/1"]), "user name is empty")?;
+    expect_error(ctl.run(&["get", "/open/1", "--user", "ada:wrong"]), "authentication failed")?;
+    let output = ctl.run(&["user", "get", "ada", "--detail", ROOT[0], ROOT[1]])?;
+    ensure!(output.contains("reader") && output.contains("/hers"), "`user get` printed {output:?}");
+    expect_output(&ctl.run(&["del", "/hers", ROOT[0], ROOT[1]])?, "1\n")?;
     ctl.run(&["user", "delete", "ada", ROOT[0], ROOT[1]])?;
-    refused(as_ada(&["get", "/open/1"]), "authentication failed")
+    expect_error(as_ada(&["get", "/open/1"]), "authentication failed")
 }

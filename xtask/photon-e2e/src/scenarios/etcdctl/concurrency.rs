@@ -1,58 +1,64 @@
-//! Leases, locks and elections: what is held for as long as its holder lives.
+//! Leases, locks and elections.
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Ctl, printed};
+use super::{Etcdctl, expect_output};
 
-fn granted(ctl: &Ctl, ttl_s: u32) -> Result<String> {
-    let answer = ctl.run(&["lease", "grant", &ttl_s.to_string()])?;
-    ensure!(answer.ends_with(&format!("granted with TTL({ttl_s}s)\n")), "a grant printed {answer:?}");
-    Ok(answer.split_whitespace().nth(1).context("a lease without a number")?.to_owned())
+fn grant_lease(ctl: &Etcdctl, ttl_s: u32) -> Result<String> {
+    let output = ctl.run(&["lease", "grant", &ttl_s.to_string()])?;
+    ensure!(output.ends_with(&format!("granted with TTL({ttl_s}s)\n")), "a grant printed {output:?}");
+    Ok(output.split_whitespace().nth(1).context("no lease id in the output")?.to_owned())
 }
 
-/// Revoked, kept, and asked about.
-pub(super) fn leases_take_their_keys_with_them(ctl: &Ctl) -> Result<()> {
-    let lease = granted(ctl, 600)?;
+/// Inspects, renews and revokes a lease. Revoking it must delete its keys.
+pub(super) fn check_leases(ctl: &Etcdctl) -> Result<()> {
+    let lease = grant_lease(ctl, 600)?;
     ctl.run(&["put", "/leased", "x", "--lease", &lease])?;
-    let told = ctl.run(&["lease", "timetolive", &lease, "--keys"])?;
-    ensure!(told.contains("granted with TTL(600s)") && told.contains("[/leased]"), "told {told:?}");
-    let listed = ctl.run(&["lease", "list"])?;
-    ensure!(listed.contains(&lease), "{lease} is not in {listed:?}");
-    let kept = ctl.run(&["lease", "keep-alive", "--once", &lease])?;
-    ensure!(kept.contains("keepalived with TTL(600)"), "kept alive, it printed {kept:?}");
-    printed(&ctl.run(&["lease", "revoke", &lease])?, &format!("lease {lease} revoked\n"))?;
-    printed(&ctl.run(&["get", "/leased"])?, "")?;
-    let told = ctl.run(&["lease", "timetolive", &lease])?;
-    ensure!(told.contains("already expired"), "of a lease that is gone it told {told:?}");
-    super::refused(ctl.run(&["put", "/leased", "x", "--lease", &lease]), "requested lease not found")
+    let output = ctl.run(&["lease", "timetolive", &lease, "--keys"])?;
+    ensure!(
+        output.contains("granted with TTL(600s)") && output.contains("[/leased]"),
+        "`timetolive` printed {output:?}"
+    );
+    let leases = ctl.run(&["lease", "list"])?;
+    ensure!(leases.contains(&lease), "{lease} is not in {leases:?}");
+    let renewal = ctl.run(&["lease", "keep-alive", "--once", &lease])?;
+    ensure!(renewal.contains("keepalived with TTL(600)"), "`keep-alive` printed {renewal:?}");
+    expect_output(&ctl.run(&["lease", "revoke", &lease])?, &format!("lease {lease} revoked\n"))?;
+    expect_output(&ctl.run(&["get", "/leased"])?, "")?;
+    let output = ctl.run(&["lease", "timetolive", &lease])?;
+    ensure!(output.contains("already expired"), "after the revoke, `timetolive` printed {output:?}");
+    super::expect_error(ctl.run(&["put", "/leased", "x", "--lease", &lease]), "requested lease not found")
 }
 
-/// The second holder waits for the end of the first.
-pub(super) async fn locks_are_held_by_one(ctl: &Ctl) -> Result<()> {
+/// A second client gets the lock only after the first one exits.
+pub(super) async fn check_locks(ctl: &Etcdctl) -> Result<()> {
     let first = ctl.start("lock-1.log", &["lock", "/lock"])?;
-    first.until("the lock", |seen| seen.starts_with("/lock/") && seen.ends_with('\n')).await?;
+    first
+        .wait_for_output("the lock", |output| output.starts_with("/lock/") && output.ends_with('\n'))
+        .await?;
     let second = ctl.start("lock-2.log", &["lock", "/lock"])?;
-    let held = || ctl.run(&["get", "/lock/", "--prefix", "--keys-only"]);
-    let patience = crate::wait::Timeout::new("two in the queue", std::time::Duration::from_secs(20));
-    while held()?.lines().filter(|line| !line.is_empty()).count() < 2 {
-        patience.look_again().await?;
+    let lock_keys = || ctl.run(&["get", "/lock/", "--prefix", "--keys-only"]);
+    let timeout =
+        crate::wait::Timeout::new("both clients to queue for the lock", std::time::Duration::from_secs(20));
+    while lock_keys()?.lines().filter(|line| !line.is_empty()).count() < 2 {
+        timeout.tick().await?;
     }
-    second.until("nothing yet", str::is_empty).await?;
-    first.end()?;
-    second.until("the lock after the first", |seen| seen.starts_with("/lock/")).await?;
-    second.end()
+    second.wait_for_output("nothing yet", str::is_empty).await?;
+    first.terminate()?;
+    second.wait_for_output("the lock after the first", |output| output.starts_with("/lock/")).await?;
+    second.terminate()
 }
 
-/// And whoever looks sees who leads.
-pub(super) async fn leaders_are_elected(ctl: &Ctl) -> Result<()> {
+/// Leadership passes to the second candidate when the first exits, and an observer sees both leaders.
+pub(super) async fn check_elections(ctl: &Etcdctl) -> Result<()> {
     let first = ctl.start("elect-1.log", &["elect", "/elect", "one"])?;
-    first.until("the first leader", |seen| seen.ends_with("one\n")).await?;
+    first.wait_for_output("the first leader", |output| output.ends_with("one\n")).await?;
     let observer = ctl.start("elect-observer.log", &["elect", "-l", "/elect"])?;
-    observer.until("the leader to be seen", |seen| seen.ends_with("one\n")).await?;
+    observer.wait_for_output("the leader to be seen", |output| output.ends_with("one\n")).await?;
     let second = ctl.start("elect-2.log", &["elect", "/elect", "two"])?;
-    first.end()?;
-    second.until("the second leader", |seen| seen.ends_with("two\n")).await?;
-    observer.until("the change to be seen", |seen| seen.ends_with("two\n")).await?;
-    second.end()?;
-    observer.end()
+    first.terminate()?;
+    second.wait_for_output("the second leader", |output| output.ends_with("two\n")).await?;
+    observer.wait_for_output("the change to be seen", |output| output.ends_with("two\n")).await?;
+    second.terminate()?;
+    observer.terminate()
 }

@@ -1,4 +1,4 @@
-//! PlasmaVMC's API, as the scenarios call it.
+//! A PlasmaVMC client for the scenarios.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -18,16 +18,16 @@ use tonic::{Code, Response, Status, service::interceptor::InterceptedService, tr
 
 use crate::{cloud::Cloud, wait::wait_for};
 
-/// A guest may take a minute to switch itself off, and then it is switched off.
-const DONE_WITHIN: Duration = Duration::from_secs(120);
+/// Allows for the minute that a guest gets to shut down before it is powered off.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// As much of an image as goes into one message.
-const PIECE_BYTES: usize = 1 << 20;
+/// The amount of image data in one upload message.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// Calls with a token.
+/// A channel that adds a bearer token to each call.
 type Client = InterceptedService<Channel, BearerToken>;
 
-/// The API at one of the processes.
+/// A client of one PlasmaVMC process.
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     channel: Channel,
@@ -35,21 +35,15 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// That of one of a cloud's processes.
-    ///
-    /// # Errors
-    /// When there is no such process.
+    /// Creates an operator's client for the process with the given index.
     pub(crate) fn new(cloud: &Cloud, process: usize) -> Result<Self> {
         let (channel, token) = cloud.host_api(process)?;
         Ok(Self { channel, token })
     }
 
-    /// The same for somebody else than the operator.
-    ///
-    /// # Errors
-    /// When there is no process.
-    pub(crate) fn of(cloud: &Cloud, token: Token) -> Result<Self> {
-        let (channel, token) = cloud.host_api_of(token)?;
+    /// Creates a client that authenticates with `token`.
+    pub(crate) fn with_token(cloud: &Cloud, token: Token) -> Result<Self> {
+        let (channel, token) = cloud.host_api_with_token(token)?;
         Ok(Self { channel, token })
     }
 
@@ -85,56 +79,48 @@ impl Api {
         ConsolesClient::with_interceptor(self.channel.clone(), self.token.clone())
     }
 
-    /// An instance as it is now.
-    ///
-    /// # Errors
-    /// When there is none of this name.
+    /// Fetches an instance by name.
     pub(crate) async fn instance(&self, name: &str) -> Result<Instance> {
         let request = GetInstanceRequest { instance: name.to_owned(), ..GetInstanceRequest::default() };
         Ok(self.instances().get_instance(request).await?.into_inner())
     }
 
-    /// Waits until an instance is gone that is being deleted.
-    ///
-    /// # Errors
-    /// When that was refused, or it is still there.
-    async fn gone(&self, begun: Result<Response<Operation>, Status>) -> Result<()> {
-        let Operation { instance_id, .. } = begun?.into_inner();
+    /// Waits until the instance of a delete operation no longer exists.
+    async fn wait_for_deletion(&self, response: Result<Response<Operation>, Status>) -> Result<()> {
+        let Operation { instance_id, .. } = response?.into_inner();
         let is_gone = async || {
             let request =
                 GetInstanceRequest { instance: instance_id.clone(), ..GetInstanceRequest::default() };
-            let found = self.instances().get_instance(request).await;
-            found.is_err_and(|status| status.code() == Code::NotFound).then_some(())
+            let result = self.instances().get_instance(request).await;
+            result.is_err_and(|status| status.code() == Code::NotFound).then_some(())
         };
-        wait_for("an instance to be gone", DONE_WITHIN, is_gone).await
+        wait_for("an instance to be gone", OPERATION_TIMEOUT, is_gone).await
     }
 
     /// Deletes an instance, and waits until it is gone.
-    ///
-    /// # Errors
-    /// When that is refused, or it is still there.
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let request = DeleteInstanceRequest { instance: name.to_owned(), ..DeleteInstanceRequest::default() };
-        self.gone(self.instances().delete_instance(request).await).await
+        self.wait_for_deletion(self.instances().delete_instance(request).await).await
     }
 
-    /// Waits until what was begun is done. The instance is still there.
-    ///
-    /// # Errors
-    /// When it was refused, has failed, or is not done in time.
-    pub(crate) async fn done(&self, begun: Result<Response<Operation>, Status>) -> Result<()> {
-        let mut now = begun?.into_inner();
+    /// Waits until an operation succeeds. The operation must not delete its instance.
+    pub(crate) async fn wait_for_operation(
+        &self,
+        response: Result<Response<Operation>, Status>,
+    ) -> Result<()> {
+        let mut current = response?.into_inner();
         let watch = async {
-            let mut news =
-                self.operations().watch_operation(WatchOperationRequest { id: now.id.clone() }).await?;
-            while let Some(next) = news.get_mut().message().await? {
-                now = next;
+            let mut updates =
+                self.operations().watch_operation(WatchOperationRequest { id: current.id.clone() }).await?;
+            while let Some(next) = updates.get_mut().message().await? {
+                current = next;
             }
-            anyhow::Ok(now)
+            anyhow::Ok(current)
         };
-        let ended = timeout(DONE_WITHIN, watch).await.context("an instance is not done in time")??;
-        let (kind, state) = (&ended.kind, ended.state());
-        ensure!(state == OperationState::Done, "{kind} has ended as {state:?}: {}", ended.error);
+        let operation = timeout(OPERATION_TIMEOUT, watch).await.context("the operation timed out")??;
+        let kind = &operation.kind;
+        let state = operation.state();
+        ensure!(state == OperationState::Done, "{kind} finished in state {state:?}: {}", operation.error);
         Ok(())
     }
 
@@ -142,40 +128,34 @@ impl Api {
         OperationsClient::with_interceptor(self.channel.clone(), self.token.clone())
     }
 
-    /// Waits until a snapshot was taken.
-    ///
-    /// # Errors
-    /// When it has failed, or is not there in time.
-    pub(crate) async fn taken(&self, begun: Result<Response<Snapshot>, Status>) -> Result<Snapshot> {
-        let snapshot = begun?.into_inner();
+    /// Waits until a new snapshot is ready.
+    pub(crate) async fn wait_for_snapshot(
+        &self,
+        response: Result<Response<Snapshot>, Status>,
+    ) -> Result<Snapshot> {
+        let snapshot = response?.into_inner();
         let request = GetSnapshotRequest { project: snapshot.project_id, snapshot: snapshot.id };
-        let ended = async || {
-            let now = self.snapshots().get_snapshot(request.clone()).await.ok()?.into_inner();
-            (now.state() != SnapshotState::Creating).then_some(now)
+        let poll = async || {
+            let current = self.snapshots().get_snapshot(request.clone()).await.ok()?.into_inner();
+            (current.state() != SnapshotState::Creating).then_some(current)
         };
-        let ended = wait_for("a snapshot to be taken", DONE_WITHIN, ended).await?;
-        ensure!(ended.state() == SnapshotState::Ready, "a snapshot has failed: {}", ended.error);
-        Ok(ended)
+        let snapshot = wait_for("a snapshot to be taken", OPERATION_TIMEOUT, poll).await?;
+        ensure!(snapshot.state() == SnapshotState::Ready, "a snapshot has failed: {}", snapshot.error);
+        Ok(snapshot)
     }
 
-    /// Waits until a snapshot that is being deleted is gone.
-    ///
-    /// # Errors
-    /// When it is still there.
-    pub(crate) async fn forgotten(&self, snapshot: &Snapshot) -> Result<()> {
+    pub(crate) async fn wait_for_snapshot_deletion(&self, snapshot: &Snapshot) -> Result<()> {
         let request =
             GetSnapshotRequest { project: snapshot.project_id.clone(), snapshot: snapshot.id.clone() };
-        let gone = async || {
-            let found = self.snapshots().get_snapshot(request.clone()).await;
-            found.is_err_and(|status| status.code() == Code::NotFound).then_some(())
+        let is_gone = async || {
+            let result = self.snapshots().get_snapshot(request.clone()).await;
+            result.is_err_and(|status| status.code() == Code::NotFound).then_some(())
         };
-        wait_for("a snapshot to be gone", DONE_WITHIN, gone).await
+        wait_for("a snapshot to be gone", OPERATION_TIMEOUT, is_gone).await
     }
 
-    /// Brings an image, whose data is in these files one after the other: a disk, or a kernel and what it starts with.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
+    /// Imports an image from `files`: either a disk, or a kernel followed by its initrd. The outer error is
+    /// for unreadable files.
     pub(crate) async fn import(
         &self,
         spec: ImageSpec,
@@ -187,115 +167,114 @@ impl Api {
                 steps.push(Step::BeginsInitrd(true));
             }
             let data = fs::read(file).with_context(|| format!("{} cannot be read", file.display()))?;
-            steps.extend(data.chunks(PIECE_BYTES).map(|piece| Step::Data(piece.to_vec())));
+            steps.extend(data.chunks(CHUNK_BYTES).map(|chunk| Step::Data(chunk.to_vec())));
         }
         let steps = steps.into_iter().map(|step| ImportImageRequest { step: Some(step) });
         Ok(self.images().import_image(tokio_stream::iter(steps)).await)
     }
 
-    /// What a program says in a guest, which is run by the guest's agent.
-    ///
-    /// # Errors
-    /// When there is no agent, or the program fails.
-    pub(crate) async fn run(&self, instance: &str, words: &[&str]) -> Result<String> {
+    /// Runs a program through the guest agent and returns its stdout. Fails on a non-zero exit code.
+    pub(crate) async fn run(&self, instance: &str, args: &[&str]) -> Result<String> {
         let request = RunProgramRequest {
             instance: instance.to_owned(),
-            words: words.iter().map(|&word| word.to_owned()).collect(),
+            words: args.iter().map(|&arg| arg.to_owned()).collect(),
             ..RunProgramRequest::default()
         };
-        let ran = self.consoles().run_program(request).await?.into_inner();
-        let complaint = String::from_utf8_lossy(&ran.error_output);
-        ensure!(ran.exit_code == 0, "{words:?} has ended with {}: {complaint}", ran.exit_code);
-        Ok(String::from_utf8_lossy(&ran.output).into_owned())
+        let response = self.consoles().run_program(request).await?.into_inner();
+        let stderr = String::from_utf8_lossy(&response.error_output);
+        ensure!(response.exit_code == 0, "{args:?} exited with {}: {stderr}", response.exit_code);
+        Ok(String::from_utf8_lossy(&response.output).into_owned())
     }
 
-    /// All that an instance has written to its console so far, or only the last bytes.
-    ///
-    /// # Errors
-    /// When the process that is asked does not get at it.
+    /// Returns the last `last_bytes` bytes of an instance's console output, or all of it for 0.
     pub(crate) async fn console(&self, instance: &str, last_bytes: u64) -> Result<String> {
         let request =
             ReadConsoleRequest { instance: instance.to_owned(), last_bytes, ..ReadConsoleRequest::default() };
-        let (mut stream, mut said) = (self.consoles().read_console(request).await?.into_inner(), Vec::new());
-        while let Some(piece) = stream.message().await? {
-            said.extend(piece.data);
+        let mut stream = self.consoles().read_console(request).await?.into_inner();
+        let mut output = Vec::new();
+        while let Some(chunk) = stream.message().await? {
+            output.extend(chunk.data);
         }
-        Ok(String::from_utf8_lossy(&said).into_owned())
+        Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    /// Listens to an instance's console until it has said something.
-    ///
-    /// # Errors
-    /// When it does not in time, or ends before.
-    pub(crate) async fn follow(&self, instance: &str, text: &str, within: Duration) -> Result<()> {
+    /// Streams an instance's console until `text` appears.
+    pub(crate) async fn follow_console_until(
+        &self,
+        instance: &str,
+        text: &str,
+        time_limit: Duration,
+    ) -> Result<()> {
         let request = ReadConsoleRequest {
             instance: instance.to_owned(),
             follows: true,
             ..ReadConsoleRequest::default()
         };
         let listen = async {
-            let (mut stream, mut said) =
-                (self.consoles().read_console(request).await?.into_inner(), Vec::new());
-            while let Some(piece) = stream.message().await? {
-                said.extend(piece.data);
-                if String::from_utf8_lossy(&said).contains(text) {
+            let mut stream = self.consoles().read_console(request).await?.into_inner();
+            let mut output = Vec::new();
+            while let Some(chunk) = stream.message().await? {
+                output.extend(chunk.data);
+                if String::from_utf8_lossy(&output).contains(text) {
                     return Ok(());
                 }
             }
-            bail!("{instance} has said no {text:?}: {}", String::from_utf8_lossy(&said))
+            bail!("{instance} did not print {text:?}: {}", String::from_utf8_lossy(&output))
         };
-        timeout(within, listen).await.with_context(|| format!("{instance} says no {text:?}"))?
+        timeout(time_limit, listen)
+            .await
+            .with_context(|| format!("timed out waiting for {instance} to print {text:?}"))?
     }
 
-    /// Types a line at an instance's console, and waits until the guest has answered that.
-    ///
-    /// # Errors
-    /// When it does not in time.
-    pub(crate) async fn converse(&self, instance: &str, within: Duration) -> Result<()> {
+    /// Sends a line to an instance's console and waits for the guest's reply.
+    pub(crate) async fn ping_console(&self, instance: &str, time_limit: Duration) -> Result<()> {
         let line = OpenConsoleRequest {
             instance: instance.to_owned(),
             data: b"hello\n".to_vec(),
             ..OpenConsoleRequest::default()
         };
-        // Whoever types nothing more still listens.
-        let typed = stream::iter([line]).chain(stream::pending());
+        // Keep the input stream open, so that the session continues.
+        let input = stream::iter([line]).chain(stream::pending());
         let listen = async {
-            let mut shown = self.consoles().open_console(typed).await?.into_inner();
-            let mut said = Vec::new();
-            while let Some(piece) = shown.message().await? {
-                said.extend(piece.data);
-                if String::from_utf8_lossy(&said).contains("heard hello") {
+            let mut responses = self.consoles().open_console(input).await?.into_inner();
+            let mut output = Vec::new();
+            while let Some(chunk) = responses.message().await? {
+                output.extend(chunk.data);
+                if String::from_utf8_lossy(&output).contains("heard hello") {
                     return Ok(());
                 }
             }
-            bail!("the console of {instance} has ended: {}", String::from_utf8_lossy(&said))
+            bail!("the console of {instance} was closed: {}", String::from_utf8_lossy(&output))
         };
-        timeout(within, listen).await.with_context(|| format!("{instance} does not answer"))?
+        timeout(time_limit, listen).await.with_context(|| format!("{instance} does not respond"))?
     }
 
-    /// Waits until an instance has said something on its console, and returns the word behind it.
-    ///
-    /// # Errors
-    /// When it does not in time; with its last words.
-    pub(crate) async fn says(&self, instance: &str, text: &str, within: Duration) -> Result<String> {
-        let mut last = String::new();
-        let said = async || {
-            last = self.console(instance, 0).await.unwrap_or_default();
-            let (_, rest) = last.rsplit_once(text)?;
-            // The line may not be whole yet.
+    /// Waits until `text` appears on an instance's console, and returns the word that follows it.
+    pub(crate) async fn wait_for_console_text(
+        &self,
+        instance: &str,
+        text: &str,
+        time_limit: Duration,
+    ) -> Result<String> {
+        let mut output = String::new();
+        let poll = async || {
+            output = self.console(instance, 0).await.unwrap_or_default();
+            let (_, rest) = output.rsplit_once(text)?;
+            // The line may still be incomplete.
             rest.contains('\n').then(|| rest.split_whitespace().next().unwrap_or_default().to_owned())
         };
-        let waited = wait_for(&format!("{instance} to say {text:?}"), within, said).await;
-        waited.with_context(|| format!("it has said: {last}"))
+        let result = wait_for(&format!("{instance} to print {text:?}"), time_limit, poll).await;
+        result.with_context(|| format!("console output: {output}"))
     }
 }
 
-/// What a call was refused with.
-///
-/// # Errors
-/// When it was not refused, or as something else; with what was expected.
-pub(crate) fn refused<T>(what: &str, called: Result<Response<T>, Status>, expected: Code) -> Result<String> {
-    let Err(status) = called else { bail!("{what} was accepted") };
-    ensure!(status.code() == expected, "{what} was to be refused as {expected:?}, and was: {status:?}");
+/// Checks that a call failed with the code `expected`, and returns the error message.
+pub(crate) fn expect_status<T>(
+    description: &str,
+    result: Result<Response<T>, Status>,
+    expected: Code,
+) -> Result<String> {
+    let Err(status) = result else { bail!("{description} was accepted") };
+    ensure!(status.code() == expected, "{description} should fail with {expected:?}, but got {status:?}");
     Ok(status.message().to_owned())
 }

@@ -14,11 +14,11 @@ use plasmavmc_proto::v1::{
 
 use super::{
     api::Api,
-    guest::{ARGUMENTS, BOOTED_WITHIN, MEMORY_MIB, address, boot, disk_of, run},
+    guest::{ARGUMENTS, BOOT_TIMEOUT, MEMORY_MIB, address, fetch_boot_id, run, wait_for_disk},
     testbed::Testbed,
 };
 use crate::{
-    scenarios::networks::testbed::{Guest as Visitor, PROJECT, Station},
+    scenarios::networks::testbed::{Guest as ClientGuest, NetIdentity, PROJECT},
     wait::wait_for,
 };
 
@@ -26,36 +26,33 @@ pub(super) const NAME: &str = "web";
 const IMAGE: &str = "small";
 const VOLUME: &str = "data";
 const VOLUME_BYTES: u64 = 32 << 20;
-const COPIED_WITHIN: Duration = Duration::from_secs(60);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whoever looks at the instance is at another machine, which nothing happens to.
+/// The instance and its client. The client runs on a separate node, which is not subject to faults.
 #[derive(Debug)]
 pub(super) struct Fixture {
     pub(super) api: Api,
-    visitor: Visitor,
-    place: Ipv4Addr,
+    client: ClientGuest,
+    ip: Ipv4Addr,
     pub(super) instance: String,
-    /// Which boot of the guest was seen last.
-    boot: String,
-    /// How often something was written.
+    /// The guest's most recently observed boot id.
+    boot_id: String,
+    /// The number of markers written to the volume.
     marks: usize,
 }
 
 impl Fixture {
-    /// Starts the instance at the first machine. Nothing comes to the machine of whoever looks at it.
-    ///
-    /// # Errors
-    /// When it does not run.
-    pub(super) async fn found(
-        site: &mut Testbed,
+    /// Starts the instance on the first node. Cordons `client_node`, so that the instance never moves there.
+    pub(super) async fn start(
+        testbed: &mut Testbed,
         [kernel, initramfs]: [PathBuf; 2],
-        watcher: usize,
+        client_node: usize,
         recovers: bool,
     ) -> Result<Self> {
-        site.nets.create_network(PROJECT, 1, "")?;
-        site.nets.photon(&format!("vm machine cordon node-{}", watcher + 1))?;
-        let visitor = site.nets.guest(PROJECT, watcher, Station::new(1, 50), "")?;
-        let api = site.api(watcher)?;
+        testbed.nets.create_network(PROJECT, 1, "")?;
+        testbed.nets.photon(&format!("vm machine cordon node-{}", client_node + 1))?;
+        let client = testbed.nets.add_guest(PROJECT, client_node, NetIdentity::new(1, 50), "")?;
+        let api = testbed.api(client_node)?;
         let spec = ImageSpec {
             name: IMAGE.to_owned(),
             format: ImageFormat::Kernel.into(),
@@ -79,76 +76,62 @@ impl Fixture {
             recovers,
             ..CreateInstanceRequest::default()
         };
-        api.done(api.instances().create_instance(create).await).await?;
+        api.wait_for_operation(api.instances().create_instance(create).await).await?;
         let instance = api.instance(NAME).await?;
-        let (place, instance) = (address(&instance)?, instance.id);
-        let boot = boot(&visitor, place, NAME).await?;
-        Ok(Self { api, visitor, place, instance, boot, marks: 0 })
+        let ip = address(&instance)?;
+        let instance = instance.id;
+        let boot_id = fetch_boot_id(&client, ip, NAME).await?;
+        Ok(Self { api, client, ip, instance, boot_id, marks: 0 })
     }
 
-    /// At which machine it is.
-    ///
-    /// # Errors
-    /// When nobody says so.
-    pub(super) async fn home(&self) -> Result<usize> {
-        let machine = self.api.instance(NAME).await?.machine;
-        let number = machine.strip_prefix("node-").and_then(|number| number.parse::<usize>().ok());
-        number.and_then(|number| number.checked_sub(1)).with_context(|| format!("{machine} is no machine"))
+    /// Returns the index of the node that hosts the instance.
+    pub(super) async fn node_index(&self) -> Result<usize> {
+        let node = self.api.instance(NAME).await?.machine;
+        let number = node.strip_prefix("node-").and_then(|number| number.parse::<usize>().ok());
+        number.and_then(|number| number.checked_sub(1)).with_context(|| format!("{node} is not a node name"))
     }
 
-    /// Waits until another machine has all data of its volume.
-    ///
-    /// # Errors
-    /// When none has in time.
-    pub(super) async fn has_copy(&self) -> Result<()> {
+    /// Waits until another node has a complete replica of the volume.
+    pub(super) async fn wait_for_replica(&self) -> Result<()> {
         let has_copy = async || {
             let request = GetVolumeRequest { volume: VOLUME.to_owned(), ..GetVolumeRequest::default() };
             let volume = self.api.volumes().get_volume(request).await.ok()?.into_inner();
             (!volume.copies.is_empty()).then_some(())
         };
-        let waited = wait_for("a volume to have a copy", COPIED_WITHIN, has_copy).await;
-        let why = self.api.instance(NAME).await.map(|instance| instance.reason).unwrap_or_default();
-        waited.with_context(|| format!("of the instance is said: {why}"))
+        let result = wait_for("a volume to have a copy", REPLICA_TIMEOUT, has_copy).await;
+        let reason = self.api.instance(NAME).await.map(|instance| instance.reason).unwrap_or_default();
+        result.with_context(|| format!("the instance's state reason: {reason}"))
     }
 
-    /// Writes something new to the volume, and returns when that is on its disk.
-    ///
-    /// # Errors
-    /// When the guest does not.
-    pub(super) async fn write(&mut self) -> Result<()> {
-        let disk = disk_of(&self.visitor, self.place, VOLUME_BYTES, true).await?;
+    /// Writes a new marker to the volume and syncs it.
+    pub(super) async fn write_marker(&mut self) -> Result<()> {
+        let disk = wait_for_disk(&self.client, self.ip, VOLUME_BYTES, true).await?;
         let mark = self.marks;
         let write =
             format!("echo mark-{mark} | dd of={disk} bs=512 seek={mark} conv=notrunc,fsync 2> /dev/null");
-        run(&self.visitor, self.place, &write).await?;
+        run(&self.client, self.ip, &write).await?;
         self.marks += 1;
         Ok(())
     }
 
-    /// Makes sure that everything is there that was written.
-    ///
-    /// # Errors
-    /// What is missing.
-    pub(super) async fn remembers(&self) -> Result<()> {
-        let disk = disk_of(&self.visitor, self.place, VOLUME_BYTES, true).await?;
+    /// Checks that the volume contains every marker written so far.
+    pub(super) async fn verify_markers(&self) -> Result<()> {
+        let disk = wait_for_disk(&self.client, self.ip, VOLUME_BYTES, true).await?;
         let read = format!("dd if={disk} bs=512 count={} 2> /dev/null | tr -d '\\000'", self.marks);
-        let found = run(&self.visitor, self.place, &read).await?;
+        let actual = run(&self.client, self.ip, &read).await?;
         let expected: String = (0..self.marks).map(|mark| format!("mark-{mark}\n")).collect();
-        ensure!(found == expected, "the volume has {found:?} in place of {expected:?}");
+        ensure!(actual == expected, "the volume has {actual:?} in place of {expected:?}");
         Ok(())
     }
 
-    /// Waits until the guest was started anew, and returns how long that took.
-    ///
-    /// # Errors
-    /// When it was not in time.
-    pub(super) async fn boots_again(&mut self) -> Result<Duration> {
+    /// Waits until the guest reports a new boot id, and returns how long that took.
+    pub(super) async fn wait_for_reboot(&mut self) -> Result<Duration> {
         let started = Instant::now();
-        let again = async || {
-            let now = boot(&self.visitor, self.place, NAME).await.ok()?;
-            (now != self.boot).then_some(now)
+        let new_boot_id = async || {
+            let current = fetch_boot_id(&self.client, self.ip, NAME).await.ok()?;
+            (current != self.boot_id).then_some(current)
         };
-        self.boot = wait_for("a guest to run again", BOOTED_WITHIN, again).await?;
+        self.boot_id = wait_for("a guest to run again", BOOT_TIMEOUT, new_boot_id).await?;
         Ok(started.elapsed())
     }
 }

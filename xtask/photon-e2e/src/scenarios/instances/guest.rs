@@ -1,4 +1,5 @@
-//! A small guest: Debian's kernel with busybox, which tells who it is, counts on its console, and does by HTTP whatever it is asked to.
+//! A minimal guest: Debian's kernel with busybox. It reports its identity, prints a counter on its console,
+//! and runs scripts posted over HTTP.
 
 use std::{
     fs,
@@ -17,8 +18,8 @@ use tokio::{
 
 use crate::{
     scenarios::{
-        networks::testbed::Guest as Visitor,
-        suites::{done, kept},
+        networks::testbed::Guest as ClientGuest,
+        suites::{cached_dir, run_in_dir},
         test_vm::{self, Contents},
     },
     wait::wait_for,
@@ -26,131 +27,123 @@ use crate::{
 
 const INIT: &str = include_str!("guest/init.sh");
 const DISK: &str = include_str!("guest/disk.sh");
-/// Unpacks the agent. It is not installed: it would run on this machine.
-const AGENT: &str = "apt-get -qq download qemu-guest-agent && dpkg-deb -x qemu-guest-agent_*.deb .";
-/// Disks, file systems of cloud-init's and of its own, the power button, and what the agent listens at.
+/// Unpacks the guest agent. Installing the package would start the agent on this host.
+const FETCH_AGENT: &str = "apt-get -qq download qemu-guest-agent && dpkg-deb -x qemu-guest-agent_*.deb .";
+/// Kernel modules for disks, the guest's and cloud-init's file systems, the power button and the agent's
+/// serial port.
 const MODULES: &str = "kernel/drivers/block/virtio_blk.ko* kernel/drivers/char kernel/drivers/misc/pvpanic kernel/drivers/acpi/button.ko* \
     kernel/drivers/input/evdev.ko* kernel/fs/fat kernel/fs/nls/nls_cp437.ko* kernel/fs/nls/nls_ascii.ko*";
-/// What it has to be told.
+/// The guest's kernel command line.
 pub(crate) const ARGUMENTS: &str = test_vm::KERNEL_ARGUMENTS;
 pub(crate) const MEMORY_MIB: u32 = 128;
-/// What it says last of all before it counts: its name and which boot this is.
+/// The prefix of the last boot message, which gives the guest's name and boot id.
 pub(crate) const READY: &str = "ready: ";
-/// The processor is emulated, and the tests' machine may be busy.
-pub(super) const BOOTED_WITHIN: Duration = Duration::from_secs(120);
-const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
-/// What a script has said that came to its end.
-const DONE: &str = "that was all\n";
+/// Generous, because the CPU is emulated and the test host may be busy.
+pub(super) const BOOT_TIMEOUT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The line that the guest appends to the output of a successful script.
+const SUCCESS_MARKER: &str = "that was all\n";
 
-/// What images of the guest are made of.
+/// The files that guest images are built from.
 #[derive(Debug)]
-pub(crate) struct Files {
+pub(crate) struct GuestFiles {
     pub(crate) kernel: PathBuf,
     pub(crate) initramfs: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Files {
-    /// Puts them together in a folder. The first time, parts are fetched, which takes the machine's own network.
-    ///
-    /// # Errors
-    /// When something is not installed, or apt does not have it.
-    pub(crate) fn make(folder: PathBuf) -> Result<Self> {
-        Self::with(folder, &[])
+impl GuestFiles {
+    /// Builds the files in `dir`. The first run downloads packages, so it needs the host's network.
+    pub(crate) fn build(dir: PathBuf) -> Result<Self> {
+        Self::with_programs(dir, &[])
     }
 
-    /// The same with more programs of this machine.
-    pub(crate) fn with(folder: PathBuf, programs: &[&Path]) -> Result<Self> {
-        fs::create_dir(&folder)?;
-        let agent = kept("qemu-guest-agent", |folder| {
-            done(folder, Command::new("sh").arg("-c").arg(AGENT)).map(drop)
+    /// Builds the files, and copies `programs` from the host into the guest.
+    pub(crate) fn with_programs(dir: PathBuf, programs: &[&Path]) -> Result<Self> {
+        fs::create_dir(&dir)?;
+        let agent = cached_dir("qemu-guest-agent", |dir| {
+            run_in_dir(dir, Command::new("sh").arg("-c").arg(FETCH_AGENT)).map(drop)
         })?;
         let agent = agent.join("usr/sbin/qemu-ga");
-        let contents =
-            Contents { init: INIT, arguments: "", modules: MODULES, things: &[programs, &[&agent]].concat() };
-        let kernel = test_vm::fill(&folder, &contents)?;
-        Ok(Self { kernel, initramfs: folder.join("initramfs"), folder })
+        let contents = Contents {
+            init: INIT,
+            arguments: "",
+            modules: MODULES,
+            extra_paths: &[programs, &[&agent]].concat(),
+        };
+        let kernel = test_vm::build_initramfs(&dir, &contents)?;
+        Ok(Self { kernel, initramfs: dir.join("initramfs"), dir })
     }
 
-    /// Makes a disk that the guest starts from, as QCOW2.
-    ///
-    /// # Errors
-    /// When something is not installed.
-    pub(crate) fn disk(&self) -> Result<PathBuf> {
-        fs::write(self.folder.join("disk.sh"), DISK)?;
-        let mut make = Command::new("sh");
-        make.arg("disk.sh").arg(&self.kernel).arg(ARGUMENTS);
-        done(&self.folder, &mut make)?;
-        Ok(self.folder.join("disk.qcow2"))
+    /// Builds a bootable QCOW2 disk.
+    pub(crate) fn build_disk(&self) -> Result<PathBuf> {
+        fs::write(self.dir.join("disk.sh"), DISK)?;
+        let mut command = Command::new("sh");
+        command.arg("disk.sh").arg(&self.kernel).arg(ARGUMENTS);
+        run_in_dir(&self.dir, &mut command)?;
+        Ok(self.dir.join("disk.qcow2"))
     }
 }
 
-/// The address that an instance has in the first of its networks.
-///
-/// # Errors
-/// When it has none.
+/// Returns an instance's first IPv4 address.
 pub(super) fn address(instance: &Instance) -> Result<Ipv4Addr> {
     let mut addresses = instance.interfaces.iter().flat_map(|interface| &interface.addresses);
-    let found = addresses.find_map(|address| address.parse().ok());
-    found.with_context(|| format!("{} has no address", instance.name))
+    let ipv4 = addresses.find_map(|address| address.parse().ok());
+    ipv4.with_context(|| format!("{} has no address", instance.name))
 }
 
-/// Which boot of a guest this is, once it answers: no two have the same id.
-///
-/// # Errors
-/// When it does not in time, or has another name.
-pub(super) async fn boot(visitor: &Visitor, guest: Ipv4Addr, name: &str) -> Result<String> {
-    let answers = async || ask(visitor, guest, "who", "").await.ok();
-    let who = wait_for(&format!("{name} to answer at {guest}"), BOOTED_WITHIN, answers).await?;
-    let (called, boot) = who.trim().split_once(' ').with_context(|| format!("{name} answers {who:?}"))?;
-    ensure!(called == name, "{name} is called {called}");
-    Ok(boot.to_owned())
+/// Waits until a guest responds, checks its host name, and returns its boot id.
+pub(super) async fn fetch_boot_id(client: &ClientGuest, guest: Ipv4Addr, name: &str) -> Result<String> {
+    let poll = async || post_cgi(client, guest, "who", "").await.ok();
+    let identity = wait_for(&format!("{name} to respond at {guest}"), BOOT_TIMEOUT, poll).await?;
+    let (hostname, boot_id) =
+        identity.trim().split_once(' ').with_context(|| format!("{name} returned {identity:?}"))?;
+    ensure!(hostname == name, "{name} has the host name {hostname}");
+    Ok(boot_id.to_owned())
 }
 
-/// Has a guest run a script; returns what it says.
-///
-/// # Errors
-/// When a command fails there.
-pub(super) async fn run(visitor: &Visitor, guest: Ipv4Addr, script: &str) -> Result<String> {
-    let said = ask(visitor, guest, "run", script).await?;
-    let all = said.strip_suffix(DONE).with_context(|| format!("{script:?} has failed, and said: {said}"))?;
-    Ok(all.to_owned())
+/// Runs a script in a guest and returns its output. Fails if any command does.
+pub(super) async fn run(client: &ClientGuest, guest: Ipv4Addr, script: &str) -> Result<String> {
+    let response = post_cgi(client, guest, "run", script).await?;
+    let output = response
+        .strip_suffix(SUCCESS_MARKER)
+        .with_context(|| format!("{script:?} failed with the output: {response}"))?;
+    Ok(output.to_owned())
 }
 
-async fn ask(visitor: &Visitor, guest: Ipv4Addr, page: &str, script: &str) -> Result<String> {
-    let converse = async {
-        let socket = visitor.socket(visitor.at(false, 0))?;
+async fn post_cgi(client: &ClientGuest, guest: Ipv4Addr, page: &str, script: &str) -> Result<String> {
+    let exchange = async {
+        let socket = client.bind_tcp(client.socket_addr(false, 0))?;
         let mut stream = socket.connect(SocketAddr::from((guest, 80))).await?;
         let request =
             format!("POST /cgi-bin/{page} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{script}", script.len());
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        anyhow::Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        anyhow::Ok(response)
     };
-    let answer = timeout(ANSWERS_WITHIN, converse).await.context("a guest does not answer")??;
-    let (head, body) = answer.split_once("\r\n\r\n").context("a guest answers nothing")?;
-    ensure!(head.contains(" 200 "), "a guest answers: {head}");
+    let response = timeout(RESPONSE_TIMEOUT, exchange).await.context("the guest does not respond")??;
+    let (head, body) = response.split_once("\r\n\r\n").context("the guest's response is incomplete")?;
+    ensure!(head.contains(" 200 "), "the guest returned: {head}");
     Ok(body.to_owned())
 }
 
-/// Where a guest has a disk that was added while it ran, by its size in bytes: waits until it is there, or with `is_there` false until it is gone.
-///
-/// # Errors
-/// When that is not so in time.
-pub(super) async fn disk_of(
-    visitor: &Visitor,
+/// Waits until the guest has a hot-plugged disk of the given size, and returns its device path. If
+/// `is_present` is false, waits for the disk to disappear instead.
+pub(super) async fn wait_for_disk(
+    client: &ClientGuest,
     guest: Ipv4Addr,
     bytes: u64,
-    is_there: bool,
+    is_present: bool,
 ) -> Result<String> {
-    // Sectors have 512 bytes there, whatever the disk's have.
+    // sysfs counts 512-byte sectors, whatever the disk's sector size.
     let list = format!("grep -lx {} /sys/class/block/*/size || true", bytes / 512);
-    let found = async || {
-        let listed = run(visitor, guest, &list).await.ok()?;
-        let disk = listed.lines().next().and_then(|line| line.split('/').nth(4)).unwrap_or_default();
-        (disk.is_empty() != is_there).then(|| format!("/dev/{disk}"))
+    let poll = async || {
+        let matches = run(client, guest, &list).await.ok()?;
+        let disk = matches.lines().next().and_then(|line| line.split('/').nth(4)).unwrap_or_default();
+        (disk.is_empty() != is_present).then(|| format!("/dev/{disk}"))
     };
-    let what = if is_there { "a guest to have a disk more" } else { "a guest to have a disk less" };
-    wait_for(what, ANSWERS_WITHIN, found).await
+    let description =
+        if is_present { "a disk to appear in the guest" } else { "a disk to disappear from the guest" };
+    wait_for(description, RESPONSE_TIMEOUT, poll).await
 }

@@ -1,34 +1,33 @@
-//! Types the commands of `docs/guides/plasmavmc.md`, on a machine that has its network and its mounts to itself.
+//! Runs the commands of `docs/guides/plasmavmc.md` in private network and mount namespaces.
 
 use std::{fs, path::PathBuf};
 
 use anyhow::Result;
 
-use super::{super::guide::type_all, Run, guest::Files, single_node::SingleNode};
-use crate::{cloud::Layout, isolated::Isolated, scenarios::networks::testbed::keep_namespaces};
+use super::{super::guide::run_guide, Run, guest::GuestFiles, single_node::SingleNode};
+use crate::{cloud::Layout, isolated::Isolated, scenarios::networks::testbed::mount_private_netns_dir};
 
 const PAGE: &str = "docs/guides/plasmavmc.md";
 const GUIDE: &str = include_str!("../../../../../docs/guides/plasmavmc.md");
-/// What somebody has fetched who begins with the page. Here, it is smaller.
+/// The image that the guide expects the reader to have downloaded. The test substitutes a smaller one.
 const IMAGE: &str = "debian-13-genericcloud-amd64.qcow2";
 
-/// Nobody has the other half of it.
+/// A public key whose private key was discarded.
 const KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHnaK7Kzp5SSYipwDKM77BUalf9hAqmweBXiAuNws6Li ada@example\n";
 
-/// From the first image to its end.
-pub(in crate::scenarios) async fn guide_to_instances_works_as_it_is_typed(run: Run) -> Result<()> {
-    let disk = Files::make(run.folder.join("guest"))?.disk()?;
-    fs::rename(disk, run.folder.join(IMAGE))?;
-    let keys = run.folder.join(".ssh");
+pub(in crate::scenarios) async fn instances_guide_runs_verbatim(run: Run) -> Result<()> {
+    let disk = GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
+    fs::rename(disk, run.dir.join(IMAGE))?;
+    let keys = run.dir.join(".ssh");
     fs::create_dir(&keys)?;
     fs::write(keys.join("id_ed25519.pub"), KEY)?;
-    Isolated::start(move || type_apart(run.folder)).outcome().await
+    Isolated::start(move || run_isolated(run.dir)).outcome().await
 }
 
-async fn type_apart(folder: PathBuf) -> Result<()> {
-    keep_namespaces()?;
-    let alone = SingleNode::start(&folder, Layout::default()).await?;
-    let contexts = format!("PHOTON_CONFIG={}", alone.cloud.contexts().display());
-    type_all(PAGE, GUIDE, &folder, &[&contexts]).await
+async fn run_isolated(dir: PathBuf) -> Result<()> {
+    mount_private_netns_dir()?;
+    let node = SingleNode::start(&dir, Layout::default()).await?;
+    let contexts = format!("PHOTON_CONFIG={}", node.cloud.contexts().display());
+    run_guide(PAGE, GUIDE, &dir, &[&contexts]).await
 }

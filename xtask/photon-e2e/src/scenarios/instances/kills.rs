@@ -1,5 +1,5 @@
-//! PlasmaVMC's process of a machine is killed at random moments: while it starts a guest, gives one a disk or takes one away, and takes a snapshot. The
-//! next process finds all guests again, and none of them notices.
+//! Kills a node's PlasmaVMC process at random moments while it launches a guest, attaches or detaches a disk,
+//! or takes a snapshot. The restarted process must adopt all guests without disturbing them.
 
 use std::{
     collections::BTreeMap,
@@ -21,89 +21,89 @@ use tonic::{Response, Status};
 use super::{
     Run,
     api::Api,
-    guest::{ARGUMENTS, BOOTED_WITHIN, Files, MEMORY_MIB, READY, address, boot},
-    say,
+    guest::{ARGUMENTS, BOOT_TIMEOUT, GuestFiles, MEMORY_MIB, READY, address, fetch_boot_id},
+    print_note,
     testbed::Testbed,
 };
 use crate::{
     budget,
     isolated::Isolated,
-    scenarios::networks::testbed::{Guest as Visitor, PROJECT, Station},
+    scenarios::networks::testbed::{Guest as ClientGuest, NetIdentity, PROJECT},
     wait::wait_for,
 };
 
-/// The machine whose process is killed, and the one that is asked meanwhile.
-const HOME: usize = 0;
-const ELSEWHERE: usize = 1;
+/// The node whose process is killed.
+const VICTIM_NODE: usize = 0;
+const CLIENT_NODE: usize = 1;
 const IMAGE: &str = "small";
-/// The guest that there is first of all. It gets disks.
-const FIRST: &str = "guest";
+/// The first guest, to which the volumes are attached.
+const FIRST_GUEST: &str = "guest";
 const DISKS: [&str; 2] = ["lasting", "passing"];
 const DISK_BYTES: u64 = 32 << 20;
-/// Guests beside that one.
+/// The maximum number of guests in addition to the first.
 const OTHERS_MAX: usize = 2;
-/// From the start of a process until it has all guests.
-const ADOPTED_WITHIN: Duration = Duration::from_secs(2);
+/// The time from the start of a process until it has adopted all guests.
+const ADOPTION_TIME_MAX: Duration = Duration::from_secs(2);
 
-pub(in crate::scenarios) async fn guests_go_on_while_their_process_is_killed(run: Run) -> Result<()> {
-    kill(run, 10).await
+pub(in crate::scenarios) async fn guests_survive_ten_plasmavmc_kills(run: Run) -> Result<()> {
+    run_kills(run, 10).await
 }
 
-/// The same for longer.
-pub(in crate::scenarios) async fn guests_go_on_while_their_process_is_killed_fifty_times(
-    run: Run,
-) -> Result<()> {
-    kill(run, 50).await
+pub(in crate::scenarios) async fn guests_survive_fifty_plasmavmc_kills(run: Run) -> Result<()> {
+    run_kills(run, 50).await
 }
 
-async fn kill(run: Run, kills: usize) -> Result<()> {
-    let files = Files::make(run.folder.join("guest"))?;
+async fn run_kills(run: Run, kills: usize) -> Result<()> {
+    let files = GuestFiles::build(run.dir.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Isolated::start(move || go_on(run, files, kills)).outcome().await
+    Isolated::start(move || kill_during_operations(run, files, kills)).outcome().await
 }
 
-async fn go_on(run: Run, files: [PathBuf; 2], kills: usize) -> Result<()> {
-    let mut site = Testbed::start(run.folder).await?;
-    site.nets.create_network(PROJECT, 1, "")?;
-    let visitor = site.nets.guest(PROJECT, ELSEWHERE, Station::new(1, 50), "")?;
-    let mut town = Fixture::found(site.api(ELSEWHERE)?, visitor, files).await?;
-    let (mut random, mut longest) = (StdRng::seed_from_u64(run.seed), Duration::ZERO);
+async fn kill_during_operations(run: Run, files: [PathBuf; 2], kills: usize) -> Result<()> {
+    let mut testbed = Testbed::start(run.dir).await?;
+    testbed.nets.create_network(PROJECT, 1, "")?;
+    let client = testbed.nets.add_guest(PROJECT, CLIENT_NODE, NetIdentity::new(1, 50), "")?;
+    let mut fixture = Fixture::start(testbed.api(CLIENT_NODE)?, client, files).await?;
+    let mut rng = StdRng::seed_from_u64(run.seed);
+    let mut longest = Duration::ZERO;
     for number in 0..kills {
-        let (begun, within_ms) = town.begin(number).await?;
-        sleep(Duration::from_millis(random.random_range(0..within_ms))).await;
-        site.processes[HOME].kill_9()?;
+        let (pending, duration_ms) = fixture.start_operation(number).await?;
+        sleep(Duration::from_millis(rng.random_range(0..duration_ms))).await;
+        testbed.processes[VICTIM_NODE].kill_9()?;
         let started = Instant::now();
-        site.processes[HOME] = site.launch(HOME)?;
-        let adopted = town.are_adopted(&site.api(HOME)?).await;
-        adopted.with_context(|| format!("kill {number}: {}", site.processes[HOME].last_words()))?;
+        testbed.processes[VICTIM_NODE] = testbed.launch(VICTIM_NODE)?;
+        let result = fixture.wait_for_adoption(&testbed.api(VICTIM_NODE)?).await;
+        result.with_context(|| format!("kill {number}: {}", testbed.processes[VICTIM_NODE].log_tail()))?;
         longest = longest.max(started.elapsed());
-        town.end(begun).await.with_context(|| format!("kill {number}"))?;
+        fixture.finish_operation(pending).await.with_context(|| format!("kill {number}"))?;
     }
-    town.go_on().await?;
-    budget::time("adopting the guests", longest, ADOPTED_WITHIN)?;
-    say(&format!("after {kills} kills, each guest was found within {longest:.1?}, and none has noticed"));
+    fixture.ensure_all_undisturbed().await?;
+    budget::time("adopting the guests", longest, ADOPTION_TIME_MAX)?;
+    print_note(&format!(
+        "after {kills} kills, each guest was adopted within {longest:.1?}, and none was disturbed"
+    ));
     Ok(())
 }
 
-/// What is under way when the process is killed.
-enum Begun {
+/// The operation in flight when the process is killed.
+enum PendingOperation {
     Guest(String, Result<Response<Operation>, Status>),
     Disk(Result<Response<Operation>, Status>),
     Snapshot(Result<Response<Snapshot>, Status>),
 }
 
 struct Fixture {
-    /// That of another machine, which goes on.
+    /// The API of a node that is never killed.
     api: Api,
-    visitor: Visitor,
-    /// Where each guest is, and which boot it was.
+    client: ClientGuest,
+    /// Each guest's address and boot id, by name.
     guests: BTreeMap<String, (Ipv4Addr, String)>,
-    has_passing_disk: bool,
+    has_hotplug_disk: bool,
 }
 
 impl Fixture {
-    /// Brings an image, and starts the first guest.
-    async fn found(api: Api, visitor: Visitor, files: [PathBuf; 2]) -> Result<Self> {
+    /// Imports the image, creates the volumes and launches the first guest.
+    async fn start(api: Api, client: ClientGuest, files: [PathBuf; 2]) -> Result<Self> {
         let spec = ImageSpec {
             name: IMAGE.to_owned(),
             format: ImageFormat::Kernel.into(),
@@ -119,10 +119,10 @@ impl Fixture {
             };
             api.volumes().create_volume(create).await?;
         }
-        let mut town = Self { api, visitor, guests: BTreeMap::new(), has_passing_disk: false };
-        let launched = town.launch(FIRST, &DISKS[..1]).await;
-        town.settle(FIRST, launched).await?;
-        Ok(town)
+        let mut fixture = Self { api, client, guests: BTreeMap::new(), has_hotplug_disk: false };
+        let response = fixture.launch(FIRST_GUEST, &DISKS[..1]).await;
+        fixture.wait_for_guest(FIRST_GUEST, response).await?;
+        Ok(fixture)
     }
 
     async fn launch(&self, name: &str, volumes: &[&str]) -> Result<Response<Operation>, Status> {
@@ -132,108 +132,115 @@ impl Fixture {
             source: Some(Source::Image(IMAGE.to_owned())),
             volumes: volumes.iter().map(|&volume| volume.to_owned()).collect(),
             interfaces: vec![InterfaceSpec { network: "net-1".to_owned(), ..InterfaceSpec::default() }],
-            machine: format!("node-{}", HOME + 1),
+            machine: format!("node-{}", VICTIM_NODE + 1),
             ..CreateInstanceRequest::default()
         };
         self.api.instances().create_instance(request).await
     }
 
-    /// Waits until a guest answers.
-    async fn settle(&mut self, name: &str, launched: Result<Response<Operation>, Status>) -> Result<()> {
-        self.api.done(launched).await?;
-        let place = address(&self.api.instance(name).await?)?;
-        let boot = boot(&self.visitor, place, name).await?;
-        self.guests.insert(name.to_owned(), (place, boot));
+    /// Waits until a launched guest responds, and records its address and boot id.
+    async fn wait_for_guest(
+        &mut self,
+        name: &str,
+        response: Result<Response<Operation>, Status>,
+    ) -> Result<()> {
+        self.api.wait_for_operation(response).await?;
+        let ip = address(&self.api.instance(name).await?)?;
+        let boot_id = fetch_boot_id(&self.client, ip, name).await?;
+        self.guests.insert(name.to_owned(), (ip, boot_id));
         Ok(())
     }
 
-    /// Begins something that the process has to do, and says how long that may take it, in milliseconds.
-    async fn begin(&mut self, number: usize) -> Result<(Begun, u64)> {
+    /// Starts an operation, and returns it with an upper estimate of its duration in milliseconds.
+    async fn start_operation(&mut self, number: usize) -> Result<(PendingOperation, u64)> {
         Ok(match number % 3 {
             0 => {
-                let name = format!("{FIRST}-{number}");
-                let launched = self.launch(&name, &[]).await;
-                (Begun::Guest(name, launched), 3_000)
+                let name = format!("{FIRST_GUEST}-{number}");
+                let response = self.launch(&name, &[]).await;
+                (PendingOperation::Guest(name, response), 3_000)
             }
             1 => {
-                let (instance, volume, project) = (FIRST.to_owned(), DISKS[1].to_owned(), String::new());
-                self.has_passing_disk = !self.has_passing_disk;
-                let changed = if self.has_passing_disk {
+                let instance = FIRST_GUEST.to_owned();
+                let volume = DISKS[1].to_owned();
+                let project = String::new();
+                self.has_hotplug_disk = !self.has_hotplug_disk;
+                let response = if self.has_hotplug_disk {
                     let attach = AttachVolumeRequest { project, instance, volume, device: String::new() };
                     self.api.instances().attach_volume(attach).await
                 } else {
                     let detach = DetachVolumeRequest { project, instance, volume };
                     self.api.instances().detach_volume(detach).await
                 };
-                (Begun::Disk(changed), 300)
+                (PendingOperation::Disk(response), 300)
             }
             _ => {
                 let create = CreateSnapshotRequest {
-                    instance: FIRST.to_owned(),
+                    instance: FIRST_GUEST.to_owned(),
                     name: format!("snapshot-{number}"),
                     ..CreateSnapshotRequest::default()
                 };
-                (Begun::Snapshot(self.api.snapshots().create_snapshot(create).await), 300)
+                (PendingOperation::Snapshot(self.api.snapshots().create_snapshot(create).await), 300)
             }
         })
     }
 
-    /// Waits until it is done after all.
-    async fn end(&mut self, begun: Begun) -> Result<()> {
-        match begun {
-            Begun::Guest(name, launched) => {
-                self.settle(&name, launched).await?;
-                let others = self.guests.keys().filter(|name| *name != FIRST).cloned().collect::<Vec<_>>();
+    /// Waits until the interrupted operation completes, then deletes surplus guests and snapshots.
+    async fn finish_operation(&mut self, pending: PendingOperation) -> Result<()> {
+        match pending {
+            PendingOperation::Guest(name, response) => {
+                self.wait_for_guest(&name, response).await?;
+                let others =
+                    self.guests.keys().filter(|name| *name != FIRST_GUEST).cloned().collect::<Vec<_>>();
                 let surplus = others.len().saturating_sub(OTHERS_MAX);
                 for name in others.iter().filter(|other| **other != name).take(surplus) {
-                    self.goes_on(name).await?;
+                    self.ensure_undisturbed(name).await?;
                     self.api.delete(name).await?;
                     self.guests.remove(name);
                 }
                 Ok(())
             }
-            Begun::Disk(changed) => self.api.done(changed).await,
-            Begun::Snapshot(created) => {
-                let snapshot = self.api.taken(created).await?;
+            PendingOperation::Disk(response) => self.api.wait_for_operation(response).await,
+            PendingOperation::Snapshot(response) => {
+                let snapshot = self.api.wait_for_snapshot(response).await?;
                 let id = snapshot.id.clone();
                 let delete = DeleteSnapshotRequest { snapshot: id, ..DeleteSnapshotRequest::default() };
                 self.api.snapshots().delete_snapshot(delete).await?;
-                self.api.forgotten(&snapshot).await
+                self.api.wait_for_snapshot_deletion(&snapshot).await
             }
         }
     }
 
-    /// Waits until a new process gets at the consoles of all guests that have answered before.
-    async fn are_adopted(&self, home: &Api) -> Result<()> {
+    /// Waits until the restarted process can read the console of every known guest.
+    async fn wait_for_adoption(&self, api: &Api) -> Result<()> {
         for name in self.guests.keys() {
-            let is_adopted = async || home.console(name, 1).await.ok();
-            wait_for(&format!("{name} to be found again"), BOOTED_WITHIN, is_adopted).await?;
+            let is_adopted = async || api.console(name, 1).await.ok();
+            wait_for(&format!("{name} to be adopted"), BOOT_TIMEOUT, is_adopted).await?;
         }
         Ok(())
     }
 
-    async fn go_on(&self) -> Result<()> {
+    async fn ensure_all_undisturbed(&self) -> Result<()> {
         for name in self.guests.keys() {
-            self.goes_on(name).await?;
+            self.ensure_undisturbed(name).await?;
         }
         Ok(())
     }
 
-    /// Makes sure that a guest was started once, and that nothing of what it has said is missing.
-    async fn goes_on(&self, name: &str) -> Result<()> {
-        let (place, before) = self.guests.get(name).context("there is no such guest")?;
-        let now = boot(&self.visitor, *place, name).await?;
-        ensure!(now == *before, "{name} was restarted");
-        let said = self.api.console(name, 0).await?;
-        let boots = said.matches(READY).count();
+    /// Checks that a guest has booted only once and that its console output has no gaps.
+    async fn ensure_undisturbed(&self, name: &str) -> Result<()> {
+        let (ip, initial_boot_id) = self.guests.get(name).context("there is no such guest")?;
+        let boot_id = fetch_boot_id(&self.client, *ip, name).await?;
+        ensure!(boot_id == *initial_boot_id, "{name} was restarted");
+        let console = self.api.console(name, 0).await?;
+        let boots = console.matches(READY).count();
         ensure!(boots == 1, "{name} has started {boots} times");
-        // The last line may not be whole.
-        let (whole, _) = said.rsplit_once('\n').context("it has said nothing")?;
-        let counted = whole.lines().filter_map(|line| line.trim().strip_prefix("count "));
-        for (expected, found) in counted.enumerate() {
+        // The last line may be incomplete.
+        let (complete_lines, _) = console.rsplit_once('\n').context("the console is empty")?;
+        let counts = complete_lines.lines().filter_map(|line| line.trim().strip_prefix("count "));
+        for (expected, actual) in counts.enumerate() {
             ensure!(
-                found == expected.to_string(),
-                "on the console of {name}, {expected} is missing before {found}"
+                actual == expected.to_string(),
+                "on the console of {name}, {expected} is missing before {actual}"
             );
         }
         Ok(())

@@ -1,5 +1,6 @@
-//! A machine dies, is cut off or loses its process, and the guard of a guest sleeps. Each time the guest runs again soon, with every block that it has
-//! flushed, and at no moment it runs twice.
+//! Instance recovery when a node dies, is partitioned or has its process paused, and when a guest's guard is
+//! paused. Each time, the guest must restart promptly with every block it has flushed, and must never run
+//! twice.
 
 use std::{
     path::PathBuf,
@@ -15,95 +16,99 @@ use nix::{
 use super::{
     Run,
     fixture::Fixture,
-    guest::Files,
+    guest::GuestFiles,
+    print_note,
     process_monitor::{ProcessMonitor, signal_guard},
-    say,
     testbed::Testbed,
 };
 use crate::{isolated::Isolated, namespace::Namespace, wait::wait_for};
 
-const WATCHER: usize = 2;
-/// How long it takes until the instance is at another machine. Its guest boots then.
-const MOVED_WITHIN: Duration = Duration::from_secs(15);
+const CLIENT_NODE: usize = 2;
+/// The time allowed for rescheduling the instance to another node, excluding its boot.
+const RESCHEDULE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What happens to the machine of an instance.
+/// A fault on the instance's node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    Dies,
-    IsCutOff,
-    ProcessIsStopped,
-    /// The machine ends the guest by itself, and starts it again.
-    GuardIsStopped,
+    NodeCrash,
+    Partition,
+    ProcessPaused,
+    /// The node itself kills and restarts the guest.
+    GuardPaused,
 }
 
-pub(in crate::scenarios) async fn lost_machines_guests_run_elsewhere_and_never_twice(run: Run) -> Result<()> {
-    let files = Files::make(run.folder.join("guest"))?;
+pub(in crate::scenarios) async fn guests_recover_from_node_loss_and_never_run_twice(run: Run) -> Result<()> {
+    let files = GuestFiles::build(run.dir.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Isolated::start(move || lose(run, files)).outcome().await
+    Isolated::start(move || run_faults(run, files)).outcome().await
 }
 
-async fn lose(run: Run, files: [PathBuf; 2]) -> Result<()> {
-    let mut site = Testbed::start(run.folder).await?;
-    let mut town = Fixture::found(&mut site, files, WATCHER, true).await?;
-    let sentry = ProcessMonitor::new(&town.instance);
-    for fault in [Fault::GuardIsStopped, Fault::Dies, Fault::ProcessIsStopped, Fault::IsCutOff] {
-        town.has_copy().await.with_context(|| format!("before the machine {fault:?}"))?;
-        town.write().await?;
-        let (home, started) = (town.home().await?, Instant::now());
-        site.suffer(fault, home, &town.instance)?;
-        // This is written while nobody knows yet, or not at all.
-        drop(town.write().await);
-        if fault != Fault::GuardIsStopped {
-            let is_elsewhere = async || town.home().await.ok().filter(|now| *now != home).map(drop);
-            let moved = wait_for("an instance to be elsewhere", MOVED_WITHIN, is_elsewhere).await;
-            moved.with_context(|| format!("its machine {fault:?}"))?;
+async fn run_faults(run: Run, files: [PathBuf; 2]) -> Result<()> {
+    let mut testbed = Testbed::start(run.dir).await?;
+    let mut fixture = Fixture::start(&mut testbed, files, CLIENT_NODE, true).await?;
+    let monitor = ProcessMonitor::new(&fixture.instance);
+    for fault in [Fault::GuardPaused, Fault::NodeCrash, Fault::ProcessPaused, Fault::Partition] {
+        fixture.wait_for_replica().await.with_context(|| format!("before fault {fault:?}"))?;
+        fixture.write_marker().await?;
+        let node = fixture.node_index().await?;
+        let started = Instant::now();
+        testbed.inject(fault, node, &fixture.instance)?;
+        // This write either succeeds before the fault is detected, or fails.
+        drop(fixture.write_marker().await);
+        if fault != Fault::GuardPaused {
+            let has_moved =
+                async || fixture.node_index().await.ok().filter(|current| *current != node).map(drop);
+            let result = wait_for("an instance to be rescheduled", RESCHEDULE_TIMEOUT, has_moved).await;
+            result.with_context(|| format!("after fault {fault:?}"))?;
         }
-        let moved = started.elapsed();
-        let booted = town.boots_again().await.with_context(|| format!("its machine {fault:?}"))?;
-        town.remembers().await.with_context(|| format!("its machine {fault:?}"))?;
-        say(&format!("{fault:?}: elsewhere after {moved:.1?}, and booted {booted:.1?} later"));
-        site.recover(fault, home).await?;
+        let move_time = started.elapsed();
+        let boot_time = fixture.wait_for_reboot().await.with_context(|| format!("after fault {fault:?}"))?;
+        fixture.verify_markers().await.with_context(|| format!("after fault {fault:?}"))?;
+        print_note(&format!(
+            "{fault:?}: rescheduled after {move_time:.1?}, and booted {boot_time:.1?} later"
+        ));
+        testbed.recover(fault, node).await?;
     }
-    sentry.ensure_never_twice()
+    monitor.ensure_never_ran_twice()
 }
 
 impl Testbed {
-    fn suffer(&mut self, fault: Fault, machine: usize, instance: &str) -> Result<()> {
+    fn inject(&mut self, fault: Fault, node: usize, instance: &str) -> Result<()> {
         match fault {
-            Fault::Dies => {
-                // PrismNET's process stands for what the machine has of its own.
-                let spared = self.nets.processes[machine].pid();
-                for pid in Namespace::named(self.nets.network.namespace(machine)?)?.processes()? {
-                    if pid != spared {
-                        // It may have ended with another one.
+            Fault::NodeCrash => {
+                // Spare PrismNET's process, which stands in for the node's own infrastructure.
+                let prismnet_pid = self.nets.processes[node].pid();
+                for pid in Namespace::named(self.nets.network.namespace(node)?)?.processes()? {
+                    if pid != prismnet_pid {
+                        // The process may have exited together with another one.
                         kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGKILL).ok();
                     }
                 }
-                self.processes[machine].kill_9()
+                self.processes[node].kill_9()
             }
-            Fault::IsCutOff => self.link(machine, "down"),
-            Fault::ProcessIsStopped => self.processes[machine].signal(Signal::SIGSTOP),
-            Fault::GuardIsStopped => signal_guard(instance, Signal::SIGSTOP),
+            Fault::Partition => self.set_links(node, "down"),
+            Fault::ProcessPaused => self.processes[node].signal(Signal::SIGSTOP),
+            Fault::GuardPaused => signal_guard(instance, Signal::SIGSTOP),
         }
     }
 
-    async fn recover(&mut self, fault: Fault, machine: usize) -> Result<()> {
+    async fn recover(&mut self, fault: Fault, node: usize) -> Result<()> {
         match fault {
-            Fault::Dies => {
-                self.processes[machine] = self.launch(machine)?;
-                self.until_ready(machine).await
+            Fault::NodeCrash => {
+                self.processes[node] = self.launch(node)?;
+                self.wait_until_ready(node).await
             }
-            Fault::IsCutOff => self.link(machine, "up"),
-            Fault::ProcessIsStopped => self.processes[machine].signal(Signal::SIGCONT),
-            Fault::GuardIsStopped => Ok(()),
+            Fault::Partition => self.set_links(node, "up"),
+            Fault::ProcessPaused => self.processes[node].signal(Signal::SIGCONT),
+            Fault::GuardPaused => Ok(()),
         }
     }
 
-    /// Connects a machine with everybody else, or with nobody.
-    fn link(&self, machine: usize, state: &str) -> Result<()> {
-        ensure!(machine != WATCHER, "nobody would see what happens");
+    /// Sets all of a node's links `up` or `down`.
+    fn set_links(&self, node: usize, state: &str) -> Result<()> {
+        ensure!(node != CLIENT_NODE, "the client's node must stay connected");
         for device in ["lo", "eth0"] {
-            self.nets.on(machine, &format!("ip link set {device} {state}"))?;
+            self.nets.run_on_node(node, &format!("ip link set {device} {state}"))?;
         }
         Ok(())
     }

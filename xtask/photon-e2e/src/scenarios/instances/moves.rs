@@ -1,5 +1,5 @@
-//! Cold migration: an instance moves to a named node and to a scheduled one, keeps its data, and never has two QEMU processes. `systems/moves.sh`
-//! covers live migration and `drain`.
+//! Cold migration: an instance moves to a named node and to a scheduled one, keeps its data, and never has
+//! two QEMU processes. `systems/moves.sh` covers live migration and `drain`.
 
 use std::path::PathBuf;
 
@@ -8,47 +8,47 @@ use anyhow::{Result, ensure};
 use super::{
     Run,
     fixture::{Fixture, NAME},
-    guest::Files,
+    guest::GuestFiles,
+    print_note,
     process_monitor::ProcessMonitor,
-    say,
     testbed::Testbed,
 };
 use crate::isolated::Isolated;
 
-const WATCHER: usize = 2;
+const CLIENT_NODE: usize = 2;
 
-pub(in crate::scenarios) async fn guests_move_and_remember(run: Run) -> Result<()> {
-    let files = Files::make(run.folder.join("guest"))?;
+pub(in crate::scenarios) async fn cold_migration_keeps_volume_data(run: Run) -> Result<()> {
+    let files = GuestFiles::build(run.dir.join("guest"))?;
     let files = [files.kernel, files.initramfs];
-    Isolated::start(move || travel(run, files)).outcome().await
+    Isolated::start(move || migrate(run, files)).outcome().await
 }
 
-async fn travel(run: Run, files: [PathBuf; 2]) -> Result<()> {
-    let mut site = Testbed::start(run.folder).await?;
-    let mut town = Fixture::found(&mut site, files, WATCHER, false).await?;
-    let sentry = ProcessMonitor::new(&town.instance);
-    town.write().await?;
-    site.nets.photon(&format!("vm move {NAME} node-2 --mode restart"))?;
-    ensure!(town.home().await? == 1, "it is where it was");
-    town.boots_again().await?;
-    town.remembers().await?;
+async fn migrate(run: Run, files: [PathBuf; 2]) -> Result<()> {
+    let mut testbed = Testbed::start(run.dir).await?;
+    let mut fixture = Fixture::start(&mut testbed, files, CLIENT_NODE, false).await?;
+    let monitor = ProcessMonitor::new(&fixture.instance);
+    fixture.write_marker().await?;
+    testbed.nets.photon(&format!("vm move {NAME} node-2 --mode restart"))?;
+    ensure!(fixture.node_index().await? == 1, "the instance did not move");
+    fixture.wait_for_reboot().await?;
+    fixture.verify_markers().await?;
 
-    town.write().await?;
-    site.nets.photon("vm machine cordon node-2")?;
-    site.nets.photon(&format!("vm move {NAME} --mode restart"))?;
-    ensure!(town.home().await? == 0, "it did not leave its machine");
-    town.boots_again().await?;
-    town.remembers().await?;
-    sentry.ensure_never_twice()?;
+    fixture.write_marker().await?;
+    testbed.nets.photon("vm machine cordon node-2")?;
+    testbed.nets.photon(&format!("vm move {NAME} --mode restart"))?;
+    ensure!(fixture.node_index().await? == 0, "the instance did not move");
+    fixture.wait_for_reboot().await?;
+    fixture.verify_markers().await?;
+    monitor.ensure_never_ran_twice()?;
 
-    // One that is off goes as well, and stays off.
-    site.nets.photon(&format!("vm stop {NAME} --now"))?;
-    site.nets.photon("vm machine uncordon node-2")?;
-    site.nets.photon(&format!("vm move {NAME}"))?;
-    ensure!(town.home().await? == 1, "it is where it was");
-    site.nets.photon(&format!("vm start {NAME}"))?;
-    town.boots_again().await?;
-    town.remembers().await?;
-    say("an instance went to other machines three times, with all that was on its volume");
+    // A stopped instance can move too, and stays stopped.
+    testbed.nets.photon(&format!("vm stop {NAME} --now"))?;
+    testbed.nets.photon("vm machine uncordon node-2")?;
+    testbed.nets.photon(&format!("vm move {NAME}"))?;
+    ensure!(fixture.node_index().await? == 1, "the instance did not move");
+    testbed.nets.photon(&format!("vm start {NAME}"))?;
+    fixture.wait_for_reboot().await?;
+    fixture.verify_markers().await?;
+    print_note("an instance moved three times and kept the data on its volume");
     Ok(())
 }

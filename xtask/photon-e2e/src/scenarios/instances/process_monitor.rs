@@ -16,61 +16,56 @@ use nix::{
     unistd::Pid,
 };
 
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Looks until it is asked what it has seen.
+/// Counts an instance's QEMU processes on a background thread.
 #[derive(Debug)]
 pub(super) struct ProcessMonitor {
-    is_over: Arc<AtomicBool>,
-    looking: Option<JoinHandle<usize>>,
+    should_stop: Arc<AtomicBool>,
+    poller: Option<JoinHandle<usize>>,
 }
 
 impl ProcessMonitor {
-    /// Looks at the guests of an instance from now on.
+    /// Starts monitoring the instance with the given id.
     pub(super) fn new(instance: &str) -> Self {
-        let (is_over, instance) = (Arc::new(AtomicBool::new(false)), instance.to_owned());
-        let over = Arc::clone(&is_over);
-        let looking = thread::spawn(move || {
-            let mut most = 0;
-            while !over.load(Ordering::Relaxed) {
-                most = most.max(guests(&instance).len());
-                thread::sleep(LOOK_EVERY);
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let instance = instance.to_owned();
+        let stop_flag = Arc::clone(&should_stop);
+        let poller = thread::spawn(move || {
+            let mut peak = 0;
+            while !stop_flag.load(Ordering::Relaxed) {
+                peak = peak.max(qemu_pids(&instance).len());
+                thread::sleep(POLL_INTERVAL);
             }
-            most
+            peak
         });
-        Self { is_over, looking: Some(looking) }
+        Self { should_stop, poller: Some(poller) }
     }
 
-    /// Makes sure that at each moment at most one guest ran.
-    ///
-    /// # Errors
-    /// When there were several, or nobody has looked.
-    pub(super) fn ensure_never_twice(mut self) -> Result<()> {
-        self.is_over.store(true, Ordering::Relaxed);
-        let looking = self.looking.take().context("nobody has looked")?;
-        let Ok(most) = looking.join() else { bail!("who looked has panicked") };
-        ensure!(most == 1, "{most} guests of the instance ran at the same time");
+    /// Stops monitoring, and checks that the peak number of QEMU processes was exactly one.
+    pub(super) fn ensure_never_ran_twice(mut self) -> Result<()> {
+        self.should_stop.store(true, Ordering::Relaxed);
+        let poller = self.poller.take().context("the monitor is not running")?;
+        let Ok(peak) = poller.join() else { bail!("the monitor thread panicked") };
+        ensure!(peak == 1, "{peak} guests of the instance ran at the same time");
         Ok(())
     }
 }
 
 impl Drop for ProcessMonitor {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
     }
 }
 
-/// The processes of QEMU that run an instance, by what they were started with. One that has ended has nothing any more.
-fn guests(instance: &str) -> Vec<i32> {
-    processes(|words| words.starts_with("qemu-system") && words.contains(&format!("guest={instance}.")))
+/// Finds an instance's QEMU processes by their command line. Zombies do not match, because theirs is empty.
+fn qemu_pids(instance: &str) -> Vec<i32> {
+    find_pids(|cmdline| cmdline.starts_with("qemu-system") && cmdline.contains(&format!("guest={instance}.")))
 }
 
-/// Sends a signal to the guards of an instance's guests.
-///
-/// # Errors
-/// When there is none.
+/// Sends a signal to an instance's guard processes. Fails if it has none.
 pub(super) fn signal_guard(instance: &str, signal: Signal) -> Result<()> {
-    let guards = processes(|words| words.contains("plasmavmc-guard") && words.contains(instance));
+    let guards = find_pids(|cmdline| cmdline.contains("plasmavmc-guard") && cmdline.contains(instance));
     ensure!(!guards.is_empty(), "the guest has no guard");
     for guard in guards {
         kill(Pid::from_raw(guard), signal)?;
@@ -78,9 +73,9 @@ pub(super) fn signal_guard(instance: &str, signal: Signal) -> Result<()> {
     Ok(())
 }
 
-fn processes(is_meant: impl Fn(&str) -> bool) -> Vec<i32> {
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let ids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let words = |id: i32| fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
-    ids.filter(|id| is_meant(&String::from_utf8_lossy(&words(*id)))).collect()
+fn find_pids(predicate: impl Fn(&str) -> bool) -> Vec<i32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    let cmdline = |id: i32| fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+    ids.filter(|id| predicate(&String::from_utf8_lossy(&cmdline(*id)))).collect()
 }

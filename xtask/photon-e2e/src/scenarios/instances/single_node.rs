@@ -8,10 +8,10 @@ use super::{api::Api, leaks::ProcessCleanup, testbed};
 use crate::{
     cloud::{Cloud, Layout},
     namespace::Namespace,
-    scenarios::networks::testbed::{keep_programs, until_known},
+    scenarios::networks::testbed::{mount_private_bpffs, wait_for_net_nodes},
 };
 
-/// Everything ends with this value, also guests that nobody has switched off.
+/// Dropping this stops the cloud and kills any guests that are still running.
 #[derive(Debug)]
 pub(crate) struct SingleNode {
     pub(crate) cloud: Cloud,
@@ -19,24 +19,18 @@ pub(crate) struct SingleNode {
 }
 
 impl SingleNode {
-    /// Starts it. That takes namespaces of this thread's own, for the network and for mounts.
-    ///
-    /// # Errors
-    /// When something does not start.
-    pub(crate) async fn start(folder: &Path, wanted: Layout) -> Result<Self> {
-        let guests = ProcessCleanup::new(vec![Namespace::here()?])?;
-        keep_programs()?;
-        let layout = Layout { dns: false, objects: 1, nets: 1, hosts: 1, net_machines: true, ..wanted };
-        let alone = Self { cloud: Cloud::start(folder, layout).await?, _guests: guests };
-        until_known(&alone.cloud, 1).await?;
-        testbed::until_known(&alone.api()?, 1).await?;
-        Ok(alone)
+    /// Starts the cloud. The calling thread must have private network and mount namespaces.
+    pub(crate) async fn start(dir: &Path, base: Layout) -> Result<Self> {
+        let guests = ProcessCleanup::new(vec![Namespace::current()?])?;
+        mount_private_bpffs()?;
+        let layout = Layout { dns: false, objects: 1, nets: 1, hosts: 1, has_node_agents: true, ..base };
+        let node = Self { cloud: Cloud::start(dir, layout).await?, _guests: guests };
+        wait_for_net_nodes(&node.cloud, 1).await?;
+        testbed::wait_for_nodes(&node.api()?, 1).await?;
+        Ok(node)
     }
 
-    /// PlasmaVMC's API.
-    ///
-    /// # Errors
-    /// When the operator's credentials cannot be read.
+    /// Returns an operator's client for PlasmaVMC.
     pub(crate) fn api(&self) -> Result<Api> {
         Api::new(&self.cloud, 0)
     }

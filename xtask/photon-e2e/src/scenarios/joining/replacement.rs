@@ -1,4 +1,4 @@
-//! A machine is lost and replaced, and another one is removed while it runs.
+//! Replaces a lost node, and removes another while it is running.
 
 use std::{
     fs,
@@ -10,95 +10,99 @@ use anyhow::{Result, ensure};
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::machine::{Machine, Machines, Part, READY_AT_MOST, ZONE, watch};
+use super::machine::{Node, NodeRole, Nodes, READY_TIMEOUT, ZONE, watch};
 use crate::{
     budget,
     isolated::Isolated,
     process::output,
-    scenarios::{Run, say},
+    scenarios::{Run, print_note},
     wait::wait_for,
 };
 
-/// The second one joins while it knows no voter but the first.
-const PARTS: [Part; 4] = [Part::Worker, Part::Voter, Part::Voter, Part::Worker];
-/// Slots of the voters at which the operator types.
+/// The roles of `m2` to `m5`. `m2` joins while `m1` is the only voter.
+const ROLES: [NodeRole; 4] = [NodeRole::Worker, NodeRole::Voter, NodeRole::Voter, NodeRole::Worker];
+/// The voters on which operator commands run.
 const OPERATORS: [usize; 2] = [2, 3];
 const FIFTH: usize = 4;
 const SIXTH: usize = 5;
-const REFUSED_WITHIN: Duration = Duration::from_secs(5);
-/// So short that certificates are renewed while machines come and go.
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short enough for certificates to be renewed during the membership changes.
 const LIFETIME: Duration = Duration::from_secs(45);
 
-/// Five machines lose the one on which the cloud began. Names resolve, edits go on, and a sixth one takes its place.
-pub(in crate::scenarios) async fn first_of_five_machines_is_lost_and_replaced_by_two_commands(
-    run: Run,
-) -> Result<()> {
-    Isolated::start(move || replace(run.folder, &[])).outcome().await
+/// A five-node cloud loses its bootstrap node. DNS queries and edits keep working, and a sixth node replaces
+/// it.
+pub(in crate::scenarios) async fn bootstrap_node_is_replaced_with_two_commands(run: Run) -> Result<()> {
+    Isolated::start(move || replace_bootstrap_node(run.dir, &[])).outcome().await
 }
 
-/// The same after each of the others has died and come back.
-pub(in crate::scenarios) async fn any_of_five_machines_may_die(run: Run) -> Result<()> {
-    Isolated::start(move || replace(run.folder, &[1, 2, 3, 4])).outcome().await
+/// Kills and restarts each of the other nodes before replacing the bootstrap node.
+pub(in crate::scenarios) async fn cloud_survives_loss_of_any_of_five_nodes(run: Run) -> Result<()> {
+    Isolated::start(move || replace_bootstrap_node(run.dir, &[1, 2, 3, 4])).outcome().await
 }
 
-async fn replace(folder: PathBuf, dying: &[usize]) -> Result<()> {
-    let (mut machines, started) = (Machines::new(&folder, 6, Some(LIFETIME))?, Instant::now());
-    machines.begin().await?;
-    for (slot, part) in (1..).zip(PARTS) {
-        machines.join(slot, part, 0).await?;
+async fn replace_bootstrap_node(dir: PathBuf, victims: &[usize]) -> Result<()> {
+    let mut nodes = Nodes::new(&dir, 6, Some(LIFETIME))?;
+    let started = Instant::now();
+    nodes.bootstrap().await?;
+    for (slot, role) in (1..).zip(ROLES) {
+        nodes.join(slot, role, 0).await?;
     }
-    let [operator, deputy] = OPERATORS;
-    machines[operator].until_ready(5, 3).await?;
-    machines[operator].photon(&["dns", "zone", "create", ZONE])?;
-    machines.publish("www", operator).await?;
-    for &slot in dying {
-        outlive(&mut machines, slot, if slot == operator { deputy } else { operator }).await?;
-        machines[slot].up(&[]).await?;
-        machines[operator].until_ready(5, 3).await?;
+    let [operator, fallback] = OPERATORS;
+    nodes[operator].wait_until_ready(5, 3).await?;
+    nodes[operator].photon(&["dns", "zone", "create", ZONE])?;
+    nodes.publish("www", operator).await?;
+    for &slot in victims {
+        kill_and_check_survivors(&mut nodes, slot, if slot == operator { fallback } else { operator })
+            .await?;
+        nodes[slot].up(&[]).await?;
+        nodes[operator].wait_until_ready(5, 3).await?;
     }
-    store_and_drain(&machines[operator])?;
+    store_and_drain(&nodes[operator])?;
 
-    outlive(&mut machines, 0, operator).await?;
-    machines[operator].refuses(&["node", "remove", "m4"], "first start or remove m1")?;
-    machines[operator].refuses(&["node", "promote", "m2"], "its join token was made without --voter")?;
-    machines.join(SIXTH, Part::Voter, operator).await?;
-    machines[operator].photon(&["node", "remove", "m1"])?;
-    let voters = machines[operator].voters()?;
-    ensure!(voters == ["m3", "m4", "m6"], "{voters:?} hold the data");
-    // The new voter has an operator as well.
-    machines[SIXTH].until_ready(5, 3).await?;
-    machines.publish("replaced", SIXTH).await?;
-    say(&format!(
-        "five machines were made, and one was lost and replaced, in {} s",
+    kill_and_check_survivors(&mut nodes, 0, operator).await?;
+    nodes[operator].expect_failure(&["node", "remove", "m4"], "first start or remove m1")?;
+    nodes[operator].expect_failure(&["node", "promote", "m2"], "its join token was made without --voter")?;
+    nodes.join(SIXTH, NodeRole::Voter, operator).await?;
+    nodes[operator].photon(&["node", "remove", "m1"])?;
+    let voters = nodes[operator].voters()?;
+    ensure!(voters == ["m3", "m4", "m6"], "unexpected voters: {voters:?}");
+    // Operator commands also work on the new voter.
+    nodes[SIXTH].wait_until_ready(5, 3).await?;
+    nodes.publish("replaced", SIXTH).await?;
+    print_note(&format!(
+        "five nodes were started, and one was lost and replaced, in {} s",
         started.elapsed().as_secs()
     ));
-    ensure!(!machines[1].pki("ca.key").exists(), "a machine that may not vote has the key of the CA");
+    ensure!(!nodes[1].pki("ca.key").exists(), "a worker has the CA key");
 
-    remove_running(&mut machines, operator).await?;
-    machines.end().await
+    remove_running(&mut nodes, operator).await?;
+    nodes.shut_down().await
 }
 
-/// Kills a machine. The others answer at once, and take a change as soon as they have leaders.
-async fn outlive(machines: &mut Machines, slot: usize, operator: usize) -> Result<()> {
-    machines[slot].kill().await?;
-    let killed = Instant::now();
-    let silent =
-        machines[..SIXTH].iter().enumerate().find(|(other, it)| *other != slot && !it.resolves("www"));
-    ensure!(silent.is_none(), "m{} does not answer", silent.map_or(0, |(other, _)| other + 1));
-    machines.publish(&format!("without-{slot}"), operator).await?;
-    let took = killed.elapsed().as_secs_f64();
-    say(&format!("{took:.1} s after {} was killed, all others had a new record", machines[slot].name));
+/// Kills a node. The others must keep serving DNS, and accept a change as soon as leaders are elected.
+async fn kill_and_check_survivors(nodes: &mut Nodes, slot: usize, operator: usize) -> Result<()> {
+    nodes[slot].kill().await?;
+    let killed_at = Instant::now();
+    let unresponsive =
+        nodes[..SIXTH].iter().enumerate().find(|(other, node)| *other != slot && !node.resolves("www"));
+    ensure!(unresponsive.is_none(), "m{} does not answer", unresponsive.map_or(0, |(other, _)| other + 1));
+    nodes.publish(&format!("without-{slot}"), operator).await?;
+    let elapsed_s = killed_at.elapsed().as_secs_f64();
+    print_note(&format!(
+        "{elapsed_s:.1} s after {} was killed, all others had a new record",
+        nodes[slot].name
+    ));
     Ok(())
 }
 
-/// Stores an object, and has the fifth machine give away what it has of it.
-fn store_and_drain(operator: &Machine) -> Result<()> {
-    let file = operator.folder.join("sent");
+/// Stores an object, then drains the fifth node.
+fn store_and_drain(operator: &Node) -> Result<()> {
+    let file = operator.dir.join("sent");
     fs::write(&file, object())?;
     operator.photon(&["storage", "bucket", "create", "kept"])?;
     operator.photon(&["storage", "object", "put", &file.display().to_string(), "kept/object"])?;
-    let said = operator.photon(&["node", "drain", "m5"])?;
-    ensure!(said.contains("photon storage disk remove") && said.contains("m5 is empty"), "{said}");
+    let stdout = operator.photon(&["node", "drain", "m5"])?;
+    ensure!(stdout.contains("photon storage disk remove") && stdout.contains("m5 is empty"), "{stdout}");
     Ok(())
 }
 
@@ -106,35 +110,45 @@ fn object() -> Vec<u8> {
     vec![7; 1 << 20]
 }
 
-/// Removes a machine that goes on running. No voter listens to it any more, and what was stored is there.
-async fn remove_running(machines: &mut Machines, operator: usize) -> Result<()> {
-    let (removed, voters) =
-        (&machines[FIFTH], [OPERATORS[0], OPERATORS[1], SIXTH].map(|slot| &machines[slot]));
+/// Removes a node that keeps running. Every voter must reject it, and the stored object must stay readable.
+async fn remove_running(nodes: &mut Nodes, operator: usize) -> Result<()> {
+    let removed = &nodes[FIFTH];
+    let voters = [OPERATORS[0], OPERATORS[1], SIXTH].map(|slot| &nodes[slot]);
     let mut watches = Vec::new();
     for voter in voters {
-        watches.push(watch(removed.call(voter).await?, "nothing").await?);
+        watches.push(watch(removed.connect_to_chainfire(voter).await?, "nothing").await?);
     }
-    let (mut command, typed) = (machines[operator].command(&["node", "remove", "m5"])?, Instant::now());
-    let removing = tokio::task::spawn_blocking(move || output(&mut command));
-    let ends = watches.iter_mut().map(async |watch| while let Ok(Some(_)) = watch.message().await {});
+    let mut command = nodes[operator].command(&["node", "remove", "m5"])?;
+    let start = Instant::now();
+    let removal = tokio::task::spawn_blocking(move || output(&mut command));
+    let disconnects = watches.iter_mut().map(async |watch| while let Ok(Some(_)) = watch.message().await {});
     ensure!(
-        timeout(budget::deadline(REFUSED_WITHIN), join_all(ends)).await.is_ok(),
-        "a connection of a removed machine stays open"
+        timeout(budget::deadline(REVOCATION_TIMEOUT), join_all(disconnects)).await.is_ok(),
+        "a connection of a removed node stays open"
     );
-    // A worker hears of it from a voter.
-    let is_forgotten = async || {
-        (!fs::read_to_string(machines[1].pki("machines.toml")).ok()?.contains("\"m5\"")).then_some(())
-    };
-    wait_for("a worker to forget it", REFUSED_WITHIN.saturating_sub(typed.elapsed()), is_forgotten).await?;
-    say(&format!("a removed machine was refused everywhere after {:.1} s", typed.elapsed().as_secs_f64()));
-    let again =
-        timeout(READY_AT_MOST, async { watch(removed.call(voters[0]).await?, "nothing").await }).await?;
-    ensure!(again.is_err(), "a removed machine is let in again");
-    removing.await??;
+    // Workers learn of the removal from a voter.
+    let is_dropped =
+        async || (!fs::read_to_string(nodes[1].pki("machines.toml")).ok()?.contains("\"m5\"")).then_some(());
+    wait_for(
+        "a worker to drop the removed node",
+        REVOCATION_TIMEOUT.saturating_sub(start.elapsed()),
+        is_dropped,
+    )
+    .await?;
+    print_note(&format!(
+        "a removed node was refused everywhere after {:.1} s",
+        start.elapsed().as_secs_f64()
+    ));
+    let reconnect = timeout(READY_TIMEOUT, async {
+        watch(removed.connect_to_chainfire(voters[0]).await?, "nothing").await
+    })
+    .await?;
+    ensure!(reconnect.is_err(), "a removed node was able to reconnect");
+    removal.await??;
 
-    machines[FIFTH].kill().await?;
-    let file = machines[operator].folder.join("got");
-    machines[operator].photon(&["storage", "object", "get", "kept/object", &file.display().to_string()])?;
-    ensure!(fs::read(&file)? == object(), "the object is another one");
-    machines.publish("removed", operator).await
+    nodes[FIFTH].kill().await?;
+    let file = nodes[operator].dir.join("got");
+    nodes[operator].photon(&["storage", "object", "get", "kept/object", &file.display().to_string()])?;
+    ensure!(fs::read(&file)? == object(), "the object differs from the upload");
+    nodes.publish("removed", operator).await
 }

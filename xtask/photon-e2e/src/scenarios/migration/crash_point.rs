@@ -1,4 +1,4 @@
-//! A migrator in a process of its own that ends by SIGKILL before or after a named step, exactly there.
+//! A migrator child process that kills itself with SIGKILL just before or after a given step.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -12,10 +12,10 @@ use metadata_store::{
 use nix::sys::signal::{Signal, raise};
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
-use super::House;
+use super::Clusters;
 use crate::{cloud::database, process::Process};
 
-/// What it is to do.
+/// The operation that the migrator runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum MigratorAction {
     Run,
@@ -23,12 +23,12 @@ pub(crate) enum MigratorAction {
     Complete,
 }
 
-/// Which records, how, until when, and where the two clusters are.
+/// The child process's arguments.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     deed: MigratorAction,
     service: String,
-    /// As [`Step`] and [`Moment`] are written.
+    /// The crash point, as the `Debug` names of a [`Step`] and a [`Moment`].
     step: String,
     moment: String,
     #[arg(long, required = true)]
@@ -41,29 +41,26 @@ pub(crate) struct Options {
     token_file: PathBuf,
 }
 
-/// Moves records until the step.
-///
-/// # Errors
-/// When it ends in any other way than by the signal.
+/// Runs the operation and dies at the crash point. Returns only with an error.
 pub(crate) async fn run(options: Options) -> Result<ExitCode> {
-    let Options { deed, service, step, moment, .. } = options.clone();
-    let migration = migration(options).await?;
-    let wanted = format!("{step} {moment}");
+    let Options { deed: action, service, step, moment, .. } = options.clone();
+    let migration = connect(options).await?;
+    let crash_point = format!("{step} {moment}");
     let migration = migration.observed(move |step, moment| {
-        if format!("{step:?} {moment:?}") == wanted {
-            // Nothing of this process runs behind it.
+        if format!("{step:?} {moment:?}") == crash_point {
+            // No further code runs in this process.
             raise(Signal::SIGKILL).ok();
         }
     });
-    let phase = match deed {
+    let phase = match action {
         MigratorAction::Run => migration.run().await?,
         MigratorAction::RollBack => migration.roll_back().await?,
         MigratorAction::Complete => migration.complete().await?,
     };
-    bail!("{service} is {phase}, and there was no {step} {moment}")
+    bail!("{service} is {phase}, and the migrator never reached {step} {moment}")
 }
 
-async fn migration(options: Options) -> Result<Migration> {
+async fn connect(options: Options) -> Result<Migration> {
     let Options { service, chainfire, flaredb, ca, token_file, .. } = options;
     let namespace = SERVICES.into_iter().find(|namespace| namespace.name == service);
     let namespace = namespace.with_context(|| format!("there is no service {service:?}"))?;
@@ -75,22 +72,24 @@ async fn migration(options: Options) -> Result<Migration> {
     Ok(Migration::new(namespace, (Client::connect(source).await?, chainfire), (target, flaredb)))
 }
 
-/// Starts one, as a process beside this one.
+/// Starts the migrator as a child process.
 pub(super) fn start(
-    house: &House,
-    deed: MigratorAction,
+    clusters: &Clusters,
+    action: MigratorAction,
     service: &str,
     (step, moment): (Step, Moment),
 ) -> Result<Process> {
-    let deed = deed.to_possible_value().context("every deed has a name")?;
-    let (step, moment) = (format!("{step:?}"), format!("{moment:?}"));
-    let (ca, token) =
-        (house.cloud.ca().display().to_string(), house.cloud.token_file().display().to_string());
-    let mut words =
-        vec!["migrator", deed.get_name(), service, &step, &moment, "--ca", &ca, "--token-file", &token];
-    let (chainfire, flaredb) = (house.keys.urls(), house.cloud.database_urls());
-    chainfire.iter().for_each(|url| words.extend(["--chainfire", url]));
-    flaredb.iter().for_each(|url| words.extend(["--flaredb", url]));
+    let action = action.to_possible_value().context("every action has a name")?;
+    let step = format!("{step:?}");
+    let moment = format!("{moment:?}");
+    let ca = clusters.cloud.ca().display().to_string();
+    let token = clusters.cloud.token_file().display().to_string();
+    let mut args =
+        vec!["migrator", action.get_name(), service, &step, &moment, "--ca", &ca, "--token-file", &token];
+    let chainfire = clusters.chainfire.urls();
+    let flaredb = clusters.cloud.database_urls();
+    chainfire.iter().for_each(|url| args.extend(["--chainfire", url]));
+    flaredb.iter().for_each(|url| args.extend(["--flaredb", url]));
     let program = std::env::current_exe()?.display().to_string();
-    Process::start(&program, &words, &house.folder.join("migrator.log"))
+    Process::start(&program, &args, &clusters.dir.join("migrator.log"))
 }

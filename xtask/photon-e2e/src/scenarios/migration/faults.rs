@@ -1,5 +1,6 @@
-//! Records move while something breaks: a cluster loses its leader or cannot be reached, or the migrator dies, at each of its
-//! steps; and each time they go back. A row of the report for each, and a column for each service.
+//! Migrations under faults: a cluster loses its leader or becomes unreachable, or the migrator dies at each
+//! of its steps. Every migration is then rolled back. The report has a row per fault and a column per
+//! service.
 
 use std::time::{Duration, Instant};
 
@@ -8,108 +9,121 @@ use metadata_store::{Namespace, SERVICES, migrate::Phase};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
-    House, RECORDS, WRITES, ended, fill,
-    kills::{Place, journeys, there_and_back},
+    Clusters, RECORDS, WRITES, fill, join_migrator,
+    kills::{CrashPoint, crash_point_pairs, migrate_and_roll_back},
     service::Service,
-    start, until,
+    spawn_migrator, wait_for_phase,
 };
 use crate::{
     faults::{Cell, PortCut},
     isolated::Isolated,
     report,
-    scenarios::{Run, say},
+    scenarios::{Run, print_note},
 };
 
-/// How long the new cluster cannot be reached.
-const CUT: Duration = Duration::from_millis(2_500);
-const MOVED_AT_MOST: Duration = Duration::from_secs(60);
-/// Writes between two deaths of a migrator.
-const FEW: u64 = 50;
+const PARTITION_DURATION: Duration = Duration::from_millis(2_500);
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(60);
+const WRITES_BETWEEN_KILLS: u64 = 50;
 
-/// What breaks on the way there.
+/// A fault injected during the migration to FlareDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Blow {
-    Source,
-    Target,
+enum Fault {
+    KillSourceLeader,
+    KillTargetLeader,
     Partition,
 }
 
-impl Blow {
-    const ALL: [Blow; 3] = [Blow::Source, Blow::Target, Blow::Partition];
+impl Fault {
+    const ALL: [Fault; 3] = [Fault::KillSourceLeader, Fault::KillTargetLeader, Fault::Partition];
 
     fn name(self) -> &'static str {
         match self {
-            Self::Source => "source-leader-killed",
-            Self::Target => "target-leader-killed",
+            Self::KillSourceLeader => "source-leader-killed",
+            Self::KillTargetLeader => "target-leader-killed",
             Self::Partition => "target-cut-off",
         }
     }
 }
 
-/// Every service, each blow, and the way back after it: nothing that was acknowledged is lost, and nothing comes back that
-/// was deleted.
-pub(in super::super) async fn records_move_and_go_back_whatever_breaks(run: Run) -> Result<()> {
-    let folder = run.folder.clone();
-    let cells = Isolated::start(move || moves(run)).outcome().await?;
-    report::note(&folder, &cells)?;
-    let broken: Vec<_> = cells.iter().flat_map(|cell| &cell.broken).map(String::as_str).collect();
-    say(&format!("{} moves and ways back", cells.len()));
-    ensure!(broken.is_empty(), "{}", broken.join("\n"));
+/// For every service and fault, the migration and its rollback lose no acknowledged write and resurrect no
+/// deleted record.
+pub(in super::super) async fn migration_and_rollback_survive_faults(run: Run) -> Result<()> {
+    let dir = run.dir.clone();
+    let cells = Isolated::start(move || test_all_services(run)).outcome().await?;
+    report::save_cells(&dir, &cells)?;
+    let violations: Vec<_> = cells.iter().flat_map(|cell| &cell.broken).map(String::as_str).collect();
+    print_note(&format!("{} migrations and rollbacks", cells.len()));
+    ensure!(violations.is_empty(), "{}", violations.join("\n"));
     Ok(())
 }
 
-async fn moves(run: Run) -> Result<Vec<Cell>> {
-    let (mut house, mut cells) = (House::start(&run.folder, 3).await?, Vec::new());
+async fn test_all_services(run: Run) -> Result<Vec<Cell>> {
+    let mut clusters = Clusters::start(&run.dir, 3).await?;
+    let mut cells = Vec::new();
     for namespace in SERVICES {
         let first = cells.len();
-        let outcome = service_moves(&mut house, namespace, run.seed, &mut cells).await;
+        let outcome = test_service(&mut clusters, namespace, run.seed, &mut cells).await;
         if let Err(error) = outcome {
-            let words = format!("{}: {error:#}", namespace.name);
-            cells[first..].iter_mut().for_each(|cell: &mut Cell| cell.broken.push(words.clone()));
-            cells.push(Cell { broken: vec![words], ..cell(namespace, "the end", 0) });
+            let message = format!("{}: {error:#}", namespace.name);
+            cells[first..].iter_mut().for_each(|cell: &mut Cell| cell.broken.push(message.clone()));
+            cells.push(Cell { broken: vec![message], ..cell(namespace, "the end", 0) });
         }
     }
     Ok(cells)
 }
 
-async fn service_moves(
-    house: &mut House,
+async fn test_service(
+    clusters: &mut Clusters,
     namespace: Namespace,
     seed: u64,
     cells: &mut Vec<Cell>,
 ) -> Result<()> {
-    let store = house.store(namespace).await?;
+    let store = clusters.store(namespace).await?;
     fill(store.as_ref(), namespace, RECORDS, 40).await?;
-    let mut service = Service::start(house, namespace, seed).await?;
-    for blow in Blow::ALL {
-        service.run_on(WRITES).await.with_context(|| format!("before {}", blow.name()))?;
-        service.waits();
-        let (proof, mut migrator) = there(house, namespace, blow).await.with_context(|| blow.name())?;
-        service.run_on(WRITES).await.with_context(|| format!("after {}", blow.name()))?;
-        let longest = format!("the longest write waited {} ms", service.waits().longest.as_millis());
-        say(&format!("{}, {}: {proof}; {longest}", namespace.name, blow.name()));
-        cells.push(Cell { proof, effect: longest, ..cell(namespace, blow.name(), WRITES) });
-        let began = Instant::now();
-        house.migration(namespace).await?.roll_back().await.context("the way back")?;
-        ensure!(ended(&mut migrator).await? == Phase::Untouched, "the migrator went on after the way back");
-        let took = format!("they were back after {} ms", began.elapsed().as_millis());
-        service.run_on(WRITES).await.context("after the way back")?;
-        let proof = format!("after {}, they went back with what was written since", blow.name());
-        cells.push(Cell { proof, effect: took, ..cell(namespace, "rollback", WRITES) });
+    let mut service = Service::start(clusters, namespace, seed).await?;
+    for fault in Fault::ALL {
+        service.wait_for_writes(WRITES).await.with_context(|| format!("before {}", fault.name()))?;
+        service.take_latency();
+        let (proof, mut migrator) =
+            migrate_with_fault(clusters, namespace, fault).await.with_context(|| fault.name())?;
+        service.wait_for_writes(WRITES).await.with_context(|| format!("after {}", fault.name()))?;
+        let effect = format!("the longest write waited {} ms", service.take_latency().longest.as_millis());
+        print_note(&format!("{}, {}: {proof}; {effect}", namespace.name, fault.name()));
+        cells.push(Cell { proof, effect, ..cell(namespace, fault.name(), WRITES) });
+        let started_at = Instant::now();
+        clusters.migration(namespace).await?.roll_back().await.context("rollback")?;
+        ensure!(
+            join_migrator(&mut migrator).await? == Phase::Untouched,
+            "the migrator continued after the rollback"
+        );
+        let effect = format!("the rollback took {} ms", started_at.elapsed().as_millis());
+        service.wait_for_writes(WRITES).await.context("after the rollback")?;
+        let proof = format!("after {}, the rollback preserved all writes since the cutover", fault.name());
+        cells.push(Cell { proof, effect, ..cell(namespace, "rollback", WRITES) });
     }
-    for (there, back) in journeys() {
-        there_and_back(house, namespace, there, back).await?;
-        service.run_on(FEW).await.with_context(|| format!("after deaths at {there:?}, {back:?}"))?;
-        cells.push(death(namespace, there, "another one went on; both clusters had the same"));
-        cells.extend(back.map(|back| death(namespace, back, "another one went on; nothing was lost")));
+    for (forward, rollback) in crash_point_pairs() {
+        migrate_and_roll_back(clusters, namespace, forward, rollback).await?;
+        service
+            .wait_for_writes(WRITES_BETWEEN_KILLS)
+            .await
+            .with_context(|| format!("after kills at {forward:?}, {rollback:?}"))?;
+        cells.push(kill_cell(namespace, forward, "a new migrator resumed; both clusters matched"));
+        cells.extend(
+            rollback
+                .map(|rollback| kill_cell(namespace, rollback, "a new migrator resumed; nothing was lost")),
+        );
     }
-    service.end().await.map(drop)
+    service.finish().await.map(drop)
 }
 
-fn death(namespace: Namespace, (step, moment): Place, effect: &str) -> Cell {
-    let proof = "a migrator ended there by SIGKILL".to_owned();
+fn kill_cell(namespace: Namespace, (step, moment): CrashPoint, effect: &str) -> Cell {
+    let proof = "the migrator was killed at this step".to_owned();
     let effect = effect.to_owned();
-    Cell { proof, effect, ..cell(namespace, &format!("killed {moment:?} {step:?}").to_lowercase(), FEW) }
+    Cell {
+        proof,
+        effect,
+        ..cell(namespace, &format!("killed {moment:?} {step:?}").to_lowercase(), WRITES_BETWEEN_KILLS)
+    }
 }
 
 fn cell(namespace: Namespace, fault: &str, writes: u64) -> Cell {
@@ -122,40 +136,44 @@ fn cell(namespace: Namespace, fault: &str, writes: u64) -> Cell {
     }
 }
 
-/// To FlareDB, through the blow; returns what proves that it took effect, and who keeps ChainFire
-/// up to date.
-async fn there(
-    house: &mut House,
+/// Migrates to FlareDB while injecting `fault`. Returns evidence that the fault took effect, and the migrator
+/// task, which keeps ChainFire in sync.
+async fn migrate_with_fault(
+    clusters: &mut Clusters,
     namespace: Namespace,
-    blow: Blow,
+    fault: Fault,
 ) -> Result<(String, JoinSet<Result<Phase>>)> {
-    let (looking, began) = (house.migration(namespace).await?, Instant::now());
-    let mut migrator = start(house.migration(namespace).await?);
-    let proof = match blow {
-        Blow::Source => {
-            let (node, died) = house.keys.kill_leader().await?;
-            house.keys.start_node(node)?;
-            format!("ChainFire's leader: {died}")
+    let migration = clusters.migration(namespace).await?;
+    let started_at = Instant::now();
+    let mut migrator = spawn_migrator(clusters.migration(namespace).await?);
+    let proof = match fault {
+        Fault::KillSourceLeader => {
+            let (node, evidence) = clusters.chainfire.kill_leader().await?;
+            clusters.chainfire.start_node(node)?;
+            format!("ChainFire's leader: {evidence}")
         }
-        Blow::Target => {
-            let leader = house.cloud.leader().await?;
-            house.cloud.kill_9(leader)?;
-            house.cloud.restart(leader).await?;
+        Fault::KillTargetLeader => {
+            let leader = clusters.cloud.leader().await?;
+            clusters.cloud.kill_9(leader)?;
+            clusters.cloud.restart(leader).await?;
             format!("FlareDB's leader, node {}, was killed with -9 and started again", leader + 1)
         }
-        Blow::Partition => {
-            let ports: Vec<_> = (0..3).map(|node| house.cloud.database_port(node)).collect();
-            let cut = PortCut::new(&ports)?;
-            sleep(CUT).await;
-            let dropped = cut.heal()?;
+        Fault::Partition => {
+            let ports: Vec<_> = (0..3).map(|node| clusters.cloud.database_port(node)).collect();
+            let partition = PortCut::new(&ports)?;
+            sleep(PARTITION_DURATION).await;
+            let dropped = partition.heal()?;
             ensure!(dropped > 0, "no packet was dropped");
-            format!("FlareDB could not be reached for {} ms: {dropped} packets dropped", CUT.as_millis())
+            format!(
+                "FlareDB could not be reached for {} ms: {dropped} packets dropped",
+                PARTITION_DURATION.as_millis()
+            )
         }
     };
-    // One that has lost its lock to what broke ends, and is started again, as an operator would.
-    while let Err(error) = until(&looking, Phase::Moved, &mut migrator).await {
-        ensure!(began.elapsed() < MOVED_AT_MOST, "{error:#}");
-        migrator = start(house.migration(namespace).await?);
+    // A migrator exits if the fault costs it its lock. Restart it, as an operator would.
+    while let Err(error) = wait_for_phase(&migration, Phase::Moved, &mut migrator).await {
+        ensure!(started_at.elapsed() < MIGRATION_TIMEOUT, "{error:#}");
+        migrator = spawn_migrator(clusters.migration(namespace).await?);
     }
     Ok((proof, migrator))
 }

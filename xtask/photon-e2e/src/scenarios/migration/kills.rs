@@ -1,5 +1,5 @@
-//! The migrator is killed before and after each of its steps, while a service works. Whoever goes on ends where one would have
-//! ended whom nobody has killed.
+//! Kills the migrator before and after each of its steps, while a service writes. A new migrator must reach
+//! the same result as an uninterrupted one.
 
 use std::{iter::repeat, os::unix::process::ExitStatusExt as _, time::Duration};
 
@@ -12,21 +12,21 @@ use metadata_store::{
 use nix::sys::signal::Signal;
 
 use super::{
-    House,
+    Clusters,
     crash_point::{self, MigratorAction},
-    fill, only_the_gate_is_left,
+    ensure_only_gate_remains, fill,
     service::Service,
-    start, until,
+    spawn_migrator, wait_for_phase,
 };
 use crate::{
-    scenarios::{Run, say},
+    scenarios::{Run, print_note},
     wait::Timeout,
 };
 
 /// More than a page.
 const RECORDS: usize = 500;
-const KILLED_AT_MOST: Duration = Duration::from_secs(20);
-const THERE: [Step; 9] = [
+const KILL_TIMEOUT: Duration = Duration::from_secs(20);
+const MIGRATION_STEPS: [Step; 9] = [
     Step::Lock,
     Step::Begin,
     Step::CopyPage,
@@ -37,118 +37,130 @@ const THERE: [Step; 9] = [
     Step::CompareLast,
     Step::Open,
 ];
-const BACK: [Step; 4] = [Step::Leave, Step::BringBack, Step::Reopen, Step::Unlock];
-const FOR_GOOD: [Step; 2] = [Step::EndWayBack, Step::Clear];
+const ROLLBACK_STEPS: [Step; 4] = [Step::Leave, Step::BringBack, Step::Reopen, Step::Unlock];
+const COMPLETION_STEPS: [Step; 2] = [Step::EndWayBack, Step::Clear];
 
-/// Where a migrator dies.
-pub(super) type Place = (Step, Moment);
+/// The point at which a migrator is killed.
+pub(super) type CrashPoint = (Step, Moment);
 
-/// A way there for each place on it, and ways back for as long as there are places on those.
-pub(super) fn journeys() -> impl Iterator<Item = (Place, Option<Place>)> {
-    places(&THERE).zip(places(&BACK).map(Some).chain(repeat(None)))
+/// Pairs each migration crash point with a rollback crash point, until the latter run out.
+pub(super) fn crash_point_pairs() -> impl Iterator<Item = (CrashPoint, Option<CrashPoint>)> {
+    crash_points(&MIGRATION_STEPS).zip(crash_points(&ROLLBACK_STEPS).map(Some).chain(repeat(None)))
 }
 
-fn places(steps: &'static [Step]) -> impl Iterator<Item = Place> + Clone {
+fn crash_points(steps: &'static [Step]) -> impl Iterator<Item = CrashPoint> + Clone {
     steps.iter().flat_map(|step| [(*step, Moment::Before), (*step, Moment::After)])
 }
 
-/// Each place is reached, or the scenario fails.
-pub(in super::super) async fn migrator_is_killed_at_every_step_and_another_one_goes_on(
-    run: Run,
-) -> Result<()> {
-    let house = House::start(&run.folder, 1).await?;
-    let ([first, others @ ..], mut kills) = (SERVICES, 0);
-    let store = house.store(first).await?;
+/// Fails if any crash point is not reached.
+pub(in super::super) async fn migration_resumes_after_kill_at_every_step(run: Run) -> Result<()> {
+    let clusters = Clusters::start(&run.dir, 1).await?;
+    let [first, others @ ..] = SERVICES;
+    let mut kills = 0;
+    let store = clusters.store(first).await?;
     fill(store.as_ref(), first, RECORDS, 40).await?;
-    let service = Service::start(&house, first, run.seed).await?;
-    for (there, back) in journeys() {
-        there_and_back(&house, first, there, back).await?;
-        kills += 1 + usize::from(back.is_some());
+    let service = Service::start(&clusters, first, run.seed).await?;
+    for (forward, rollback) in crash_point_pairs() {
+        migrate_and_roll_back(&clusters, first, forward, rollback).await?;
+        kills += 1 + usize::from(rollback.is_some());
     }
-    let writes = service.end().await?.writes;
-    for (namespace, place) in others.into_iter().zip(places(&FOR_GOOD)) {
-        completed(&house, namespace, place).await.with_context(|| format!("killed at {place:?}"))?;
+    let writes = service.finish().await?.writes;
+    for (namespace, point) in others.into_iter().zip(crash_points(&COMPLETION_STEPS)) {
+        complete_with_crash(&clusters, namespace, point)
+            .await
+            .with_context(|| format!("killed at {point:?}"))?;
         kills += 1;
     }
-    say(&format!(
-        "{kills} migrators were killed; none of {writes} writes was lost, and every root was the same"
+    print_note(&format!(
+        "{kills} migrators were killed; none of {writes} writes was lost, and all root hashes matched"
     ));
     Ok(())
 }
 
-/// To FlareDB and back, by migrators that die and others that go on; what both clusters have is the same in between.
-pub(super) async fn there_and_back(
-    house: &House,
+/// Migrates to FlareDB and rolls back, killing and replacing the migrator at each crash point. Verifies in
+/// between that both clusters match.
+pub(super) async fn migrate_and_roll_back(
+    clusters: &Clusters,
     namespace: Namespace,
-    there: Place,
-    back: Option<Place>,
+    forward: CrashPoint,
+    rollback: Option<CrashPoint>,
 ) -> Result<()> {
-    moved(house, namespace, there).await.with_context(|| format!("there, killed at {there:?}"))?;
-    returned(house, namespace, back).await.with_context(|| format!("back, killed at {back:?}"))
+    migrate_with_crash(clusters, namespace, forward)
+        .await
+        .with_context(|| format!("migration, killed at {forward:?}"))?;
+    roll_back_with_crash(clusters, namespace, rollback)
+        .await
+        .with_context(|| format!("rollback, killed at {rollback:?}"))
 }
 
-async fn moved(house: &House, namespace: Namespace, place: Place) -> Result<()> {
-    killed(house, MigratorAction::Run, namespace, place).await?;
-    let looking = house.migration(namespace).await?;
-    until(&looking, Phase::Moved, &mut start(house.migration(namespace).await?)).await?;
-    unlock(house, namespace).await?;
-    verified(&looking).await
+async fn migrate_with_crash(clusters: &Clusters, namespace: Namespace, point: CrashPoint) -> Result<()> {
+    run_until_crash(clusters, MigratorAction::Run, namespace, point).await?;
+    let migration = clusters.migration(namespace).await?;
+    wait_for_phase(&migration, Phase::Moved, &mut spawn_migrator(clusters.migration(namespace).await?))
+        .await?;
+    unlock(clusters, namespace).await?;
+    verify_copy(&migration).await
 }
 
-/// What FlareDB was opened with is what ChainFire was closed with.
-pub(super) async fn verified(looking: &Migration) -> Result<()> {
-    let found = looking.verify().await?;
-    found.check()?;
-    ensure!(found.source.root() == found.target.root(), "{found:?}");
+/// Checks that FlareDB was opened with the same records that ChainFire was closed with.
+pub(super) async fn verify_copy(migration: &Migration) -> Result<()> {
+    let comparison = migration.verify().await?;
+    comparison.check()?;
+    ensure!(comparison.source.root() == comparison.target.root(), "{comparison:?}");
     Ok(())
 }
 
-async fn returned(house: &House, namespace: Namespace, place: Option<Place>) -> Result<()> {
-    if let Some(place) = place {
-        killed(house, MigratorAction::RollBack, namespace, place).await?;
+async fn roll_back_with_crash(
+    clusters: &Clusters,
+    namespace: Namespace,
+    point: Option<CrashPoint>,
+) -> Result<()> {
+    if let Some(point) = point {
+        run_until_crash(clusters, MigratorAction::RollBack, namespace, point).await?;
     }
-    let migration = house.migration(namespace).await?;
+    let migration = clusters.migration(namespace).await?;
     if migration.phase().await? != Phase::Untouched {
         migration.roll_back().await?;
     }
     Ok(())
 }
 
-async fn completed(house: &House, namespace: Namespace, place: Place) -> Result<()> {
-    fill(house.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
-    let looking = house.migration(namespace).await?;
-    until(&looking, Phase::Moved, &mut start(house.migration(namespace).await?)).await?;
-    unlock(house, namespace).await?;
-    killed(house, MigratorAction::Complete, namespace, place).await?;
-    ensure!(looking.complete().await? == Phase::Completed, "the move was not completed");
-    let records = looking.status().await?.target_records;
+async fn complete_with_crash(clusters: &Clusters, namespace: Namespace, point: CrashPoint) -> Result<()> {
+    fill(clusters.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
+    let migration = clusters.migration(namespace).await?;
+    wait_for_phase(&migration, Phase::Moved, &mut spawn_migrator(clusters.migration(namespace).await?))
+        .await?;
+    unlock(clusters, namespace).await?;
+    run_until_crash(clusters, MigratorAction::Complete, namespace, point).await?;
+    ensure!(migration.complete().await? == Phase::Completed, "the move was not completed");
+    let records = migration.status().await?.target_records;
     ensure!(records == u64::try_from(RECORDS)?, "{records} records are left of {RECORDS}");
-    only_the_gate_is_left(&house.keys.client().await?, namespace).await
+    ensure_only_gate_remains(&clusters.chainfire.client().await?, namespace).await
 }
 
-/// Has a migrator work until it is killed there.
-pub(super) async fn killed(
-    house: &House,
-    deed: MigratorAction,
+/// Runs a migrator until it dies at `point`, then releases its lock.
+pub(super) async fn run_until_crash(
+    clusters: &Clusters,
+    action: MigratorAction,
     namespace: Namespace,
-    place: Place,
+    point: CrashPoint,
 ) -> Result<()> {
-    let mut victim = crash_point::start(house, deed, namespace.name, place)?;
-    let patience = Timeout::new("the migrator's end", KILLED_AT_MOST);
+    let mut victim = crash_point::start(clusters, action, namespace.name, point)?;
+    let timeout = Timeout::new("the migrator to exit", KILL_TIMEOUT);
     let status = loop {
         if let Some(status) = victim.ended()? {
             break status;
         }
-        patience.look_again().await?;
+        timeout.tick().await?;
     };
     let is_killed = status.signal() == Some(Signal::SIGKILL as i32);
-    ensure!(is_killed, "the migrator ended with {status}: {}", victim.last_words());
-    unlock(house, namespace).await
+    ensure!(is_killed, "the migrator exited with {status}: {}", victim.log_tail());
+    unlock(clusters, namespace).await
 }
 
-/// Ends the lock of one that has died, as time would.
-async fn unlock(house: &House, namespace: Namespace) -> Result<()> {
-    let client = house.keys.client().await?;
+/// Revokes a dead migrator's lock instead of waiting for its lease to expire.
+async fn unlock(clusters: &Clusters, namespace: Namespace) -> Result<()> {
+    let client = clusters.chainfire.client().await?;
     let key = format!("/metadata-moves/{}/lock", namespace.name).into();
     let lock = client.range(RangeRequest { key, ..RangeRequest::default() }).await?.kvs.pop();
     if let Some(lock) = lock {

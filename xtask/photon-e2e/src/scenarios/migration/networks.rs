@@ -1,4 +1,4 @@
-//! PrismNET itself moves, by the operator's commands: its guests talk, and their network changes, all the while.
+//! Migrates a running PrismNET with the CLI, while guests exchange traffic and their network changes.
 
 use std::path::PathBuf;
 
@@ -7,8 +7,8 @@ use anyhow::Result;
 use super::{
     super::{
         Run,
-        networks::testbed::{Guest, Station, Traffic, keep_programs, until_known},
-        say,
+        networks::testbed::{Guest, NetIdentity, Traffic, mount_private_bpffs, wait_for_net_nodes},
+        print_note,
     },
     operator,
 };
@@ -17,32 +17,34 @@ use crate::{cloud::Layout, faults::network::Network, isolated::Isolated};
 const SERVICE: &str = "prismnet";
 const PROJECT: &str = "default";
 
-/// Its records begin in ChainFire, and end in FlareDB. Everything is on one machine, which is this thread's network namespace.
+/// Runs on a single node, which is this thread's network namespace.
 pub(in super::super) async fn networks_move_from_chainfire_to_flaredb_under_load(run: Run) -> Result<()> {
-    Isolated::start(move || move_records(run.folder)).outcome().await
+    Isolated::start(move || move_records(run.dir)).outcome().await
 }
 
-async fn move_records(folder: PathBuf) -> Result<()> {
-    keep_programs()?;
+async fn move_records(dir: PathBuf) -> Result<()> {
+    mount_private_bpffs()?;
     let mut network = Network::new(0)?;
-    let layout = Layout { dns: false, nets: 1, net_machines: true, ..Layout::default() };
-    let (cloud, _keys) = operator::start(&folder, layout).await?;
-    until_known(&cloud, 1).await?;
+    let layout = Layout { dns: false, nets: 1, has_node_agents: true, ..Layout::default() };
+    let (cloud, _chainfire) = operator::start(&dir, layout).await?;
+    wait_for_net_nodes(&cloud, 1).await?;
     cloud.photon(&["net", "create", "net-1", "--subnet", "10.0.1.0/24,fd00:1::/64"])?;
-    let mut guest = |number| Guest::plug_in(&cloud, &mut network, (PROJECT, 0), Station::new(1, number), "");
-    let (one, other) = (guest(10)?, guest(11)?);
-    let mut traffic = Traffic::start(&one, &other).await?;
+    let mut guest =
+        |number| Guest::plug_in(&cloud, &mut network, (PROJECT, 0), NetIdentity::new(1, number), "");
+    let client = guest(10)?;
+    let server = guest(11)?;
+    let mut traffic = Traffic::start(&client, &server).await?;
 
-    let mut migrator = cloud.start_photon(&["migrate", "run", SERVICE], &folder.join("migrate.log"))?;
-    let port = one.station.port();
-    let change =
+    let mut migrator = cloud.start_photon(&["migrate", "run", SERVICE], &dir.join("migrate.log"))?;
+    let port = client.identity.port_name();
+    let set_description =
         |text: &str| cloud.photon(&["net", "port", "update", &port, "--description", text]).map(drop);
-    operator::until_moved(&cloud, SERVICE, &mut migrator, || change("moving")).await?;
-    traffic.goes_on().await?;
+    operator::wait_until_moved(&cloud, SERVICE, &mut migrator, || set_description("moving")).await?;
+    traffic.ensure_no_loss().await?;
     cloud.photon(&["migrate", "complete", SERVICE])?;
-    change("moved")?;
-    let late = guest(12)?;
-    late.connect(other.at(false, Traffic::PORT)).await?;
-    say(&format!("while the networks' records moved, {}", traffic.end().await?));
+    set_description("moved")?;
+    let new_guest = guest(12)?;
+    new_guest.connect(server.socket_addr(false, Traffic::PORT)).await?;
+    print_note(&format!("while the networks' records moved, {}", traffic.finish().await?));
     Ok(())
 }

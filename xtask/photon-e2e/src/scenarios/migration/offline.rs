@@ -13,7 +13,7 @@ use metadata_store::{
 use serde_json::json;
 use tokio::{runtime::Handle, task::block_in_place};
 
-use super::{House, ended, fill, operator, start, until};
+use super::{Clusters, fill, join_migrator, operator, spawn_migrator, wait_for_phase};
 use crate::{
     cloud::{Cloud, Layout},
     dns::lookup,
@@ -30,18 +30,18 @@ const ZONE: &str = "copied.example";
 
 /// After a completed migration, records take all six routes. Writes during a copy are never lost.
 pub(in super::super) async fn offline_copy_covers_every_pair_of_backends(run: Run) -> Result<()> {
-    let house = House::start(&run.folder, 1).await?;
-    let service = house.store(NAMESPACE).await?;
+    let clusters = Clusters::start(&run.dir, 1).await?;
+    let service = clusters.store(NAMESPACE).await?;
     fill(service.as_ref(), NAMESPACE, RECORDS, 40).await?;
-    let chainfire = Store::chainfire(house.keys.client().await?, house.keys.urls());
-    let flaredb = Store::flaredb(house.cloud.rdb().await?, house.cloud.database_urls());
-    let embedded = Store::embedded(&run.folder.join("embedded"));
+    let chainfire = Store::chainfire(clusters.chainfire.client().await?, clusters.chainfire.urls());
+    let flaredb = Store::flaredb(clusters.cloud.rdb().await?, clusters.cloud.database_urls());
+    let embedded = Store::embedded(&run.dir.join("embedded"));
     let copy = |source: &Store, target: &Store| OfflineCopy::new(NAMESPACE, source.clone(), target.clone());
-    let migration = house.migration(NAMESPACE).await?;
-    let mut migrator = start(migration.clone());
-    until(&migration, Phase::Moved, &mut migrator).await?;
+    let migration = clusters.migration(NAMESPACE).await?;
+    let mut migrator = spawn_migrator(migration.clone());
+    wait_for_phase(&migration, Phase::Moved, &mut migrator).await?;
     migration.complete().await?;
-    ended(&mut migrator).await?;
+    join_migrator(&mut migrator).await?;
 
     let result = copy(&flaredb, &chainfire).observed(write_before(Step::Compare, &service)).run().await;
     ensure!(matches!(result, Err(CopyError::SourceChanged)), "{result:?}");
@@ -59,8 +59,8 @@ pub(in super::super) async fn offline_copy_covers_every_pair_of_backends(run: Ru
         let route = format!("{} to {}", source.location(), target.location());
         let digest = copy(source, target).run().await.context(route.clone())?;
         ensure!(digest.root() == expected.root(), "{route}: {digest:?}");
-        let repeated = copy(source, target).run().await;
-        ensure!(matches!(repeated, Err(CopyError::StaleSource(_))), "{route}: {repeated:?}");
+        let second_copy = copy(source, target).run().await;
+        ensure!(matches!(second_copy, Err(CopyError::StaleSource(_))), "{route}: {second_copy:?}");
         if target.location() == embedded.location() {
             let write = service.create("/fiberlb/lost", "{}".into()).await;
             ensure!(write.is_err(), "{route}: the source accepted a write");
@@ -68,8 +68,8 @@ pub(in super::super) async fn offline_copy_covers_every_pair_of_backends(run: Ru
         }
     }
 
-    let mut migrator = start(migration.clone());
-    until(&migration, Phase::Moved, &mut migrator).await?;
+    let mut migrator = spawn_migrator(migration.clone());
+    wait_for_phase(&migration, Phase::Moved, &mut migrator).await?;
     service.fetch("/fiberlb/Close").await?;
     Ok(())
 }
@@ -88,14 +88,14 @@ fn write_before(at: Step, store: &Arc<dyn MetadataStore>) -> impl Fn(Step, Momen
 
 /// FlashDNS refuses each new backend until the command has copied its zone there.
 pub(in super::super) async fn flashdns_refuses_each_backend_until_offline_copy(run: Run) -> Result<()> {
-    let (mut cloud, keys) = operator::start(&run.folder, Layout::default()).await?;
+    let (mut cloud, chainfire) = operator::start(&run.dir, Layout::default()).await?;
     cloud.photon(&["dns", "zone", "create", ZONE])?;
-    let dir = run.folder.join("embedded");
+    let dir = run.dir.join("embedded");
     let embedded = format!("embedded:{}", dir.display());
     let routes = [
         ("chainfire", embedded.as_str(), format!("data_dir = {}", json!(dir))),
         (embedded.as_str(), "flaredb", format!("endpoints = {}", json!(cloud.database_urls()))),
-        ("flaredb", "chainfire", format!("endpoints = {}", json!(keys.urls()))),
+        ("flaredb", "chainfire", format!("endpoints = {}", json!(chainfire.urls()))),
     ];
     for (source, target, address) in routes {
         let backend = target.split_once(':').map_or(target, |(backend, _)| backend);
@@ -127,9 +127,9 @@ async fn expect_refusal(cloud: &Cloud) -> Result<()> {
     let mut process = cloud.start_another(DNS)?;
     let timeout = Timeout::new("FlashDNS to refuse the store", Duration::from_secs(20));
     while process.ended()?.is_none() {
-        timeout.look_again().await?;
+        timeout.tick().await?;
     }
-    let output = process.last_words();
+    let output = process.log_tail();
     ensure!(output.contains("photon migrate copy"), "{output}");
     Ok(())
 }

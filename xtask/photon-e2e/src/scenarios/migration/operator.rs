@@ -1,5 +1,4 @@
-//! What moves of services that are built have in common: a cloud that keeps their records in ChainFire, and an operator who types
-//! `photon migrate`.
+//! Shared setup for migrating real services with `photon migrate`.
 
 use std::{path::Path, time::Duration};
 
@@ -12,58 +11,53 @@ use crate::{
     wait::Timeout,
 };
 
-const PHASE_AT_MOST: Duration = Duration::from_secs(60);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts the services of a layout, with their records in ChainFire and a FlareDB cluster beside it. The operator's context names
-/// both.
-///
-/// # Errors
-/// When something does not start.
-pub(super) async fn start(folder: &Path, services: Layout) -> Result<(Cloud, Etcd)> {
+/// Starts the given services on ChainFire, and a FlareDB cluster as the migration target. The CLI context has
+/// both endpoints.
+pub(super) async fn start(dir: &Path, services: Layout) -> Result<(Cloud, Etcd)> {
     let ports = free_ports(3)?;
-    let [a, b, c] = &ports[..] else { bail!("the ports of three nodes were asked for") };
+    let [a, b, c] = &ports[..] else { bail!("expected ports for three nodes") };
     let layout = Layout {
         backend: Backend::Chainfire,
-        databases: true,
+        force_flaredb: true,
         nodes: 3,
-        key_ports: [a.client, b.client, c.client],
+        chainfire_ports: [a.client, b.client, c.client],
         services: &["chainfire"],
         ..services
     };
-    let mut cloud = Cloud::prepare(folder, layout)?;
-    let keys = Etcd::start_chainfire_with(folder, &ports, &cloud.certificates_of("chainfire")).await?;
-    let others = usize::from(layout.dns) + layout.objects + layout.balancers + layout.nets;
-    for process in 0..layout.nodes + others {
+    let mut cloud = Cloud::prepare(dir, layout)?;
+    let chainfire = Etcd::start_chainfire_with_tls(dir, &ports, &cloud.certificates_of("chainfire")).await?;
+    let service_count = usize::from(layout.dns) + layout.objects + layout.balancers + layout.nets;
+    for process in 0..layout.nodes + service_count {
         cloud.start_node(process)?;
     }
     cloud.ready().await?;
     if layout.hosts > 0 {
         cloud.prepare_hosts()?;
         for process in 0..layout.hosts {
-            cloud.start_node(layout.nodes + others + process)?;
+            cloud.start_node(layout.nodes + service_count + process)?;
         }
         cloud.ready().await?;
     }
-    let urls = keys.urls().join(",");
+    let urls = chainfire.urls().join(",");
     cloud.photon(&["context", "update", "e2e", "--chainfire-endpoint", &urls])?;
-    Ok((cloud, keys))
+    Ok((cloud, chainfire))
 }
 
-/// Waits until FlareDB serves a service's records. `meanwhile` is done between two looks.
-///
-/// # Errors
-/// When that takes too long, or the migrator has ended.
-pub(super) async fn until_moved(
+/// Waits until FlareDB serves a service's records, calling `on_poll` between status checks. Fails if the
+/// migrator exits.
+pub(super) async fn wait_until_moved(
     cloud: &Cloud,
     service: &str,
     migrator: &mut Process,
-    mut meanwhile: impl FnMut() -> Result<()>,
+    mut on_poll: impl FnMut() -> Result<()>,
 ) -> Result<()> {
-    let patience = Timeout::new("the records to be in FlareDB", PHASE_AT_MOST);
+    let timeout = Timeout::new("the records to be in FlareDB", PHASE_TIMEOUT);
     while !cloud.photon(&["migrate", "status", service])?.contains(" moved ") {
-        ensure!(migrator.ended()?.is_none(), "the migrator has ended: {}", migrator.last_words());
-        meanwhile()?;
-        patience.look_again().await?;
+        ensure!(migrator.ended()?.is_none(), "the migrator has exited: {}", migrator.log_tail());
+        on_poll()?;
+        timeout.tick().await?;
     }
     Ok(())
 }

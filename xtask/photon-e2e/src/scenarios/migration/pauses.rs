@@ -1,4 +1,4 @@
-//! A move that waits, and a source that forgets meanwhile what was still to be followed.
+//! Pauses a migration, and meanwhile compacts the source history that it has yet to replay.
 
 use std::{
     sync::{
@@ -15,65 +15,75 @@ use metadata_store::{
 };
 
 use super::{
-    House,
+    Clusters,
     crash_point::MigratorAction,
-    ended, fill,
-    kills::{killed, verified},
-    refusals::refused,
+    fill, join_migrator,
+    kills::{run_until_crash, verify_copy},
+    refusals::expect_error,
     service::Service,
-    start, until,
+    spawn_migrator, wait_for_phase,
 };
 use crate::{scenarios::Run, wait::Timeout};
 
-/// So many pages, of which one is left to copy at most when the migrator was killed.
+/// Fills [`PAGES`] pages, of which at most one remains to be copied when the migrator is killed.
 const RECORDS: usize = 150;
 const PAGES: usize = 2;
 const WRITES: u64 = 200;
-const REPORTED_AT_MOST: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whoever runs a paused move waits, and says so. When it goes on, ChainFire's history begins behind what was copied.
-pub(in super::super) async fn paused_move_goes_on_although_chainfire_has_compacted(run: Run) -> Result<()> {
-    let (house, namespace) = (House::start(&run.folder, 1).await?, SERVICES[0]);
-    let store = house.store(namespace).await?;
+/// A paused migrator waits and reports its status. When it resumes, the revision that it copied has been
+/// compacted, so it must copy again.
+pub(in super::super) async fn paused_migration_resumes_after_compaction(run: Run) -> Result<()> {
+    let clusters = Clusters::start(&run.dir, 1).await?;
+    let namespace = SERVICES[0];
+    let store = clusters.store(namespace).await?;
     fill(store.as_ref(), namespace, RECORDS, 40).await?;
-    let mut service = Service::start(&house, namespace, run.seed).await?;
+    let mut service = Service::start(&clusters, namespace, run.seed).await?;
     for step in [Step::CopyPage, Step::EndCopy, Step::Compare] {
-        paused(&house, namespace, step, &mut service).await.with_context(|| format!("after {step:?}"))?;
+        pause_compact_and_resume(&clusters, namespace, step, &mut service)
+            .await
+            .with_context(|| format!("after {step:?}"))?;
     }
-    service.end().await.map(drop)
+    service.finish().await.map(drop)
 }
 
-async fn paused(house: &House, namespace: Namespace, step: Step, service: &mut Service) -> Result<()> {
-    killed(house, MigratorAction::Run, namespace, (step, Moment::After)).await?;
-    let looking = house.migration(namespace).await?;
-    looking.pause().await?;
+async fn pause_compact_and_resume(
+    clusters: &Clusters,
+    namespace: Namespace,
+    step: Step,
+    service: &mut Service,
+) -> Result<()> {
+    run_until_crash(clusters, MigratorAction::Run, namespace, (step, Moment::After)).await?;
+    let control = clusters.migration(namespace).await?;
+    control.pause().await?;
     let pages = Arc::new(AtomicUsize::new(0));
-    let copied = Arc::clone(&pages);
-    let migration = house.migration(namespace).await?.observed(move |step, moment| {
-        copied.fetch_add(usize::from((step, moment) == (Step::CopyPage, Moment::After)), Ordering::SeqCst);
+    let page_counter = Arc::clone(&pages);
+    let migration = clusters.migration(namespace).await?.observed(move |step, moment| {
+        page_counter
+            .fetch_add(usize::from((step, moment) == (Step::CopyPage, Moment::After)), Ordering::SeqCst);
     });
-    let mut migrator = start(migration);
-    until_reported(&looking).await?;
-    service.run_on(WRITES).await?;
-    let status = looking.status().await?;
+    let mut migrator = spawn_migrator(migration);
+    wait_for_report(&control).await?;
+    service.wait_for_writes(WRITES).await?;
+    let status = control.status().await?;
     ensure!(status.paused && status.phase == Phase::Copying, "{status:?}");
-    let client = house.keys.client().await?;
+    let client = clusters.chainfire.client().await?;
     client.compact(client.revision().await?).await?;
     pages.store(0, Ordering::SeqCst);
-    looking.resume().await?;
-    until(&looking, Phase::Moved, &mut migrator).await?;
+    control.resume().await?;
+    wait_for_phase(&control, Phase::Moved, &mut migrator).await?;
     let pages = pages.load(Ordering::SeqCst);
-    ensure!(pages >= PAGES, "{pages} pages were copied, so the compaction was none for the move");
-    verified(&looking).await?;
-    refused(looking.pause().await, "a move that is moved cannot be paused")?;
-    looking.roll_back().await?;
-    ended(&mut migrator).await.map(drop)
+    ensure!(pages >= PAGES, "{pages} pages were copied, so the compaction did not force a new copy");
+    verify_copy(&control).await?;
+    expect_error(control.pause().await, "a move that is moved cannot be paused")?;
+    control.roll_back().await?;
+    join_migrator(&mut migrator).await.map(drop)
 }
 
-async fn until_reported(looking: &Migration) -> Result<()> {
-    let patience = Timeout::new("the migrator's report", REPORTED_AT_MOST);
-    while looking.status().await?.report.is_none() {
-        patience.look_again().await?;
+async fn wait_for_report(control: &Migration) -> Result<()> {
+    let timeout = Timeout::new("the migrator's report", REPORT_TIMEOUT);
+    while control.status().await?.report.is_none() {
+        timeout.tick().await?;
     }
     Ok(())
 }

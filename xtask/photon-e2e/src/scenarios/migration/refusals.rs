@@ -1,4 +1,4 @@
-//! What a move refuses, by name, and that a plan is nothing but a plan.
+//! The conflicts that a migration rejects, and the guarantee that planning is read-only.
 
 use anyhow::{Context as _, Result, ensure};
 use chainfire_client::{Client, ClientConfig, User};
@@ -16,7 +16,7 @@ use metadata_store::{
     migrate::{Migration, Phase},
 };
 
-use super::{House, fill, moved, start, until};
+use super::{Clusters, fill, run_three_cutovers, spawn_migrator, wait_for_phase};
 use crate::{
     cloud::{Cloud, Layout},
     etcd::Etcd,
@@ -25,56 +25,58 @@ use crate::{
 
 const RECORDS: usize = 200;
 
-/// A plan writes nothing, whatever it finds; records of FlareDB's own are in the way; and there is one migrator at a time, who
-/// may be a user of two prefixes.
-pub(in super::super) async fn plans_write_nothing_and_moves_refuse_what_is_in_their_way(
-    run: Run,
-) -> Result<()> {
-    let house = House::start(&run.folder, 1).await?;
-    let [free, taken, other, ..] = SERVICES;
-    for namespace in [free, taken] {
-        fill(house.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
+/// Planning never writes, a non-empty target namespace is rejected, and only one migrator runs at a time. A
+/// migrator needs access to only two prefixes.
+pub(in super::super) async fn migration_plan_is_read_only_and_conflicts_are_rejected(run: Run) -> Result<()> {
+    let clusters = Clusters::start(&run.dir, 1).await?;
+    let [free, occupied, other, ..] = SERVICES;
+    for namespace in [free, occupied] {
+        fill(clusters.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
     }
-    fill(house.cloud.store(taken).await?.as_ref(), taken, 1, 40).await?;
-    let before = hashes(&house).await?;
-    let plan = house.migration(free).await?.plan().await?;
+    fill(clusters.cloud.store(occupied).await?.as_ref(), occupied, 1, 40).await?;
+    let before = hashes(&clusters).await?;
+    let plan = clusters.migration(free).await?.plan().await?;
     ensure!(plan.records == u64::try_from(RECORDS)?, "{plan:?}");
-    refused(
-        house.migration(taken).await?.plan().await,
-        &format!("namespace {:?} of FlareDB has 1 records", taken.name),
+    expect_error(
+        clusters.migration(occupied).await?.plan().await,
+        &format!("namespace {:?} of FlareDB has 1 records", occupied.name),
     )?;
-    ensure!(hashes(&house).await? == before, "a plan has changed something");
-    refused(
-        house.migration(taken).await?.run().await,
-        &format!("namespace {:?} of FlareDB has 1 records", taken.name),
+    ensure!(hashes(&clusters).await? == before, "a plan has changed something");
+    expect_error(
+        clusters.migration(occupied).await?.run().await,
+        &format!("namespace {:?} of FlareDB has 1 records", occupied.name),
     )?;
 
-    let mut migrator = start(house.migration(free).await?);
-    until(&house.migration(free).await?, Phase::Moved, &mut migrator).await?;
-    refused(house.migration(free).await?.run().await, &format!("process {} on ", std::process::id()))?;
-    ensure!(migrator.try_join_next().is_none(), "the first migrator has ended");
-    let behind = put_behind_the_gate(&house, free).await;
-    refused(behind, "what is beside this key has moved to another store")?;
+    let mut migrator = spawn_migrator(clusters.migration(free).await?);
+    wait_for_phase(&clusters.migration(free).await?, Phase::Moved, &mut migrator).await?;
+    expect_error(
+        clusters.migration(free).await?.run().await,
+        &format!("process {} on ", std::process::id()),
+    )?;
+    ensure!(migrator.try_join_next().is_none(), "the first migrator has exited");
+    let result = put_ignoring_gate(&clusters, free).await;
+    expect_error(result, "what is beside this key has moved to another store")?;
     drop(migrator);
-    user_of_two_prefixes_moves_records(&house, other).await.context("by a user of two prefixes")
+    migrate_as_restricted_user(&clusters, other).await.context("as a restricted user")
 }
 
-/// ChainFire asks everybody for a password from then on.
-async fn user_of_two_prefixes_moves_records(house: &House, namespace: Namespace) -> Result<()> {
-    fill(house.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
-    enable_auth(house, namespace).await?;
+/// Leaves authentication enabled in ChainFire.
+async fn migrate_as_restricted_user(clusters: &Clusters, namespace: Namespace) -> Result<()> {
+    fill(clusters.store(namespace).await?.as_ref(), namespace, RECORDS, 40).await?;
+    enable_auth(clusters, namespace).await?;
     let user = User { name: "mover".to_owned(), password: "secret".to_owned() };
-    let user = ClientConfig { endpoints: house.keys.urls(), user: Some(user), ..ClientConfig::default() };
-    let source = (Client::connect(user).await?, house.keys.urls());
-    let target = (house.cloud.rdb().await?, house.cloud.database_urls());
+    let user =
+        ClientConfig { endpoints: clusters.chainfire.urls(), user: Some(user), ..ClientConfig::default() };
+    let source = (Client::connect(user).await?, clusters.chainfire.urls());
+    let target = (clusters.cloud.rdb().await?, clusters.cloud.database_urls());
     let migration = Migration::new(namespace, source, target);
-    until(&migration, Phase::Moved, &mut start(migration.clone())).await
+    wait_for_phase(&migration, Phase::Moved, &mut spawn_migrator(migration.clone())).await
 }
 
 /// Creates `root`, and `mover` with access to the two prefixes that a migration needs.
-async fn enable_auth(house: &House, namespace: Namespace) -> Result<()> {
-    let url = house.keys.leader().await?;
-    let mut auth = AuthClient::new(house.keys.credentials().endpoint(&url)?.connect().await?);
+async fn enable_auth(clusters: &Clusters, namespace: Namespace) -> Result<()> {
+    let url = clusters.chainfire.leader().await?;
+    let mut auth = AuthClient::new(clusters.chainfire.credentials().endpoint(&url)?.connect().await?);
     for name in ["root", "mover"] {
         let user = AuthUserAddRequest {
             name: name.to_owned(),
@@ -95,49 +97,50 @@ async fn enable_auth(house: &House, namespace: Namespace) -> Result<()> {
     Ok(())
 }
 
-/// Everything that there is in either cluster.
-async fn hashes(house: &House) -> Result<(HashKvResponse, Vec<u8>)> {
-    let url = house.keys.urls().into_iter().next().context("there is no node")?;
-    let asked = house.keys.credentials().endpoint(&url)?.connect().await?;
-    let keys = MaintenanceClient::new(asked).hash_kv(HashKvRequest::default()).await?.into_inner();
-    let (_, records) = house.cloud.rdb().await?.maintenance().state_hash().await?;
-    Ok((keys, records.to_vec()))
+/// Returns the state hashes of both clusters.
+async fn hashes(clusters: &Clusters) -> Result<(HashKvResponse, Vec<u8>)> {
+    let url = clusters.chainfire.urls().into_iter().next().context("there is no node")?;
+    let channel = clusters.chainfire.credentials().endpoint(&url)?.connect().await?;
+    let chainfire_hash =
+        MaintenanceClient::new(channel).hash_kv(HashKvRequest::default()).await?.into_inner();
+    let (_, flaredb_hash) = clusters.cloud.rdb().await?.maintenance().state_hash().await?;
+    Ok((chainfire_hash, flaredb_hash.to_vec()))
 }
 
-pub(super) fn refused<T: std::fmt::Debug, E: Into<anyhow::Error>>(
-    answer: Result<T, E>,
-    words: &str,
+pub(super) fn expect_error<T: std::fmt::Debug, E: Into<anyhow::Error>>(
+    result: Result<T, E>,
+    expected: &str,
 ) -> Result<()> {
-    let error = answer.map_err(Into::into).err().context("it was not refused")?;
-    let told = format!("{error:#}");
-    ensure!(told.contains(words), "{words:?} was expected, and told was: {told}");
+    let error = result.map_err(Into::into).err().context("the operation succeeded unexpectedly")?;
+    let message = format!("{error:#}");
+    ensure!(message.contains(expected), "expected the error {expected:?}, got: {message}");
     Ok(())
 }
 
-/// As somebody does who knows nothing of moves.
-async fn put_behind_the_gate(house: &House, namespace: Namespace) -> Result<()> {
+/// Writes directly to the source, like a client that is unaware of migrations.
+async fn put_ignoring_gate(clusters: &Clusters, namespace: Namespace) -> Result<()> {
     let key = format!("{}old/000000", namespace.prefix).into();
     let put = PutRequest { key, value: "{}".into(), ..PutRequest::default() };
-    house.keys.client().await?.put(put).await?;
+    clusters.chainfire.client().await?.put(put).await?;
     Ok(())
 }
 
-/// Etcd takes what others write behind the gate. It does not reach the service, which compares the gate in each of its
-/// transactions and so works elsewhere.
+/// Unlike ChainFire, etcd accepts direct writes to a migrated prefix. The service never sees them: each of
+/// its transactions checks the gate, which redirects it to FlareDB.
 pub(in super::super) async fn records_move_from_etcd_and_back(run: Run) -> Result<()> {
     let layout = Layout { dns: false, services: NAMES, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder.join("flaredb"), layout).await?;
-    let keys = Etcd::start(&run.folder, 3, None).await?;
-    let house = House { folder: run.folder, cloud, keys };
+    let cloud = Cloud::start(&run.dir.join("flaredb"), layout).await?;
+    let etcd = Etcd::start(&run.dir, 3, None).await?;
+    let clusters = Clusters { dir: run.dir, cloud, chainfire: etcd };
     let [first, second, ..] = SERVICES;
-    moved(&house, first, run.seed).await?;
-    let store = house.store(second).await?;
+    run_three_cutovers(&clusters, first, run.seed).await?;
+    let store = clusters.store(second).await?;
     fill(store.as_ref(), second, RECORDS, 40).await?;
-    let mut migrator = start(house.migration(second).await?);
-    until(&house.migration(second).await?, Phase::Moved, &mut migrator).await?;
+    let mut migrator = spawn_migrator(clusters.migration(second).await?);
+    wait_for_phase(&clusters.migration(second).await?, Phase::Moved, &mut migrator).await?;
     let key = format!("{}old/000000", second.prefix);
     let before = store.fetch(&key).await?;
-    put_behind_the_gate(&house, second).await?;
-    ensure!(store.fetch(&key).await? == before, "the service reads what was written behind the gate");
+    put_ignoring_gate(&clusters, second).await?;
+    ensure!(store.fetch(&key).await? == before, "the service read a write that bypassed the gate");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What a service does with its metadata, and what it has a right to expect: it knows each of its records, since nobody else
-//! writes them, and it follows them all.
+//! A simulated service that writes and watches its metadata. It is the only writer, so it can verify every
+//! record.
 
 use std::{
     collections::BTreeMap,
@@ -19,150 +19,155 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::House;
+use super::Clusters;
 use crate::wait::wait_for;
 
-/// Writers, each with keys of its own.
+/// The number of writers. Each has its own keys.
 const WRITERS: u64 = 8;
 const KEYS: u64 = 12;
-/// One write of each in so long, which is some 400 a second.
-const PACE: Duration = Duration::from_millis(20);
-const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
-const FOLLOWED_AT_MOST: Duration = Duration::from_secs(10);
+/// The interval per writer, which gives about 400 writes per second in total.
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Version and value of a record.
-type Written = (Version, String);
-type Records = BTreeMap<String, Written>;
+type VersionedValue = (Version, String);
+type Records = BTreeMap<String, VersionedValue>;
 
-/// A service at work.
+/// The running writers and watcher.
 pub(super) struct Service {
     shared: Arc<Shared>,
     writers: JoinSet<Result<Records>>,
-    follower: JoinSet<Result<usize>>,
+    watcher: JoinSet<Result<usize>>,
 }
 
-/// What came of it.
-pub(super) struct Seen {
+/// The totals of a finished run.
+pub(super) struct ServiceStats {
     pub(super) writes: u64,
-    /// How often everything was listed.
+    /// The number of full listings that the watcher needed.
     pub(super) lists: usize,
 }
 
-/// How long writes took.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
+pub(super) struct WriteLatency {
     pub(super) p99: Duration,
     pub(super) longest: Duration,
 }
 
 struct Shared {
     store: Arc<dyn MetadataStore>,
-    /// Of a process that only follows, and so learns of a move from nothing else.
-    followed: Arc<dyn MetadataStore>,
+    /// A separate handle for the watcher, so that it learns of a migration only through its watch.
+    watch_store: Arc<dyn MetadataStore>,
     namespace: Namespace,
     stop: AtomicBool,
     writes: AtomicU64,
-    /// Since it was asked last.
-    waits: Mutex<Vec<Duration>>,
-    /// What there is, once all writers have ended.
-    end: Mutex<Option<Records>>,
+    /// The write latencies since they were last taken.
+    latencies: Mutex<Vec<Duration>>,
+    /// The store's contents, set once all writers have stopped.
+    final_records: Mutex<Option<Records>>,
 }
 
 impl Service {
-    pub(super) async fn start(house: &House, namespace: Namespace, seed: u64) -> Result<Service> {
-        let (store, followed) = (house.store(namespace).await?, house.store(namespace).await?);
-        let (stop, writes) = (AtomicBool::new(false), AtomicU64::new(0));
-        let (waits, end) = (Mutex::default(), Mutex::default());
-        let shared = Arc::new(Shared { store, followed, namespace, stop, writes, waits, end });
-        let (mut writers, mut follower) = (JoinSet::new(), JoinSet::new());
+    pub(super) async fn start(clusters: &Clusters, namespace: Namespace, seed: u64) -> Result<Service> {
+        let store = clusters.store(namespace).await?;
+        let watch_store = clusters.store(namespace).await?;
+        let stop = AtomicBool::new(false);
+        let writes = AtomicU64::new(0);
+        let latencies = Mutex::default();
+        let final_records = Mutex::default();
+        let shared =
+            Arc::new(Shared { store, watch_store, namespace, stop, writes, latencies, final_records });
+        let mut writers = JoinSet::new();
+        let mut watcher = JoinSet::new();
         for writer in 0..WRITERS {
-            let (shared, random) = (Arc::clone(&shared), StdRng::seed_from_u64(seed ^ writer));
-            writers.spawn(async move { shared.write(writer, random).await });
+            let shared = Arc::clone(&shared);
+            let rng = StdRng::seed_from_u64(seed ^ writer);
+            writers.spawn(async move { shared.write(writer, rng).await });
         }
         let follow = Arc::clone(&shared);
-        follower.spawn(async move { follow.follow().await });
-        Ok(Service { shared, writers, follower })
+        watcher.spawn(async move { follow.follow().await });
+        Ok(Service { shared, writers, watcher })
     }
 
-    /// Waits until so many more writes were acknowledged.
-    ///
-    /// # Errors
-    /// When one failed, or they were not there in time.
-    pub(super) async fn run_on(&mut self, writes: u64) -> Result<()> {
-        let wanted = self.shared.writes.load(Ordering::SeqCst) + writes;
-        let (shared, writers) = (&self.shared, &mut self.writers);
-        let done = wait_for("more acknowledged writes", PROGRESS_AT_MOST, async || {
-            if let Some(ended) = writers.try_join_next() {
-                return Some(ended.map_err(anyhow::Error::from).flatten().map(drop));
+    /// Waits until `writes` more writes are acknowledged. Fails if any write does.
+    pub(super) async fn wait_for_writes(&mut self, writes: u64) -> Result<()> {
+        let target = self.shared.writes.load(Ordering::SeqCst) + writes;
+        let shared = &self.shared;
+        let writers = &mut self.writers;
+        let progress = wait_for("more acknowledged writes", PROGRESS_TIMEOUT, async || {
+            if let Some(result) = writers.try_join_next() {
+                return Some(result.map_err(anyhow::Error::from).flatten().map(drop));
             }
-            (shared.writes.load(Ordering::SeqCst) >= wanted).then_some(Ok(()))
+            (shared.writes.load(Ordering::SeqCst) >= target).then_some(Ok(()))
         });
-        done.await?
+        progress.await?
     }
 
-    /// How long writes have taken since this was asked last.
-    pub(super) fn waits(&self) -> Waits {
-        let mut waits = std::mem::take(&mut *lock(&self.shared.waits));
-        waits.sort();
-        let at = |part: usize| waits.get(waits.len().saturating_sub(1) * part / 100).copied();
-        Waits { p99: at(99).unwrap_or_default(), longest: at(100).unwrap_or_default() }
+    /// Summarizes the write latencies since the previous call.
+    pub(super) fn take_latency(&self) -> WriteLatency {
+        let mut latencies = std::mem::take(&mut *lock(&self.shared.latencies));
+        latencies.sort();
+        let percentile =
+            |percent: usize| latencies.get(latencies.len().saturating_sub(1) * percent / 100).copied();
+        WriteLatency { p99: percentile(99).unwrap_or_default(), longest: percentile(100).unwrap_or_default() }
     }
 
-    /// Ends the work, and checks that every record is what its writer has made of it, and that who followed them knows them
-    /// all.
-    ///
-    /// # Errors
-    /// When anything was lost, revived, or failed.
-    pub(super) async fn end(mut self) -> Result<Seen> {
+    /// Stops the writers. Checks that no record was lost or resurrected, and that the watcher has seen the
+    /// final state.
+    pub(super) async fn finish(mut self) -> Result<ServiceStats> {
         self.shared.stop.store(true, Ordering::SeqCst);
-        let mut wanted = Records::new();
-        while let Some(ended) = self.writers.join_next().await {
-            wanted.extend(ended??);
+        let mut expected = Records::new();
+        while let Some(result) = self.writers.join_next().await {
+            expected.extend(result??);
         }
-        let found = self.shared.scan().await?;
-        let own = || found.iter().filter(|(key, _)| key.contains("/own/"));
-        let revived: Vec<_> = own().filter(|(key, _)| !wanted.contains_key(*key)).collect();
-        ensure!(revived.is_empty(), "deleted was what is there again: {revived:?}");
-        let is_lost =
-            |(key, written): &(&String, &Written)| !found.get(*key).is_some_and(|now| is(written, now));
-        let lost: Vec<_> =
-            wanted.iter().filter(is_lost).map(|(key, written)| (key, written, found.get(key))).collect();
-        ensure!(lost.is_empty(), "written was what is not there: {lost:?}");
-        *lock(&self.shared.end) = Some(found);
-        let followed = timeout(FOLLOWED_AT_MOST, self.follower.join_next()).await;
-        let lists = followed.context("who follows does not get to know what there is")?;
+        let stored_records = self.shared.scan().await?;
+        let writer_records = || stored_records.iter().filter(|(key, _)| key.contains("/own/"));
+        let revived: Vec<_> = writer_records().filter(|(key, _)| !expected.contains_key(*key)).collect();
+        ensure!(revived.is_empty(), "deleted records have reappeared: {revived:?}");
+        let is_lost = |(key, expected_record): &(&String, &VersionedValue)| {
+            !stored_records.get(*key).is_some_and(|actual| is_same_record(expected_record, actual))
+        };
+        let lost: Vec<_> = expected
+            .iter()
+            .filter(is_lost)
+            .map(|(key, expected_record)| (key, expected_record, stored_records.get(key)))
+            .collect();
+        ensure!(lost.is_empty(), "acknowledged writes were lost: {lost:?}");
+        *lock(&self.shared.final_records) = Some(stored_records);
+        let result = timeout(CATCH_UP_TIMEOUT, self.watcher.join_next()).await;
+        let lists = result.context("the watcher did not catch up")?;
         let writes = self.shared.writes.load(Ordering::SeqCst);
-        Ok(Seen { writes, lists: lists.context("it has ended")??? })
+        Ok(ServiceStats { writes, lists: lists.context("the watcher task is missing")??? })
     }
 }
 
 impl Shared {
-    /// Creates, changes and deletes its keys, each by the version that it knows; returns what they are in the end.
-    async fn write(&self, writer: u64, mut random: StdRng) -> Result<Records> {
+    /// Creates, updates and deletes one writer's keys with version checks. Returns their final state.
+    async fn write(&self, writer: u64, mut rng: StdRng) -> Result<Records> {
         let mut records = Records::new();
-        let mut pace = interval(PACE);
-        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = interval(WRITE_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.stop.load(Ordering::SeqCst) {
-            pace.tick().await;
-            let key = format!("{}own/{writer}/{}", self.namespace.prefix, random.random_range(0..KEYS));
-            let value = format!("{{\"written\":{}}}", random.random::<u32>());
-            let known = records.get(&key).map_or(Version::ABSENT, |(version, _)| *version);
-            let deletes = known > Version::ABSENT && random.random_ratio(1, 4);
-            let began = Instant::now();
-            let written = match deletes {
-                true => self.store.compare_and_delete(&key, known).await,
-                false => self.store.compare_and_set(&key, known, value.clone().into()).await,
+            ticker.tick().await;
+            let key = format!("{}own/{writer}/{}", self.namespace.prefix, rng.random_range(0..KEYS));
+            let value = format!("{{\"written\":{}}}", rng.random::<u32>());
+            let known_version = records.get(&key).map_or(Version::ABSENT, |(version, _)| *version);
+            let is_delete = known_version > Version::ABSENT && rng.random_ratio(1, 4);
+            let start = Instant::now();
+            let result = match is_delete {
+                true => self.store.compare_and_delete(&key, known_version).await,
+                false => self.store.compare_and_set(&key, known_version, value.clone().into()).await,
             };
-            let version = match written {
+            let version = match result {
                 Err(StoreError::Conflict(conflict)) => {
-                    records.insert(key.clone(), came_back(&records, &key, conflict)?);
+                    records.insert(key.clone(), resolve_rollback_conflict(&records, &key, conflict)?);
                     continue;
                 }
-                written => written.with_context(|| format!("{key} at {known}"))?,
+                result => result.with_context(|| format!("{key} at {known_version}"))?,
             };
             ensure!(version > Version::ABSENT, "a write without a version");
-            self.note(began.elapsed());
-            if deletes {
+            self.record_write(start.elapsed());
+            if is_delete {
                 records.remove(&key);
             } else {
                 records.insert(key, (version, value));
@@ -171,13 +176,14 @@ impl Shared {
         Ok(records)
     }
 
-    fn note(&self, took: Duration) {
+    fn record_write(&self, latency: Duration) {
         self.writes.fetch_add(1, Ordering::SeqCst);
-        lock(&self.waits).push(took);
+        lock(&self.latencies).push(latency);
     }
 
     async fn scan(&self) -> Result<Records> {
-        let (mut records, mut token) = (Records::new(), None);
+        let mut records = Records::new();
+        let mut token = None;
         loop {
             let page = self.store.scan(self.namespace.prefix, 0, token.as_ref()).await?;
             for record in page.records {
@@ -190,11 +196,13 @@ impl Shared {
         }
     }
 
-    /// Keeps a copy of the records, and checks that no change is missing between two that it is told, until it knows what
-    /// there is in the end; returns how often it had to list them.
+    /// Mirrors the records through a watch, checking that no change is skipped, until the mirror reaches the
+    /// final state. Returns the number of full listings.
     async fn follow(&self) -> Result<usize> {
-        let mut follow = Follow::new(Arc::clone(&self.followed), self.namespace.prefix);
-        let (mut records, mut listing, mut lists) = (Records::new(), Records::new(), 0);
+        let mut follow = Follow::new(Arc::clone(&self.watch_store), self.namespace.prefix);
+        let mut records = Records::new();
+        let mut listing = Records::new();
+        let mut lists = 0;
         loop {
             match follow.next().await {
                 Update::Page(page) => {
@@ -207,21 +215,25 @@ impl Shared {
                         lists += 1;
                     }
                 }
-                Update::Revision(revision) => take(&mut records, revision)?,
+                Update::Revision(revision) => apply_revision(&mut records, revision)?,
                 Update::Lost(_) => listing.clear(),
             }
-            if lock(&self.end).as_ref() == Some(&records) {
+            if lock(&self.final_records).as_ref() == Some(&records) {
                 return Ok(lists);
             }
         }
     }
 }
 
-/// Takes a change in; the records before it are those that it names.
-fn take(records: &mut Records, revision: Revision) -> Result<()> {
+/// Applies a revision, checking that each event follows the last known version of its key.
+fn apply_revision(records: &mut Records, revision: Revision) -> Result<()> {
     for event in revision.events {
-        let known = records.get(&event.key).map_or(Version::ABSENT, |known| known.0);
-        ensure!(known == event.previous, "{}: {known} is known, {event:?} came", event.key);
+        let known_version = records.get(&event.key).map_or(Version::ABSENT, |known_version| known_version.0);
+        ensure!(
+            known_version == event.previous,
+            "{}: the last known version is {known_version}, but got {event:?}",
+            event.key
+        );
         match event.value {
             Some(value) => {
                 records.insert(event.key, (revision.version, String::from_utf8(value.to_vec())?));
@@ -232,23 +244,27 @@ fn take(records: &mut Records, revision: Revision) -> Result<()> {
     Ok(())
 }
 
-/// What a record is now that has come back: the same value, under a version of ChainFire's. Nobody else writes it, so any
-/// other conflict is a lost write.
-fn came_back(records: &Records, key: &str, conflict: Conflict) -> Result<Written> {
-    let found = conflict.found.into_iter().next().and_then(|found| found.actual);
-    let found = found.with_context(|| format!("{key} is gone"))?;
-    let now = (found.version, String::from_utf8(found.value.to_vec())?);
-    let known = records.get(key).with_context(|| format!("{key} has come back"))?;
-    ensure!(known.0 != now.0 && is(known, &now), "{key} was {known:?}, and is {now:?}");
-    Ok(now)
+/// Resolves a conflict caused by a rollback, which keeps a record's value but gives it a ChainFire version.
+/// Each key has one writer, so any other conflict means a lost write.
+fn resolve_rollback_conflict(records: &Records, key: &str, conflict: Conflict) -> Result<VersionedValue> {
+    let record = conflict.found.into_iter().next().and_then(|record| record.actual);
+    let record = record.with_context(|| format!("{key} is gone"))?;
+    let actual = (record.version, String::from_utf8(record.value.to_vec())?);
+    let expected = records.get(key).with_context(|| format!("{key} has reappeared"))?;
+    ensure!(
+        expected.0 != actual.0 && is_same_record(expected, &actual),
+        "{key} was {expected:?}, and is {actual:?}"
+    );
+    Ok(actual)
 }
 
-/// Whether a record is what was written. A version of FlareDB's is another one when the records have gone back.
-fn is(written: &Written, now: &Written) -> bool {
-    let came_back = written.0.0 >= REVISION_GAP && now.0.0 < REVISION_GAP;
-    written.1 == now.1 && (written.0 == now.0 || came_back)
+/// Whether `actual` is the record that was written. A rollback replaces FlareDB versions with ChainFire
+/// versions.
+fn is_same_record(expected: &VersionedValue, actual: &VersionedValue) -> bool {
+    let was_rolled_back = expected.0.0 >= REVISION_GAP && actual.0.0 < REVISION_GAP;
+    expected.1 == actual.1 && (expected.0 == actual.0 || was_rolled_back)
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

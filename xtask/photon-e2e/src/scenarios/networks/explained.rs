@@ -1,6 +1,6 @@
-//! What `photon net why` says, beside real packets: of each pair of guests, both must say the same.
+//! Compares `photon net why` with real packets. Both must agree for every tested pair of guests.
 //!
-//! Guests are in random security groups, and what is between them changes from round to round.
+//! The guests are in random security groups, and the topology changes between rounds.
 
 use std::{collections::BTreeMap, net::SocketAddr, process::Stdio, time::Duration};
 
@@ -11,18 +11,18 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{process::Command, time::timeout};
 
 use super::{
-    Run, say,
-    testbed::{Echo, Guest, MACHINES, PROJECT, Station, Testbed, Voice},
+    Run, print_note,
+    testbed::{Echo, Guest, NODE_COUNT, NetIdentity, PROJECT, Testbed, TrafficTag},
 };
 use crate::{budget, isolated::Isolated};
 
 const PAIRS: usize = 40;
 const MANY_PAIRS: usize = 500;
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 const PORTS: [u16; 2] = [7_001, 7_002];
 const NETWORKS: u8 = 3;
-const GUESTS_OF_NETWORK: u8 = 4;
-const ANSWERED_WITHIN: Duration = Duration::from_millis(700);
+const GUESTS_PER_NETWORK: u8 = 4;
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 
 const RULES: [&str; 9] = [
     "net group create open --allow all",
@@ -36,7 +36,7 @@ const RULES: [&str; 9] = [
     "net group allow quiet tcp --from group:web",
 ];
 const GROUPS: [&str; 4] = ["open", "web", "inner", "quiet"];
-/// What comes before each round, if anything does.
+/// The change applied before each round.
 const CHANGES: [Option<&str>; 5] = [
     None,
     Some("net router create office --subnet net-1,net-1-fd00:1::,net-2,net-2-fd00:2::"),
@@ -45,119 +45,119 @@ const CHANGES: [Option<&str>; 5] = [
     Some("net router update office --state off"),
 ];
 
-/// Whether one guest reaches another one.
+/// A reachability test between two guests.
 #[derive(Debug, Clone, Copy)]
-struct Question {
+struct Probe {
     from: usize,
     to: usize,
     is_ipv6: bool,
-    sent: Sent,
+    kind: ProbeKind,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Sent {
+enum ProbeKind {
     Tcp(u16),
     Udp(u16),
     Ping,
 }
 
-pub(in crate::scenarios) async fn why_is_right_about_random_pairs(run: Run) -> Result<()> {
-    Isolated::start(move || explain(run, PAIRS)).outcome().await
+pub(in crate::scenarios) async fn why_matches_packets_for_random_pairs(run: Run) -> Result<()> {
+    Isolated::start(move || compare_explanations(run, PAIRS)).outcome().await
 }
 
-/// The same with more of them.
-pub(in crate::scenarios) async fn why_is_right_about_five_hundred_random_pairs(run: Run) -> Result<()> {
-    Isolated::start(move || explain(run, MANY_PAIRS)).outcome().await
+pub(in crate::scenarios) async fn why_matches_packets_for_500_random_pairs(run: Run) -> Result<()> {
+    Isolated::start(move || compare_explanations(run, MANY_PAIRS)).outcome().await
 }
 
-async fn explain(Run { seed, folder }: Run, pairs: usize) -> Result<()> {
-    let mut dice = StdRng::seed_from_u64(seed);
-    let mut site = Testbed::start(&folder).await?;
-    RULES.iter().try_for_each(|words| site.photon(words).map(drop))?;
-    let guests = guests(&mut site, &mut dice)?;
-    let places = guests.iter().flat_map(|guest| [false, true].map(|is_ipv6| (guest, is_ipv6)));
-    let places = places.flat_map(|(guest, is_ipv6)| PORTS.map(|port| (guest, guest.at(is_ipv6, port))));
-    let echoes = places.map(|(guest, at)| Echo::start(guest, at, Voice::default()));
+async fn compare_explanations(Run { seed, dir }: Run, pairs: usize) -> Result<()> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut testbed = Testbed::start(&dir).await?;
+    RULES.iter().try_for_each(|command| testbed.photon(command).map(drop))?;
+    let guests = create_guests(&mut testbed, &mut rng)?;
+    let endpoints = guests.iter().flat_map(|guest| [false, true].map(|is_ipv6| (guest, is_ipv6)));
+    let endpoints =
+        endpoints.flat_map(|(guest, is_ipv6)| PORTS.map(|port| (guest, guest.socket_addr(is_ipv6, port))));
+    let echoes = endpoints.map(|(guest, address)| Echo::start(guest, address, TrafficTag::default()));
     let _echoes = echoes.collect::<Result<Vec<_>>>()?;
 
-    let mut found: BTreeMap<String, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for change in CHANGES {
-        // The command ends when all machines work by the change.
-        change.map_or(Ok(()), |words| site.photon(words).map(drop))?;
-        let questions: Vec<_> =
-            (0..pairs / CHANGES.len()).map(|_| Question::draw(&mut dice, guests.len())).collect();
-        let asked = stream::iter(questions).map(|question| ask(&site, &guests, question));
-        let outcomes: Vec<String> = asked
-            .buffer_unordered(AT_ONCE)
+        // The command returns once every node has applied the change.
+        change.map_or(Ok(()), |command| testbed.photon(command).map(drop))?;
+        let probes: Vec<_> =
+            (0..pairs / CHANGES.len()).map(|_| Probe::random(&mut rng, guests.len())).collect();
+        let checks = stream::iter(probes).map(|probe| check_probe(&testbed, &guests, probe));
+        let outcomes: Vec<String> = checks
+            .buffer_unordered(CONCURRENCY)
             .try_collect()
             .await
             .with_context(|| format!("after {change:?}"))?;
-        outcomes.into_iter().for_each(|outcome| *found.entry(outcome).or_default() += 1);
+        outcomes.into_iter().for_each(|outcome| *counts.entry(outcome).or_default() += 1);
     }
-    let found = found.iter().map(|(outcome, count)| format!("{count} {outcome}"));
-    say(&format!("real packets agree about {pairs} pairs: {}", found.collect::<Vec<_>>().join(", ")));
+    let counts = counts.iter().map(|(outcome, count)| format!("{count} {outcome}"));
+    print_note(&format!("real packets agree about {pairs} pairs: {}", counts.collect::<Vec<_>>().join(", ")));
     Ok(())
 }
 
-/// Some in each network, in random groups.
-fn guests(site: &mut Testbed, dice: &mut StdRng) -> Result<Vec<Guest>> {
+/// Creates the networks and their guests, in random security groups.
+fn create_guests(testbed: &mut Testbed, rng: &mut StdRng) -> Result<Vec<Guest>> {
     let mut guests = Vec::new();
     for network in 1..=NETWORKS {
-        site.create_network(PROJECT, network, "")?;
-        for number in 10..10 + GUESTS_OF_NETWORK {
-            let more = match dice.random_range(0..8) {
+        testbed.create_network(PROJECT, network, "")?;
+        for number in 10..10 + GUESTS_PER_NETWORK {
+            let options = match rng.random_range(0..8) {
                 0 => "--no-port-security".to_owned(),
-                // The usual group is that of whoever names none.
+                // A port without explicit groups is in the default group.
                 1 => String::new(),
                 2 => "--group web,quiet".to_owned(),
-                _ => format!("--group {}", GROUPS[dice.random_range(0..GROUPS.len())]),
+                _ => format!("--group {}", GROUPS[rng.random_range(0..GROUPS.len())]),
             };
-            let machine = dice.random_range(0..MACHINES);
-            guests.push(site.guest(PROJECT, machine, Station::new(network, number), &more)?);
+            let node = rng.random_range(0..NODE_COUNT);
+            guests.push(testbed.add_guest(PROJECT, node, NetIdentity::new(network, number), &options)?);
         }
     }
     Ok(guests)
 }
 
-/// Makes sure that real packets do as the answer says; returns it in a word.
-async fn ask(site: &Testbed, guests: &[Guest], question: Question) -> Result<String> {
-    let Question { from, to, is_ipv6, sent } = question;
-    let (from, (protocol, port)) = (&guests[from], sent.numbers());
-    let to = guests[to].at(is_ipv6, port);
+/// Checks that real packets behave as `why` predicts. Returns a label for the outcome.
+async fn check_probe(testbed: &Testbed, guests: &[Guest], probe: Probe) -> Result<String> {
+    let Probe { from, to, is_ipv6, kind } = probe;
+    let from = &guests[from];
+    let (protocol, port) = kind.protocol_and_port();
+    let to = guests[to].socket_addr(is_ipv6, port);
     let request = WhyRequest {
         project: PROJECT.to_owned(),
-        from: from.station.port(),
+        from: from.identity.port_name(),
         to: to.ip().to_string(),
         protocol,
         port: port.into(),
     };
-    let (channel, token) = site.cloud.net_api(0)?;
-    let told = ExplanationsClient::with_interceptor(channel, token).why(request).await?.into_inner();
-    let is_expected = told.outcome() == Outcome::Reached;
-    let is_answered = sent.reach(from, to, is_expected).await.is_ok();
-    let found = if is_answered { "an answer" } else { "no answer" };
-    ensure!(is_answered == is_expected, "{question:?} gets {found}, and this is said: {told:?}");
-    let outcome = told.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
-    Ok([outcome, told.reason].join(" ").trim_end().to_owned())
+    let (channel, token) = testbed.cloud.net_api(0)?;
+    let explanation = ExplanationsClient::with_interceptor(channel, token).why(request).await?.into_inner();
+    let is_expected = explanation.outcome() == Outcome::Reached;
+    let has_reply = kind.send(from, to, is_expected).await.is_ok();
+    let actual = if has_reply { "a reply" } else { "no reply" };
+    ensure!(has_reply == is_expected, "{probe:?} gets {actual}, but `why` returned: {explanation:?}");
+    let outcome = explanation.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
+    Ok([outcome, explanation.reason].join(" ").trim_end().to_owned())
 }
 
-impl Question {
-    fn draw(dice: &mut StdRng, guests: usize) -> Self {
-        let from = dice.random_range(0..guests);
-        let to = (from + dice.random_range(1..guests)) % guests;
-        let port = PORTS[dice.random_range(0..PORTS.len())];
-        let sent = match dice.random_range(0..5) {
-            0 => Sent::Ping,
-            1 | 2 => Sent::Udp(port),
-            _ => Sent::Tcp(port),
+impl Probe {
+    fn random(rng: &mut StdRng, guests: usize) -> Self {
+        let from = rng.random_range(0..guests);
+        let to = (from + rng.random_range(1..guests)) % guests;
+        let port = PORTS[rng.random_range(0..PORTS.len())];
+        let kind = match rng.random_range(0..5) {
+            0 => ProbeKind::Ping,
+            1 | 2 => ProbeKind::Udp(port),
+            _ => ProbeKind::Tcp(port),
         };
-        Self { from, to, is_ipv6: dice.random_range(0..2) == 0, sent }
+        Self { from, to, is_ipv6: rng.random_range(0..2) == 0, kind }
     }
 }
 
-impl Sent {
-    /// As the API has them.
-    fn numbers(self) -> (u32, u16) {
+impl ProbeKind {
+    fn protocol_and_port(self) -> (u32, u16) {
         match self {
             Self::Tcp(port) => (6, port),
             Self::Udp(port) => (17, port),
@@ -165,23 +165,24 @@ impl Sent {
         }
     }
 
-    /// Sends it, and waits for an answer.
-    async fn reach(self, from: &Guest, to: SocketAddr, is_expected: bool) -> Result<()> {
-        let limit = if is_expected { budget::deadline(ANSWERED_WITHIN) } else { ANSWERED_WITHIN };
+    /// Sends the probe and waits for a reply.
+    async fn send(self, from: &Guest, to: SocketAddr, is_expected: bool) -> Result<()> {
+        let limit = if is_expected { budget::deadline(RESPONSE_TIMEOUT) } else { RESPONSE_TIMEOUT };
         match self {
             Self::Tcp(_) => timeout(limit, from.connect(to)).await?.map(drop),
             Self::Udp(_) => {
-                let socket = from.datagrams(from.at(to.is_ipv6(), 0))?;
+                let socket = from.bind_udp(from.socket_addr(to.is_ipv6(), 0))?;
                 socket.connect(to).await?;
                 socket.send(&[1]).await?;
                 timeout(limit, socket.recv(&mut [0])).await??;
                 Ok(())
             }
             Self::Ping => {
-                let (place, address) = (from.enter(), to.ip().to_string());
+                let namespace_arg = from.nsenter_arg();
+                let address = to.ip().to_string();
                 let mut ping = Command::new("nsenter");
                 ping.args([
-                    place.as_str(),
+                    namespace_arg.as_str(),
                     "ping",
                     "-n",
                     "-c",
@@ -190,8 +191,8 @@ impl Sent {
                     &limit.as_secs().max(1).to_string(),
                     &address,
                 ]);
-                let ended = ping.stdout(Stdio::null()).stderr(Stdio::null()).status().await?;
-                ensure!(ended.success(), "{address} does not answer");
+                let status = ping.stdout(Stdio::null()).stderr(Stdio::null()).status().await?;
+                ensure!(status.success(), "{address} does not reply");
                 Ok(())
             }
         }

@@ -1,4 +1,5 @@
-//! Security groups: who is let in by what, and what becomes of connections whose rule is withdrawn.
+//! Security groups: which rules admit which peers, and what happens to open connections when their rule is
+//! deleted.
 
 use std::{
     net::SocketAddr,
@@ -18,16 +19,16 @@ use tokio::{
 };
 
 use super::{
-    Run, say,
-    testbed::{Echo, Guest, PROJECT, Station, Testbed, Voice},
+    Run, print_note,
+    testbed::{Echo, Guest, NetIdentity, PROJECT, Testbed, TrafficTag},
 };
-use crate::{budget, isolated::Isolated, process::open_files, wait::wait_for};
+use crate::{budget, isolated::Isolated, process::raise_open_files_limit, wait::wait_for};
 
 const BY_PREFIX: u16 = 7_001;
 const BY_GROUP: u16 = 7_002;
 const BY_ADDRESSES: u16 = 7_003;
 const PORTS: [u16; 3] = [BY_PREFIX, BY_GROUP, BY_ADDRESSES];
-/// Who is let in, port by port.
+/// Opens each TCP port with a different kind of remote.
 const RULES: [&str; 6] = [
     "net group create web",
     "net group create friends",
@@ -37,86 +38,95 @@ const RULES: [&str; 6] = [
     "net group allow web tcp:7003 --from addresses:office",
 ];
 
-/// Connections by a rule that is withdrawn, and as many by another one.
+/// The number of connections through the deleted rule, and also through a rule that stays.
 const CONNECTIONS: usize = 50;
 const MANY_CONNECTIONS: usize = 1_000;
 const OPEN_FILES: u64 = 8_192;
-/// After the answer to who withdraws a rule, nothing passes by it.
-const ENDED_WITHIN: Duration = Duration::from_millis(100);
-/// In which packets are sent again that got no answer.
-const WATCHED: Duration = Duration::from_secs(1);
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(10);
+/// The time after a rule's deletion is acknowledged by which it must stop admitting packets.
+const REVOCATION_DELAY_MAX: Duration = Duration::from_millis(100);
+/// Long enough to include TCP retransmissions.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(in crate::scenarios) async fn groups_let_in_what_they_allow_and_cut_what_they_do_not_allow_any_more(
-    run: Run,
-) -> Result<()> {
-    Isolated::start(move || let_in(run.folder, CONNECTIONS)).outcome().await
+pub(in crate::scenarios) async fn security_groups_admit_and_revoke_connections(run: Run) -> Result<()> {
+    Isolated::start(move || check_security_groups(run.dir, CONNECTIONS)).outcome().await
 }
 
-/// The same with more of them.
-pub(in crate::scenarios) async fn thousand_connections_end_when_their_rule_is_withdrawn(
-    run: Run,
-) -> Result<()> {
-    Isolated::start(move || let_in(run.folder, MANY_CONNECTIONS)).outcome().await
+pub(in crate::scenarios) async fn deleting_a_rule_cuts_a_thousand_connections(run: Run) -> Result<()> {
+    Isolated::start(move || check_security_groups(run.dir, MANY_CONNECTIONS)).outcome().await
 }
 
-async fn let_in(folder: PathBuf, connections: usize) -> Result<()> {
-    open_files(OPEN_FILES)?;
-    let mut site = Testbed::start(&folder).await?;
-    site.create_network(PROJECT, 1, "")?;
-    RULES.iter().try_for_each(|words| site.photon(words).map(drop))?;
-    let server = site.guest(PROJECT, 0, Station::new(1, 10), "--group web")?;
-    let echo = |port| Echo::start(&server, server.at(false, port), Voice::default());
+async fn check_security_groups(dir: PathBuf, connections: usize) -> Result<()> {
+    raise_open_files_limit(OPEN_FILES)?;
+    let mut testbed = Testbed::start(&dir).await?;
+    testbed.create_network(PROJECT, 1, "")?;
+    RULES.iter().try_for_each(|command| testbed.photon(command).map(drop))?;
+    let server = testbed.add_guest(PROJECT, 0, NetIdentity::new(1, 10), "--group web")?;
+    let echo = |port| Echo::start(&server, server.socket_addr(false, port), TrafficTag::default());
     let echoes = [echo(BY_PREFIX)?, echo(BY_GROUP)?, echo(BY_ADDRESSES)?];
-    let neighbor = site.guest(PROJECT, 1, Station::new(1, 20), "")?;
+    let neighbor = testbed.add_guest(PROJECT, 1, NetIdentity::new(1, 20), "")?;
     let friends = [
-        site.guest(PROJECT, 0, Station::new(1, 40), "--group friends")?,
-        site.guest(PROJECT, 2, Station::new(1, 41), "--group friends")?,
+        testbed.add_guest(PROJECT, 0, NetIdentity::new(1, 40), "--group friends")?,
+        testbed.add_guest(PROJECT, 2, NetIdentity::new(1, 41), "--group friends")?,
     ];
-    let office = site.guest(PROJECT, 2, Station::new(1, 60), "")?;
+    let office = testbed.add_guest(PROJECT, 2, NetIdentity::new(1, 60), "")?;
     for (guest, expected) in
         [(&neighbor, BY_PREFIX), (&friends[0], BY_GROUP), (&friends[1], BY_GROUP), (&office, BY_ADDRESSES)]
     {
-        is_let_in_at(guest, &server, &[expected]).await?;
+        expect_open_ports(guest, &server, &[expected]).await?;
     }
 
-    // The command ends when all machines work by the change: there is nothing to wait for.
-    site.photon(&format!("net port update {} --group default,friends", office.station.port()))?;
-    is_let_in_at(&office, &server, &[BY_GROUP, BY_ADDRESSES]).await.context("a port has joined a group")?;
+    // No wait is needed: the command returns once every node has applied the change.
+    testbed.photon(&format!("net port update {} --group default,friends", office.identity.port_name()))?;
+    expect_open_ports(&office, &server, &[BY_GROUP, BY_ADDRESSES])
+        .await
+        .context("after the port joined a group")?;
 
-    let to = |port| server.at(false, port);
-    let mut cut = connect(&friends[0], to(BY_GROUP), connections / 2).await?;
-    cut.extend(connect(&friends[1], to(BY_GROUP), connections / 2).await?);
-    let mut kept = connect(&neighbor, to(BY_PREFIX), connections).await?;
-    speak(&mut cut).await?;
-    speak(&mut kept).await?;
-    let heard_bytes = echoes[1].heard_bytes();
-    withdraw(&site, BY_GROUP).await?;
+    let to = |port| server.socket_addr(false, port);
+    let mut revoked_streams = connect(&friends[0], to(BY_GROUP), connections / 2).await?;
+    revoked_streams.extend(connect(&friends[1], to(BY_GROUP), connections / 2).await?);
+    let mut allowed_streams = connect(&neighbor, to(BY_PREFIX), connections).await?;
+    echo_once(&mut revoked_streams).await?;
+    echo_once(&mut allowed_streams).await?;
+    let bytes_before = echoes[1].received_bytes();
+    delete_rule(&testbed, BY_GROUP).await?;
     if budget::is_enforced() {
-        sleep(ENDED_WITHIN).await;
+        sleep(REVOCATION_DELAY_MAX).await;
     } else {
         let is_applied = async || (!friends[0].reaches(to(BY_GROUP), false).await).then_some(());
-        wait_for("new connections to be refused", ENDED_WITHIN, is_applied).await?;
+        wait_for("new connections to be refused", REVOCATION_DELAY_MAX, is_applied).await?;
     }
-    let withdrawn = Instant::now();
-    for stream in &mut cut {
+    let deleted_at = Instant::now();
+    for stream in &mut revoked_streams {
         stream.write_all(&[1]).await?;
     }
-    speak(&mut kept).await.context("another rule was withdrawn")?;
-    sleep(WATCHED.saturating_sub(withdrawn.elapsed())).await;
-    let passed = echoes[1].heard_bytes() - heard_bytes;
-    ensure!(passed == 0, "{passed} of {} connections go on without their rule", cut.len());
-    say(&format!("{} connections ended with their rule, and {} others went on", cut.len(), kept.len()));
+    echo_once(&mut allowed_streams).await.context("after an unrelated rule was deleted")?;
+    sleep(OBSERVATION_PERIOD.saturating_sub(deleted_at.elapsed())).await;
+    let leaked_bytes = echoes[1].received_bytes() - bytes_before;
+    ensure!(
+        leaked_bytes == 0,
+        "{leaked_bytes} of {} connections still work after their rule was deleted",
+        revoked_streams.len()
+    );
+    print_note(&format!(
+        "{} connections were cut with their rule, and {} others kept working",
+        revoked_streams.len(),
+        allowed_streams.len()
+    ));
     Ok(())
 }
 
-/// Makes sure that a guest gets a connection at these ports, and at no others.
-async fn is_let_in_at(guest: &Guest, server: &Guest, expected: &[u16]) -> Result<()> {
+/// Checks that `guest` can connect to exactly the `expected` ports of `server`.
+async fn expect_open_ports(guest: &Guest, server: &Guest, expected: &[u16]) -> Result<()> {
     let attempts = PORTS.map(|port| async move {
-        guest.reaches(server.at(false, port), expected.contains(&port)).await.then_some(port)
+        guest.reaches(server.socket_addr(false, port), expected.contains(&port)).await.then_some(port)
     });
-    let found: Vec<u16> = join_all(attempts).await.into_iter().flatten().collect();
-    ensure!(found == expected, "{} is let in at {found:?}, and not at {expected:?}", guest.station.port());
+    let open_ports: Vec<u16> = join_all(attempts).await.into_iter().flatten().collect();
+    ensure!(
+        open_ports == expected,
+        "{} can connect to {open_ports:?}, expected {expected:?}",
+        guest.identity.port_name()
+    );
     Ok(())
 }
 
@@ -128,21 +138,21 @@ async fn connect(from: &Guest, to: SocketAddr, count: usize) -> Result<Vec<TcpSt
     Ok(streams)
 }
 
-/// Has each connection be used once.
-async fn speak(streams: &mut [TcpStream]) -> Result<()> {
+/// Echoes one byte over each connection.
+async fn echo_once(streams: &mut [TcpStream]) -> Result<()> {
     for stream in streams {
         stream.write_all(&[1]).await?;
-        let mut answer = [0];
-        timeout(ANSWERED_AT_MOST, stream.read_exact(&mut answer))
+        let mut reply = [0];
+        timeout(RESPONSE_TIMEOUT, stream.read_exact(&mut reply))
             .await
-            .context("a connection is silent")??;
+            .context("a connection timed out")??;
     }
     Ok(())
 }
 
-/// Deletes the rule that lets others in at a port by IPv4.
-async fn withdraw(site: &Testbed, port: u16) -> Result<()> {
-    let (channel, token) = site.cloud.net_api(0)?;
+/// Deletes the IPv4 ingress rule for `port`.
+async fn delete_rule(testbed: &Testbed, port: u16) -> Result<()> {
+    let (channel, token) = testbed.cloud.net_api(0)?;
     let mut client = SecurityGroupsClient::with_interceptor(channel, token);
     let request = ListRulesRequest { security_group: "web".to_owned(), ..ListRulesRequest::default() };
     let rules = client.list_rules(request).await?.into_inner().rules;

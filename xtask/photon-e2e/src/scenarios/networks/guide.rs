@@ -1,13 +1,13 @@
-//! Types the commands of `docs/guides/prismnet.md`, on a machine that has its network and its mounts to itself.
+//! Runs the commands of `docs/guides/prismnet.md` in private network and mount namespaces.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
 use super::{
-    super::guide::type_all,
+    super::guide::run_guide,
     Run,
-    testbed::{keep_namespaces, keep_programs, until_known},
+    testbed::{mount_private_bpffs, mount_private_netns_dir, wait_for_net_nodes},
 };
 use crate::{
     cloud::{Backend, Cloud, Layout},
@@ -17,18 +17,22 @@ use crate::{
 const PAGE: &str = "docs/guides/prismnet.md";
 const GUIDE: &str = include_str!("../../../../../docs/guides/prismnet.md");
 
-/// From the first network to its end.
-pub(in crate::scenarios) async fn guide_to_networks_works_as_it_is_typed(run: Run) -> Result<()> {
-    Isolated::start(move || type_apart(run.folder)).outcome().await
+pub(in crate::scenarios) async fn networks_guide_runs_verbatim(run: Run) -> Result<()> {
+    Isolated::start(move || run_isolated(run.dir)).outcome().await
 }
 
-async fn type_apart(folder: PathBuf) -> Result<()> {
-    keep_programs()?;
-    keep_namespaces()?;
-    let layout =
-        Layout { backend: Backend::Embedded, dns: false, nets: 1, net_machines: true, ..Layout::default() };
-    let cloud = Cloud::start(&folder, layout).await?;
-    until_known(&cloud, 1).await?;
+async fn run_isolated(dir: PathBuf) -> Result<()> {
+    mount_private_bpffs()?;
+    mount_private_netns_dir()?;
+    let layout = Layout {
+        backend: Backend::Embedded,
+        dns: false,
+        nets: 1,
+        has_node_agents: true,
+        ..Layout::default()
+    };
+    let cloud = Cloud::start(&dir, layout).await?;
+    wait_for_net_nodes(&cloud, 1).await?;
     let contexts = format!("PHOTON_CONFIG={}", cloud.contexts().display());
-    type_all(PAGE, GUIDE, &folder, &[&contexts]).await
+    run_guide(PAGE, GUIDE, &dir, &[&contexts]).await
 }

@@ -1,4 +1,5 @@
-//! Packets go on whatever happens to the processes that arranged that, to the database, and to what they have made.
+//! Packet forwarding survives killed and replaced processes, a database outage, and the deletion of kernel
+//! state.
 
 mod damage;
 
@@ -9,113 +10,122 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 
 use super::{
-    Run, say,
-    testbed::{DATABASE, PROJECT, Station, Testbed, Traffic},
+    Run, print_note,
+    testbed::{DATABASE, NetIdentity, PROJECT, Testbed, Traffic},
 };
 use crate::{
     isolated::Isolated,
-    scenarios::balancing::{takeovers, until_ended},
+    scenarios::balancing::{takeovers, wait_for_clean_exit},
     wait::wait_for,
 };
 
-/// Between the machines with these numbers.
-const BUSY: [usize; 2] = [0, 1];
-/// A process is killed so long after its start at most, which is before it is ready, or after.
-const KILLED_WITHIN_MS: u64 = 1_500;
-/// From then on that the database is back.
-const CHANGES_WITHIN: Duration = Duration::from_secs(10);
-const TAKEN_OVER_AT_MOST: Duration = Duration::from_secs(20);
+/// The nodes between which the traffic flows.
+const TRAFFIC_NODES: [usize; 2] = [0, 1];
+/// The maximum delay before a kill. It covers times both before and after the process is ready.
+const KILL_DELAY_MS_MAX: u64 = 1_500;
+/// The time allowed for changes to work again once the database has restarted.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How much happens.
 #[derive(Debug, Clone, Copy)]
-struct Length {
+struct FaultPlan {
     kills: usize,
     replacements: usize,
-    /// How long the database is away.
+    /// How long the database is down.
     outage: Duration,
 }
 
-pub(in crate::scenarios) async fn packets_go_on_whatever_happens_to_the_process(run: Run) -> Result<()> {
-    let length = Length { kills: 5, replacements: 2, outage: Duration::from_secs(2) };
-    Isolated::start(move || go_on(run, length)).outcome().await
+pub(in crate::scenarios) async fn forwarding_survives_kills_takeovers_and_outage(run: Run) -> Result<()> {
+    let plan = FaultPlan { kills: 5, replacements: 2, outage: Duration::from_secs(2) };
+    Isolated::start(move || run_faults(run, plan)).outcome().await
 }
 
-/// The same for longer.
-pub(in crate::scenarios) async fn packets_go_on_through_fifty_kills_and_five_minutes_without_a_database(
+pub(in crate::scenarios) async fn forwarding_survives_fifty_kills_and_five_minute_outage(
     run: Run,
 ) -> Result<()> {
-    let length = Length { kills: 50, replacements: 10, outage: Duration::from_secs(300) };
-    Isolated::start(move || go_on(run, length)).outcome().await
+    let plan = FaultPlan { kills: 50, replacements: 10, outage: Duration::from_secs(300) };
+    Isolated::start(move || run_faults(run, plan)).outcome().await
 }
 
-async fn go_on(run: Run, length: Length) -> Result<()> {
-    let mut site = Testbed::start(&run.folder).await?;
-    site.create_network(PROJECT, 1, "")?;
-    let sender = site.guest(PROJECT, BUSY[0], Station::new(1, 10), "")?;
-    let receiver = site.guest(PROJECT, BUSY[1], Station::new(1, 11), "")?;
-    let other = site.guest(PROJECT, 2, Station::new(1, 12), "")?;
+async fn run_faults(run: Run, plan: FaultPlan) -> Result<()> {
+    let mut testbed = Testbed::start(&run.dir).await?;
+    testbed.create_network(PROJECT, 1, "")?;
+    let sender = testbed.add_guest(PROJECT, TRAFFIC_NODES[0], NetIdentity::new(1, 10), "")?;
+    let receiver = testbed.add_guest(PROJECT, TRAFFIC_NODES[1], NetIdentity::new(1, 11), "")?;
+    let other = testbed.add_guest(PROJECT, 2, NetIdentity::new(1, 12), "")?;
     let mut traffic = Traffic::start(&sender, &receiver).await?;
 
-    let mut random = StdRng::seed_from_u64(run.seed);
-    for number in 0..length.kills {
-        let machine = BUSY[number % BUSY.len()];
-        sleep(Duration::from_millis(random.random_range(0..KILLED_WITHIN_MS))).await;
-        site.processes[machine].kill_9()?;
-        site.processes[machine] = site.launch(machine)?;
+    let mut rng = StdRng::seed_from_u64(run.seed);
+    for number in 0..plan.kills {
+        let node = TRAFFIC_NODES[number % TRAFFIC_NODES.len()];
+        sleep(Duration::from_millis(rng.random_range(0..KILL_DELAY_MS_MAX))).await;
+        testbed.processes[node].kill_9()?;
+        testbed.processes[node] = testbed.launch(node)?;
     }
-    for machine in BUSY {
-        site.until_ready(machine).await?;
+    for node in TRAFFIC_NODES {
+        testbed.wait_until_ready(node).await?;
     }
-    traffic.goes_on().await.context("a process was killed")?;
+    traffic.ensure_no_loss().await.context("after processes were killed")?;
 
-    for number in 0..length.replacements {
-        replace(&mut site, BUSY[number % BUSY.len()]).await?;
+    for number in 0..plan.replacements {
+        replace_process(&mut testbed, TRAFFIC_NODES[number % TRAFFIC_NODES.len()]).await?;
     }
-    traffic.goes_on().await.context("a process was replaced")?;
-    for machine in BUSY {
-        replace_layout(&mut site, machine).await?;
+    traffic.ensure_no_loss().await.context("after processes were replaced")?;
+    for node in TRAFFIC_NODES {
+        replace_layout(&mut testbed, node).await?;
     }
-    traffic.goes_on().await.context("the tables got another layout")?;
+    traffic.ensure_no_loss().await.context("after the table layout changed")?;
 
-    site.cloud.kill_9(DATABASE)?;
-    sleep(length.outage).await;
+    testbed.cloud.kill_9(DATABASE)?;
+    sleep(plan.outage).await;
     for guest in [&sender, &other] {
-        guest.connect(receiver.at(false, Traffic::PORT)).await.context("there is no database")?;
+        guest
+            .connect(receiver.socket_addr(false, Traffic::PORT))
+            .await
+            .context("during the database outage")?;
     }
-    traffic.goes_on().await.context("there is no database")?;
-    site.cloud.restart(DATABASE).await?;
-    let changes = async || site.photon("net update net-1 --description changed").ok();
-    wait_for("networks to change again", CHANGES_WITHIN, changes).await?;
-    let late = site.guest(PROJECT, BUSY[0], Station::new(1, 13), "").context("the database is back")?;
-    late.connect(receiver.at(true, Traffic::PORT)).await.context("the database is back")?;
+    traffic.ensure_no_loss().await.context("during the database outage")?;
+    testbed.cloud.restart(DATABASE).await?;
+    let update = async || testbed.photon("net update net-1 --description changed").ok();
+    wait_for("network updates to work again", RECOVERY_TIMEOUT, update).await?;
+    let new_guest = testbed
+        .add_guest(PROJECT, TRAFFIC_NODES[0], NetIdentity::new(1, 13), "")
+        .context("after the database outage")?;
+    new_guest
+        .connect(receiver.socket_addr(true, Traffic::PORT))
+        .await
+        .context("after the database outage")?;
 
-    let repaired = damage::is_repaired(&site, BUSY[0], &late, &other).await?;
-    traffic.goes_on().await.context("something of another port was deleted")?;
-    say(&format!("{}; {repaired}", traffic.end().await?));
+    let repair_summary = damage::check_repairs(&testbed, TRAFFIC_NODES[0], &new_guest, &other).await?;
+    traffic.ensure_no_loss().await.context("after another port's kernel state was deleted")?;
+    print_note(&format!("{}; {repair_summary}", traffic.finish().await?));
     Ok(())
 }
 
-/// Has another process take over from the one of a machine.
-async fn replace(site: &mut Testbed, machine: usize) -> Result<()> {
-    let log = site.log(machine);
+/// Starts a new process that takes over from a node's current one.
+async fn replace_process(testbed: &mut Testbed, node: usize) -> Result<()> {
+    let log = testbed.log(node);
     let before = takeovers(&log);
-    let new = site.launch(machine)?;
-    let mut old = mem::replace(&mut site.processes[machine], new);
-    let taken_over = async || (takeovers(&log) > before).then_some(());
-    let done = wait_for("the new process to take over", TAKEN_OVER_AT_MOST, taken_over).await;
-    done.with_context(|| old.last_words())?;
-    until_ended(&mut old).await?;
-    site.until_ready(machine).await
+    let new = testbed.launch(node)?;
+    let mut old = mem::replace(&mut testbed.processes[node], new);
+    let has_taken_over = async || (takeovers(&log) > before).then_some(());
+    let result = wait_for("the new process to take over", TAKEOVER_TIMEOUT, has_taken_over).await;
+    result.with_context(|| old.log_tail())?;
+    wait_for_clean_exit(&mut old).await?;
+    testbed.wait_until_ready(node).await
 }
 
-/// Has the next process find a program at work whose tables are in another format than its own. It must fill new ones before its program takes over.
-async fn replace_layout(site: &mut Testbed, machine: usize) -> Result<()> {
-    // A process that lives would miss its tables, and make them again.
-    site.processes[machine].kill_9()?;
-    let (own, other) = (damage::folder(machine).join("rows-1"), damage::folder(machine).join("rows-0"));
-    fs::rename(&own, &other).with_context(|| format!("there are no tables in {}", own.display()))?;
-    site.processes[machine] = site.launch(machine)?;
-    let are_gone = async || (own.exists() && !other.exists()).then_some(());
-    wait_for("the old tables to be gone", TAKEN_OVER_AT_MOST, are_gone).await?;
-    site.until_ready(machine).await
+/// Restarts a node's process so that it finds an attached program whose tables have an older format. It must
+/// fill new tables before attaching its own program.
+async fn replace_layout(testbed: &mut Testbed, node: usize) -> Result<()> {
+    // A running process would notice the missing tables and recreate them.
+    testbed.processes[node].kill_9()?;
+    let current_dir = damage::pin_dir(node).join("rows-1");
+    let old_dir = damage::pin_dir(node).join("rows-0");
+    fs::rename(&current_dir, &old_dir)
+        .with_context(|| format!("there are no tables in {}", current_dir.display()))?;
+    testbed.processes[node] = testbed.launch(node)?;
+    let are_gone = async || (current_dir.exists() && !old_dir.exists()).then_some(());
+    wait_for("the old tables to be gone", TAKEOVER_TIMEOUT, are_gone).await?;
+    testbed.wait_until_ready(node).await
 }

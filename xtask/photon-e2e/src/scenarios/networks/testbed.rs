@@ -1,9 +1,10 @@
 //! The network testbed.
 //!
-//! Machines of PrismNET, each a network namespace on one bridge with a process of its own, and guests that are plugged in there.
+//! Each node is a network namespace on a shared bridge, with its own PrismNET process. Guests are plugged
+//! into the nodes.
 //!
-//! The database is on loopback in this process's namespace, as ever. [`PortForwards`] lead there from the machines, and from here to the machines' APIs,
-//! so that no program has to know of several places.
+//! The database listens on loopback in this process's namespace. [`PortForwards`] connect the nodes to it,
+//! and this namespace to the nodes' APIs, so that every program can use the same loopback addresses.
 
 mod addressing;
 mod echo;
@@ -27,11 +28,11 @@ use prismnet_proto::v1::{
 
 use self::port_forwards::PortForwards;
 pub(in crate::scenarios) use self::{
-    addressing::{Mac, Station},
-    echo::{Echo, Voice},
+    addressing::{Mac, NetIdentity},
+    echo::{Echo, TrafficTag},
     guest::Guest,
     traffic::Traffic,
-    wire::{Wire, holds},
+    wire::{PacketSocket, contains_bytes},
 };
 use crate::{
     cloud::{Cloud, Layout, binary, is_ready},
@@ -41,206 +42,184 @@ use crate::{
     wait::wait_for,
 };
 
-pub(crate) const MACHINES: usize = 3;
-/// Who has networks where no project is named.
+pub(crate) const NODE_COUNT: usize = 3;
+/// The project that is used when a command names none.
 pub(in crate::scenarios) const PROJECT: &str = "default";
-/// The first process of the cloud.
+/// The database's index among the cloud's processes.
 pub(in crate::scenarios) const DATABASE: usize = 0;
 /// Where `ip netns` keeps namespaces.
 const NAMESPACES: &str = "/run/netns";
-const READY_AT_MOST: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Everything ends with this value, the machines first.
+/// Dropping this stops everything, starting with the nodes' processes.
 #[derive(Debug)]
 pub(crate) struct Testbed {
-    /// Of each machine.
+    /// Each node's PrismNET process.
     pub(crate) processes: Vec<Process>,
     pub(crate) cloud: Cloud,
-    doors: PortForwards,
+    forwards: PortForwards,
     pub(crate) network: Network,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Testbed {
-    /// Starts the database and the machines. That takes namespaces of this thread's own, for the network and for mounts.
-    ///
-    /// # Errors
-    /// When something does not start.
-    pub(crate) async fn start(folder: &Path) -> Result<Self> {
-        Self::start_with(folder, Layout::default()).await
+    /// Starts the database and the nodes. The calling thread must have private network and mount namespaces.
+    pub(crate) async fn start(dir: &Path) -> Result<Self> {
+        Self::start_with(dir, Layout::default()).await
     }
 
-    /// The same in a cloud that has more. The machines and the database alone are started.
-    ///
-    /// # Errors
-    /// When something does not start.
-    pub(in crate::scenarios) async fn start_with(folder: &Path, wanted: Layout) -> Result<Self> {
-        keep_programs()?;
-        let network = Network::new(MACHINES)?;
-        let layout = Layout { dns: false, nets: MACHINES, net_machines: true, ..wanted };
-        let mut cloud = Cloud::prepare(folder, layout)?;
+    /// Prepares a cloud with the additional services in `base`, but starts only the database and the nodes.
+    pub(in crate::scenarios) async fn start_with(dir: &Path, base: Layout) -> Result<Self> {
+        mount_private_bpffs()?;
+        let network = Network::new(NODE_COUNT)?;
+        let layout = Layout { dns: false, nets: NODE_COUNT, has_node_agents: true, ..base };
+        let mut cloud = Cloud::prepare(dir, layout)?;
         cloud.start_node(DATABASE)?;
         cloud.ready().await?;
-        let (processes, doors, folder) = (Vec::new(), PortForwards::default(), folder.to_owned());
-        let mut site = Self { processes, cloud, doors, network, folder };
-        for machine in 0..MACHINES {
-            site.connect(machine)?;
-            let process = site.launch(machine)?;
-            site.processes.push(process);
+        let processes = Vec::new();
+        let forwards = PortForwards::default();
+        let dir = dir.to_owned();
+        let mut testbed = Self { processes, cloud, forwards, network, dir };
+        for node in 0..NODE_COUNT {
+            testbed.connect(node)?;
+            let process = testbed.launch(node)?;
+            testbed.processes.push(process);
         }
-        for machine in 0..MACHINES {
-            site.until_ready(machine).await?;
+        for node in 0..NODE_COUNT {
+            testbed.wait_until_ready(node).await?;
         }
-        until_known(&site.cloud, MACHINES).await?;
-        Ok(site)
+        wait_for_net_nodes(&testbed.cloud, NODE_COUNT).await?;
+        Ok(testbed)
     }
 
-    /// Tells a machine where the others reach it, and opens the doors between it and the rest.
-    fn connect(&mut self, machine: usize) -> Result<()> {
-        let (config, address) = (self.cloud.net_config(machine), address(End::Node(machine)));
+    /// Sets a node's underlay address, and forwards ports to and from its namespace.
+    fn connect(&mut self, node: usize) -> Result<()> {
+        let config = self.cloud.net_config(node);
+        let address = address(End::Node(node));
         let text = fs::read_to_string(&config)?;
         fs::write(&config, text.replace("[node]\n", &format!("[node]\naddress = \"{address}\"\n")))?;
-        // Machines ask each other what has become of packets.
-        let others = (0..MACHINES).filter(|other| *other != machine);
-        let others = others.flat_map(|other| self.cloud.net_ports(other));
-        let others: Vec<_> = others.chain([self.cloud.database_port(DATABASE)]).collect();
-        self.open_doors(machine, &self.cloud.net_ports(machine), &others)
+        // Nodes call each other for traces and flow logs.
+        let peers = (0..NODE_COUNT).filter(|other| *other != node);
+        let remote_ports = peers.flat_map(|other| self.cloud.net_ports(other));
+        let remote_ports: Vec<_> = remote_ports.chain([self.cloud.database_port(DATABASE)]).collect();
+        self.forward_ports(node, &self.cloud.net_ports(node), &remote_ports)
     }
 
-    /// Has the others reach a machine at some ports, and the machine reach the others at some.
-    ///
-    /// # Errors
-    /// When somebody listens there already.
-    pub(in crate::scenarios) fn open_doors(
+    /// Forwards `local_ports` into a node's namespace, and `remote_ports` out of it.
+    pub(in crate::scenarios) fn forward_ports(
         &mut self,
-        machine: usize,
-        own: &[u16],
-        others: &[u16],
+        node: usize,
+        local_ports: &[u16],
+        remote_ports: &[u16],
     ) -> Result<()> {
-        let here = Arc::new(Namespace::here()?);
-        let there = Arc::new(Namespace::named(self.network.namespace(machine)?)?);
-        self.doors.open(own, &here, &there)?;
-        self.doors.open(others, &there, &here)
+        let host_namespace = Arc::new(Namespace::current()?);
+        let node_namespace = Arc::new(Namespace::named(self.network.namespace(node)?)?);
+        self.forwards.open(local_ports, &host_namespace, &node_namespace)?;
+        self.forwards.open(remote_ports, &node_namespace, &host_namespace)
     }
 
-    /// Starts a process of a machine, also beside one that runs.
-    ///
-    /// # Errors
-    /// When its binary cannot be run.
-    pub(super) fn launch(&self, machine: usize) -> Result<Process> {
-        let [enter, namespace] = self.network.wrapper(machine)?;
-        let (prismnet, config) = (binary("prismnet")?, self.cloud.net_config(machine));
-        let (prismnet, config) = (prismnet.display().to_string(), config.display().to_string());
-        let words = [namespace.as_str(), &prismnet, "serve", "--config", &config];
-        Process::start(&enter, &words, &self.log(machine))
+    /// Starts a PrismNET process on a node, even if one is already running.
+    pub(super) fn launch(&self, node: usize) -> Result<Process> {
+        let [enter, namespace] = self.network.wrapper(node)?;
+        let prismnet = binary("prismnet")?;
+        let config = self.cloud.net_config(node);
+        let prismnet = prismnet.display().to_string();
+        let config = config.display().to_string();
+        let args = [namespace.as_str(), &prismnet, "serve", "--config", &config];
+        Process::start(&enter, &args, &self.log(node))
     }
 
-    /// Where the processes of a machine write their log, one behind the other.
-    pub(super) fn log(&self, machine: usize) -> PathBuf {
-        self.folder.join(format!("machine-{machine}.log"))
+    /// Returns the log file that all of a node's processes append to.
+    pub(super) fn log(&self, node: usize) -> PathBuf {
+        self.dir.join(format!("machine-{node}.log"))
     }
 
-    /// Waits until the process of a machine is ready.
-    ///
-    /// # Errors
-    /// When it is not in time; with its last words.
-    pub(super) async fn until_ready(&self, machine: usize) -> Result<()> {
-        let [.., admin_port] = self.cloud.net_ports(machine);
+    /// Waits until a node's PrismNET process is ready.
+    pub(super) async fn wait_until_ready(&self, node: usize) -> Result<()> {
+        let [.., admin_port] = self.cloud.net_ports(node);
         let ready = async || is_ready(admin_port).await.then_some(());
-        let waited = wait_for("a machine to be ready", READY_AT_MOST, ready).await;
-        waited.with_context(|| self.processes[machine].last_words())
+        let result = wait_for("a node to be ready", READY_TIMEOUT, ready).await;
+        result.with_context(|| self.processes[node].log_tail())
     }
 
-    /// What a command says on a machine.
-    ///
-    /// # Errors
-    /// When it fails.
-    pub(in crate::scenarios) fn on(&self, machine: usize, words: &str) -> Result<String> {
-        let [enter, namespace] = self.network.wrapper(machine)?;
-        output(Command::new(enter).arg(namespace).args(words.split_whitespace()))
+    /// Runs a command on a node and returns its stdout.
+    pub(in crate::scenarios) fn run_on_node(&self, node: usize, args: &str) -> Result<String> {
+        let [enter, namespace] = self.network.wrapper(node)?;
+        output(Command::new(enter).arg(namespace).args(args.split_whitespace()))
     }
 
-    /// Runs `photon` with arguments that have no spaces, as they are typed.
-    ///
-    /// # Errors
-    /// When it fails, with what it said.
-    pub(crate) fn photon(&self, words: &str) -> Result<String> {
-        self.cloud.photon(&words.split_whitespace().collect::<Vec<_>>())
+    /// Runs `photon` with whitespace-separated arguments.
+    pub(crate) fn photon(&self, args: &str) -> Result<String> {
+        self.cloud.photon(&args.split_whitespace().collect::<Vec<_>>())
     }
 
-    /// Creates a network of [`Station`]s. `more` is typed behind the command.
-    ///
-    /// # Errors
-    /// When `photon` refuses.
-    pub(in crate::scenarios) fn create_network(&self, project: &str, number: u8, more: &str) -> Result<()> {
+    /// Creates the network `net-{number}`, with subnets that match [`NetIdentity`]. `options` is appended to
+    /// the command.
+    pub(in crate::scenarios) fn create_network(
+        &self,
+        project: &str,
+        number: u8,
+        options: &str,
+    ) -> Result<()> {
         let subnets = format!("10.0.{number}.0/24,fd00:{number:x}::/64");
-        self.photon(&format!("net create net-{number} --project {project} --subnet {subnets} {more}"))
+        self.photon(&format!("net create net-{number} --project {project} --subnet {subnets} {options}"))
             .map(drop)
     }
 
-    /// Makes a guest, and has a machine plug it in. `more` is typed behind the creation of its port.
-    ///
-    /// # Errors
-    /// When `photon` refuses, or says that the port does not work everywhere.
-    pub(in crate::scenarios) fn guest(
+    /// Creates a guest and plugs it in on a node. `options` is appended to `net port create`.
+    pub(in crate::scenarios) fn add_guest(
         &mut self,
         project: &str,
-        machine: usize,
-        station: Station,
-        more: &str,
+        node: usize,
+        identity: NetIdentity,
+        options: &str,
     ) -> Result<Guest> {
-        Guest::plug_in(&self.cloud, &mut self.network, (project, machine), station, more)
+        Guest::plug_in(&self.cloud, &mut self.network, (project, node), identity, options)
     }
 
-    /// Has a machine make a device for a virtual machine. `more` is typed behind the creation of its port.
-    ///
-    /// # Errors
-    /// When `photon` refuses, or says that the port does not work everywhere.
-    pub(super) fn tap(&self, machine: usize, station: Station, device: &str, more: &str) -> Result<()> {
-        let (port, words) = (station.port(), station.words());
-        let create = format!("net port create net-{} --no-wait --name {port}", station.network);
-        self.photon(&format!("{create} {words} {more}"))?;
-        self.photon(&format!("net plug {port} --tap {device} --machine node-{}", machine + 1)).map(drop)
+    /// Creates a port and a TAP device for a virtual machine. `options` is appended to `net port create`.
+    pub(super) fn add_tap(
+        &self,
+        node: usize,
+        identity: NetIdentity,
+        device: &str,
+        options: &str,
+    ) -> Result<()> {
+        let port = identity.port_name();
+        let args = identity.port_options();
+        let create = format!("net port create net-{} --no-wait --name {port}", identity.network);
+        self.photon(&format!("{create} {args} {options}"))?;
+        self.photon(&format!("net plug {port} --tap {device} --machine node-{}", node + 1)).map(drop)
     }
 
-    /// A port of the project that networks have by themselves.
-    ///
-    /// # Errors
-    /// When there is none.
-    pub(super) async fn port(&self, station: Station) -> Result<Port> {
+    /// Fetches a port of the default project.
+    pub(super) async fn port(&self, identity: NetIdentity) -> Result<Port> {
         let (channel, token) = self.cloud.net_api(0)?;
-        let request = GetPortRequest { port: station.port(), ..GetPortRequest::default() };
+        let request = GetPortRequest { port: identity.port_name(), ..GetPortRequest::default() };
         Ok(PortsClient::with_interceptor(channel, token).get_port(request).await?.into_inner())
     }
 }
 
-/// Waits until so many machines have said that they are there. Ports are plugged in only where one has.
-///
-/// # Errors
-/// When some do not in time.
-pub(in crate::scenarios) async fn until_known(cloud: &Cloud, machines: usize) -> Result<()> {
+/// Waits until `count` nodes have registered. Ports can be plugged in only on registered nodes.
+pub(in crate::scenarios) async fn wait_for_net_nodes(cloud: &Cloud, count: usize) -> Result<()> {
     let (channel, token) = cloud.net_api(0)?;
     let client = MachinesClient::with_interceptor(channel, token);
-    let are_known = async || {
-        let listed = client.clone().list_machines(ListMachinesRequest {}).await.ok()?;
-        (listed.into_inner().machines.len() == machines).then_some(())
+    let are_registered = async || {
+        let response = client.clone().list_machines(ListMachinesRequest {}).await.ok()?;
+        (response.into_inner().machines.len() == count).then_some(())
     };
-    wait_for("the machines to be known", READY_AT_MOST, are_known).await
+    wait_for("the nodes to register", READY_TIMEOUT, are_registered).await
 }
 
-/// Gives the network namespaces that `ip netns` makes from now on a place that is this thread's own, as its mounts are.
-///
-/// # Errors
-/// When this is not root.
-pub(in crate::scenarios) fn keep_namespaces() -> Result<()> {
+/// Mounts a tmpfs on `/run/netns`, so that new named namespaces are private to this thread's mount namespace.
+/// Requires root.
+pub(in crate::scenarios) fn mount_private_netns_dir() -> Result<()> {
     output(Command::new("mkdir").args(["-p", NAMESPACES]))?;
     output(Command::new("mount").args(["-t", "tmpfs", "tmpfs", NAMESPACES])).map(drop)
 }
 
-/// Has the kernel keep programs and tables for as long as this thread's mounts are there.
-///
-/// # Errors
-/// When this is not root.
-pub(in crate::scenarios) fn keep_programs() -> Result<()> {
+/// Mounts a BPF file system whose pinned objects live as long as this thread's mount namespace. Requires
+/// root.
+pub(in crate::scenarios) fn mount_private_bpffs() -> Result<()> {
     output(Command::new("mount").args(["-t", "bpf", "bpf", "/sys/fs/bpf"])).map(drop)
 }

@@ -29,7 +29,8 @@ substitute = false
 pub(crate) enum Binary {
     /// A stripped copy.
     Copy,
-    /// A script that runs the binary in place. It is much faster to pack and hash, but cannot run in a container.
+    /// A script that runs the binary in place. It is much faster to pack and hash, but cannot run in a
+    /// container.
     Wrapper,
 }
 
@@ -100,7 +101,7 @@ impl Nix {
     }
 }
 
-/// Only root could delete the store's read-only directories.
+/// Makes the store writable. Otherwise only root could delete its read-only directories.
 impl Drop for Nix {
     fn drop(&mut self) {
         if let Err(error) = output(Command::new("chmod").args(["-R", "u+w"]).arg(self.dir.join("store"))) {

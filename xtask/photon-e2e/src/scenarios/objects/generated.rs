@@ -1,16 +1,16 @@
-//! Objects of any size that nobody has to hold: their data is made while it is sent, and compared while it comes.
+//! Objects of any size in constant memory: data is generated during upload and verified during download.
 
 use anyhow::{Context as _, Result, ensure};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use crate::s3::{Asked, Key, UNSIGNED};
+use crate::s3::{Key, S3Request, UNSIGNED};
 
-/// Bytes after which data repeats. The number is prime, so that no two blocks of an object are alike.
+/// The data repeats after this many bytes. The number is prime, so that no two blocks of an object are equal.
 const PERIOD: usize = 1_000_003;
-/// How far apart two objects begin in it.
+/// The distance between the starting offsets of consecutive objects in the pattern.
 const STEP: usize = 7_919;
 
-/// What the data of all objects is made of.
+/// The random pattern from which all object data is taken.
 pub(super) struct GeneratedObject(Vec<u8>);
 
 impl GeneratedObject {
@@ -20,50 +20,46 @@ impl GeneratedObject {
         Self(period)
     }
 
-    /// The data of the object with this number from a place on, as far as it can be had in one piece.
-    fn at(&self, number: usize, place: usize) -> &[u8] {
-        &self.0[(number * STEP + place) % PERIOD..]
+    /// Returns the data of object `number` from `offset` to the end of the pattern.
+    fn chunk_at(&self, number: usize, offset: usize) -> &[u8] {
+        &self.0[(number * STEP + offset) % PERIOD..]
     }
 
-    /// Writes an object.
-    ///
-    /// # Errors
-    /// What the server says if it does not take it, also before it has all of it.
+    /// Uploads an object. Reports the server's error even if it rejects the upload midway.
     pub(super) async fn upload(&self, key: &Key, path: &str, number: usize, bytes: usize) -> Result<()> {
         let mut connection = key.connect().await?;
-        connection.send(key.sign(&Asked::new("PUT", path), bytes, UNSIGNED)?.as_bytes()).await?;
+        connection.send(key.sign(&S3Request::new("PUT", path), bytes, UNSIGNED)?.as_bytes()).await?;
         let mut sent = 0;
         while sent < bytes {
-            let piece = self.at(number, sent);
-            let piece = &piece[..piece.len().min(bytes - sent)];
-            if connection.send(piece).await.is_err() {
+            let chunk = self.chunk_at(number, sent);
+            let chunk = &chunk[..chunk.len().min(bytes - sent)];
+            if connection.send(chunk).await.is_err() {
                 break;
             }
-            sent += piece.len();
+            sent += chunk.len();
         }
-        let answer = connection.answer().await;
-        let answer = answer.with_context(|| format!("{path}, of which {sent} bytes were sent"))?;
-        answer.must_be(200).map(drop)
+        let response = connection.read_response().await;
+        let response = response.with_context(|| format!("{path}, of which {sent} bytes were sent"))?;
+        response.expect_status(200).map(drop)
     }
 
-    /// Reads an object.
-    ///
-    /// # Errors
-    /// When it is not there, or another one.
+    /// Downloads an object and verifies its size and content.
     pub(super) async fn download(&self, key: &Key, path: &str, number: usize, bytes: usize) -> Result<()> {
-        let head = key.sign(&Asked::new("GET", path), 0, UNSIGNED)?;
-        let (mut read, mut is_right) = (0, true);
-        let look = |mut piece: &[u8]| {
-            while !piece.is_empty() {
-                let wanted = self.at(number, read);
-                let (there, rest) = piece.split_at(piece.len().min(wanted.len()));
-                is_right &= wanted.starts_with(there);
-                (read, piece) = (read + there.len(), rest);
+        let head = key.sign(&S3Request::new("GET", path), 0, UNSIGNED)?;
+        let mut offset = 0;
+        let mut is_intact = true;
+        let verify = |mut chunk: &[u8]| {
+            while !chunk.is_empty() {
+                let expected = self.chunk_at(number, offset);
+                let (actual, rest) = chunk.split_at(chunk.len().min(expected.len()));
+                is_intact &= expected.starts_with(actual);
+                offset += actual.len();
+                chunk = rest;
             }
         };
-        let found = key.connect().await?.read(head.as_bytes(), look).await?;
-        ensure!(found == bytes, "{path} has {found} bytes, written were {bytes}");
-        ensure!(is_right, "{path} is not what was written");
+        let length = key.connect().await?.request_streaming(head.as_bytes(), verify).await?;
+        ensure!(length == bytes, "{path} has {length} bytes, expected {bytes}");
+        ensure!(is_intact, "{path} is not what was written");
         Ok(())
     }
 }

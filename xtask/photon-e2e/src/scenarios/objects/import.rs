@@ -1,71 +1,69 @@
-//! Buckets move here from another S3, which is a second LightningSTOR.
+//! Imports buckets from another S3 service, here a second LightningSTOR.
 
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-use super::{Bench, Run, say};
+use super::{Run, S3Fixture, print_note};
 use crate::{
     cloud::{Backend, Cloud},
     wait::wait_for,
 };
 
 const SCRIPT: &str = include_str!("import.py");
-/// How long it may take until the first objects are copied.
-const BEGUN_AT_MOST: Duration = Duration::from_secs(30);
+const FIRST_COPY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What became of a bucket, as `photon storage import` tells it.
+/// The per-bucket result of `photon storage import`.
 #[derive(Debug, Deserialize)]
-struct Copied {
+struct ImportResult {
     copied: u64,
     unchanged: u64,
     complete: bool,
 }
 
-/// A cloud of its own below the scenario's folder, with the script.
-async fn start(folder: &Path) -> Result<Bench> {
-    fs::create_dir_all(folder)?;
-    let bench = Bench::start(folder, Backend::Embedded).await?;
-    fs::write(folder.join("moved.py"), SCRIPT)?;
-    Ok(bench)
+/// Starts a separate cloud in `dir` and writes the test script there.
+async fn start(dir: &Path) -> Result<S3Fixture> {
+    fs::create_dir_all(dir)?;
+    let fixture = S3Fixture::start(dir, Backend::Embedded).await?;
+    fs::write(dir.join("moved.py"), SCRIPT)?;
+    Ok(fixture)
 }
 
-fn import(cloud: &Cloud, words: &[&str]) -> Result<Vec<Copied>> {
-    let told = cloud.photon(&[&["--output", "json"], words].concat())?;
-    serde_json::from_str(&told).with_context(|| told.clone())
+fn import(cloud: &Cloud, args: &[&str]) -> Result<Vec<ImportResult>> {
+    let json = cloud.photon(&[&["--output", "json"], args].concat())?;
+    serde_json::from_str(&json).with_context(|| json.clone())
 }
 
-/// The first import is ended in its middle; the second copies the rest, and a third finds nothing to do.
-pub(in crate::scenarios) async fn buckets_are_imported_and_go_on_after_an_interruption(
-    run: Run,
-) -> Result<()> {
-    let (old, new) = (start(&run.folder.join("old")).await?, start(&run.folder.join("new")).await?);
-    let python = old.venv.join("bin/python");
-    old.run(&python, &["moved.py", "fill"])?;
-    let secret = run.folder.join("secret").display().to_string();
-    fs::write(&secret, &old.key.secret_key)?;
-    let key: &[&str] = &["--access-key", &old.key.access_key, "--secret-key-file", &secret];
-    let words = [&["storage", "import", "--from", old.key.endpoint.as_str()], key].concat();
+/// The first import is interrupted, the second copies the rest, and the third has nothing to do.
+pub(in crate::scenarios) async fn bucket_import_resumes_after_interruption(run: Run) -> Result<()> {
+    let source = start(&run.dir.join("old")).await?;
+    let target = start(&run.dir.join("new")).await?;
+    let python = source.venv.join("bin/python");
+    source.run(&python, &["moved.py", "fill"])?;
+    let secret = run.dir.join("secret").display().to_string();
+    fs::write(&secret, &source.key.secret_key)?;
+    let key: &[&str] = &["--access-key", &source.key.access_key, "--secret-key-file", &secret];
+    let args = [&["storage", "import", "--from", source.key.endpoint.as_str()], key].concat();
 
-    let log = run.folder.join("import.log");
-    let mut first = new.cloud.start_photon(&words, &log)?;
-    let listed = || new.cloud.photon(&["storage", "object", "list", "plain", "many/"]);
-    let begun = async || listed().ok()?.contains(" many/").then_some(());
-    let waited = wait_for("the first objects to be copied", BEGUN_AT_MOST, begun).await;
-    waited.with_context(|| first.last_words())?;
+    let log = run.dir.join("import.log");
+    let mut first = target.cloud.start_photon(&args, &log)?;
+    let list = || target.cloud.photon(&["storage", "object", "list", "plain", "many/"]);
+    let has_started = async || list().ok()?.contains(" many/").then_some(());
+    let result = wait_for("the first objects to be copied", FIRST_COPY_TIMEOUT, has_started).await;
+    result.with_context(|| first.log_tail())?;
     let status = first.terminate()?;
-    ensure!(!status.success(), "an import that was ended says that all is there: {}", first.last_words());
-    let keys = new.cloud.photon(&["storage", "key", "list"])?;
-    ensure!(!keys.contains("while it runs"), "the key of the import is still there: {keys}");
+    ensure!(!status.success(), "the interrupted import reported success: {}", first.log_tail());
+    let keys = target.cloud.photon(&["storage", "key", "list"])?;
+    ensure!(!keys.contains("while it runs"), "the import's temporary key was not deleted: {keys}");
 
-    let second = import(&new.cloud, &words)?;
-    let is_continued = second.iter().any(|bucket| bucket.copied > 0 && bucket.unchanged > 0);
-    ensure!(is_continued && second.iter().all(|bucket| bucket.complete), "{second:?}");
-    let old_key: &[&str] = &[&old.key.endpoint, &old.key.access_key, &old.key.secret_key];
-    new.run(&python, &[&["moved.py", "compare"], old_key].concat())?;
-    let third = import(&new.cloud, &words)?;
+    let second = import(&target.cloud, &args)?;
+    let has_resumed = second.iter().any(|bucket| bucket.copied > 0 && bucket.unchanged > 0);
+    ensure!(has_resumed && second.iter().all(|bucket| bucket.complete), "{second:?}");
+    let source_key: &[&str] = &[&source.key.endpoint, &source.key.access_key, &source.key.secret_key];
+    target.run(&python, &[&["moved.py", "compare"], source_key].concat())?;
+    let third = import(&target.cloud, &args)?;
     ensure!(third.iter().all(|bucket| bucket.copied == 0 && bucket.complete), "{third:?}");
-    say(&format!("after the interruption: {second:?}"));
+    print_note(&format!("after the interruption: {second:?}"));
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! `object_store`, by which programs in Rust use object storage. The tests that its authors have for S3 are a part of the package
-//! that crates.io has.
+//! Runs the S3 integration tests of the `object_store` crate, which are included in its crates.io package.
 
 use std::{
     env, fs,
@@ -10,13 +9,13 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-use super::{Bench, Run, done, kept, say};
-use crate::{cloud::Backend, scenarios::suites::printed};
+use super::{Run, S3Fixture, cached_dir, print_note, run_in_dir};
+use crate::{cloud::Backend, scenarios::suites::suite_output};
 
 const NAME: &str = "object_store-0.14.2";
 const FETCHER: &str = "[package]\nname = \"fetcher\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n\
                        [dependencies]\nobject_store = \"=0.14.2\"\n\n[workspace]\n";
-/// What the tests are told beside the key.
+/// The tests' environment variables, in addition to the access key.
 const SETTINGS: [&str; 6] = [
     "TEST_INTEGRATION=1",
     "TEST_S3_SIGNATURE_ENFORCEMENT=1",
@@ -25,7 +24,7 @@ const SETTINGS: [&str; 6] = [
     "AWS_COPY_IF_NOT_EXISTS=multipart",
     "AWS_SERVER_SIDE_ENCRYPTION=AES256",
 ];
-/// What they expect to be there.
+/// The buckets that the tests require.
 const BUCKETS: [&str; 5] = [
     "test-bucket",
     "test-bucket-for-checksum",
@@ -33,37 +32,37 @@ const BUCKETS: [&str; 5] = [
     "test-bucket-for-signing",
     "test-bucket-for-spawn",
 ];
-/// All but one that asks AWS itself. The one for SSE-C passes without doing anything: it would write into a bucket that another one
-/// wants to find empty.
+/// The number of tests that must pass: all except one that contacts AWS. The SSE-C test passes as a no-op,
+/// because it would write to a bucket that another test expects to be empty.
 const TESTS: usize = 23;
 
-/// Everything that it does with S3, as its authors test it.
-pub(in crate::scenarios) async fn tests_of_object_store_pass(run: Run) -> Result<()> {
-    let suite = kept(NAME, |folder| {
-        let sources = fetched(&folder.join("fetcher"))?;
-        done(folder, Command::new("cp").arg("-r").arg(sources).arg("sources")).map(drop)
+pub(in crate::scenarios) async fn object_store_crate_tests_pass(run: Run) -> Result<()> {
+    let suite = cached_dir(NAME, |dir| {
+        let sources = fetch_sources(&dir.join("fetcher"))?;
+        run_in_dir(dir, Command::new("cp").arg("-r").arg(sources).arg("sources")).map(drop)
     })?;
-    let tests = built(&suite.join("sources"))?.display().to_string();
-    let bench = Bench::start(&run.folder, Backend::Embedded).await?;
+    let tests = build_tests(&suite.join("sources"))?.display().to_string();
+    let fixture = S3Fixture::start(&run.dir, Backend::Embedded).await?;
     let create = ["s3api", "create-bucket", "--bucket"];
     for bucket in BUCKETS {
-        bench.aws(&[&create[..], &[bucket]].concat())?;
+        fixture.aws(&[&create[..], &[bucket]].concat())?;
     }
-    bench.aws(&[&create[..], &["test-object-lock", "--object-lock-enabled-for-bucket"]].concat())?;
-    let chosen: Vec<_> = SETTINGS.into_iter().chain([&*tests, "aws::tests::"]).collect();
-    let words = bench.words(Path::new("env"), &chosen);
-    let words: Vec<_> = words.iter().map(String::as_str).collect();
-    let printed = printed(Path::new("env"), &words, &run.folder.join("object_store.log")).await?;
-    let passed = printed.lines().filter(|line| line.ends_with(" ... ok")).count();
-    ensure!(passed == TESTS, "{passed} tests passed: {printed}");
-    say(&format!("{passed} tests passed"));
+    fixture.aws(&[&create[..], &["test-object-lock", "--object-lock-enabled-for-bucket"]].concat())?;
+    let command: Vec<_> = SETTINGS.into_iter().chain([&*tests, "aws::tests::"]).collect();
+    let args = fixture.env_args(Path::new("env"), &command);
+    let args: Vec<_> = args.iter().map(String::as_str).collect();
+    let output = suite_output(Path::new("env"), &args, &run.dir.join("object_store.log")).await?;
+    let passed = output.lines().filter(|line| line.ends_with(" ... ok")).count();
+    ensure!(passed == TESTS, "{passed} tests passed: {output}");
+    print_note(&format!("{passed} tests passed"));
     Ok(())
 }
 
-/// Cargo with the target folder and the variables that all our builds have, so that nothing is built twice.
+/// Returns a Cargo command with the workspace's target directory and environment, so that nothing is built
+/// twice.
 fn cargo() -> Result<Command> {
-    let own = env::current_exe()?;
-    let target = own.ancestors().nth(2).context("this program is in no target folder")?;
+    let executable = env::current_exe()?;
+    let target = executable.ancestors().nth(2).context("this program is not in a target directory")?;
     let mut cargo = Command::new("cargo");
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
@@ -75,21 +74,22 @@ fn cargo() -> Result<Command> {
     Ok(cargo)
 }
 
-/// What cargo tells of something that it has built.
+/// An artifact in Cargo's JSON build output.
 #[derive(Deserialize)]
-struct Built {
+struct Artifact {
     executable: Option<PathBuf>,
 }
 
-/// Builds the tests, unless they are there already; returns their program.
-fn built(sources: &Path) -> Result<PathBuf> {
-    let words = ["test", "--no-run", "--locked", "--lib", "--features", "aws", "--message-format", "json"];
-    let told = done(sources, cargo()?.args(words).args(["--config", "profile.dev.debug=false"]))?;
-    let mut programs = told.lines().filter_map(|line| serde_json::from_str::<Built>(line).ok()?.executable);
+/// Builds the tests if necessary, and returns the test executable.
+fn build_tests(sources: &Path) -> Result<PathBuf> {
+    let args = ["test", "--no-run", "--locked", "--lib", "--features", "aws", "--message-format", "json"];
+    let json = run_in_dir(sources, cargo()?.args(args).args(["--config", "profile.dev.debug=false"]))?;
+    let mut programs =
+        json.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok()?.executable);
     programs.next().context("cargo has built no tests")
 }
 
-/// What cargo tells of packages.
+/// The output of `cargo metadata`.
 #[derive(Deserialize)]
 struct CargoMetadata {
     packages: Vec<Package>,
@@ -101,14 +101,14 @@ struct Package {
     manifest_path: PathBuf,
 }
 
-/// Where cargo has put the package's sources.
-fn fetched(folder: &Path) -> Result<PathBuf> {
-    fs::create_dir_all(folder.join("src"))?;
-    fs::write(folder.join("src/lib.rs"), "")?;
-    fs::write(folder.join("Cargo.toml"), FETCHER)?;
-    let told = done(folder, cargo()?.args(["metadata", "--format-version", "1"]))?;
-    let told: CargoMetadata = serde_json::from_str(&told)?;
-    let found = told.packages.into_iter().find(|package| package.name == "object_store");
-    let folder = found.and_then(|package| package.manifest_path.parent().map(Path::to_owned));
-    folder.context("cargo has not fetched object_store")
+/// Downloads the crate and returns its source directory.
+fn fetch_sources(dir: &Path) -> Result<PathBuf> {
+    fs::create_dir_all(dir.join("src"))?;
+    fs::write(dir.join("src/lib.rs"), "")?;
+    fs::write(dir.join("Cargo.toml"), FETCHER)?;
+    let json = run_in_dir(dir, cargo()?.args(["metadata", "--format-version", "1"]))?;
+    let metadata: CargoMetadata = serde_json::from_str(&json)?;
+    let package = metadata.packages.into_iter().find(|package| package.name == "object_store");
+    let dir = package.and_then(|package| package.manifest_path.parent().map(Path::to_owned));
+    dir.context("cargo has not fetched object_store")
 }

@@ -1,4 +1,4 @@
-//! Two projects share a cloud, and know nothing of each other but what a policy tells.
+//! Two projects share a cloud, and can access each other's data only where a policy allows it.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -9,12 +9,12 @@ use serde_json::Value;
 use super::Run;
 use crate::{
     cloud::{Backend, Cloud, Layout},
-    s3::{Answer, Asked, Key},
+    s3::{HttpResponse, Key, S3Request},
     wait::wait_for,
 };
 
-/// How long it may take until every process knows that a token was made or revoked.
-const KNOWN_AT_MOST: Duration = Duration::from_secs(10);
+/// The time allowed for a new or revoked token to reach every process.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 const BUCKET: &str = "/shop-photos";
 const OBJECT: &str = "/shop-photos/cat";
 
@@ -24,190 +24,204 @@ struct Project {
     account: String,
 }
 
-/// Somebody with a token, in a context of their own.
-struct Person<'a> {
+/// A user with a token and a separate CLI context.
+struct User<'a> {
     cloud: &'a Cloud,
     name: &'a str,
 }
 
-impl<'a> Person<'a> {
-    /// Gets a token, and waits until it counts.
-    async fn start(cloud: &'a Cloud, folder: &Path, name: &'a str, grant: [&str; 2]) -> Result<Self> {
+impl<'a> User<'a> {
+    /// Creates a token and a context, and waits until the token is accepted.
+    async fn start(cloud: &'a Cloud, dir: &Path, name: &'a str, grant: [&str; 2]) -> Result<Self> {
         let [project, role] = grant;
         let token = cloud.photon(&["token", "create", name, "--project", project, "--role", role])?;
-        let file = folder.join(format!("{name}.token"));
+        let file = dir.join(format!("{name}.token"));
         fs::write(&file, token)?;
-        let shown: Value = serde_json::from_str(&cloud.photon(&["--output", "json", "context", "show"])?)?;
-        let of_operator = |field: &str| shown[field].as_str().with_context(|| format!("no {field}: {shown}"));
-        let (ca, file) = (cloud.ca().display().to_string(), file.display().to_string());
-        let endpoint = of_operator("lightningstor_endpoint")?;
+        let output: Value = serde_json::from_str(&cloud.photon(&["--output", "json", "context", "show"])?)?;
+        let operator_field =
+            |field: &str| output[field].as_str().with_context(|| format!("no {field}: {output}"));
+        let ca = cloud.ca().display().to_string();
+        let file = file.display().to_string();
+        let endpoint = operator_field("lightningstor_endpoint")?;
         let files = ["--ca", &ca, "--token-file", &file];
         let set = ["context", "set", name, "--lightningstor-endpoint", endpoint];
         cloud.photon(&[&set[..], &files].concat())?;
-        cloud.photon(&["context", "use", of_operator("name")?])?;
-        let person = Self { cloud, name };
-        let counts = async || person.photon(&["storage", "key", "list"]).ok();
-        wait_for("a new token to count", KNOWN_AT_MOST, counts).await?;
-        Ok(person)
+        cloud.photon(&["context", "use", operator_field("name")?])?;
+        let user = Self { cloud, name };
+        let is_accepted = async || user.photon(&["storage", "key", "list"]).ok();
+        wait_for("a new token to be accepted", PROPAGATION_TIMEOUT, is_accepted).await?;
+        Ok(user)
     }
 
-    fn photon(&self, words: &[&str]) -> Result<String> {
-        self.cloud.photon(&[&["--context", self.name], words].concat())
+    fn photon(&self, args: &[&str]) -> Result<String> {
+        self.cloud.photon(&[&["--context", self.name], args].concat())
     }
 
     fn new_key(&self) -> Result<Key> {
-        let created = self.photon(&["--output", "json", "storage", "key", "create"])?;
-        serde_json::from_str(&created).with_context(|| created.clone())
+        let json = self.photon(&["--output", "json", "storage", "key", "create"])?;
+        serde_json::from_str(&json).with_context(|| json.clone())
     }
 
-    /// Waits until nobody knows the token any more.
-    async fn is_forgotten(&self) -> Result<()> {
+    async fn wait_until_token_rejected(&self) -> Result<()> {
         let is_refused = async || {
-            let refused = format!("{:#}", self.photon(&["storage", "key", "list"]).err()?);
-            refused.contains("the token is not known here").then_some(())
+            let error = format!("{:#}", self.photon(&["storage", "key", "list"]).err()?);
+            error.contains("the token is not known here").then_some(())
         };
-        wait_for("a token to be refused", KNOWN_AT_MOST, is_refused).await
+        wait_for("a token to be refused", PROPAGATION_TIMEOUT, is_refused).await
     }
 
-    /// Does what must be refused in these words.
-    fn is_refused(&self, words: &[&str], why: &str) -> Result<()> {
-        let refused = self.photon(words).err().with_context(|| format!("{} may {words:?}", self.name))?;
-        ensure!(format!("{refused:#}").contains(why), "{refused:#}");
+    /// Checks that a command fails with an error that contains `message`.
+    fn expect_error(&self, args: &[&str], message: &str) -> Result<()> {
+        let error = self.photon(args).err().with_context(|| format!("{} may {args:?}", self.name))?;
+        ensure!(format!("{error:#}").contains(message), "{error:#}");
         Ok(())
     }
 }
 
-/// With its tokens. Another project of its name is a new one.
-async fn project_goes_when_it_has_nothing(cloud: &Cloud, own: &Key, project: &Project) -> Result<()> {
+/// A project can be deleted only once it is empty, and its tokens are deleted with it. Reusing its name
+/// creates a distinct project.
+async fn check_project_deletion(cloud: &Cloud, shop_key: &Key, project: &Project) -> Result<()> {
     let delete = ["project", "delete", "store"];
-    let refused = cloud.photon(&delete).err().context("a project with a bucket was deleted")?;
-    let refused = format!("{refused:#}");
-    ensure!(refused.contains("1 bucket and 1 access key must be deleted first"), "{refused}");
-    ask(own, &Asked::new("DELETE", OBJECT)).await?.must_be(204)?;
-    ask(own, &Asked::new("DELETE", BUCKET)).await?.must_be(204)?;
-    cloud.photon(&["storage", "key", "delete", &own.access_key])?;
+    let error = cloud.photon(&delete).err().context("a project with a bucket was deleted")?;
+    let error = format!("{error:#}");
+    ensure!(error.contains("1 bucket and 1 access key must be deleted first"), "{error}");
+    send(shop_key, &S3Request::new("DELETE", OBJECT)).await?.expect_status(204)?;
+    send(shop_key, &S3Request::new("DELETE", BUCKET)).await?.expect_status(204)?;
+    cloud.photon(&["storage", "key", "delete", &shop_key.access_key])?;
     cloud.photon(&delete)?;
     let next = create(cloud, "store")?;
-    ensure!(next.id != project.id && next.account != project.account, "{next:?} is the old one");
+    ensure!(
+        next.id != project.id && next.account != project.account,
+        "{next:?} reuses the deleted project's id or account"
+    );
     Ok(())
 }
 
 fn create(cloud: &Cloud, name: &str) -> Result<Project> {
-    let created = cloud.photon(&["--output", "json", "project", "create", name])?;
-    serde_json::from_str(&created).with_context(|| created.clone())
+    let json = cloud.photon(&["--output", "json", "project", "create", name])?;
+    serde_json::from_str(&json).with_context(|| json.clone())
 }
 
-async fn ask(key: &Key, asked: &Asked<'_>) -> Result<Answer> {
-    key.ask(key.connect().await?, asked).await
+async fn send(key: &Key, request: &S3Request<'_>) -> Result<HttpResponse> {
+    key.send_once(key.connect().await?, request).await
 }
 
-/// Each sees its own keys and buckets, a policy lets the other one in, a token that is revoked ends soon, and a project that has
-/// nothing can be deleted.
-pub(in crate::scenarios) async fn projects_know_nothing_of_each_other(run: Run) -> Result<()> {
+/// Each project sees only its own keys and buckets, policies grant cross-project access, revoked tokens stop
+/// working promptly, and an empty project can be deleted.
+pub(in crate::scenarios) async fn storage_projects_are_isolated(run: Run) -> Result<()> {
     let layout = Layout { backend: Backend::Flaredb, dns: false, objects: 1, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
-    let (shop, lab) = (create(&cloud, "shop")?, create(&cloud, "lab")?);
+    let cloud = Cloud::start(&run.dir, layout).await?;
+    let shop = create(&cloud, "shop")?;
+    let lab = create(&cloud, "lab")?;
     ensure!(shop.id != lab.id && shop.account != lab.account, "{shop:?} {lab:?}");
-    let seller = Person::start(&cloud, &run.folder, "seller", ["shop", "editor"]).await?;
-    let chemist = Person::start(&cloud, &run.folder, "chemist", ["lab", "editor"]).await?;
-    let guest = Person::start(&cloud, &run.folder, "guest", ["shop", "viewer"]).await?;
-    let (own, other) = (seller.new_key()?, chemist.new_key()?);
-    keys_are_seen_by_their_project(&seller, &chemist, &guest, [&own, &other])?;
-    buckets_are_seen_by_their_project(&seller, &chemist, [&own, &other]).await?;
-    viewers_read_and_change_nothing(&guest)?;
-    public_objects_are_read_by_others(&seller, &other).await?;
-    policy_lets_in(&own, &other, &lab).await?;
+    let shop_editor = User::start(&cloud, &run.dir, "seller", ["shop", "editor"]).await?;
+    let lab_editor = User::start(&cloud, &run.dir, "chemist", ["lab", "editor"]).await?;
+    let shop_viewer = User::start(&cloud, &run.dir, "guest", ["shop", "viewer"]).await?;
+    let shop_key = shop_editor.new_key()?;
+    let lab_key = lab_editor.new_key()?;
+    check_key_visibility(&shop_editor, &lab_editor, &shop_viewer, [&shop_key, &lab_key])?;
+    check_bucket_visibility(&shop_editor, &lab_editor, [&shop_key, &lab_key]).await?;
+    check_viewer_is_read_only(&shop_viewer)?;
+    check_public_access(&shop_editor, &lab_key).await?;
+    check_cross_account_policy(&shop_key, &lab_key, &lab).await?;
 
     cloud.photon(&["project", "rename", "shop", "store"])?;
     let shows_name = async || cloud.photon(&["storage", "usage"]).ok()?.contains("store").then_some(());
-    wait_for("the new name of a project", KNOWN_AT_MOST, shows_name).await?;
+    wait_for("the new name of a project", PROPAGATION_TIMEOUT, shows_name).await?;
     cloud.photon(&["token", "revoke", "seller"])?;
-    seller.is_forgotten().await?;
-    guest.photon(&["storage", "key", "list"])?;
-    project_goes_when_it_has_nothing(&cloud, &own, &shop).await?;
-    guest.is_forgotten().await
+    shop_editor.wait_until_token_rejected().await?;
+    shop_viewer.photon(&["storage", "key", "list"])?;
+    check_project_deletion(&cloud, &shop_key, &shop).await?;
+    shop_viewer.wait_until_token_rejected().await
 }
 
-fn keys_are_seen_by_their_project(
-    seller: &Person<'_>,
-    chemist: &Person<'_>,
-    guest: &Person<'_>,
-    [own, other]: [&Key; 2],
+fn check_key_visibility(
+    shop_editor: &User<'_>,
+    lab_editor: &User<'_>,
+    shop_viewer: &User<'_>,
+    [shop_key, lab_key]: [&Key; 2],
 ) -> Result<()> {
-    for (person, seen, hidden) in [(seller, own, other), (guest, own, other), (chemist, other, own)] {
-        let listed = person.photon(&["storage", "key", "list"])?;
-        let is_right = listed.contains(&seen.access_key) && !listed.contains(&hidden.access_key);
-        ensure!(is_right, "{} sees {listed}", person.name);
+    for (user, visible, hidden) in
+        [(shop_editor, shop_key, lab_key), (shop_viewer, shop_key, lab_key), (lab_editor, lab_key, shop_key)]
+    {
+        let listing = user.photon(&["storage", "key", "list"])?;
+        let is_right = listing.contains(&visible.access_key) && !listing.contains(&hidden.access_key);
+        ensure!(is_right, "{} sees {listing}", user.name);
     }
-    let all = seller.cloud.photon(&["storage", "key", "list"])?;
-    ensure!(all.contains(&own.access_key) && all.contains(&other.access_key), "{all}");
-    chemist.is_refused(&["storage", "key", "delete", &own.access_key], "there is no access key")?;
-    chemist.is_refused(&["storage", "key", "create", "--project", "shop"], "there is no project")?;
-    guest.is_refused(&["storage", "key", "create"], "may not write to object storage")?;
-    guest.is_refused(&["storage", "key", "delete", &own.access_key], "may not write to object storage")?;
-    seller.is_refused(&["storage", "disk", "list"], "may not read the disks")
+    let all_keys = shop_editor.cloud.photon(&["storage", "key", "list"])?;
+    ensure!(all_keys.contains(&shop_key.access_key) && all_keys.contains(&lab_key.access_key), "{all_keys}");
+    lab_editor.expect_error(&["storage", "key", "delete", &shop_key.access_key], "there is no access key")?;
+    lab_editor.expect_error(&["storage", "key", "create", "--project", "shop"], "there is no project")?;
+    shop_viewer.expect_error(&["storage", "key", "create"], "may not write to object storage")?;
+    shop_viewer.expect_error(
+        &["storage", "key", "delete", &shop_key.access_key],
+        "may not write to object storage",
+    )?;
+    shop_editor.expect_error(&["storage", "disk", "list"], "may not read the disks")
 }
 
-async fn buckets_are_seen_by_their_project(
-    seller: &Person<'_>,
-    chemist: &Person<'_>,
-    [own, other]: [&Key; 2],
+async fn check_bucket_visibility(
+    shop_editor: &User<'_>,
+    lab_editor: &User<'_>,
+    [shop_key, lab_key]: [&Key; 2],
 ) -> Result<()> {
-    ask(own, &Asked::new("PUT", BUCKET)).await?.must_be(200)?;
-    ask(own, &Asked { data: b"meow", ..Asked::new("PUT", OBJECT) }).await?.must_be(200)?;
-    // Names of buckets are the whole cloud's.
-    ask(other, &Asked::new("PUT", BUCKET)).await?.must_be(409)?;
-    for (person, key, is_there) in [(seller, own, true), (chemist, other, false)] {
-        let listed = ask(key, &Asked::new("GET", "/")).await?.must_be(200)?;
-        let buckets = String::from_utf8_lossy(&listed.data).into_owned();
-        for seen in [buckets, person.photon(&["storage", "usage"])?] {
-            ensure!(seen.contains("shop-photos") == is_there, "{} sees {seen}", person.name);
+    send(shop_key, &S3Request::new("PUT", BUCKET)).await?.expect_status(200)?;
+    send(shop_key, &S3Request { data: b"meow", ..S3Request::new("PUT", OBJECT) })
+        .await?
+        .expect_status(200)?;
+    // Bucket names are unique across the cloud.
+    send(lab_key, &S3Request::new("PUT", BUCKET)).await?.expect_status(409)?;
+    for (user, key, is_visible) in [(shop_editor, shop_key, true), (lab_editor, lab_key, false)] {
+        let listing = send(key, &S3Request::new("GET", "/")).await?.expect_status(200)?;
+        let buckets = String::from_utf8_lossy(&listing.data).into_owned();
+        for visible in [buckets, user.photon(&["storage", "usage"])?] {
+            ensure!(visible.contains("shop-photos") == is_visible, "{} sees {visible}", user.name);
         }
     }
     Ok(())
 }
 
-/// With keys that are gone afterwards.
-fn viewers_read_and_change_nothing(guest: &Person<'_>) -> Result<()> {
-    for (words, told) in [
+/// Also checks that the CLI deletes its temporary access keys.
+fn check_viewer_is_read_only(shop_viewer: &User<'_>) -> Result<()> {
+    for (args, expected) in [
         (&["bucket", "list"][..], "shop-photos"),
         (&["object", "list", "shop-photos"], "cat"),
         (&["object", "get", "shop-photos/cat", "-"], "meow"),
     ] {
-        let read = guest.photon(&[&["storage"], words].concat())?;
-        ensure!(read.contains(told), "{words:?}: {read}");
+        let output = shop_viewer.photon(&[&["storage"], args].concat())?;
+        ensure!(output.contains(expected), "{args:?}: {output}");
     }
     let delete = ["storage", "object", "delete", "shop-photos/cat"];
-    guest.is_refused(&delete, "may not write to object storage")?;
-    let keys = guest.photon(&["storage", "key", "list"])?;
+    shop_viewer.expect_error(&delete, "may not write to object storage")?;
+    let keys = shop_viewer.photon(&["storage", "key", "list"])?;
     ensure!(!keys.contains("while it runs"), "{keys}");
     Ok(())
 }
 
-/// Until that is taken back.
-async fn public_objects_are_read_by_others(seller: &Person<'_>, other: &Key) -> Result<()> {
-    let read = Asked::new("GET", OBJECT);
-    seller.photon(&["storage", "policy", "public", "shop-photos", "--prefix", "ca"])?;
-    ensure!(ask(other, &read).await?.must_be(200)?.data == b"meow", "another object was read");
-    let shown = seller.photon(&["storage", "policy", "show", "shop-photos"])?;
-    ensure!(shown.contains("arn:aws:s3:::shop-photos/ca*"), "{shown}");
-    seller.photon(&["storage", "policy", "private", "shop-photos"])?;
-    seller.is_refused(&["storage", "policy", "show", "shop-photos"], "it has none")?;
-    ask(other, &read).await?.must_be(403).map(drop)
+/// Another project can read public objects until the policy is removed.
+async fn check_public_access(shop_editor: &User<'_>, lab_key: &Key) -> Result<()> {
+    let read = S3Request::new("GET", OBJECT);
+    shop_editor.photon(&["storage", "policy", "public", "shop-photos", "--prefix", "ca"])?;
+    ensure!(send(lab_key, &read).await?.expect_status(200)?.data == b"meow", "the wrong object was read");
+    let output = shop_editor.photon(&["storage", "policy", "show", "shop-photos"])?;
+    ensure!(output.contains("arn:aws:s3:::shop-photos/ca*"), "{output}");
+    shop_editor.photon(&["storage", "policy", "private", "shop-photos"])?;
+    shop_editor.expect_error(&["storage", "policy", "show", "shop-photos"], "it has none")?;
+    send(lab_key, &read).await?.expect_status(403).map(drop)
 }
 
-/// By its account, as AWS's policies name others.
-async fn policy_lets_in(own: &Key, other: &Key, project: &Project) -> Result<()> {
-    let read = Asked::new("GET", OBJECT);
-    let refused = ask(other, &read).await?.must_be(403)?;
-    ensure!(refused.element("Code").as_deref() == Some("AccessDenied"), "{}", refused.words());
+/// A policy grants access to another project by account id, as in AWS.
+async fn check_cross_account_policy(shop_key: &Key, lab_key: &Key, project: &Project) -> Result<()> {
+    let read = S3Request::new("GET", OBJECT);
+    let response = send(lab_key, &read).await?.expect_status(403)?;
+    ensure!(response.element("Code").as_deref() == Some("AccessDenied"), "{}", response.describe());
     let policy = format!(
         r#"{{"Statement": {{"Effect": "Allow", "Principal": {{"AWS": "arn:aws:iam::{}:root"}},
         "Action": "s3:GetObject", "Resource": "arn:aws:s3:::shop-photos/*"}}}}"#,
         project.account
     );
-    let set = Asked { query: "policy", data: policy.as_bytes(), ..Asked::new("PUT", BUCKET) };
-    ask(own, &set).await?.must_be(204)?;
-    ensure!(ask(other, &read).await?.must_be(200)?.data == b"meow", "another object was read");
-    ask(other, &Asked::new("DELETE", OBJECT)).await?.must_be(403).map(drop)
+    let set = S3Request { query: "policy", data: policy.as_bytes(), ..S3Request::new("PUT", BUCKET) };
+    send(shop_key, &set).await?.expect_status(204)?;
+    ensure!(send(lab_key, &read).await?.expect_status(200)?.data == b"meow", "the wrong object was read");
+    send(lab_key, &S3Request::new("DELETE", OBJECT)).await?.expect_status(403).map(drop)
 }

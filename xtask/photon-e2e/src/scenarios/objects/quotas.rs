@@ -1,4 +1,4 @@
-//! Clients of two processes write into one bucket until its quota is used up.
+//! Clients write to one bucket through two processes until its quota is exhausted.
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
@@ -7,22 +7,22 @@ use serde_json::Value;
 use super::Run;
 use crate::{
     cloud::{Cloud, Layout},
-    s3::{Asked, Key},
+    s3::{Key, S3Request},
 };
 
 const BUCKET: &str = "/quotas";
 const CLIENTS: usize = 8;
 const DATA: &[u8] = &[b'x'; 1_000];
-/// A hundred times the data.
+/// Exactly a hundred objects.
 const QUOTA: &str = "100KB";
 
-/// Together they write as much as fits, to the last byte. What one process deletes, the other one may write.
-pub(in crate::scenarios) async fn two_processes_use_up_one_quota_and_no_more(run: Run) -> Result<()> {
+/// The processes fill the quota to the last byte. Space freed through one is usable through the other.
+pub(in crate::scenarios) async fn quota_is_exact_across_two_processes(run: Run) -> Result<()> {
     let layout = Layout { dns: false, objects: 2, ..Layout::default() };
-    let cloud = Cloud::start(&run.folder, layout).await?;
+    let cloud = Cloud::start(&run.dir, layout).await?;
     let key = Key::create(&cloud)?;
-    let servers = [0, 1].map(|process| key.at(cloud.s3_endpoint_of(process)));
-    ask(&servers[0], &Asked::new("PUT", BUCKET), 200).await?;
+    let servers = [0, 1].map(|process| key.with_endpoint(cloud.s3_endpoint_of(process)));
+    send_expecting(&servers[0], &S3Request::new("PUT", BUCKET), 200).await?;
     cloud.photon(&["storage", "quota", "set", "quotas", "--size", QUOTA])?;
     let clients = (0..CLIENTS).map(|client| fill(&servers[client % 2], client));
     let written: usize = try_join_all(clients).await?.into_iter().sum();
@@ -30,28 +30,30 @@ pub(in crate::scenarios) async fn two_processes_use_up_one_quota_and_no_more(run
     let usage: Value = serde_json::from_str(&cloud.photon(&["--output", "json", "storage", "usage"])?)?;
     let is_full = [&usage[0]["bytes"], &usage[0]["quota"]["bytes"]].iter().all(|bytes| **bytes == 100_000);
     ensure!(is_full, "the bucket is not shown as full: {usage}");
-    let more = Asked { data: DATA, ..Asked::new("PUT", "/quotas/more") };
-    ask(&servers[1], &more, 403).await?;
-    ask(&servers[0], &Asked::new("DELETE", "/quotas/0-0"), 204).await?;
-    ask(&servers[1], &more, 200).await?;
+    let extra_put = S3Request { data: DATA, ..S3Request::new("PUT", "/quotas/more") };
+    send_expecting(&servers[1], &extra_put, 403).await?;
+    send_expecting(&servers[0], &S3Request::new("DELETE", "/quotas/0-0"), 204).await?;
+    send_expecting(&servers[1], &extra_put, 200).await?;
     cloud.photon(&["storage", "quota", "remove", "quotas"])?;
-    ask(&servers[0], &Asked { path: "/quotas/much", ..more }, 200).await
+    send_expecting(&servers[0], &S3Request { path: "/quotas/much", ..extra_put }, 200).await
 }
 
-async fn ask(key: &Key, asked: &Asked<'_>, status: u16) -> Result<()> {
-    key.ask(key.connect().await?, asked).await?.must_be(status).map(drop)
+async fn send_expecting(key: &Key, request: &S3Request<'_>, status: u16) -> Result<()> {
+    key.send_once(key.connect().await?, request).await?.expect_status(status).map(drop)
 }
 
-/// Writes objects until there is no room; returns how many there was room for.
+/// Writes objects until the quota is exceeded, and returns how many were accepted.
 async fn fill(key: &Key, client: usize) -> Result<usize> {
-    let (mut connection, mut written) = (key.connect().await?, 0);
+    let mut connection = key.connect().await?;
+    let mut written = 0;
     loop {
         let path = format!("{BUCKET}/{client}-{written}");
-        let answer = connection.ask(key, &Asked { data: DATA, ..Asked::new("PUT", &path) }).await?;
-        if answer.status != 200 {
-            let code = answer.element("Code");
-            let is_full = (answer.status, code.as_deref()) == (403, Some("QuotaExceeded"));
-            ensure!(is_full, "{path} was answered with {}", answer.words());
+        let response =
+            connection.request(key, &S3Request { data: DATA, ..S3Request::new("PUT", &path) }).await?;
+        if response.status != 200 {
+            let code = response.element("Code");
+            let is_full = (response.status, code.as_deref()) == (403, Some("QuotaExceeded"));
+            ensure!(is_full, "{path} failed with {}", response.describe());
             return Ok(written);
         }
         written += 1;

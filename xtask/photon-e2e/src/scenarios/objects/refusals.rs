@@ -1,5 +1,5 @@
-//! What cannot be done is refused in S3's own words. Nothing of it is there afterwards, and the connection is good for the next
-//! request wherever HTTP/1.1 allows that.
+//! Invalid requests are rejected with S3's error codes. They leave no data behind, and the connection stays
+//! usable wherever HTTP/1.1 allows it.
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -13,168 +13,178 @@ use crate::{
     cloud::{Backend, Layout},
     isolated::Isolated,
     process::output,
-    s3::{Answer, Asked, Connection, Key, UNSIGNED, listed},
+    s3::{Connection, HttpResponse, Key, S3Request, UNSIGNED, parse_listing},
 };
 
 const BUCKET: &str = "/refusals";
 const OBJECT: &str = "/refusals/object";
-/// What the object is all the time.
-const KEPT: &[u8] = b"as it was";
-/// What a disk must have free so that uploads are accepted, and some more.
-const DISK: &str = "size=1184m";
-/// Takes the room that uploads may have, but for what the server has set aside already.
+/// The object's content, which no rejected request may change.
+const ORIGINAL: &[u8] = b"as it was";
+/// Slightly more than the free space that a disk needs to accept uploads.
+const TMPFS_SIZE: &str = "size=1184m";
+/// Fills the space available to uploads, except what the server has already preallocated.
 const FILLER_BYTES: usize = 120 << 20;
 const LARGE_BYTES: usize = 40 << 20;
-/// Between two pieces of a slow client.
+/// The slow client's delay between chunks.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// An upload as it is sent, whether or not it is one.
+/// A raw upload request, which may be invalid.
 #[derive(Clone, Copy, Debug)]
 struct Upload {
     path: &'static str,
     headers: &'static [(&'static str, &'static str)],
-    /// What is signed of the data.
+    /// The signed payload hash.
     hash: &'static str,
     data: &'static str,
 }
 
-/// This one would be accepted.
-const FINE: Upload = Upload { path: OBJECT, headers: &[], hash: UNSIGNED, data: "something else" };
-/// This one says that nine bytes come in chunks.
-const CHUNKS: Upload = Upload {
+const VALID: Upload = Upload { path: OBJECT, headers: &[], hash: UNSIGNED, data: "something else" };
+/// A chunked upload that declares nine bytes.
+const CHUNKED: Upload = Upload {
     headers: &[("x-amz-decoded-content-length", "9"), ("x-amz-trailer", "x-amz-checksum-crc32")],
     hash: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
-    ..FINE
+    ..VALID
 };
-const HASH_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Uploads that are refused, each with S3's status and code.
-const REFUSED: [(Upload, u16, &str); 8] = [
-    (Upload { headers: &[("content-md5", "AAAAAAAAAAAAAAAAAAAAAA==")], ..FINE }, 400, "BadDigest"),
-    (Upload { headers: &[("content-md5", "something")], ..FINE }, 400, "InvalidDigest"),
-    (Upload { headers: &[("x-amz-checksum-crc32", "AAAAAA==")], ..FINE }, 400, "BadDigest"),
-    (Upload { hash: HASH_OF_NOTHING, ..FINE }, 400, "XAmzContentSHA256Mismatch"),
-    (Upload { data: "5\r\nshort\r\n0\r\n\r\n", ..CHUNKS }, 400, "IncompleteBody"),
-    (Upload { data: "a\r\nten bytes!\r\n0\r\n\r\n", ..CHUNKS }, 400, "IncompleteBody"),
-    (Upload { path: "/no-such-bucket/object", ..FINE }, 404, "NoSuchBucket"),
-    (Upload { path: "/No_Bucket/object", ..FINE }, 400, "InvalidBucketName"),
+/// Invalid uploads, each with its expected status and S3 error code.
+const INVALID_UPLOADS: [(Upload, u16, &str); 8] = [
+    (Upload { headers: &[("content-md5", "AAAAAAAAAAAAAAAAAAAAAA==")], ..VALID }, 400, "BadDigest"),
+    (Upload { headers: &[("content-md5", "something")], ..VALID }, 400, "InvalidDigest"),
+    (Upload { headers: &[("x-amz-checksum-crc32", "AAAAAA==")], ..VALID }, 400, "BadDigest"),
+    (Upload { hash: EMPTY_SHA256, ..VALID }, 400, "XAmzContentSHA256Mismatch"),
+    (Upload { data: "5\r\nshort\r\n0\r\n\r\n", ..CHUNKED }, 400, "IncompleteBody"),
+    (Upload { data: "a\r\nten bytes!\r\n0\r\n\r\n", ..CHUNKED }, 400, "IncompleteBody"),
+    (Upload { path: "/no-such-bucket/object", ..VALID }, 404, "NoSuchBucket"),
+    (Upload { path: "/No_Bucket/object", ..VALID }, 400, "InvalidBucketName"),
 ];
 
-/// Everything but a client that says nothing for a minute.
-pub(in crate::scenarios) async fn what_cannot_be_done_is_refused_and_leaves_nothing(run: Run) -> Result<()> {
-    // Where a disk can be mounted that nobody else sees.
-    Isolated::start(move || refuse_all(run)).outcome().await
+/// Covers every case except the slow request timeout.
+pub(in crate::scenarios) async fn invalid_uploads_are_rejected_and_leave_nothing(run: Run) -> Result<()> {
+    // The test mounts a tmpfs, so it needs a private mount namespace.
+    Isolated::start(move || check_rejections(run)).outcome().await
 }
 
-/// It is told so in the end, and its upload is not there.
-pub(in crate::scenarios) async fn silent_client_is_given_up_after_a_minute(run: Run) -> Result<()> {
+/// A stalled upload fails with `RequestTimeout` and creates no object.
+pub(in crate::scenarios) async fn stalled_upload_times_out_after_a_minute(run: Run) -> Result<()> {
     let layout = Layout { backend: Backend::Embedded, ..Layout::default() };
-    let (_cloud, key) = with_bucket(&run.folder, BUCKET, layout).await?;
-    let mut connection = begin(&key, OBJECT, KEPT.len() + 1, UNSIGNED).await?;
-    connection.send(KEPT).await?;
-    refused(&connection.answer().await?, 400, "RequestTimeout")?;
-    refused(&key.ask(key.connect().await?, &Asked::new("GET", OBJECT)).await?, 404, "NoSuchKey")
+    let (_cloud, key) = with_bucket(&run.dir, BUCKET, layout).await?;
+    let mut connection = start_upload(&key, OBJECT, ORIGINAL.len() + 1, UNSIGNED).await?;
+    connection.send(ORIGINAL).await?;
+    expect_error(&connection.read_response().await?, 400, "RequestTimeout")?;
+    expect_error(
+        &key.send_once(key.connect().await?, &S3Request::new("GET", OBJECT)).await?,
+        404,
+        "NoSuchKey",
+    )
 }
 
-async fn refuse_all(run: Run) -> Result<()> {
-    let disk = run.folder.join("lightningstor");
+async fn check_rejections(run: Run) -> Result<()> {
+    let disk = run.dir.join("lightningstor");
     fs::create_dir_all(&disk)?;
-    output(Command::new("mount").args(["-t", "tmpfs", "-o", DISK, "photon-e2e"]).arg(&disk))?;
+    output(Command::new("mount").args(["-t", "tmpfs", "-o", TMPFS_SIZE, "photon-e2e"]).arg(&disk))?;
     let layout = Layout { backend: Backend::Embedded, ..Layout::default() };
-    let (cloud, key) = with_bucket(&run.folder, BUCKET, layout).await?;
+    let (cloud, key) = with_bucket(&run.dir, BUCKET, layout).await?;
     let mut connection = key.connect().await?;
-    connection.ask(&key, &Asked { data: KEPT, ..Asked::new("PUT", OBJECT) }).await?.must_be(200)?;
-    for (upload, status, code) in REFUSED {
-        let outcome = upload.is_refused(&key, &mut connection, status, code).await;
+    connection
+        .request(&key, &S3Request { data: ORIGINAL, ..S3Request::new("PUT", OBJECT) })
+        .await?
+        .expect_status(200)?;
+    for (upload, status, code) in INVALID_UPLOADS {
+        let outcome = upload.expect_rejected(&key, &mut connection, status, code).await;
         outcome.with_context(|| format!("{upload:?}"))?;
     }
-    wrong_lengths(&key).await?;
-    much_xml(&key).await?;
-    slow_and_dead_clients(&key).await?;
-    full_disk(&key, &disk).await?;
-    is_kept(&key, &mut connection).await?;
-    let list = connection.ask(&key, &Asked { query: "list-type=2", ..Asked::new("GET", BUCKET) }).await?;
-    let there: Vec<_> = listed(&list)?.into_iter().map(|(key, _)| key).collect();
-    ensure!(there == ["large", "object", "slow"], "there are {there:?}");
+    check_wrong_lengths(&key).await?;
+    check_oversized_xml(&key).await?;
+    check_slow_and_dead_clients(&key).await?;
+    check_full_disk(&key, &disk).await?;
+    ensure_unchanged(&key, &mut connection).await?;
+    let list = connection
+        .request(&key, &S3Request { query: "list-type=2", ..S3Request::new("GET", BUCKET) })
+        .await?;
+    let keys: Vec<_> = parse_listing(&list)?.into_iter().map(|(key, _)| key).collect();
+    ensure!(keys == ["large", "object", "slow"], "unexpected objects: {keys:?}");
     cloud.photon(&["storage", "doctor"]).map(drop)
 }
 
 impl Upload {
-    async fn is_refused(
+    async fn expect_rejected(
         &self,
         key: &Key,
         connection: &mut Connection,
         status: u16,
         code: &str,
     ) -> Result<()> {
-        let asked = Asked { headers: self.headers, ..Asked::new("PUT", self.path) };
-        let head = key.sign(&asked, self.data.len(), self.hash)?;
+        let request = S3Request { headers: self.headers, ..S3Request::new("PUT", self.path) };
+        let head = key.sign(&request, self.data.len(), self.hash)?;
         connection.send(Buf::chain(head.as_bytes(), self.data.as_bytes())).await?;
-        refused(&connection.answer().await?, status, code)?;
-        is_kept(key, connection).await
+        expect_error(&connection.read_response().await?, status, code)?;
+        ensure_unchanged(key, connection).await
     }
 }
 
-fn refused(answer: &Answer, status: u16, code: &str) -> Result<()> {
-    let found = answer.element("Code");
-    let is_right = (answer.status, found.as_deref()) == (status, Some(code));
-    ensure!(is_right, "it was answered with {}, and not with {status} {code}", answer.words());
+fn expect_error(response: &HttpResponse, status: u16, code: &str) -> Result<()> {
+    let actual_code = response.element("Code");
+    let is_right = (response.status, actual_code.as_deref()) == (status, Some(code));
+    ensure!(is_right, "got {}, expected {status} {code}", response.describe());
     Ok(())
 }
 
-async fn is_kept(key: &Key, connection: &mut Connection) -> Result<()> {
-    let found = connection.ask(key, &Asked::new("GET", OBJECT)).await?.must_be(200)?;
-    ensure!(found.data == KEPT, "the object has changed: {}", found.words());
+async fn ensure_unchanged(key: &Key, connection: &mut Connection) -> Result<()> {
+    let response = connection.request(key, &S3Request::new("GET", OBJECT)).await?.expect_status(200)?;
+    ensure!(response.data == ORIGINAL, "the object has changed: {}", response.describe());
     Ok(())
 }
 
-/// Sends everything of an upload but its data.
-async fn begin(key: &Key, path: &str, bytes: usize, hash: &str) -> Result<Connection> {
+/// Sends an upload's headers without its body.
+async fn start_upload(key: &Key, path: &str, bytes: usize, hash: &str) -> Result<Connection> {
     let mut connection = key.connect().await?;
-    connection.send(key.sign(&Asked::new("PUT", path), bytes, hash)?.as_bytes()).await?;
+    connection.send(key.sign(&S3Request::new("PUT", path), bytes, hash)?.as_bytes()).await?;
     Ok(connection)
 }
 
-/// The data of one upload ends before it should. That of another one goes on behind its end, and is not what was signed.
-async fn wrong_lengths(key: &Key) -> Result<()> {
-    let mut short = begin(key, OBJECT, KEPT.len() + 1, UNSIGNED).await?;
-    short.send(KEPT).await?;
-    short.end().await?;
-    refused(&short.answer().await?, 400, "IncompleteBody").context("a short body")?;
-    let mut long = begin(key, OBJECT, KEPT.len() - 1, &Digest::of(KEPT).to_string()).await?;
-    long.send(KEPT).await?;
-    refused(&long.answer().await?, 400, "XAmzContentSHA256Mismatch").context("a long body")
+/// Sends one body that is shorter than declared, and one that is longer and so does not match its signed
+/// hash.
+async fn check_wrong_lengths(key: &Key) -> Result<()> {
+    let mut short = start_upload(key, OBJECT, ORIGINAL.len() + 1, UNSIGNED).await?;
+    short.send(ORIGINAL).await?;
+    short.shutdown_write().await?;
+    expect_error(&short.read_response().await?, 400, "IncompleteBody").context("a short body")?;
+    let mut long = start_upload(key, OBJECT, ORIGINAL.len() - 1, &Digest::of(ORIGINAL).to_string()).await?;
+    long.send(ORIGINAL).await?;
+    expect_error(&long.read_response().await?, 400, "XAmzContentSHA256Mismatch").context("a long body")
 }
 
-/// 10 MiB that would delete the object, were they read.
-async fn much_xml(key: &Key) -> Result<()> {
+/// Sends 10 MiB of XML that would delete the object if it were parsed.
+async fn check_oversized_xml(key: &Key) -> Result<()> {
     let xml = format!("<Delete>{}</Delete>", "<Object><Key>object</Key></Object>".repeat(310_000));
-    let asked = Asked { query: "delete", data: xml.as_bytes(), ..Asked::new("POST", BUCKET) };
-    let answer = key.ask(key.connect().await?, &asked).await?;
-    refused(&answer, 400, "MaxMessageLengthExceeded").context("much XML")
+    let request = S3Request { query: "delete", data: xml.as_bytes(), ..S3Request::new("POST", BUCKET) };
+    let response = key.send_once(key.connect().await?, &request).await?;
+    expect_error(&response, 400, "MaxMessageLengthExceeded").context("oversized XML")
 }
 
-/// One that takes its time is waited for. Another one vanishes in the middle of what was to replace the object.
-async fn slow_and_dead_clients(key: &Key) -> Result<()> {
+/// A slow upload succeeds, while another client disconnects in the middle of overwriting the object.
+async fn check_slow_and_dead_clients(key: &Key) -> Result<()> {
     let data = vec![b'x'; 20 << 10];
-    let mut slow = begin(key, "/refusals/slow", data.len(), UNSIGNED).await?;
-    let mut dead = begin(key, OBJECT, 2 * data.len(), UNSIGNED).await?;
+    let mut slow = start_upload(key, "/refusals/slow", data.len(), UNSIGNED).await?;
+    let mut dead = start_upload(key, OBJECT, 2 * data.len(), UNSIGNED).await?;
     dead.send(&data[..]).await?;
     drop(dead);
-    for piece in data.chunks(1 << 10) {
+    for chunk in data.chunks(1 << 10) {
         sleep(PAUSE).await;
-        slow.send(piece).await?;
+        slow.send(chunk).await?;
     }
-    slow.answer().await?.must_be(200).map(drop)
+    slow.read_response().await?.expect_status(200).map(drop)
 }
 
-/// An upload begins, and then there is no room for the rest of it. Once there is, it is accepted.
-async fn full_disk(key: &Key, disk: &Path) -> Result<()> {
-    let (filler, data) = (disk.join("filler"), vec![b'x'; LARGE_BYTES]);
+/// An upload fails when the disk fills up midway, and succeeds once space is freed.
+async fn check_full_disk(key: &Key, disk: &Path) -> Result<()> {
+    let filler = disk.join("filler");
+    let data = vec![b'x'; LARGE_BYTES];
     fs::write(&filler, vec![0_u8; FILLER_BYTES])?;
-    let large = Asked { data: &data, ..Asked::new("PUT", "/refusals/large") };
-    let answer = key.ask(key.connect().await?, &large).await?;
-    refused(&answer, 503, "ServiceUnavailable").context("a full disk")?;
+    let large = S3Request { data: &data, ..S3Request::new("PUT", "/refusals/large") };
+    let response = key.send_once(key.connect().await?, &large).await?;
+    expect_error(&response, 503, "ServiceUnavailable").context("a full disk")?;
     fs::remove_file(&filler)?;
-    key.ask(key.connect().await?, &large).await?.must_be(200).map(drop)
+    key.send_once(key.connect().await?, &large).await?.expect_status(200).map(drop)
 }

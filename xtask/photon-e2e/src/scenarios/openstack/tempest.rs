@@ -1,4 +1,4 @@
-//! Tempest, by which OpenStack's authors test its APIs.
+//! Runs Tempest, OpenStack's API test suite.
 
 use std::{
     fs,
@@ -8,17 +8,17 @@ use std::{
 
 use anyhow::{Result, bail};
 
-use crate::scenarios::suites::done;
+use crate::scenarios::suites::run_in_dir;
 
-/// What the settings of all tests begin with.
+/// The settings common to all runs.
 const SETTINGS: &str = include_str!("tempest.conf");
-/// What makes an account an administrator's.
+/// The attributes of an administrator's account.
 pub(in crate::scenarios) const ADMINISTRATOR: &str = "types: [admin], roles: [admin]";
 
-/// What became of the tests of one run.
+/// The results of one run.
 pub(in crate::scenarios) struct Outcome {
     pub(in crate::scenarios) passed: u32,
-    /// Lines that say which, and why.
+    /// The output lines that name each skipped test and its reason.
     pub(in crate::scenarios) skipped: Vec<String>,
     pub(in crate::scenarios) failed: Vec<String>,
 }
@@ -31,53 +31,49 @@ pub(in crate::scenarios) struct Tempest {
 }
 
 impl Tempest {
-    /// The one of a virtual environment. Its tests log in at an endpoint, with accounts that [`account`] has written.
-    ///
-    /// # Errors
-    /// When it cannot be run.
+    /// Initializes a Tempest workspace in `dir`. The tests log in at `endpoint` with `accounts`, which are
+    /// entries from [`account`].
     pub(in crate::scenarios) fn new(
         venv: &Path,
-        folder: &Path,
+        dir: &Path,
         endpoint: String,
         accounts: &str,
     ) -> Result<Self> {
-        let tempest = Self { program: venv.join("bin/tempest"), home: folder.to_owned(), endpoint };
-        done(folder, &mut tempest.command(&["init", "tempest"]))?;
-        fs::write(tempest.own().join("accounts.yaml"), accounts)?;
+        let tempest = Self { program: venv.join("bin/tempest"), home: dir.to_owned(), endpoint };
+        run_in_dir(dir, &mut tempest.command(&["init", "tempest"]))?;
+        fs::write(tempest.workspace().join("accounts.yaml"), accounts)?;
         Ok(tempest)
     }
 
-    /// Where it has its settings and logs.
-    fn own(&self) -> PathBuf {
+    /// The directory with Tempest's settings and logs.
+    fn workspace(&self) -> PathBuf {
         self.home.join("tempest")
     }
 
-    /// It keeps a list of its folders at home.
-    fn command(&self, words: &[&str]) -> Command {
+    /// Sets `HOME`, where Tempest stores its list of workspaces.
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        command.env("HOME", &self.home).args(words);
+        command.env("HOME", &self.home).args(args);
         command
     }
 
-    /// Runs the tests of which the name matches, with these settings besides the usual ones.
-    ///
-    /// # Errors
-    /// When it does not get so far as to count them.
-    pub(in crate::scenarios) fn run(&self, settings: &str, names: &str) -> Result<Outcome> {
-        let own = self.own();
-        let usual = SETTINGS.replace("FOLDER", &own.display().to_string());
-        let settings = [&usual.replace("ENDPOINT", &self.endpoint), settings].join("\n");
-        fs::write(own.join("etc/tempest.conf"), settings)?;
-        let words = ["run", "--concurrency", "3", "--regex", names];
-        let ran = self.command(&words).current_dir(&own).output()?;
-        let printed = String::from_utf8_lossy(&ran.stdout);
-        let mut counts = printed.lines().filter_map(|line| line.trim().strip_prefix("- Passed:"));
+    /// Runs the tests whose names match `pattern`, with `settings` added to the common ones. Failing tests
+    /// are not an error.
+    pub(in crate::scenarios) fn run(&self, settings: &str, pattern: &str) -> Result<Outcome> {
+        let workspace = self.workspace();
+        let common = SETTINGS.replace("FOLDER", &workspace.display().to_string());
+        let settings = [&common.replace("ENDPOINT", &self.endpoint), settings].join("\n");
+        fs::write(workspace.join("etc/tempest.conf"), settings)?;
+        let args = ["run", "--concurrency", "3", "--regex", pattern];
+        let output = self.command(&args).current_dir(&workspace).output()?;
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let mut counts = stdout.lines().filter_map(|line| line.trim().strip_prefix("- Passed:"));
         let Some(passed) = counts.next().and_then(|count| count.trim().parse().ok()) else {
-            let words = String::from_utf8_lossy(&ran.stderr);
-            bail!("tempest does not count its tests: {printed}{words}");
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            bail!("tempest printed no summary: {stdout}{stderr}");
         };
-        let lines = |is_meant: fn(&str) -> bool| {
-            printed.lines().filter(|line| is_meant(line)).map(str::to_owned).collect()
+        let lines = |predicate: fn(&str) -> bool| {
+            stdout.lines().filter(|line| predicate(line)).map(str::to_owned).collect()
         };
         Ok(Outcome {
             passed,
@@ -87,7 +83,7 @@ impl Tempest {
     }
 }
 
-/// Somebody whom tests log in as: a name, a project, and a token. The kind says what tests may take it for.
+/// Formats an entry of `accounts.yaml`. `kind` gives the account's types and roles.
 pub(in crate::scenarios) fn account([name, project, token]: [&str; 3], kind: &str) -> String {
     let token = token.trim();
     format!(

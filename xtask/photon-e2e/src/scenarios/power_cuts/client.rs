@@ -1,25 +1,26 @@
-//! Somebody who writes objects for as long as there is power, and asks for each that was acknowledged when it is back.
+//! A client that writes objects until the power is cut, and verifies the acknowledged ones after the restart.
 
 use std::{cell::Cell, collections::BTreeMap, convert::Infallible, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::time::timeout;
 
-use super::machine::Machine;
-use crate::s3::{self, Answer, Asked, Key};
+use super::machine::RecordedVm;
+use crate::s3::{self, HttpResponse, Key, S3Request};
 
 pub(super) const BUCKET: &str = "/kept";
-/// Keys of one client, which it writes in turn. It is no multiple of five, so that each has small data and large data.
+/// The number of keys that a client cycles through. It is not a multiple of five, so that each key gets both
+/// small and large data.
 const OBJECTS: u64 = 24;
-const ANSWERED_AT_MOST: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A client with keys of its own. It does one thing after the other, so of two of its writes the later one is the newer one.
+/// A client with its own object keys. It writes sequentially, so a higher write number means a newer write.
 #[derive(Debug)]
 pub(super) struct Client {
     number: u64,
-    /// How often it has written.
+    /// The number of writes started.
     writes: u64,
-    /// Writes since the last power cut that were acknowledged, each with how much was recorded when that was known.
+    /// The writes acknowledged since the last cut, each with the recording's length at that time.
     acknowledged: Vec<(u64, u64)>,
     /// For each object, the newest write that was acknowledged before some power cut.
     objects: BTreeMap<u64, u64>,
@@ -30,73 +31,72 @@ impl Client {
         Self { number, writes: 0, acknowledged: Vec::new(), objects: BTreeMap::new() }
     }
 
-    /// Writes one object after the other, and counts those that are acknowledged.
-    ///
-    /// # Errors
-    /// When one is not.
+    /// Writes objects until one fails, incrementing `count` for each acknowledgement.
     pub(super) async fn write(
         &mut self,
         key: &Key,
-        machine: &Machine,
+        vm: &RecordedVm,
         count: &Cell<u32>,
     ) -> Result<Infallible> {
         loop {
             self.writes += 1;
-            let (path, written) = (self.path(self.writes), format!("{}-{}", self.number, self.writes));
-            let (headers, data) = ([(s3::WRITTEN, written.as_str())], s3::data(&written));
-            let asked = Asked { headers: &headers, data: &data, ..Asked::new("PUT", &path) };
-            ask(key, &asked).await.with_context(|| format!("write {written} of {path}"))?;
-            self.acknowledged.push((self.writes, machine.recorded()?));
+            let path = self.path(self.writes);
+            let write_id = format!("{}-{}", self.number, self.writes);
+            let headers = [(s3::WRITE_ID_HEADER, write_id.as_str())];
+            let data = s3::data(&write_id);
+            let request = S3Request { headers: &headers, data: &data, ..S3Request::new("PUT", &path) };
+            send_ok(key, &request).await.with_context(|| format!("write {write_id} of {path}"))?;
+            self.acknowledged.push((self.writes, vm.recording_len()?));
             count.set(count.get() + 1);
         }
     }
 
-    /// The power went when so much was recorded. What was acknowledged later never was.
-    pub(super) fn power_went(&mut self, moment: u64) {
-        let before = self.acknowledged.drain(..).filter(|(_, recorded)| *recorded <= moment);
-        self.objects.extend(before.map(|(write, _)| (write % OBJECTS, write)));
+    /// Handles a cut at offset `cut_offset` of the recording. Later acknowledgements are discarded, as if
+    /// they never happened.
+    pub(super) fn on_power_cut(&mut self, cut_offset: u64) {
+        let durable = self.acknowledged.drain(..).filter(|(_, offset)| *offset <= cut_offset);
+        self.objects.extend(durable.map(|(write, _)| (write % OBJECTS, write)));
     }
 
-    /// How many objects it must find.
-    pub(super) fn objects(&self) -> usize {
+    /// The number of objects that must exist.
+    pub(super) fn object_count(&self) -> usize {
         self.objects.len()
     }
 
-    /// What is wrong with them.
-    pub(super) async fn lost(&self, key: &Key) -> Vec<String> {
+    /// Verifies every object, and returns a message for each that is lost or corrupt.
+    pub(super) async fn find_lost(&self, key: &Key) -> Vec<String> {
         let mut lost = Vec::new();
         for &write in self.objects.values() {
-            if let Err(error) = self.find(key, write).await {
+            if let Err(error) = self.verify(key, write).await {
                 lost.push(format!("{}, write {write}: {error:#}", self.path(write)));
             }
         }
         lost
     }
 
-    /// The object is of this write or a later one, and its data and its own metadata are of the same.
-    async fn find(&self, key: &Key, write: u64) -> Result<()> {
+    /// Checks that the object is from `write` or a later write, and that its data and metadata match each
+    /// other.
+    async fn verify(&self, key: &Key, write: u64) -> Result<()> {
         let path = self.path(write);
-        let found = s3::written(&ask(key, &Asked::new("GET", &path)).await?)?;
-        let number = found.strip_prefix(&format!("{}-", self.number)).and_then(|rest| rest.parse().ok());
-        let number: u64 = number.with_context(|| format!("it is another client's, of write {found}"))?;
-        ensure!(self.path(number) == path, "it is another object, of write {found}");
-        ensure!(number >= write, "it is older, of write {found}");
+        let write_id = s3::verified_write_id(&send_ok(key, &S3Request::new("GET", &path)).await?)?;
+        let number = write_id.strip_prefix(&format!("{}-", self.number)).and_then(|rest| rest.parse().ok());
+        let number: u64 = number.with_context(|| format!("found another client's write {write_id}"))?;
+        ensure!(self.path(number) == path, "found another object's write {write_id}");
+        ensure!(number >= write, "found the older write {write_id}");
         Ok(())
     }
 
-    /// Where a write goes.
+    /// Returns the object path for a write number.
     fn path(&self, write: u64) -> String {
         format!("{BUCKET}/{}-{}", self.number, write % OBJECTS)
     }
 }
 
 /// Sends a request that must succeed.
-///
-/// # Errors
-/// When it does not, or takes too long.
-pub(super) async fn ask(key: &Key, asked: &Asked<'_>) -> Result<Answer> {
-    let answer = timeout(ANSWERED_AT_MOST, async { key.ask(key.connect().await?, asked).await }).await;
-    let answer = answer.with_context(|| format!("no answer in {} s", ANSWERED_AT_MOST.as_secs()))??;
-    ensure!(answer.status == 200, "{}", answer.words());
-    Ok(answer)
+pub(super) async fn send_ok(key: &Key, request: &S3Request<'_>) -> Result<HttpResponse> {
+    let response =
+        timeout(RESPONSE_TIMEOUT, async { key.send_once(key.connect().await?, request).await }).await;
+    let response = response.with_context(|| format!("no response in {} s", RESPONSE_TIMEOUT.as_secs()))??;
+    ensure!(response.status == 200, "{}", response.describe());
+    Ok(response)
 }

@@ -1,6 +1,8 @@
-//! A small computer whose power can be cut: LightningSTOR alone on Debian's kernel, in QEMU, with a disk whose writes are recorded.
+//! A QEMU VM whose power can be cut. It runs only LightningSTOR on Debian's kernel, and records all writes to
+//! its disk.
 //!
-//! QEMU has a single thread for files, so that the recording is written from its beginning to its end, and has no holes when QEMU is killed.
+//! QEMU uses a single I/O thread, so that the recording is written sequentially and has no holes when QEMU is
+//! killed.
 
 use std::{
     fs::{self, File},
@@ -15,107 +17,97 @@ use rand::Rng;
 use super::{outage::Outage, recording};
 use crate::{
     cloud::{binary, is_ready},
-    process::{Process, where_it_is_from},
+    process::{Process, install_hint},
     scenarios::{
-        suites::done,
+        suites::run_in_dir,
         test_vm::{self, Contents},
     },
     wait::Timeout,
 };
 
 const INIT: &str = include_str!("init.sh");
-/// It is a sparse file. LightningSTOR wants 1 GiB to stay free.
+/// The disk is a sparse file. LightningSTOR keeps 1 GiB free.
 const DISK_BYTES: u64 = 4 << 30;
-/// The disk as it was when the power came.
+/// The disk image as of the last boot.
 const DISK: &str = "disk";
-/// The same disk since then.
-const RUNNING: &str = "running";
+/// The working copy of the disk that the VM writes to.
+const WORKING_DISK: &str = "running";
 const RECORDING: &str = "recording";
-/// What it is made of.
-const PARTS: &str = "-m 512 -object main-loop,id=main-loop,thread-pool-max=1 \
+const HARDWARE_ARGS: &str = "-m 512 -object main-loop,id=main-loop,thread-pool-max=1 \
     -blockdev driver=blklogwrites,node-name=recorded,file=running,log=recording \
     -device virtio-blk-pci,drive=recorded,discard=off,write-zeroes=off -device virtio-net-pci,netdev=net,romfile=";
 const MODULES: &str = "kernel/drivers/block/virtio_blk.ko*";
-const READY_AT_MOST: Duration = Duration::from_secs(180);
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The computer. Its power goes with the value.
+/// The VM, which is killed on drop.
 #[derive(Debug)]
-pub(super) struct Machine {
-    folder: PathBuf,
-    /// QEMU's arguments.
-    words: Vec<String>,
+pub(super) struct RecordedVm {
+    dir: PathBuf,
+    qemu_args: Vec<String>,
     admin_port: u16,
-    running: Option<Process>,
+    qemu: Option<Process>,
 }
 
-impl Machine {
-    /// Puts it together in `folder`. Its disk has everything that is in `home`, at the same place, and `ports` of its loopback
-    /// interface are also those of this machine; the service says at the second one whether it is ready.
-    ///
-    /// # Errors
-    /// When something is not installed.
-    pub(super) fn build(folder: &Path, home: &Path, ports: [u16; 3]) -> Result<Self> {
-        let (program, at) = (binary("lightningstor")?, home.display());
-        let arguments = format!("{at} /programs/lightningstor serve --config {at}/config/lightningstor.toml");
-        let contents =
-            Contents { init: INIT, arguments: &arguments, modules: MODULES, things: &[program.as_path()] };
-        let mut words = test_vm::build(folder, &contents)?;
-        words.extend(parts(folder, ports));
-        File::create(folder.join(DISK))?.set_len(DISK_BYTES)?;
+impl RecordedVm {
+    /// Builds the VM in `dir`. Its disk has the contents of `home` at the same path. `ports` are forwarded to
+    /// its loopback interface, and the second is the admin port.
+    pub(super) fn build(dir: &Path, home: &Path, ports: [u16; 3]) -> Result<Self> {
+        let program = binary("lightningstor")?;
+        let home_path = home.display();
+        let arguments = format!(
+            "{home_path} /programs/lightningstor serve --config {home_path}/config/lightningstor.toml"
+        );
+        let contents = Contents {
+            init: INIT,
+            arguments: &arguments,
+            modules: MODULES,
+            extra_paths: &[program.as_path()],
+        };
+        let mut qemu_args = test_vm::build(dir, &contents)?;
+        qemu_args.extend(device_args(dir, ports));
+        File::create(dir.join(DISK))?.set_len(DISK_BYTES)?;
         let options = ["-q", "-J", "size=8", "-E", "lazy_itable_init=0", "-d"];
-        done(folder, Command::new("mkfs.ext4").args(options).arg(home).arg(DISK))?;
-        Ok(Self { folder: folder.to_owned(), words, admin_port: ports[1], running: None })
+        run_in_dir(dir, Command::new("mkfs.ext4").args(options).arg(home).arg(DISK))?;
+        Ok(Self { dir: dir.to_owned(), qemu_args, admin_port: ports[1], qemu: None })
     }
 
-    /// Switches the power on, and waits for the service.
-    ///
-    /// # Errors
-    /// When it is not ready in time; with its last words.
+    /// Boots the VM and waits until LightningSTOR is ready.
     pub(super) async fn start(&mut self) -> Result<()> {
-        done(&self.folder, Command::new("cp").args(["--sparse=always", DISK, RUNNING]))?;
-        File::create(self.folder.join(RECORDING))?;
-        let qemu = Process::start("qemu-system-x86_64", &self.words, &self.console())?;
-        let qemu = self.running.insert(qemu);
-        let patience = Timeout::new("LightningSTOR to be ready", READY_AT_MOST);
+        run_in_dir(&self.dir, Command::new("cp").args(["--sparse=always", DISK, WORKING_DISK]))?;
+        File::create(self.dir.join(RECORDING))?;
+        let qemu = Process::start("qemu-system-x86_64", &self.qemu_args, &self.console())?;
+        let qemu = self.qemu.insert(qemu);
+        let timeout = Timeout::new("LightningSTOR to be ready", READY_TIMEOUT);
         while !is_ready(self.admin_port).await {
-            ensure!(qemu.ended()?.is_none(), "the computer is off: {}", qemu.last_words());
-            patience.look_again().await.with_context(|| qemu.last_words())?;
+            ensure!(qemu.ended()?.is_none(), "the VM has exited: {}", qemu.log_tail());
+            timeout.tick().await.with_context(|| qemu.log_tail())?;
         }
         Ok(())
     }
 
-    /// How many bytes were recorded since the power came.
-    ///
-    /// # Errors
-    /// When it never came.
-    pub(super) fn recorded(&self) -> Result<u64> {
-        Ok(fs::metadata(self.folder.join(RECORDING))?.len())
+    /// Returns the length of the recording since the last boot.
+    pub(super) fn recording_len(&self) -> Result<u64> {
+        Ok(fs::metadata(self.dir.join(RECORDING))?.len())
     }
 
-    /// Cuts the power, at some moment when at least `since` bytes were recorded. The disk is then what it may be after that, and its
-    /// file system mended as Debian does it when it starts.
-    ///
-    /// # Errors
-    /// When the power is off, or there is something in the file system that only people can mend.
-    pub(super) fn cut(&mut self, since: u64, random: &mut impl Rng) -> Result<Outage> {
-        self.running.take().context("the power is off")?.kill_9()?;
-        let disk = self.folder.join(DISK);
-        let mut recorded = File::open(self.folder.join(RECORDING))?;
-        let outage = Outage::choose(&recording::read(&mut recorded)?, since, random);
-        outage.repeat(&mut recorded, &mut File::options().write(true).open(&disk)?)?;
-        let checked = Command::new("e2fsck").args(["-f", "-p"]).arg(disk).output();
-        let checked =
-            checked.with_context(|| format!("e2fsck cannot be run{}", where_it_is_from("e2fsck")))?;
-        // 1 says that it has corrected something (e2fsck(8)).
-        let is_mended = checked.status.code().is_some_and(|code| code <= 1);
-        ensure!(is_mended, "the file system is damaged: {}", String::from_utf8_lossy(&checked.stdout));
+    /// Simulates a power cut at a random offset of the recording, no earlier than `since`. Rebuilds the disk
+    /// as such a cut could leave it, and runs `e2fsck` as Debian does at boot. Fails if the file system needs
+    /// manual repair.
+    pub(super) fn cut(&mut self, since: u64, rng: &mut impl Rng) -> Result<Outage> {
+        self.qemu.take().context("the power is off")?.kill_9()?;
+        let disk = self.dir.join(DISK);
+        let mut log = File::open(self.dir.join(RECORDING))?;
+        let outage = Outage::choose(&recording::read(&mut log)?, since, rng);
+        outage.replay(&mut log, &mut File::options().write(true).open(&disk)?)?;
+        let fsck = Command::new("e2fsck").args(["-f", "-p"]).arg(disk).output();
+        let fsck = fsck.with_context(|| format!("e2fsck cannot be run{}", install_hint("e2fsck")))?;
+        // Exit code 1 means that errors were corrected (e2fsck(8)).
+        let is_repaired = fsck.status.code().is_some_and(|code| code <= 1);
+        ensure!(is_repaired, "the file system is damaged: {}", String::from_utf8_lossy(&fsck.stdout));
         Ok(outage)
     }
 
-    /// What the service has said was wrong, since the computer was built.
-    ///
-    /// # Errors
-    /// When it has never run.
+    /// Returns the errors that LightningSTOR has logged across all boots.
     pub(super) fn errors(&self) -> Result<Vec<String>> {
         let console = fs::read_to_string(self.console())?;
         let errors = console.lines().filter(|line| line.contains("\"level\":\"ERROR\""));
@@ -123,21 +115,20 @@ impl Machine {
     }
 
     fn console(&self) -> PathBuf {
-        self.folder.join("console.log")
+        self.dir.join("console.log")
     }
 }
 
-/// QEMU's arguments for them.
-fn parts(folder: &Path, ports: [u16; 3]) -> Vec<String> {
-    let folder = folder.display();
-    // Nothing has to outlive this machine, so no flush waits for its disk.
-    let file =
-        |name: &str| format!("driver=file,node-name={name},filename={folder}/{name},cache.no-flush=on");
-    let forwarded = ports.map(|port| format!(",hostfwd=tcp:127.0.0.1:{port}-127.0.0.1:{port}")).concat();
-    let own = [
-        ["-blockdev", &file(RUNNING)],
+/// Returns QEMU's arguments for the disk and the network.
+fn device_args(dir: &Path, ports: [u16; 3]) -> Vec<String> {
+    let dir = dir.display();
+    // The files need not survive a host crash, so flushes are not passed on to the host's disk.
+    let file = |name: &str| format!("driver=file,node-name={name},filename={dir}/{name},cache.no-flush=on");
+    let forwards = ports.map(|port| format!(",hostfwd=tcp:127.0.0.1:{port}-127.0.0.1:{port}")).concat();
+    let backends = [
+        ["-blockdev", &file(WORKING_DISK)],
         ["-blockdev", &file(RECORDING)],
-        ["-netdev", &format!("user,id=net,restrict=on{forwarded}")],
+        ["-netdev", &format!("user,id=net,restrict=on{forwards}")],
     ];
-    own.concat().into_iter().chain(PARTS.split_whitespace()).map(str::to_owned).collect()
+    backends.concat().into_iter().chain(HARDWARE_ARGS.split_whitespace()).map(str::to_owned).collect()
 }

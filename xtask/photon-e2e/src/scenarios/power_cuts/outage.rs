@@ -1,10 +1,11 @@
-//! What a power cut leaves on a disk: everything up to the last flush that the disk had done, and of what it was given since then
-//! whatever it had got to.
+//! Models a disk after a power cut: it has every write before the last completed flush, and an arbitrary
+//! subset of the later ones.
 //!
-//! The power does not go when QEMU is killed, but at some moment of the recording. From one flush to the next is so little time that
-//! most cuts would find nothing to take; and this way some come while the service is still mending what the last one has left.
+//! The cut is placed at a random point of the recording, not when QEMU is killed. Flushes are so frequent
+//! that most real cuts would lose nothing. This also lets some cuts interrupt the recovery from the previous
+//! one.
 
-use std::io::{self, Read, Seek, SeekFrom, Write as Output};
+use std::io::{self, Read, Seek, SeekFrom, Write as IoWrite};
 
 use anyhow::{Result, ensure};
 use rand::{Rng, RngExt as _};
@@ -14,50 +15,46 @@ use super::recording::Write;
 /// A power cut.
 #[derive(Debug)]
 pub(super) struct Outage {
-    /// When it was: as soon as the recording had so many bytes.
-    pub(super) moment: u64,
-    /// What the disk still has.
-    kept: Vec<Write>,
-    /// Writes that it has lost.
+    /// The time of the cut, as an offset into the recording.
+    pub(super) offset: u64,
+    surviving_writes: Vec<Write>,
+    /// The number of lost writes.
     pub(super) lost: usize,
 }
 
 impl Outage {
-    /// Chooses one that comes when at least `since` bytes were recorded. Of the writes that nothing had forced onto the disk, each is
-    /// there as a whole or not at all, and a later one may be there without an earlier one.
-    pub(super) fn choose(writes: &[Write], since: u64, random: &mut impl Rng) -> Self {
+    /// Chooses a cut at offset `since` or later. Each unflushed write either survives entirely or is lost,
+    /// independently of the others.
+    pub(super) fn choose(writes: &[Write], since: u64, rng: &mut impl Rng) -> Self {
         let before = writes.iter().take_while(|write| write.end() <= since).count();
-        let end = random.random_range(before..=writes.len());
-        // The most is at stake just before a flush is done.
-        let is_flushed = end > before && writes[end - 1].flushes;
-        let done = &writes[..end - usize::from(is_flushed)];
-        let flushed = done.iter().rposition(|write| write.flushes).unwrap_or(0);
-        // Some disks had nearly everything done, and some hardly anything.
-        let share = random.random::<f64>();
-        let mut is_kept = |place: usize, write: &Write| {
-            place < flushed || write.is_forced || write.bytes == 0 || random.random_bool(share)
+        let end = rng.random_range(before..=writes.len());
+        // Cut just before a flush completes, when the most writes are at risk.
+        let ends_with_flush = end > before && writes[end - 1].flushes;
+        let completed_writes = &writes[..end - usize::from(ends_with_flush)];
+        let last_flush = completed_writes.iter().rposition(|write| write.flushes).unwrap_or(0);
+        // Vary the survival rate, so that some cuts lose almost nothing and others almost everything.
+        let survival_rate = rng.random::<f64>();
+        let mut survives = |index: usize, write: &Write| {
+            index < last_flush || write.is_forced || write.bytes == 0 || rng.random_bool(survival_rate)
         };
-        let numbered = done.iter().enumerate();
-        let kept: Vec<_> =
-            numbered.filter(|(place, write)| is_kept(*place, write)).map(|(_, write)| *write).collect();
-        let moment = done.last().map_or(0, Write::end);
-        Self { moment, lost: done.len() - kept.len(), kept }
+        let numbered = completed_writes.iter().enumerate();
+        let surviving_writes: Vec<_> =
+            numbered.filter(|(index, write)| survives(*index, write)).map(|(_, write)| *write).collect();
+        let offset = completed_writes.last().map_or(0, Write::end);
+        Self { offset, lost: completed_writes.len() - surviving_writes.len(), surviving_writes }
     }
 
-    /// Does again what was kept, on a disk that is as it was before the first write.
-    ///
-    /// # Errors
-    /// When the disk cannot be written, or the recording has less than it says.
-    pub(super) fn repeat(
+    /// Replays the surviving writes onto a disk that is in its initial state.
+    pub(super) fn replay(
         &self,
         recording: &mut (impl Read + Seek),
-        disk: &mut (impl Output + Seek),
+        disk: &mut (impl IoWrite + Seek),
     ) -> Result<()> {
-        for write in &self.kept {
-            recording.seek(SeekFrom::Start(write.from))?;
-            disk.seek(SeekFrom::Start(write.to))?;
+        for write in &self.surviving_writes {
+            recording.seek(SeekFrom::Start(write.log_offset))?;
+            disk.seek(SeekFrom::Start(write.disk_offset))?;
             let copied = io::copy(&mut recording.by_ref().take(write.bytes), disk)?;
-            ensure!(copied == write.bytes, "of {write:?} only {copied} bytes are there");
+            ensure!(copied == write.bytes, "the recording has only {copied} bytes of {write:?}");
         }
         Ok(())
     }
@@ -71,43 +68,43 @@ mod tests {
 
     use super::*;
 
-    /// What each write writes: its number.
+    /// Each write's data is its own number.
     const RECORDING: [u8; 5] = [0, 1, 2, 3, 4];
 
     fn write(number: u64, to: u64) -> Write {
-        Write { to, from: number, bytes: 1, flushes: false, is_forced: false }
+        Write { disk_offset: to, log_offset: number, bytes: 1, flushes: false, is_forced: false }
     }
 
     fn flush(number: u64) -> Write {
-        Write { to: 0, from: number + 1, bytes: 0, flushes: true, is_forced: false }
+        Write { disk_offset: 0, log_offset: number + 1, bytes: 0, flushes: true, is_forced: false }
     }
 
-    /// When there were power cuts, and what disks of three bytes had after them.
+    /// Returns the cut offsets and three-byte disk states that a thousand seeds produce.
     fn cuts(writes: &[Write], since: u64) -> BTreeSet<(u64, [u8; 3])> {
         let cut = |seed| {
             let outage = Outage::choose(writes, since, &mut StdRng::seed_from_u64(seed));
             let mut disk = [0; 3];
-            outage.repeat(&mut Cursor::new(RECORDING), &mut Cursor::new(&mut disk[..])).unwrap();
-            (outage.moment, disk)
+            outage.replay(&mut Cursor::new(RECORDING), &mut Cursor::new(&mut disk[..])).unwrap();
+            (outage.offset, disk)
         };
         (0..1_000).map(cut).collect()
     }
 
     #[test]
-    fn what_was_flushed_is_there_and_of_the_rest_anything() {
+    fn only_unflushed_writes_can_be_lost() {
         let writes = [write(1, 0), write(2, 1), flush(3), write(4, 1)];
         let after_one = [(2, [0, 0, 0]), (2, [1, 0, 0])];
         let after_two = [(3, [0, 0, 0]), (3, [0, 2, 0]), (3, [1, 0, 0]), (3, [1, 2, 0])];
         let after_the_flush = [(5, [1, 2, 0]), (5, [1, 4, 0])];
-        let wanted = [&[(0, [0, 0, 0])][..], &after_one, &after_two, &after_the_flush].concat();
-        assert_eq!(cuts(&writes, 0), BTreeSet::from_iter(wanted));
-        // What was promised when the flush was done stays.
-        let wanted = [&[(4, [1, 2, 0])][..], &after_the_flush].concat();
-        assert_eq!(cuts(&writes, 4), BTreeSet::from_iter(wanted));
+        let expected = [&[(0, [0, 0, 0])][..], &after_one, &after_two, &after_the_flush].concat();
+        assert_eq!(cuts(&writes, 0), BTreeSet::from_iter(expected));
+        // Writes before a completed flush always survive.
+        let expected = [&[(4, [1, 2, 0])][..], &after_the_flush].concat();
+        assert_eq!(cuts(&writes, 4), BTreeSet::from_iter(expected));
     }
 
     #[test]
-    fn forced_write_is_there_without_those_before_it() {
+    fn fua_write_survives_without_earlier_writes() {
         let writes = [write(1, 0), Write { is_forced: true, ..write(2, 1) }];
         assert_eq!(cuts(&writes, 3), BTreeSet::from([(3, [0, 2, 0]), (3, [1, 2, 0])]));
     }

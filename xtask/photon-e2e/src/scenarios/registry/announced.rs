@@ -1,24 +1,23 @@
-//! A service that does nothing but be registered, in this process.
+//! An in-process service that does nothing except register itself.
 
 use std::{fs, path::Path};
 
 use anyhow::{Result, anyhow};
-use photon_registry::{About, RegistryConfig, announce};
+use photon_registry::{RegistryConfig, ServiceInfo, announce};
 use photon_runtime::{
     AuthConfig, CommonRef, Context, GrpcServer, HasCommon, LogConfig, Process, Role, ServerConfig, Service,
     StartError, Started, TlsConfig, Token, auth::add_token,
 };
 use serde::{Deserialize, Serialize};
 
-/// Its name.
 pub(super) const SERVICE: &str = "announced";
-/// What the registry calls it.
+/// The service's instance id in the registry.
 pub(super) const INSTANCE: &str = "host-1-1";
-/// Longer than a scenario: what goes sooner was taken out.
+/// Longer than the scenario, so an instance can disappear only by deregistering.
 const TTL_MS: u64 = 600_000;
 
-/// A process of it.
-pub(super) struct Announced {
+/// A running instance of the service.
+pub(super) struct RegisteredService {
     pub(super) process: Process,
 }
 
@@ -46,18 +45,19 @@ impl Service for Idle {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let address = format!("http://{}", context.grpc);
-        announce(&config.registry, About { service: SERVICE, number: "1".to_owned(), address }, &context)?;
+        announce(
+            &config.registry,
+            ServiceInfo { service: SERVICE, number: "1".to_owned(), address },
+            &context,
+        )?;
         Ok(Started::new(GrpcServer::new()))
     }
 }
 
-impl Announced {
-    /// Starts it, with a registry at these endpoints.
-    ///
-    /// # Errors
-    /// When it does not start.
-    pub(super) async fn start(folder: &Path, endpoints: Vec<String>) -> Result<Self> {
-        let tokens = folder.join("tokens.toml");
+impl RegisteredService {
+    /// Starts the service with the registry at `endpoints`.
+    pub(super) async fn start(dir: &Path, endpoints: Vec<String>) -> Result<Self> {
+        let tokens = dir.join("tokens.toml");
         fs::write(&tokens, add_token("", "e2e", &Token::generate(), Role::Viewer)?)?;
         let registry = RegistryConfig {
             endpoints,

@@ -1,4 +1,4 @@
-//! etcd-client: a client in Rust. Its tests are a part of the package that crates.io has.
+//! etcd-client, a Rust client whose tests are included in its crates.io package.
 
 use std::{
     collections::BTreeSet,
@@ -9,85 +9,79 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use super::{done, kept, printed};
+use super::{cached_dir, run_in_dir, suite_output};
 
 const NAME: &str = "etcd-client-0.21.1";
 const FETCHER: &str = "[package]\nname = \"fetcher\"\nversion = \"0.1.0\"\nedition = \"2021\"\n\n\
                        [dependencies]\netcd-client = \"=0.21.1\"\n\n[workspace]\n";
-/// Tests that pass on etcd 3.4 with three nodes, and on ChainFire. One of those that do not moves the leader and expects a
-/// header in the answer, which etcd does not send; others ask for etcd 3.7.
-pub(super) const PASS: usize = 25;
+/// The number of tests that pass on three nodes of etcd 3.4 or ChainFire. One of the others expects a header
+/// in the move-leader response, which etcd does not send. Some need etcd 3.7.
+pub(super) const EXPECTED_PASSES: usize = 25;
 
 /// The suite, ready to run.
 #[derive(Debug)]
 pub(super) struct Suite(PathBuf);
 
 impl Suite {
-    /// Fetches the sources and builds the tests.
-    ///
-    /// # Errors
-    /// When `protoc` is missing, or crates.io does not answer.
+    /// Fetches the sources and builds the tests. Requires `protoc`.
     pub(super) fn prepare() -> Result<Self> {
-        kept(NAME, |folder| {
-            let sources = fetched(folder)?;
-            done(folder, Command::new("cp").arg("-r").arg(&sources).arg("sources"))?;
+        cached_dir(NAME, |dir| {
+            let sources = fetch_sources(dir)?;
+            run_in_dir(dir, Command::new("cp").arg("-r").arg(&sources).arg("sources"))?;
             let build = ["test", "--no-run", "--test", "client", "--test", "namespace"];
-            done(&folder.join("sources"), cargo(folder).args(build)).map(drop)
+            run_in_dir(&dir.join("sources"), cargo(dir).args(build)).map(drop)
         })
         .map(Self)
     }
 
-    /// Runs it against port 2379; returns the tests that passed.
-    ///
-    /// # Errors
-    /// When it does not end.
-    pub(super) async fn run(&self, folder: &Path) -> Result<BTreeSet<String>> {
+    /// Runs the suite against port 2379, and returns the names of the passing tests.
+    pub(super) async fn run(&self, dir: &Path) -> Result<BTreeSet<String>> {
         let user = ["user", "add", "root", "--new-user-password", "rootpwd"];
         let role = ["role", "add", "root"];
         let grant = ["user", "grant-role", "root", "root"];
-        for words in [&user[..], &role, &grant] {
-            done(folder, Command::new("etcdctl").env("ETCDCTL_API", "3").args(words))?;
+        for args in [&user[..], &role, &grant] {
+            run_in_dir(dir, Command::new("etcdctl").env("ETCDCTL_API", "3").args(args))?;
         }
-        let mut all = BTreeSet::new();
+        let mut passing_tests = BTreeSet::new();
         for test in ["client", "namespace"] {
-            let log = folder.join(format!("etcd-client-{test}.log"));
-            let printed = printed(&self.binary(test)?, &["--test-threads", "1"], &log).await?;
+            let log = dir.join(format!("etcd-client-{test}.log"));
+            let output = suite_output(&self.binary(test)?, &["--test-threads", "1"], &log).await?;
             let name = |line: &str| line.strip_prefix("test ")?.strip_suffix(" ... ok").map(str::to_owned);
-            all.extend(printed.lines().filter_map(name));
+            passing_tests.extend(output.lines().filter_map(name));
         }
-        Ok(all)
+        Ok(passing_tests)
     }
 
-    /// A test's program, whose name has a hash.
+    /// Finds a test executable, whose file name ends with a hash.
     fn binary(&self, test: &str) -> Result<PathBuf> {
         let files = fs::read_dir(self.0.join("target/debug/deps"))?;
         let mut paths = files.filter_map(Result::ok).map(|file| file.path());
-        let is_it = |path: &PathBuf| {
+        let is_executable = |path: &PathBuf| {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
             path.extension().is_none() && name.starts_with(&format!("{test}-"))
         };
-        paths.find(is_it).with_context(|| format!("the test {test} is not built"))
+        paths.find(is_executable).with_context(|| format!("the test {test} is not built"))
     }
 }
 
-/// Cargo with a target folder of its own.
-fn cargo(folder: &Path) -> Command {
+/// Returns a Cargo command with a separate target directory.
+fn cargo(dir: &Path) -> Command {
     let mut cargo = Command::new("cargo");
-    cargo.env("CARGO_TARGET_DIR", folder.join("target"));
+    cargo.env("CARGO_TARGET_DIR", dir.join("target"));
     cargo
 }
 
-/// Where cargo has put the package's sources.
-fn fetched(folder: &Path) -> Result<PathBuf> {
-    let fetcher = folder.join("fetcher");
+/// Downloads the crate and returns its source directory.
+fn fetch_sources(dir: &Path) -> Result<PathBuf> {
+    let fetcher = dir.join("fetcher");
     fs::create_dir_all(fetcher.join("src"))?;
     fs::write(fetcher.join("Cargo.toml"), FETCHER)?;
     fs::write(fetcher.join("src/lib.rs"), "")?;
-    let told = done(&fetcher, cargo(folder).args(["metadata", "--format-version", "1"]))?;
-    let told: serde_json::Value = serde_json::from_str(&told)?;
-    let packages = told["packages"].as_array().context("cargo tells of no packages")?;
-    let found = packages.iter().find(|package| package["name"] == "etcd-client");
-    let manifest = found.and_then(|package| package["manifest_path"].as_str());
+    let metadata = run_in_dir(&fetcher, cargo(dir).args(["metadata", "--format-version", "1"]))?;
+    let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
+    let packages = metadata["packages"].as_array().context("cargo metadata lists no packages")?;
+    let package = packages.iter().find(|package| package["name"] == "etcd-client");
+    let manifest = package.and_then(|package| package["manifest_path"].as_str());
     let manifest = Path::new(manifest.context("cargo has not fetched etcd-client")?);
-    Ok(manifest.parent().context("a manifest in no folder")?.to_owned())
+    Ok(manifest.parent().context("the manifest has no parent directory")?.to_owned())
 }

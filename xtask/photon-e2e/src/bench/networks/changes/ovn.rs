@@ -1,6 +1,7 @@
-//! OVN's side: a logical switch, whose ports are in one group.
+//! The OVN setup: one logical switch whose ports share a port group.
 //!
-//! OVN says "up" once a port's machine works by it, and counts the changes that all machines work by.
+//! OVN marks a port `up` once its chassis has applied it, and `hv_cfg` tracks the latest change that every
+//! chassis has applied.
 
 mod daemons;
 mod northbound;
@@ -14,70 +15,71 @@ use self::{
     daemons::Daemons,
     northbound::{Northbound, insert, mutate, named, update},
 };
-use super::{CHANGES, Change, MACHINES, MEMBERS, Networks, RULES};
-use crate::bench::networks::let_in;
+use super::{CHANGES, Change, ControlPlane, MEMBERS, NODE_COUNT, RULES};
+use crate::bench::networks::filler_rule_match;
 
 const SWITCH: &str = "net";
-/// Whose ports reach each other.
-const ALL: &str = "all";
-/// The group that gets rules.
-const RULED: &str = "ruled";
-/// The large group, which is a list of addresses.
+/// The port group whose members can reach each other.
+const DEFAULT_GROUP: &str = "all";
+/// The group that the measured rules are added to.
+const RULES_GROUP: &str = "ruled";
+/// The address set that represents the large group.
 const MEMBERS_LIST: &str = "members";
-/// After many new ports, some changes take longer than all later ones.
-const SETTLED_AFTER: usize = 3;
+/// The first few changes after a bulk port creation are unusually slow.
+const WARM_UP_CHANGES: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct Ovn {
     daemons: Daemons,
     northbound: Northbound,
-    /// The ids of ports that are measured. Their interfaces are always there.
-    made: Vec<Value>,
-    others: usize,
+    /// The UUIDs of the measured ports. Their interfaces persist between rounds.
+    measured_ports: Vec<Value>,
+    background_ports: usize,
     has_members: bool,
 }
 
 impl Ovn {
-    /// Starts everything, with a machine in each of the network namespaces.
-    ///
-    /// # Errors
-    /// When it is not installed, or does not start.
-    pub(super) async fn start(folder: &Path, places: &[String]) -> Result<Self> {
-        let daemons = Daemons::start(folder, places).await?;
+    /// Starts OVN with one chassis in each network namespace.
+    pub(super) async fn start(dir: &Path, namespaces: &[String]) -> Result<Self> {
+        let daemons = Daemons::start(dir, namespaces).await?;
         let mut northbound = Northbound::new(daemons.northbound());
         let group = |name, rules| insert("Port_Group", name, json!({ "name": name, "acls": ["set", rules] }));
         northbound
-            .carry_out(vec![
+            .apply_and_wait(vec![
                 insert("Logical_Switch", SWITCH, json!({ "name": SWITCH })),
-                allow("inside", &format!("outport == @{ALL} && ip4.src == ${ALL}_ip4")),
-                refuse("outside", ALL),
-                refuse("everybody", RULED),
-                group(ALL, json!([named("inside"), named("outside")])),
-                group(RULED, json!([named("everybody")])),
+                allow("inside", &format!("outport == @{DEFAULT_GROUP} && ip4.src == ${DEFAULT_GROUP}_ip4")),
+                default_deny("outside", DEFAULT_GROUP),
+                default_deny("everybody", RULES_GROUP),
+                group(DEFAULT_GROUP, json!([named("inside"), named("outside")])),
+                group(RULES_GROUP, json!([named("everybody")])),
             ])
             .await?;
-        let ovn = Self { daemons, northbound, made: Vec::new(), others: 0, has_members: false };
-        ovn.plug_in((0..CHANGES).map(|number| (number, measured(number))))?;
+        let ovn =
+            Self { daemons, northbound, measured_ports: Vec::new(), background_ports: 0, has_members: false };
+        ovn.create_interfaces((0..CHANGES).map(|number| (number, measured_port_name(number))))?;
         Ok(ovn)
     }
 
-    /// Makes the interfaces of ports, by their numbers and names.
-    fn plug_in(&self, ports: impl Iterator<Item = (usize, String)>) -> Result<()> {
-        let mut machines = vec![Vec::new(); MACHINES];
+    /// Creates the interfaces for `(number, name)` ports, round-robin over the nodes.
+    fn create_interfaces(&self, ports: impl Iterator<Item = (usize, String)>) -> Result<()> {
+        let mut ports_by_node = vec![Vec::new(); NODE_COUNT];
         for (number, name) in ports {
-            machines[number % MACHINES].push(name);
+            ports_by_node[number % NODE_COUNT].push(name);
         }
-        machines.iter().enumerate().try_for_each(|(machine, names)| self.daemons.plug_in(machine, names))
+        ports_by_node
+            .iter()
+            .enumerate()
+            .try_for_each(|(node, names)| self.daemons.add_interfaces(node, names))
     }
 
-    /// Creates a port that is measured; returns when it works on all machines.
+    /// Creates a measured port and waits until all nodes have applied it.
     async fn create_port(&mut self, number: usize, group: &str) -> Result<()> {
-        let operations = port(&measured(number), [64, number], group).into();
-        let outcomes = self.northbound.transact(operations).await?;
-        let created = outcomes.first().context("OVN does not say what it has created")?;
-        self.made.push(created["uuid"].clone());
-        self.northbound.until_up().await?;
-        self.northbound.carry_out(Vec::new()).await
+        let operations = create_port_operations(&measured_port_name(number), [64, number], group).into();
+        let results = self.northbound.transact(operations).await?;
+        let created = results.first().context("OVN returned no result for the insert")?;
+        self.measured_ports.push(created["uuid"].clone());
+        self.northbound.wait_for_ports_up().await?;
+        self.northbound.apply_and_wait(Vec::new()).await
     }
 
     async fn create_members(&mut self) -> Result<()> {
@@ -85,27 +87,31 @@ impl Ovn {
         let list = json!({ "name": MEMBERS_LIST, "addresses": ["set", addresses] });
         let operations = vec![
             insert("Address_Set", "list", list),
-            allow("members", &format!("outport == @{ALL} && ip4.src == ${MEMBERS_LIST}")),
-            mutate("Port_Group", ALL, json!(["acls", "insert", named("members")])),
+            allow("members", &format!("outport == @{DEFAULT_GROUP} && ip4.src == ${MEMBERS_LIST}")),
+            mutate("Port_Group", DEFAULT_GROUP, json!(["acls", "insert", named("members")])),
         ];
         self.has_members = true;
-        self.northbound.carry_out(operations).await
+        self.northbound.apply_and_wait(operations).await
     }
 }
 
-impl Networks for Ovn {
+impl ControlPlane for Ovn {
     async fn fill(&mut self, ports: usize) -> Result<()> {
-        let new = self.others..ports;
-        if new.is_empty() {
+        let new_ports = self.background_ports..ports;
+        if new_ports.is_empty() {
             return Ok(());
         }
-        self.others = ports;
-        self.plug_in(new.clone().map(|number| (number, other(number))))?;
-        let created = new.flat_map(|number| port(&other(number), [65, number], ALL)).collect();
-        self.northbound.transact(created).await?;
-        self.northbound.until_up().await?;
-        for _ in 0..SETTLED_AFTER {
-            self.northbound.carry_out(Vec::new()).await?;
+        self.background_ports = ports;
+        self.create_interfaces(new_ports.clone().map(|number| (number, background_port_name(number))))?;
+        let operations = new_ports
+            .flat_map(|number| {
+                create_port_operations(&background_port_name(number), [65, number], DEFAULT_GROUP)
+            })
+            .collect();
+        self.northbound.transact(operations).await?;
+        self.northbound.wait_for_ports_up().await?;
+        for _ in 0..WARM_UP_CHANGES {
+            self.northbound.apply_and_wait(Vec::new()).await?;
         }
         Ok(())
     }
@@ -113,8 +119,8 @@ impl Networks for Ovn {
     async fn prepare(&mut self, change: Change) -> Result<()> {
         match change {
             Change::Rules => {
-                for number in 0..MACHINES {
-                    self.create_port(number, RULED).await?;
+                for number in 0..NODE_COUNT {
+                    self.create_port(number, RULES_GROUP).await?;
                 }
                 Ok(())
             }
@@ -123,43 +129,51 @@ impl Networks for Ovn {
         }
     }
 
-    async fn make(&mut self, change: Change, number: usize) -> Result<()> {
+    async fn apply(&mut self, change: Change, number: usize) -> Result<()> {
         match change {
-            Change::Port => self.create_port(number, ALL).await,
+            Change::Port => self.create_port(number, DEFAULT_GROUP).await,
             Change::Rules => {
                 let rule = |number| {
-                    let (from, port) = let_in(number);
-                    let matched = format!("outport == @{RULED} && ip4.src == {from} && tcp.dst == {port}");
-                    allow(&format!("rule{number}"), &matched)
+                    let (source, port) = filler_rule_match(number);
+                    let condition =
+                        format!("outport == @{RULES_GROUP} && ip4.src == {source} && tcp.dst == {port}");
+                    allow(&format!("rule{number}"), &condition)
                 };
-                let all: Vec<_> = (0..RULES).map(|number| named(&format!("rule{number}"))).collect();
+                let rule_refs: Vec<_> = (0..RULES).map(|number| named(&format!("rule{number}"))).collect();
                 let mut operations: Vec<_> = (0..RULES).map(rule).collect();
-                operations.push(mutate("Port_Group", RULED, json!(["acls", "insert", ["set", all]])));
-                self.northbound.carry_out(operations).await
+                operations.push(mutate(
+                    "Port_Group",
+                    RULES_GROUP,
+                    json!(["acls", "insert", ["set", rule_refs]]),
+                ));
+                self.northbound.apply_and_wait(operations).await
             }
             Change::Member => {
-                let joins = json!(["addresses", "insert", address(67, number)]);
-                self.northbound.carry_out(vec![mutate("Address_Set", MEMBERS_LIST, joins)]).await
+                let mutation = json!(["addresses", "insert", address(67, number)]);
+                self.northbound.apply_and_wait(vec![mutate("Address_Set", MEMBERS_LIST, mutation)]).await
             }
         }
     }
 
     async fn undo(&mut self, change: Change) -> Result<()> {
-        let ports = json!(["ports", "delete", ["set", mem::take(&mut self.made)]]);
+        let ports = json!(["ports", "delete", ["set", mem::take(&mut self.measured_ports)]]);
         let mut operations = vec![mutate("Logical_Switch", SWITCH, ports)];
         match change {
             Change::Port => {}
             Change::Rules => {
                 let rules = json!({ "acls": named("everybody") });
-                operations.extend([refuse("everybody", RULED), update("Port_Group", RULED, rules)]);
+                operations.extend([
+                    default_deny("everybody", RULES_GROUP),
+                    update("Port_Group", RULES_GROUP, rules),
+                ]);
             }
             Change::Member => {
-                let joined: Vec<_> = (0..CHANGES).map(|number| address(67, number)).collect();
-                let leave = json!(["addresses", "delete", ["set", joined]]);
-                operations.push(mutate("Address_Set", MEMBERS_LIST, leave));
+                let addresses: Vec<_> = (0..CHANGES).map(|number| address(67, number)).collect();
+                let mutation = json!(["addresses", "delete", ["set", addresses]]);
+                operations.push(mutate("Address_Set", MEMBERS_LIST, mutation));
             }
         }
-        self.northbound.carry_out(operations).await
+        self.northbound.apply_and_wait(operations).await
     }
 
     fn pids(&self) -> Vec<u32> {
@@ -167,13 +181,11 @@ impl Networks for Ovn {
     }
 }
 
-/// What a port that is measured is called.
-fn measured(number: usize) -> String {
+fn measured_port_name(number: usize) -> String {
     format!("measured{number}")
 }
 
-/// What any other port is called.
-fn other(number: usize) -> String {
+fn background_port_name(number: usize) -> String {
     format!("other{number}")
 }
 
@@ -181,31 +193,31 @@ fn address(net: usize, number: usize) -> String {
     format!("10.{net}.{}.{}", number / 256, number % 256)
 }
 
-/// What creates a port in a group, with an address of its own in a net.
-fn port(name: &str, [net, number]: [usize; 2], group: &str) -> [Value; 3] {
+/// Returns the operations that create a port in `group`, with an address in `10.<net>.0.0/16`.
+fn create_port_operations(name: &str, [net, number]: [usize; 2], group: &str) -> [Value; 3] {
     let mac = format!("02:00:00:{net:02x}:{:02x}:{:02x}", number / 256, number % 256);
     let row = json!({ "name": name, "addresses": format!("{mac} {}", address(net, number)) });
-    let joins = json!(["ports", "insert", named(name)]);
+    let mutation = json!(["ports", "insert", named(name)]);
     [
         insert("Logical_Switch_Port", name, row),
-        mutate("Logical_Switch", SWITCH, joins.clone()),
-        mutate("Port_Group", group, joins),
+        mutate("Logical_Switch", SWITCH, mutation.clone()),
+        mutate("Port_Group", group, mutation),
     ]
 }
 
-/// Lets in what a match describes.
-fn allow(name: &str, matched: &str) -> Value {
+/// Builds an ACL that allows traffic matching `condition`.
+fn allow(name: &str, condition: &str) -> Value {
     let row =
-        json!({ "priority": 1_001, "direction": "to-lport", "match": matched, "action": "allow-related" });
+        json!({ "priority": 1_001, "direction": "to-lport", "match": condition, "action": "allow-related" });
     insert("ACL", name, row)
 }
 
-/// Refuses what no other rule of a group lets in.
-fn refuse(name: &str, group: &str) -> Value {
-    let matched = format!("outport == @{group} && ip");
+/// Builds a group's default-deny ACL.
+fn default_deny(name: &str, group: &str) -> Value {
+    let condition = format!("outport == @{group} && ip");
     insert(
         "ACL",
         name,
-        json!({ "priority": 1_000, "direction": "to-lport", "match": matched, "action": "drop" }),
+        json!({ "priority": 1_000, "direction": "to-lport", "match": condition, "action": "drop" }),
     )
 }

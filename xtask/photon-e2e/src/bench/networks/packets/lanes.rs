@@ -1,4 +1,4 @@
-//! Ways from a guest at one machine to a guest at another one, made by PrismNET and by others.
+//! Sets up network paths between guests on two nodes, using PrismNET or one of the alternatives.
 
 use std::{
     net::{Ipv4Addr, SocketAddrV4},
@@ -9,101 +9,100 @@ use std::{
 use anyhow::Result;
 
 use crate::{
-    bench::networks::control::{Control, NETWORK, SUBNET, address, in_namespace},
+    bench::networks::control::{Control, NETWORK, SUBNET, address, namespace_binding},
     faults::network::{self, End, Network},
     namespace::Namespace,
     process::output,
     scenarios::networks::testbed::Testbed,
 };
 
-/// Where the receiver is let in, by UDP and by TCP.
+/// The receiver's UDP and TCP port.
 const PORT: u16 = 7_000;
 const MANY_RULES: u32 = 100_000;
 
-const MACHINES: &str = include_str!("lanes/machines.sh");
-const BRIDGE: &str = include_str!("lanes/bridge.sh");
-const ROUTED: &str = include_str!("lanes/routed.sh");
-/// It is there where the kernel has netfilter for bridges.
-const BRIDGES_SETTINGS: &str = "/proc/sys/net/bridge";
+const NODES_SCRIPT: &str = include_str!("lanes/machines.sh");
+const BRIDGE_SCRIPT: &str = include_str!("lanes/bridge.sh");
+const ROUTED_SCRIPT: &str = include_str!("lanes/routed.sh");
+/// Exists if the kernel has `br_netfilter` loaded.
+const BRIDGE_SYSCTL_DIR: &str = "/proc/sys/net/bridge";
 
-/// A way from one guest to another one.
+/// A network path from one guest to another.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct GuestPath {
     pub(super) name: &'static str,
-    pub(super) from: Namespace,
-    pub(super) to: Namespace,
-    /// Where the receiver is.
-    pub(super) at: SocketAddrV4,
+    pub(super) sender: Namespace,
+    pub(super) receiver: Namespace,
+    /// The receiver's address.
+    pub(super) destination: SocketAddrV4,
 }
 
-/// PrismNET's, to a guest whose group has one rule, and to one whose group has many more.
-///
-/// # Errors
-/// When a port does not work.
-pub(super) async fn ours(site: &mut Testbed) -> Result<[Lane; 2]> {
-    join(&site.network)?;
-    site.photon("project limit default --security-group-rules 1000000")?;
-    site.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
+/// Creates two PrismNET paths: to a guest whose security group has one rule, and to one whose group has many.
+pub(super) async fn prismnet_paths(testbed: &mut Testbed) -> Result<[GuestPath; 2]> {
+    link_nodes(&testbed.network)?;
+    testbed.photon("project limit default --security-group-rules 1000000")?;
+    testbed.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
     for group in ["few", "many"] {
-        site.photon(&format!("net group create {group}"))?;
-        site.photon(&format!("net group allow {group} all --from {SUBNET}"))?;
+        testbed.photon(&format!("net group create {group}"))?;
+        testbed.photon(&format!("net group allow {group} all --from {SUBNET}"))?;
     }
-    let control = Control::new(&site.cloud)?;
+    let control = Control::new(&testbed.cloud)?;
     let version = control.add_rules("many", 0..MANY_RULES).await?;
-    control.until_in_force(version).await?;
-    let sender = site.network.add()?;
-    control.create_port(None, in_namespace(0, &sender)).await?;
-    let few = lane(site, &control, &sender, ("1 rule", "few")).await?;
-    Ok([few, lane(site, &control, &sender, ("prismnet", "many")).await?])
+    control.wait_until_applied(version).await?;
+    let sender = testbed.network.add()?;
+    control.create_port(None, namespace_binding(0, &sender)).await?;
+    let few = attach_receiver(testbed, &control, &sender, "1 rule", "few").await?;
+    let many = attach_receiver(testbed, &control, &sender, "prismnet", "many").await?;
+    Ok([few, many])
 }
 
-/// Plugs a receiver in.
-async fn lane(
-    site: &mut Testbed,
+/// Attaches a receiver in `group` and returns the path to it.
+async fn attach_receiver(
+    testbed: &mut Testbed,
     control: &Control,
     sender: &str,
-    (name, group): (&'static str, &str),
-) -> Result<Lane> {
-    let receiver = site.network.add()?;
-    let port = control.create_port(Some(group), in_namespace(1, &receiver)).await?;
-    control.until_in_force(port.version).await?;
-    control.ensure_works(&port).await?;
-    let (from, to) = (Namespace::named(sender)?, Namespace::named(&receiver)?);
-    Ok(Lane { name, from, to, at: SocketAddrV4::new(address(&port)?, PORT) })
+    name: &'static str,
+    group: &str,
+) -> Result<GuestPath> {
+    let receiver = testbed.network.add()?;
+    let port = control.create_port(Some(group), namespace_binding(1, &receiver)).await?;
+    control.wait_until_applied(port.version).await?;
+    control.ensure_active(&port).await?;
+    let from = Namespace::named(sender)?;
+    let to = Namespace::named(&receiver)?;
+    Ok(GuestPath { name, sender: from, receiver: to, destination: SocketAddrV4::new(address(&port)?, PORT) })
 }
 
-/// Gives the first two machines a cable, as the others have. Otherwise their packets would pass one bridge more.
-fn join(network: &Network) -> Result<()> {
-    let machines = [network.namespace(0)?, network.namespace(1)?];
-    let ip = |words: &str| output(Command::new("ip").args(words.split_whitespace())).map(drop);
-    ip(&format!("link add cable netns {} type veth peer name cable netns {}", machines[0], machines[1]))?;
-    for (slot, machine) in machines.into_iter().enumerate() {
-        let [own, other] = [slot, 1 - slot].map(|slot| network::address(End::Node(slot)));
-        ip(&format!("-n {machine} link set cable up"))?;
-        ip(&format!("-n {machine} route add {other}/32 dev cable src {own}"))?;
+/// Links the first two nodes directly, as in the other setups. Otherwise PrismNET's packets would cross an
+/// extra bridge.
+fn link_nodes(network: &Network) -> Result<()> {
+    let nodes = [network.namespace(0)?, network.namespace(1)?];
+    let ip = |args: &str| output(Command::new("ip").args(args.split_whitespace())).map(drop);
+    ip(&format!("link add cable netns {} type veth peer name cable netns {}", nodes[0], nodes[1]))?;
+    for (slot, node) in nodes.into_iter().enumerate() {
+        let own = network::address(End::Node(slot));
+        let other = network::address(End::Node(1 - slot));
+        ip(&format!("-n {node} link set cable up"))?;
+        ip(&format!("-n {node} route add {other}/32 dev cable src {own}"))?;
     }
     Ok(())
 }
 
-/// Those of others.
-///
-/// # Errors
-/// When the kernel refuses anything.
-pub(super) fn peers(network: &mut Network) -> Result<Vec<Lane>> {
+/// Creates the bridged and routed paths.
+pub(super) fn peer_paths(network: &mut Network) -> Result<Vec<GuestPath>> {
     let mut lanes = Vec::new();
-    if Path::new(BRIDGES_SETTINGS).exists() {
-        lanes.push(peer("bridge", BRIDGE, network)?);
+    if Path::new(BRIDGE_SYSCTL_DIR).exists() {
+        lanes.push(path_from_script("bridge", BRIDGE_SCRIPT, network)?);
     } else {
-        tracing::warn!("the bridge is left out: this kernel has no br_netfilter, or has not loaded it");
+        tracing::warn!("skipping the bridge: this kernel has no br_netfilter, or has not loaded it");
     }
-    lanes.push(peer("routed", ROUTED, network)?);
+    lanes.push(path_from_script("routed", ROUTED_SCRIPT, network)?);
     Ok(lanes)
 }
 
-fn peer(name: &'static str, script: &str, network: &mut Network) -> Result<Lane> {
-    let places = [network.add()?, network.add()?, network.add()?, network.add()?];
-    output(Command::new("sh").args(["-c", &format!("{MACHINES}{script}"), "sh"]).args(&places))?;
-    let [.., from, to] = &places;
-    let at = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), PORT);
-    Ok(Lane { name, from: Namespace::named(from)?, to: Namespace::named(to)?, at })
+fn path_from_script(name: &'static str, script: &str, network: &mut Network) -> Result<GuestPath> {
+    let namespaces = [network.add()?, network.add()?, network.add()?, network.add()?];
+    output(Command::new("sh").args(["-c", &format!("{NODES_SCRIPT}{script}"), "sh"]).args(&namespaces))?;
+    let [.., from, to] = &namespaces;
+    let destination = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), PORT);
+    Ok(GuestPath { name, sender: Namespace::named(from)?, receiver: Namespace::named(to)?, destination })
 }

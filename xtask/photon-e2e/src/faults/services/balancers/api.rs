@@ -1,5 +1,5 @@
-//! One of FiberLB's processes. It is asked for load balancers, listeners and members by the keys that the clients' notes have for them: a name, or
-//! what a member says of itself, since members are known by their addresses.
+//! Maps workload keys to the load balancers, listeners and members of one FiberLB process. A key is the
+//! resource's name, except that a member is identified by an address derived from the key.
 
 use std::{collections::BTreeSet, net::Ipv6Addr};
 
@@ -15,21 +15,20 @@ use serde_json::Value;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    super::resources::{Api, Said, Thing, number_of, text},
+    super::resources::{Api, RecordFacts, Resource, hash_text, label},
     records,
 };
 
-/// The load balancer of all listeners, and its pool, which has all members.
+/// The name of the load balancer that holds all listeners, and of its pool, which holds all members.
 pub(super) const COMMON: &str = "matrix";
-/// The first of the ports that listeners get.
 const FIRST_PORT: u64 = 10_080;
-/// Fewer than there are listeners wanted.
-const PORTS: u64 = 8;
+/// Fewer than the tenants request, to cause contention.
+const PORT_COUNT: u64 = 8;
 const MEMBER_PORT: u16 = 80;
 
 type Authorized = InterceptedService<Channel, BearerToken>;
 
-/// What a key is for.
+/// The resource type that a key refers to.
 enum Kind {
     Balancer,
     Listener,
@@ -37,7 +36,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(key: &str) -> Self {
+    fn from_key(key: &str) -> Self {
         match key.split('/').next() {
             Some("listeners") => Self::Listener,
             Some("members") => Self::Member,
@@ -46,22 +45,22 @@ impl Kind {
     }
 }
 
-/// Where the listener of a key listens.
+/// The port of the listener for `key`.
 fn port(key: &str) -> u32 {
-    u32::try_from(FIRST_PORT + number_of(key) % PORTS).unwrap_or_default()
+    u32::try_from(FIRST_PORT + hash_text(key) % PORT_COUNT).unwrap_or_default()
 }
 
-/// The address of the member of a key. No two keys have the same.
+/// The member address for `key`, derived from its hash.
 fn address(key: &str) -> Ipv6Addr {
-    Ipv6Addr::from_bits((0xfd00 << 112) | u128::from(number_of(key)))
+    Ipv6Addr::from_bits((0xfd00 << 112) | u128::from(hash_text(key)))
 }
 
-/// What a member is called in requests.
+/// The member's identifier in requests.
 fn member(key: &str) -> String {
     format!("[{}]:{MEMBER_PORT}", address(key))
 }
 
-/// The control API of a process.
+/// A client for one process's control API.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Server {
     channel: Channel,
@@ -85,13 +84,14 @@ impl Server {
         MembersClient::with_interceptor(self.channel.clone(), self.token.clone())
     }
 
-    /// All load balancers. A long run leaves more than one page of them.
-    async fn all_balancers(&self) -> Result<Vec<Thing>, Status> {
-        let (mut balancers, mut page_token) = (Vec::new(), String::new());
+    /// Lists all load balancers. A long run creates more than one page.
+    async fn all_balancers(&self) -> Result<Vec<Resource>, Status> {
+        let mut balancers = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListLoadBalancersRequest { page_token, ..ListLoadBalancersRequest::default() };
             let page = self.balancers().list_load_balancers(request).await?.into_inner();
-            balancers.extend(page.load_balancers.into_iter().map(Thing::from));
+            balancers.extend(page.load_balancers.into_iter().map(Resource::from));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(balancers);
@@ -103,37 +103,45 @@ impl Server {
 impl Api for Server {
     const KINDS: &'static [&'static str] = &["listeners", "listeners", "listeners", "members"];
 
-    fn read(path: &str, record: &Value) -> Said {
+    fn read(path: &str, record: &Value) -> RecordFacts {
         records::read(path, record)
     }
 
-    async fn get(&self, key: &str) -> Result<Option<Thing>, Status> {
-        let found = match Kind::of(key) {
+    async fn get(&self, key: &str) -> Result<Option<Resource>, Status> {
+        let response = match Kind::from_key(key) {
             Kind::Balancer => {
                 let load_balancer = key.to_owned();
                 let request = GetLoadBalancerRequest { load_balancer, ..GetLoadBalancerRequest::default() };
-                self.balancers().get_load_balancer(request).await.map(|found| Thing::from(found.into_inner()))
+                self.balancers()
+                    .get_load_balancer(request)
+                    .await
+                    .map(|response| Resource::from(response.into_inner()))
             }
             Kind::Listener => {
                 let request =
                     GetListenerRequest { listener: key.to_owned(), ..GetListenerRequest::default() };
-                self.listeners().get_listener(request).await.map(|found| Thing::from(found.into_inner()))
+                self.listeners()
+                    .get_listener(request)
+                    .await
+                    .map(|response| Resource::from(response.into_inner()))
             }
             Kind::Member => {
-                let (pool, member) = (COMMON.to_owned(), member(key));
+                let pool = COMMON.to_owned();
+                let member = member(key);
                 let request = GetMemberRequest { pool, member, ..GetMemberRequest::default() };
-                self.members().get_member(request).await.map(|found| Thing::from(found.into_inner()))
+                self.members().get_member(request).await.map(|response| Resource::from(response.into_inner()))
             }
         };
-        match found {
+        match response {
             Err(status) if status.code() == Code::NotFound => Ok(None),
-            found => found.map(Some),
+            response => response.map(Some),
         }
     }
 
-    async fn create(&self, key: &str, value: &str) -> Result<Thing, Status> {
-        let (name, description) = (Some(key.to_owned()), Some(text(key, value)));
-        match Kind::of(key) {
+    async fn create(&self, key: &str, value: &str) -> Result<Resource, Status> {
+        let name = Some(key.to_owned());
+        let description = Some(label(key, value));
+        match Kind::from_key(key) {
             Kind::Balancer => {
                 let spec = Some(LoadBalancerSpec { name, description, ..LoadBalancerSpec::default() });
                 let request = CreateLoadBalancerRequest { spec, ..CreateLoadBalancerRequest::default() };
@@ -143,7 +151,7 @@ impl Api for Server {
                 let protocol_port = Some(port(key));
                 let spec = Some(ListenerSpec { name, description, protocol_port, ..ListenerSpec::default() });
                 let load_balancer = COMMON.to_owned();
-                // The history has one change for each call, so none is taken back.
+                // `no_wait` prevents a rollback, so each call causes exactly one change in the history.
                 let request =
                     CreateListenerRequest { load_balancer, spec, no_wait: true, ..Default::default() };
                 Ok(self.listeners().create_listener(request).await?.into_inner().into())
@@ -162,8 +170,8 @@ impl Api for Server {
         }
     }
 
-    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Thing, Status> {
-        let description = Some(text(key, value));
+    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Resource, Status> {
+        let description = Some(label(key, value));
         let request = UpdateLoadBalancerRequest {
             load_balancer: key.to_owned(),
             spec: Some(LoadBalancerSpec { description, ..LoadBalancerSpec::default() }),
@@ -174,11 +182,12 @@ impl Api for Server {
     }
 
     async fn delete(&self, key: &str, version: u64) -> Result<u64, Status> {
-        let (named, expected_version) = (key.to_owned(), version);
-        match Kind::of(key) {
+        let name = key.to_owned();
+        let expected_version = version;
+        match Kind::from_key(key) {
             Kind::Balancer => {
                 let request = DeleteLoadBalancerRequest {
-                    load_balancer: named,
+                    load_balancer: name,
                     expected_version,
                     ..DeleteLoadBalancerRequest::default()
                 };
@@ -186,7 +195,7 @@ impl Api for Server {
             }
             Kind::Listener => {
                 let request = DeleteListenerRequest {
-                    listener: named,
+                    listener: name,
                     expected_version,
                     ..DeleteListenerRequest::default()
                 };
@@ -204,13 +213,13 @@ impl Api for Server {
         }
     }
 
-    async fn list(&self) -> Result<BTreeSet<Thing>, Status> {
-        let mut things: BTreeSet<Thing> = self.all_balancers().await?.into_iter().collect();
+    async fn list(&self) -> Result<BTreeSet<Resource>, Status> {
+        let mut resources: BTreeSet<Resource> = self.all_balancers().await?.into_iter().collect();
         let listeners = self.listeners().list_listeners(ListListenersRequest::default()).await?;
-        things.extend(listeners.into_inner().listeners.into_iter().map(Thing::from));
+        resources.extend(listeners.into_inner().listeners.into_iter().map(Resource::from));
         let request = ListMembersRequest { pool: COMMON.to_owned(), ..ListMembersRequest::default() };
         let members = self.members().list_members(request).await?;
-        things.extend(members.into_inner().members.into_iter().map(Thing::from));
-        Ok(things)
+        resources.extend(members.into_inner().members.into_iter().map(Resource::from));
+        Ok(resources)
     }
 }

@@ -1,82 +1,90 @@
-//! Load balancers, listeners and members, as the API tells them and as their records do. Both forms are read here, so that one can be held against
-//! the other. Pure.
+//! Converts FiberLB's API resources and stored records to a common form, so that they can be compared.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use fiberlb_proto::v1::{Listener, LoadBalancer, Member};
 use serde_json::Value;
 
-use super::super::resources::{Said, Thing, field, named};
+use super::super::resources::{RecordFacts, Resource, field, name_claims};
 
-/// What the record at a path says.
-pub(super) fn read(path: &str, record: &Value) -> Said {
+/// Interprets the record at `path`.
+pub(super) fn read(path: &str, record: &Value) -> RecordFacts {
     let mut parts = path.split('/');
-    let (folder, project) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    let (id, name) = (path.rsplit('/').next().unwrap_or_default(), field(record, "name"));
+    let collection = parts.next().unwrap_or_default();
+    let project = parts.next().unwrap_or_default();
+    let id = path.rsplit('/').next().unwrap_or_default();
+    let name = field(record, "name");
     let text = Some(field(record, "description").to_owned());
-    let gives = |owner: &str| Said { gives: vec![(path.to_owned(), owner.to_owned())], ..Said::default() };
-    match folder {
+    let grant_to = |owner: &str| RecordFacts {
+        grants: vec![(path.to_owned(), owner.to_owned())],
+        ..RecordFacts::default()
+    };
+    match collection {
         "balancers" => {
-            let (has, counts) = (of_balancer(project, name), vec![("load_balancer", 1)]);
-            Said { text, has, counts, ..Said::default() }
+            let claims = balancer_claims(project, name);
+            let counts = vec![("load_balancer", 1)];
+            RecordFacts { text, claims, counts, ..RecordFacts::default() }
         }
         "listeners" => {
             let port = record["port"].as_u64().unwrap_or(0);
-            let has = of_listener((project, name), (field(record, "balancer"), id), port);
-            Said { text, has, counts: vec![("listener", 1)], ..Said::default() }
+            let claims = listener_claims(project, name, field(record, "balancer"), id, port);
+            RecordFacts { text, claims, counts: vec![("listener", 1)], ..RecordFacts::default() }
         }
         "pools" => {
-            let mut has = named("pools", project, name);
-            has.insert(format!("uses/{}/pools/{id}", field(record, "balancer")));
-            Said { has, counts: vec![("pool", 1)], ..Said::default() }
+            let mut claims = name_claims("pools", project, name);
+            claims.insert(format!("uses/{}/pools/{id}", field(record, "balancer")));
+            RecordFacts { claims, counts: vec![("pool", 1)], ..RecordFacts::default() }
         }
-        "members" => Said { text: Some(name.to_owned()), counts: vec![("member", 1)], ..Said::default() },
-        "names" => Said::of_name(path, record),
-        "ports" => gives(field(record, "listener")),
-        "uses" => gives(id),
-        _ => Said::default(),
+        "members" => {
+            RecordFacts { text: Some(name.to_owned()), counts: vec![("member", 1)], ..RecordFacts::default() }
+        }
+        "names" => RecordFacts::from_name_record(path, record),
+        "ports" => grant_to(field(record, "listener")),
+        "uses" => grant_to(id),
+        _ => RecordFacts::default(),
     }
 }
 
-fn of_balancer(project: &str, name: &str) -> BTreeSet<String> {
-    named("balancers", project, name)
+fn balancer_claims(project: &str, name: &str) -> BTreeSet<String> {
+    name_claims("balancers", project, name)
 }
 
-/// Its name, its port at all addresses, and that its load balancer cannot be deleted before it.
-fn of_listener((project, name): (&str, &str), (balancer, id): (&str, &str), port: u64) -> BTreeSet<String> {
-    let mut has = named("listeners", project, name);
-    has.extend([format!("ports/any/tcp/{port}"), format!("uses/{balancer}/listeners/{id}")]);
-    has
+/// A listener claims its name, its port on all addresses, and a reference that blocks the deletion of its
+/// load balancer.
+fn listener_claims(project: &str, name: &str, balancer: &str, id: &str, port: u64) -> BTreeSet<String> {
+    let mut claims = name_claims("listeners", project, name);
+    claims.extend([format!("ports/any/tcp/{port}"), format!("uses/{balancer}/listeners/{id}")]);
+    claims
 }
 
-impl From<LoadBalancer> for Thing {
+impl From<LoadBalancer> for Resource {
     fn from(balancer: LoadBalancer) -> Self {
         Self {
             path: format!("balancers/{}/{}", balancer.project_id, balancer.id),
             version: balancer.version,
-            has: of_balancer(&balancer.project_id, &balancer.name),
+            claims: balancer_claims(&balancer.project_id, &balancer.name),
             text: balancer.description,
         }
     }
 }
 
-impl From<Listener> for Thing {
+impl From<Listener> for Resource {
     fn from(listener: Listener) -> Self {
         let Listener { id, project_id, load_balancer_id, .. } = &listener;
         let port = listener.protocol_port.into();
         Self {
             path: format!("listeners/{project_id}/{id}"),
             version: listener.version,
-            has: of_listener((project_id, &listener.name), (load_balancer_id, id), port),
+            claims: listener_claims(project_id, &listener.name, load_balancer_id, id, port),
             text: listener.description,
         }
     }
 }
 
-impl From<Member> for Thing {
+impl From<Member> for Resource {
     fn from(member: Member) -> Self {
         let Member { project_id, pool_id, address, protocol_port, .. } = &member;
-        // Colons of an address are not those before its port.
+        // IPv6 addresses need brackets before the port.
         let address = match address.parse::<IpAddr>() {
             Ok(IpAddr::V6(address)) => format!("[{address}]"),
             _ => address.clone(),
@@ -85,7 +93,7 @@ impl From<Member> for Thing {
             path: format!("members/{project_id}/{pool_id}/{address}:{protocol_port}"),
             version: member.version,
             text: member.name,
-            has: BTreeSet::new(),
+            claims: BTreeSet::new(),
         }
     }
 }
@@ -97,12 +105,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listener_is_the_same_in_its_record_and_in_the_api() {
+    fn listener_record_matches_api() {
         let text = "listeners/50-1 50-1";
         let record =
             json!({ "balancer": "b", "name": "listeners/50-1", "description": text, "port": 10_080 });
-        let said = read("listeners/default/l", &record);
-        let told = Thing::from(Listener {
+        let facts = read("listeners/default/l", &record);
+        let resource = Resource::from(Listener {
             id: "l".to_owned(),
             project_id: "default".to_owned(),
             load_balancer_id: "b".to_owned(),
@@ -111,31 +119,34 @@ mod tests {
             protocol_port: 10_080,
             ..Listener::default()
         });
-        assert_eq!((said.text.as_ref(), &said.has), (Some(&told.text), &told.has));
-        let has = ["names/listeners/default/listeners/50-1", "ports/any/tcp/10080", "uses/b/listeners/l"];
-        assert_eq!((told.path.as_str(), told.has.iter().eq(has)), ("listeners/default/l", true));
+        assert_eq!((facts.text.as_ref(), &facts.claims), (Some(&resource.text), &resource.claims));
+        let claims = ["names/listeners/default/listeners/50-1", "ports/any/tcp/10080", "uses/b/listeners/l"];
+        assert_eq!(
+            (resource.path.as_str(), resource.claims.iter().eq(claims)),
+            ("listeners/default/l", true)
+        );
     }
 
     #[test]
-    fn port_says_whose_it_is_and_a_use_by_whom() {
+    fn port_use_and_name_records_identify_owner() {
         for (path, record, owner) in [
             ("ports/any/tcp/10080", json!({ "project": "default", "listener": "l" }), "l"),
             ("uses/b/listeners/l", json!({}), "l"),
             ("names/listeners/default/listeners/50-1", json!({ "ids": ["l"] }), "l"),
         ] {
-            assert_eq!(read(path, &record).gives, [(path.to_owned(), owner.to_owned())]);
+            assert_eq!(read(path, &record).grants, [(path.to_owned(), owner.to_owned())]);
         }
     }
 
     #[test]
-    fn member_is_at_its_address() {
-        let told = Thing::from(Member {
+    fn member_path_contains_address() {
+        let resource = Resource::from(Member {
             project_id: "default".to_owned(),
             pool_id: "p".to_owned(),
             address: "fd00::7".to_owned(),
             protocol_port: 80,
             ..Member::default()
         });
-        assert_eq!(told.path, "members/default/p/[fd00::7]:80");
+        assert_eq!(resource.path, "members/default/p/[fd00::7]:80");
     }
 }

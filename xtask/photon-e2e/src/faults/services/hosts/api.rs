@@ -1,5 +1,5 @@
-//! One of PlasmaVMC's processes. It is asked for volumes, instances, key pairs and groups by the keys that the clients' notes have for them, which are
-//! their names.
+//! Maps workload keys to the volumes, instances, key pairs and groups of one PlasmaVMC process. A key is the
+//! resource's name.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,24 +17,24 @@ use serde_json::Value;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    super::resources::{Api, Said, Thing, number_of, text},
+    super::resources::{Api, RecordFacts, Resource, hash_text, label},
     records,
 };
 use crate::{faults::verdict::Verdict, wait::wait_for};
 
-/// Volumes that instances boot from.
+/// The number of boot volumes.
 pub(super) const DISKS: u64 = 8;
-/// The least that a volume may have.
+/// The minimum volume size.
 pub(super) const DISK_BYTES: u64 = 512;
 const MEMORY_MIB: u32 = 16;
-/// Somebody's, who has thrown the other half away.
+/// A public key whose private key was discarded.
 const PUBLIC_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOn/ACFTNs4yUz5fju00shcGYc5Du7fwDEdojMhbA6H9";
-/// A machine that could not do something tries it again half a minute later.
-const DELETED_AT_MOST: Duration = Duration::from_secs(60);
+/// A node retries a failed deletion after 30 s.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Authorized = InterceptedService<Channel, BearerToken>;
 
-/// What a key is for.
+/// The resource type that a key refers to.
 enum Kind {
     Volume,
     Instance,
@@ -43,7 +43,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(key: &str) -> Self {
+    fn from_key(key: &str) -> Self {
         match key.split('/').next() {
             Some("instances") => Self::Instance,
             Some("key-pairs") => Self::KeyPair,
@@ -53,22 +53,21 @@ impl Kind {
     }
 }
 
-/// What a volume is called that instances boot from.
-pub(super) fn disk(number: u64) -> String {
+pub(super) fn boot_volume_name(number: u64) -> String {
     format!("disk-{number}")
 }
 
-/// What the instance of a key is called, as a host may be.
+/// The instance name for `key`, which must be a valid host name.
 fn host_name(key: &str) -> String {
     key.replace('/', "-")
 }
 
-/// The instance of an operation that has begun.
-fn instance(begun: Operation) -> Result<Instance, Status> {
-    begun.instance.ok_or_else(|| Status::internal("an operation is of no instance"))
+/// Returns the instance that an operation applies to.
+fn instance(operation: Operation) -> Result<Instance, Status> {
+    operation.instance.ok_or_else(|| Status::internal("the operation has no instance"))
 }
 
-/// The control API of a process.
+/// A client for one process's control API.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Server {
     channel: Channel,
@@ -96,20 +95,21 @@ impl Server {
         GroupsClient::with_interceptor(self.channel.clone(), self.token.clone())
     }
 
-    /// Whether the process knows a machine that instances can be put at.
-    pub(super) async fn has_machine(&self) -> bool {
-        let mut machines = MachinesClient::with_interceptor(self.channel.clone(), self.token.clone());
-        let listed = machines.list_machines(ListMachinesRequest {}).await;
-        listed.is_ok_and(|listed| !listed.into_inner().machines.is_empty())
+    /// Whether the process knows of a node to schedule instances on.
+    pub(super) async fn has_node(&self) -> bool {
+        let mut client = MachinesClient::with_interceptor(self.channel.clone(), self.token.clone());
+        let response = client.list_machines(ListMachinesRequest {}).await;
+        response.is_ok_and(|response| !response.into_inner().machines.is_empty())
     }
 
-    /// All volumes. A long run leaves more than one page of them.
-    async fn all_volumes(&self) -> Result<Vec<Thing>, Status> {
-        let (mut volumes, mut page_token) = (Vec::new(), String::new());
+    /// Lists all volumes. A long run creates more than one page.
+    async fn all_volumes(&self) -> Result<Vec<Resource>, Status> {
+        let mut volumes = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListVolumesRequest { page_token, ..ListVolumesRequest::default() };
             let page = self.volumes().list_volumes(request).await?.into_inner();
-            volumes.extend(page.volumes.into_iter().map(Thing::from));
+            volumes.extend(page.volumes.into_iter().map(Resource::from));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(volumes);
@@ -118,32 +118,32 @@ impl Server {
     }
 
     async fn all_instances(&self) -> Result<Vec<Instance>, Status> {
-        let listed = self.instances().list_instances(ListInstancesRequest::default()).await?;
-        Ok(listed.into_inner().instances)
+        let response = self.instances().list_instances(ListInstancesRequest::default()).await?;
+        Ok(response.into_inner().instances)
     }
 
-    async fn all_key_pairs(&self) -> Result<Vec<Thing>, Status> {
-        let listed = self.key_pairs().list_key_pairs(ListKeyPairsRequest::default()).await?;
-        Ok(listed.into_inner().key_pairs.into_iter().map(Thing::from).collect())
+    async fn all_key_pairs(&self) -> Result<Vec<Resource>, Status> {
+        let response = self.key_pairs().list_key_pairs(ListKeyPairsRequest::default()).await?;
+        Ok(response.into_inner().key_pairs.into_iter().map(Resource::from).collect())
     }
 
-    async fn all_groups(&self) -> Result<Vec<Thing>, Status> {
-        let listed = self.groups().list_groups(ListGroupsRequest::default()).await?;
-        Ok(listed.into_inner().groups.into_iter().map(Thing::from).collect())
+    async fn all_groups(&self) -> Result<Vec<Resource>, Status> {
+        let response = self.groups().list_groups(ListGroupsRequest::default()).await?;
+        Ok(response.into_inner().groups.into_iter().map(Resource::from).collect())
     }
 
-    async fn create_instance(&self, key: &str, value: &str) -> Result<Thing, Status> {
+    async fn create_instance(&self, key: &str, value: &str) -> Result<Resource, Status> {
         let request = CreateInstanceRequest {
             name: host_name(key),
-            description: text(key, value),
+            description: label(key, value),
             memory_mib: MEMORY_MIB,
-            source: Some(Source::Volume(disk(number_of(key) % DISKS))),
+            source: Some(Source::Volume(boot_volume_name(hash_text(key) % DISKS))),
             has_no_interface: true,
             stays_off: true,
             ..CreateInstanceRequest::default()
         };
-        let begun = self.instances().create_instance(request).await?.into_inner();
-        instance(begun).map(Thing::from)
+        let operation = self.instances().create_instance(request).await?.into_inner();
+        instance(operation).map(Resource::from)
     }
 }
 
@@ -151,38 +151,43 @@ impl Api for Server {
     const KINDS: &'static [&'static str] =
         &["instances", "instances", "instances", "volumes", "key-pairs", "groups"];
 
-    fn read(path: &str, record: &Value) -> Said {
+    fn read(path: &str, record: &Value) -> RecordFacts {
         records::read(path, record)
     }
 
-    async fn get(&self, key: &str) -> Result<Option<Thing>, Status> {
-        let found = match Kind::of(key) {
+    async fn get(&self, key: &str) -> Result<Option<Resource>, Status> {
+        let response = match Kind::from_key(key) {
             Kind::Volume => {
                 let request = GetVolumeRequest { volume: key.to_owned(), ..GetVolumeRequest::default() };
-                let found = self.volumes().get_volume(request).await;
-                found.map(|found| Some(Thing::from(found.into_inner())))
+                let response = self.volumes().get_volume(request).await;
+                response.map(|response| Some(Resource::from(response.into_inner())))
             }
             Kind::Instance => {
                 let request =
                     GetInstanceRequest { instance: host_name(key), ..GetInstanceRequest::default() };
-                let found = self.instances().get_instance(request).await;
-                let found = found.map(|found| Some(found.into_inner()));
-                found.map(|found| found.filter(|found| found.state() != State::Deleting).map(Thing::from))
+                let response = self.instances().get_instance(request).await;
+                response.map(|response| {
+                    let current = response.into_inner();
+                    (current.state() != State::Deleting).then(|| Resource::from(current))
+                })
             }
-            Kind::KeyPair => Ok(self.all_key_pairs().await?.into_iter().find(|found| found.is(key))),
-            Kind::Group => Ok(self.all_groups().await?.into_iter().find(|found| found.is(key))),
+            Kind::KeyPair => {
+                Ok(self.all_key_pairs().await?.into_iter().find(|resource| resource.has_key(key)))
+            }
+            Kind::Group => Ok(self.all_groups().await?.into_iter().find(|resource| resource.has_key(key))),
         };
-        match found {
+        match response {
             Err(status) if status.code() == Code::NotFound => Ok(None),
-            found => found,
+            response => response,
         }
     }
 
-    async fn create(&self, key: &str, value: &str) -> Result<Thing, Status> {
+    async fn create(&self, key: &str, value: &str) -> Result<Resource, Status> {
         let name = key.to_owned();
-        match Kind::of(key) {
+        match Kind::from_key(key) {
             Kind::Volume => {
-                let (description, size_bytes) = (text(key, value), DISK_BYTES);
+                let description = label(key, value);
+                let size_bytes = DISK_BYTES;
                 let request =
                     CreateVolumeRequest { name, description, size_bytes, ..CreateVolumeRequest::default() };
                 Ok(self.volumes().create_volume(request).await?.into_inner().into())
@@ -201,23 +206,24 @@ impl Api for Server {
         }
     }
 
-    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Thing, Status> {
+    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Resource, Status> {
         let request = UpdateVolumeRequest {
             volume: key.to_owned(),
-            description: Some(text(key, value)),
+            description: Some(label(key, value)),
             expected_version: version,
             ..UpdateVolumeRequest::default()
         };
         Ok(self.volumes().update_volume(request).await?.into_inner().into())
     }
 
-    /// That of key pairs and groups is not told; nor do they have several, as no key is used twice.
+    /// The API reports no version for key pairs and groups. Each has only one, because keys are never reused.
     async fn delete(&self, key: &str, version: u64) -> Result<u64, Status> {
-        let (named, expected_version) = (key.to_owned(), version);
-        match Kind::of(key) {
+        let name = key.to_owned();
+        let expected_version = version;
+        match Kind::from_key(key) {
             Kind::Volume => {
                 let request =
-                    DeleteVolumeRequest { volume: named, expected_version, ..DeleteVolumeRequest::default() };
+                    DeleteVolumeRequest { volume: name, expected_version, ..DeleteVolumeRequest::default() };
                 Ok(self.volumes().delete_volume(request).await?.into_inner().version)
             }
             Kind::Instance => {
@@ -226,38 +232,38 @@ impl Api for Server {
                     expected_version,
                     ..DeleteInstanceRequest::default()
                 };
-                let begun = self.instances().delete_instance(request).await?.into_inner();
-                Ok(instance(begun)?.version)
+                let operation = self.instances().delete_instance(request).await?.into_inner();
+                Ok(instance(operation)?.version)
             }
             Kind::KeyPair => {
-                let request = DeleteKeyPairRequest { key_pair: named, ..DeleteKeyPairRequest::default() };
+                let request = DeleteKeyPairRequest { key_pair: name, ..DeleteKeyPairRequest::default() };
                 self.key_pairs().delete_key_pair(request).await.map(|_deleted| 0)
             }
             Kind::Group => {
-                let request = DeleteGroupRequest { group: named, ..DeleteGroupRequest::default() };
+                let request = DeleteGroupRequest { group: name, ..DeleteGroupRequest::default() };
                 self.groups().delete_group(request).await.map(|_deleted| 0)
             }
         }
     }
 
-    async fn list(&self) -> Result<BTreeSet<Thing>, Status> {
-        let mut things: BTreeSet<Thing> = self.all_volumes().await?.into_iter().collect();
-        things.extend(self.all_instances().await?.into_iter().map(Thing::from));
-        things.extend(self.all_key_pairs().await?);
-        things.extend(self.all_groups().await?);
-        Ok(things)
+    async fn list(&self) -> Result<BTreeSet<Resource>, Status> {
+        let mut resources: BTreeSet<Resource> = self.all_volumes().await?.into_iter().collect();
+        resources.extend(self.all_instances().await?.into_iter().map(Resource::from));
+        resources.extend(self.all_key_pairs().await?);
+        resources.extend(self.all_groups().await?);
+        Ok(resources)
     }
 
-    /// Waits until nothing is left of the instances that are being deleted.
+    /// Waits until all pending instance deletions have completed.
     async fn finish(&self, verdict: &mut Verdict) -> Result<()> {
-        let all_gone = async || {
+        let deletions_finished = async || {
             let instances = self.all_instances().await.ok()?;
-            instances.iter().all(|found| found.state() != State::Deleting).then_some(instances.len())
+            instances.iter().all(|instance| instance.state() != State::Deleting).then_some(instances.len())
         };
-        let waited = wait_for("the machine to delete instances", DELETED_AT_MOST, all_gone).await;
-        let count = waited.as_ref().copied().unwrap_or_default();
-        let words = format!("{count} are left, and nothing of those that were deleted");
-        verdict.add("instances", &words, waited.err().map(|error| error.to_string()).into_iter().collect());
+        let result = wait_for("the node to delete instances", DELETE_TIMEOUT, deletions_finished).await;
+        let count = result.as_ref().copied().unwrap_or_default();
+        let summary = format!("{count} remain, and all deletions completed");
+        verdict.add("instances", &summary, result.err().map(|error| error.to_string()).into_iter().collect());
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! One of PrismNET's processes. It is asked for ports, networks and security groups by the names that the clients' notes have for them.
+//! Maps workload keys to the ports, networks and security groups of one PrismNET process. A key is the
+//! resource's name.
 
 use std::collections::BTreeSet;
 
@@ -15,23 +16,23 @@ use serde_json::Value;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    super::resources::{Api, Said, Thing, answered, text},
+    super::resources::{Api, RecordFacts, Resource, label, retry_until_definite},
     records,
 };
 use crate::faults::verdict::Verdict;
 
-/// The network of ports that nobody fights for.
+/// The network with enough addresses for all ports.
 pub(super) const WIDE: &str = "wide";
-/// The network whose subnet has fewer addresses than are wanted.
+/// The network with fewer addresses than the tenants request.
 pub(super) const SMALL: &str = "small";
-/// Addresses of the small subnet for ports: all but its first, its last and its gateway's.
+/// The small subnet's usable addresses: all except the first, the last and the gateway.
 const ADDRESSES: usize = 13;
-/// Networks have nothing to do with each other, so each may have the same addresses.
+/// Networks are isolated, so they can all use the same range.
 const CIDR: &str = "10.0.0.0/24";
 
 type Authorized = InterceptedService<Channel, BearerToken>;
 
-/// What a key is for.
+/// The resource type that a key refers to.
 enum Kind {
     /// A port in this network.
     Port(&'static str),
@@ -40,7 +41,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(key: &str) -> Self {
+    fn from_key(key: &str) -> Self {
         match key.split('/').next() {
             Some("networks") => Self::Network,
             Some("groups") => Self::Group,
@@ -50,7 +51,7 @@ impl Kind {
     }
 }
 
-/// The control API of a process.
+/// A client for one process's control API.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Server {
     channel: Channel,
@@ -83,35 +84,35 @@ impl Server {
         Ok(self.ports().create_port(request).await?.into_inner())
     }
 
-    /// Makes a port of which the notes know nothing, for the sake of its address.
+    /// Creates a port outside the recorded history, only to use up an address.
     async fn take_address(&self) -> Result<Port, Status> {
         self.create_port(SMALL, PortSpec::default()).await
     }
 
-    /// How many ports are in the small network.
-    async fn neighbours(&self) -> Result<usize, Status> {
+    async fn small_network_port_count(&self) -> Result<usize, Status> {
         Ok(self.all_ports(SMALL).await?.len())
     }
 
-    /// Makes ports until the small subnet is full; returns how many there are.
+    /// Creates ports until the small subnet is full, and returns its number of ports.
     async fn fill(&self) -> Result<usize, Status> {
         for _ in 0..=ADDRESSES {
-            match answered(async || self.take_address().await).await {
+            match retry_until_definite(async || self.take_address().await).await {
                 Err(status) if status.code() == Code::ResourceExhausted => break,
-                answer => drop(answer?),
+                result => drop(result?),
             }
         }
-        answered(async || self.neighbours().await).await
+        retry_until_definite(async || self.small_network_port_count().await).await
     }
 
-    /// The ports of a network, or of all of them. A long run leaves more than one page of them.
-    async fn all_ports(&self, network: &str) -> Result<Vec<Thing>, Status> {
-        let (mut ports, mut page_token) = (Vec::new(), String::new());
+    /// Lists the ports of `network`, or all ports if it is empty. A long run creates more than one page.
+    async fn all_ports(&self, network: &str) -> Result<Vec<Resource>, Status> {
+        let mut ports = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request =
                 ListPortsRequest { network: network.to_owned(), page_token, ..ListPortsRequest::default() };
             let page = self.ports().list_ports(request).await?.into_inner();
-            ports.extend(page.ports.into_iter().map(Thing::from));
+            ports.extend(page.ports.into_iter().map(Resource::from));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(ports);
@@ -123,40 +124,44 @@ impl Server {
 impl Api for Server {
     const KINDS: &'static [&'static str] = &[SMALL, SMALL, SMALL, "networks", "groups"];
 
-    fn read(path: &str, record: &Value) -> Said {
+    fn read(path: &str, record: &Value) -> RecordFacts {
         records::read(path, record)
     }
 
-    async fn get(&self, key: &str) -> Result<Option<Thing>, Status> {
-        let found = match Kind::of(key) {
+    async fn get(&self, key: &str) -> Result<Option<Resource>, Status> {
+        let result = match Kind::from_key(key) {
             Kind::Port(_) => {
                 let request = GetPortRequest { port: key.to_owned(), ..GetPortRequest::default() };
-                self.ports().get_port(request).await.map(|port| Thing::from(port.into_inner()))
+                self.ports().get_port(request).await.map(|port| Resource::from(port.into_inner()))
             }
             Kind::Network => {
                 let request = GetNetworkRequest { network: key.to_owned(), ..GetNetworkRequest::default() };
-                self.networks().get_network(request).await.map(|network| Thing::from(network.into_inner()))
+                self.networks().get_network(request).await.map(|network| Resource::from(network.into_inner()))
             }
             Kind::Group => {
                 let request = GetSecurityGroupRequest {
                     security_group: key.to_owned(),
                     ..GetSecurityGroupRequest::default()
                 };
-                self.groups().get_security_group(request).await.map(|group| Thing::from(group.into_inner()))
+                self.groups()
+                    .get_security_group(request)
+                    .await
+                    .map(|group| Resource::from(group.into_inner()))
             }
         };
-        match found {
+        match result {
             Err(status) if status.code() == Code::NotFound => Ok(None),
-            found => found.map(Some),
+            result => result.map(Some),
         }
     }
 
-    async fn create(&self, key: &str, value: &str) -> Result<Thing, Status> {
-        let (name, description) = (Some(key.to_owned()), text(key, value));
-        match Kind::of(key) {
+    async fn create(&self, key: &str, value: &str) -> Result<Resource, Status> {
+        let name = Some(key.to_owned());
+        let description = label(key, value);
+        match Kind::from_key(key) {
             Kind::Port(network) => {
                 let spec = PortSpec { name, description: Some(description), ..PortSpec::default() };
-                self.create_port(network, spec).await.map(Thing::from)
+                self.create_port(network, spec).await.map(Resource::from)
             }
             Kind::Network => {
                 let spec = NetworkSpec { name, description: Some(description), ..NetworkSpec::default() };
@@ -178,10 +183,10 @@ impl Api for Server {
         }
     }
 
-    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Thing, Status> {
+    async fn update(&self, key: &str, version: u64, value: &str) -> Result<Resource, Status> {
         let request = UpdatePortRequest {
             port: key.to_owned(),
-            spec: Some(PortSpec { description: Some(text(key, value)), ..PortSpec::default() }),
+            spec: Some(PortSpec { description: Some(label(key, value)), ..PortSpec::default() }),
             expected_version: version,
             ..UpdatePortRequest::default()
         };
@@ -190,7 +195,7 @@ impl Api for Server {
 
     async fn delete(&self, key: &str, version: u64) -> Result<u64, Status> {
         let expected_version = version;
-        match Kind::of(key) {
+        match Kind::from_key(key) {
             Kind::Port(_) => {
                 let port = key.to_owned();
                 let request = DeletePortRequest { port, expected_version, ..DeletePortRequest::default() };
@@ -214,22 +219,22 @@ impl Api for Server {
         }
     }
 
-    async fn list(&self) -> Result<BTreeSet<Thing>, Status> {
+    async fn list(&self) -> Result<BTreeSet<Resource>, Status> {
         let networks = self.networks().list_networks(ListNetworksRequest::default()).await?.into_inner();
-        let mut things: BTreeSet<Thing> = networks.networks.into_iter().map(Thing::from).collect();
+        let mut resources: BTreeSet<Resource> = networks.networks.into_iter().map(Resource::from).collect();
         let groups = self.groups().list_security_groups(ListSecurityGroupsRequest::default()).await?;
         let groups = groups.into_inner().security_groups.into_iter();
-        things.extend(groups.filter(|group| group.name != records::USUAL_GROUP).map(Thing::from));
-        things.extend(self.all_ports("").await?);
-        Ok(things)
+        resources.extend(groups.filter(|group| group.name != records::DEFAULT_GROUP).map(Resource::from));
+        resources.extend(self.all_ports("").await?);
+        Ok(resources)
     }
 
-    /// Takes every address that is left in the small subnet.
+    /// Fills the small subnet to check that no address has leaked.
     async fn finish(&self, verdict: &mut Verdict) -> Result<()> {
         let ports = self.fill().await.context("the small subnet cannot be filled")?;
-        let lost = (ports != ADDRESSES).then(|| format!("the subnet has {ADDRESSES}, and is full then"));
-        let words = format!("{ports} ports are in the small subnet when it has no address left");
-        verdict.add("addresses", &words, lost.into_iter().collect());
+        let violation = (ports != ADDRESSES).then(|| format!("a full subnet must have {ADDRESSES} ports"));
+        let summary = format!("{ports} ports are in the small subnet when it has no address left");
+        verdict.add("addresses", &summary, violation.into_iter().collect());
         Ok(())
     }
 }

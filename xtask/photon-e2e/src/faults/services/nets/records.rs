@@ -1,14 +1,13 @@
-//! Ports, networks and security groups, as the API tells them and as their records do. Both forms are read here, so that one can be held against the other.
-//! Pure.
+//! Converts PrismNET's API resources and stored records to a common form, so that they can be compared.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use prismnet_proto::v1::{Network, Port, SecurityGroup};
 use serde_json::Value;
 
-use super::super::resources::{Said, Thing, field};
+use super::super::resources::{RecordFacts, Resource, field};
 
-/// Where the things of projects are, and what their quotas call them.
+/// Each collection's key prefix and quota name.
 const KINDS: [(&str, &str); 8] = [
     ("networks", "network"),
     ("subnets", "subnet"),
@@ -20,89 +19,94 @@ const KINDS: [(&str, &str); 8] = [
     ("floating-ips", "floatingip"),
 ];
 
-/// The security group of ports for which none is named.
-pub(super) const USUAL_GROUP: &str = "default";
+/// The security group of ports created without one.
+pub(super) const DEFAULT_GROUP: &str = "default";
 
-/// What the record at a path says.
-pub(super) fn read(path: &str, record: &Value) -> Said {
-    let folder = path.split('/').next().unwrap_or_default();
-    let kind = KINDS.into_iter().find(|(known, _)| *known == folder);
-    // Many rules are in one record.
+/// Interprets the record at `path`.
+pub(super) fn read(path: &str, record: &Value) -> RecordFacts {
+    let collection = path.split('/').next().unwrap_or_default();
+    let kind = KINDS.into_iter().find(|(prefix, _)| *prefix == collection);
+    // One record holds many rules.
     let count = record["rules"].as_object().map_or(1, |rules| rules.len() as u64);
     let counts = kind.map(|(_, kind)| (kind, count)).into_iter().collect();
     let text = Some(field(record, "description").to_owned());
-    match folder {
+    match collection {
         "networks" => {
-            let has = record["vni"].as_u64().map(of_network).unwrap_or_default();
-            Said { text, has, counts, ..Said::default() }
+            let claims = record["vni"].as_u64().map(network_claims).unwrap_or_default();
+            RecordFacts { text, claims, counts, ..RecordFacts::default() }
         }
         "ports" => {
             let addresses = record["addresses"].as_array().into_iter().flatten();
-            let addresses = addresses.map(|own| (field(own, "subnet"), field(own, "address")));
-            let has = of_port((field(record, "network"), field(record, "mac")), addresses);
-            Said { text, has, counts, ..Said::default() }
+            let addresses = addresses.map(|fixed_ip| (field(fixed_ip, "subnet"), field(fixed_ip, "address")));
+            let claims = port_claims(field(record, "network"), field(record, "mac"), addresses);
+            RecordFacts { text, claims, counts, ..RecordFacts::default() }
         }
-        // PrismNET makes this one itself, for ports.
-        "groups" if field(record, "name") == USUAL_GROUP => Said { counts, ..Said::default() },
-        "groups" => Said { text, counts, ..Said::default() },
-        "addresses" | "macs" | "vnis" => {
-            Said { gives: vec![(path.to_owned(), field(record, "id").to_owned())], ..Said::default() }
+        // PrismNET creates the default group itself, so it is not part of the workload.
+        "groups" if field(record, "name") == DEFAULT_GROUP => {
+            RecordFacts { counts, ..RecordFacts::default() }
         }
-        _ => Said { counts, ..Said::default() },
+        "groups" => RecordFacts { text, counts, ..RecordFacts::default() },
+        "addresses" | "macs" | "vnis" => RecordFacts {
+            grants: vec![(path.to_owned(), field(record, "id").to_owned())],
+            ..RecordFacts::default()
+        },
+        _ => RecordFacts { counts, ..RecordFacts::default() },
     }
 }
 
-fn of_network(vni: u64) -> BTreeSet<String> {
+fn network_claims(vni: u64) -> BTreeSet<String> {
     [format!("vnis/{vni:08x}")].into()
 }
 
-fn of_port<'a>(
-    (network, mac): (&str, &str),
+fn port_claims<'a>(
+    network: &str,
+    mac: &str,
     addresses: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> BTreeSet<String> {
-    let address = |(subnet, address): (&str, &str)| format!("addresses/{subnet}/{}", digits(address));
+    let address = |(subnet, address): (&str, &str)| format!("addresses/{subnet}/{}", address_hex(address));
     addresses.map(address).chain([format!("macs/{network}/{mac}")]).collect()
 }
 
-/// An address as keys have it.
-fn digits(address: &str) -> String {
+/// Formats an address as it appears in store keys.
+fn address_hex(address: &str) -> String {
     match address.parse::<IpAddr>() {
         Ok(IpAddr::V4(address)) => format!("{:08x}", address.to_bits()),
         Ok(IpAddr::V6(address)) => format!("{:032x}", address.to_bits()),
-        Err(_none) => address.to_owned(),
+        Err(_invalid) => address.to_owned(),
     }
 }
 
-impl From<Network> for Thing {
+impl From<Network> for Resource {
     fn from(network: Network) -> Self {
         Self {
             path: format!("networks/{}/{}", network.project_id, network.id),
             version: network.version,
             text: network.description,
-            has: of_network(network.vni.into()),
+            claims: network_claims(network.vni.into()),
         }
     }
 }
 
-impl From<Port> for Thing {
+impl From<Port> for Resource {
     fn from(port: Port) -> Self {
-        let addresses = port.fixed_ips.iter().map(|own| (own.subnet_id.as_str(), own.address.as_str()));
+        let addresses =
+            port.fixed_ips.iter().map(|fixed_ip| (fixed_ip.subnet_id.as_str(), fixed_ip.address.as_str()));
         Self {
             path: format!("ports/{}/{}", port.project_id, port.id),
             version: port.version,
-            has: of_port((&port.network_id, &port.mac_address), addresses),
+            claims: port_claims(&port.network_id, &port.mac_address, addresses),
             text: port.description,
         }
     }
 }
 
-impl From<SecurityGroup> for Thing {
+impl From<SecurityGroup> for Resource {
     fn from(group: SecurityGroup) -> Self {
         Self {
             path: format!("groups/{}/{}", group.project_id, group.id),
             version: group.version,
             text: group.description,
-            has: BTreeSet::new(),
+            claims: BTreeSet::new(),
         }
     }
 }
@@ -117,12 +121,12 @@ mod tests {
     const MAC: &str = "0a:50:4e:00:00:07";
 
     #[test]
-    fn port_is_the_same_in_its_record_and_in_the_api() {
+    fn port_record_matches_api() {
         let addresses = json!([{ "subnet": "s", "address": "10.0.0.5" }]);
         let record =
             json!({ "network": "n", "description": "small/50-1 50-1", "mac": MAC, "addresses": addresses });
-        let said = read("ports/default/p", &record);
-        let told = Thing::from(Port {
+        let facts = read("ports/default/p", &record);
+        let resource = Resource::from(Port {
             id: "p".to_owned(),
             project_id: "default".to_owned(),
             network_id: "n".to_owned(),
@@ -132,17 +136,17 @@ mod tests {
             version: 7,
             ..Port::default()
         });
-        assert_eq!((said.text.as_ref(), &said.has), (Some(&told.text), &told.has));
-        let has = ["addresses/s/0a000005".to_owned(), format!("macs/n/{MAC}")];
-        assert_eq!(told.has, BTreeSet::from(has));
-        assert_eq!((told.path.as_str(), told.said()), ("ports/default/p", "50-1"));
-        assert_eq!(said.counts, [("port", 1)]);
+        assert_eq!((facts.text.as_ref(), &facts.claims), (Some(&resource.text), &resource.claims));
+        let claims = ["addresses/s/0a000005".to_owned(), format!("macs/n/{MAC}")];
+        assert_eq!(resource.claims, BTreeSet::from(claims));
+        assert_eq!((resource.path.as_str(), resource.value()), ("ports/default/p", "50-1"));
+        assert_eq!(facts.counts, [("port", 1)]);
     }
 
     #[test]
-    fn address_says_whose_it_is() {
-        let gives = vec![("addresses/s/0a000005".to_owned(), "p".to_owned())];
-        let said = read("addresses/s/0a000005", &json!({ "project": "default", "id": "p" }));
-        assert_eq!(said, Said { gives, ..Said::default() });
+    fn address_record_identifies_owner() {
+        let grants = vec![("addresses/s/0a000005".to_owned(), "p".to_owned())];
+        let facts = read("addresses/s/0a000005", &json!({ "project": "default", "id": "p" }));
+        assert_eq!(facts, RecordFacts { grants, ..RecordFacts::default() });
     }
 }

@@ -1,5 +1,7 @@
-//! PrismNET's processes, with their records at home, and the networks of the clients. Two of them share what is kept in a cluster, so that
-//! clients of both fight for the same addresses. They have no `[node]`: no packet passes.
+//! Starts PrismNET and creates the workload's networks.
+//!
+//! With a clustered store, two processes share the metadata, so their clients contend for the same addresses.
+//! They have no `[node]` section and carry no traffic.
 
 use std::path::Path;
 
@@ -9,34 +11,32 @@ use tonic::Status;
 
 use super::{
     super::{
-        backend::Home,
-        forms::Form,
-        program::{Program, apis, serving},
-        resources::{ResourceWorkload, answered, is_there},
+        backend::MetadataBackend,
+        forms::ServiceSchema,
+        program::{Program, apis, start_processes},
+        resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
     },
     api::{SMALL, Server, WIDE},
 };
 
-/// Where the processes answer: the control API, and `/readyz` one above it.
+/// Each process's API port. Its admin port is one higher.
 const PORTS: &[u16] = &[7_800, 7_810];
 const WIDE_CIDRS: &[&str] = &["10.16.0.0/16", "fd00:16::/64"];
 const SMALL_CIDRS: &[&str] = &["10.32.0.0/28"];
 
-/// Starts them, and makes what the clients' ports are in.
-///
-/// # Errors
-/// When one is not built, or is not ready in time; with its last words.
+/// Starts the processes and creates the networks for the clients' ports.
 pub(in super::super) async fn start(
-    home: &Home,
-    form: Form,
-    folder: &Path,
+    metadata: &MetadataBackend,
+    schema: ServiceSchema,
+    dir: &Path,
 ) -> Result<(Vec<Program>, ResourceWorkload<Server>)> {
-    let programs = serving(home, form, PORTS, folder, |_port| Vec::new()).await?;
-    let servers: Vec<Server> = apis(home, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
+    let programs = start_processes(metadata, schema, PORTS, dir, |_port| Vec::new()).await?;
+    let servers: Vec<Server> =
+        apis(metadata, &PORTS[..programs.len()])?.into_iter().map(Server::new).collect();
     let first = &servers[0];
     for (name, cidrs) in [(WIDE, WIDE_CIDRS), (SMALL, SMALL_CIDRS)] {
-        let made = answered(async || create_network(first, name, cidrs).await).await;
-        made.with_context(|| format!("the network {name} cannot be made"))?;
+        let result = retry_until_definite(async || create_network(first, name, cidrs).await).await;
+        result.with_context(|| format!("cannot create network {name}"))?;
     }
     Ok((programs, ResourceWorkload::new(servers)))
 }
@@ -46,5 +46,5 @@ async fn create_network(server: &Server, name: &str, cidrs: &[&str]) -> Result<(
     let subnet = |cidr: &&str| SubnetSpec { cidr: (*cidr).to_owned(), ..SubnetSpec::default() };
     let subnets = cidrs.iter().map(subnet).collect();
     let request = CreateNetworkRequest { spec: Some(spec), subnets, ..CreateNetworkRequest::default() };
-    is_there(server.networks().create_network(request).await)
+    ignore_already_exists(server.networks().create_network(request).await)
 }

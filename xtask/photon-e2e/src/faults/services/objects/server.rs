@@ -1,5 +1,5 @@
-//! LightningSTOR's processes, with their records at home and a bucket for the clients. Two of them share what is kept in a
-//! cluster, so that clients read at one what they have written at the other.
+//! Starts LightningSTOR and creates the workload's bucket. With a clustered store, two processes share the
+//! metadata, so clients can write through one and read through the other.
 
 use std::{collections::HashMap, path::Path, process::Command};
 
@@ -8,59 +8,57 @@ use serde_json::json;
 
 use super::{
     super::{
-        backend::Home,
-        forms::Form,
-        program::{Program, address, serving},
+        backend::MetadataBackend,
+        forms::ServiceSchema,
+        program::{Program, address, start_processes},
     },
     BUCKET, Bucket,
 };
 use crate::{
     cloud::binary,
     process::output,
-    s3::{Asked, Key},
+    s3::{Key, S3Request},
 };
 
-/// Where the processes answer: the control API, `/readyz` one above it, and S3 two above it.
+/// Each process's API port. Its admin port is one higher, and its S3 port two higher.
 const PORTS: &[u16] = &[7_700, 7_710];
 
-/// Starts them, and makes the bucket.
-///
-/// # Errors
-/// When one is not built, or is not ready in time; with its last words.
+/// Starts the processes and creates the bucket.
 pub(in super::super) async fn start(
-    home: &Home,
-    form: Form,
-    folder: &Path,
+    metadata: &MetadataBackend,
+    schema: ServiceSchema,
+    dir: &Path,
 ) -> Result<(Vec<Program>, Bucket)> {
-    let pki = home.plan.pki();
-    photon(folder, &["pki", "sealing-key", "--dir", &pki.display().to_string(), "--name", "first"])?;
-    let own = |port: u16| {
+    let pki = metadata.plan.pki();
+    photon(dir, &["pki", "sealing-key", "--dir", &pki.display().to_string(), "--name", "first"])?;
+    let settings = |port: u16| {
         vec![
             ("sealing_keys_file", json!(pki.join("sealing.toml"))),
             ("s3", json!({ "listen": address(port + 2), "tls": "off" })),
         ]
     };
-    let programs = serving(home, form, PORTS, folder, own).await?;
-    let key = key(home, folder)?;
-    key.ask(key.connect().await?, &Asked::new("PUT", BUCKET)).await?.must_be(200)?;
+    let programs = start_processes(metadata, schema, PORTS, dir, settings).await?;
+    let key = create_access_key(metadata, dir)?;
+    key.send_once(key.connect().await?, &S3Request::new("PUT", BUCKET)).await?.expect_status(200)?;
     let ports = PORTS.iter().take(programs.len());
-    let servers = ports.map(|port| key.at(format!("http://{}", address(port + 2)))).collect();
+    let servers = ports.map(|port| key.with_endpoint(format!("http://{}", address(port + 2)))).collect();
     Ok((programs, Bucket { servers, etags: HashMap::new() }))
 }
 
-/// An access key, as an operator makes it.
-fn key(home: &Home, folder: &Path) -> Result<Key> {
+/// Creates an access key with the CLI.
+fn create_access_key(metadata: &MetadataBackend, dir: &Path) -> Result<Key> {
     let url = format!("https://{}", address(PORTS[0]));
-    let file = |name: &str| home.plan.pki().join(name).display().to_string();
-    let (ca, token) = (file("ca.crt"), file("admin.token"));
+    let file = |name: &str| metadata.plan.pki().join(name).display().to_string();
+    let ca = file("ca.crt");
+    let token = file("admin.token");
     let operator = ["--lightningstor-endpoint", &url, "--ca", &ca, "--token-file", &token];
-    photon(folder, &[&["context", "set", "matrix"], &operator[..]].concat())?;
-    let created = photon(folder, &["--output", "json", "storage", "key", "create"])?;
-    serde_json::from_str(&created).with_context(|| format!("photon printed no key: {created}"))
+    photon(dir, &[&["context", "set", "matrix"], &operator[..]].concat())?;
+    let json = photon(dir, &["--output", "json", "storage", "key", "create"])?;
+    serde_json::from_str(&json).with_context(|| format!("photon printed no key: {json}"))
 }
 
-/// Runs `photon`, which remembers the cloud in a file of the run's own.
-fn photon(folder: &Path, words: &[&str]) -> Result<String> {
+/// Runs `photon` with a context file private to this run.
+fn photon(dir: &Path, args: &[&str]) -> Result<String> {
     let mut photon = Command::new(binary("photon")?);
-    output(photon.env("PHOTON_CONFIG", folder.join("contexts.toml")).args(words))
+    output(photon.env("PHOTON_CONFIG", dir.join("contexts.toml")).args(args))
 }

@@ -1,65 +1,69 @@
-//! Checks listings after the clients have stopped. Pure.
+//! Checks the listings taken after the clients have stopped.
 //!
-//! A request that its client gave up can still take effect: before the list is made, meanwhile, or afterwards. From the first such change on, a list
-//! may show each thing as it was at any time. Without one, it shows exactly what the records say in the end.
+//! A request that timed out can still take effect before, during or after the listing. If the log has such a
+//! late change, a listing may show each resource in any state from just before that change onwards. Otherwise
+//! it must match the final records exactly.
 
 use std::collections::BTreeSet;
 
-use super::resource::{Read, Thing, of_clients, recorded};
+use super::resource::{ReadRecord, Resource, replay_resources, to_client_log};
 use crate::faults::{
     check::{Revision, Violations},
     history::{Operation, Outcome},
 };
 
-/// How the clients have left things.
+/// The state of the workload when the clients stopped.
 #[derive(Debug)]
-pub(in super::super) struct Stop {
-    /// The revision of the last write that a client waited for.
+pub(in super::super) struct WorkloadEnd {
+    /// The revision of the last acknowledged write.
     last: u64,
-    /// The keys of requests without an answer.
+    /// The keys of requests with an unknown outcome.
     unanswered: BTreeSet<String>,
 }
 
-impl Stop {
+impl WorkloadEnd {
     pub(in super::super) fn new(last: u64, operations: &[Operation]) -> Self {
-        let open = operations.iter().filter(|operation| matches!(operation.outcome, Outcome::Unknown(_)));
-        Self { last, unanswered: open.map(|operation| operation.key.clone()).collect() }
+        let unknown = operations.iter().filter(|operation| matches!(operation.outcome, Outcome::Unknown(_)));
+        Self { last, unanswered: unknown.map(|operation| operation.key.clone()).collect() }
     }
 
-    /// Whether a request without an answer may have made this revision of the clients' things after the last write.
+    /// Whether `entry` follows the last acknowledged write and may come from an unanswered request.
     fn is_late(&self, entry: &Revision) -> bool {
         entry.revision > self.last && entry.events.iter().any(|event| self.unanswered.contains(&event.key))
     }
 }
 
-/// The things at the end of a history.
+/// The resources that a final listing may and must contain.
 #[derive(Debug)]
 pub(super) struct FinalState {
-    possible: BTreeSet<Thing>,
-    /// The paths of those that were there all the time.
+    possible: BTreeSet<Resource>,
+    /// The paths that every listing must contain.
     certain: BTreeSet<String>,
 }
 
 impl FinalState {
-    pub(super) fn new(log: &[Revision], stop: &Stop, read: Read) -> Self {
-        let first_late = of_clients(log, read).iter().position(|entry| stop.is_late(entry));
+    pub(super) fn new(log: &[Revision], stop: &WorkloadEnd, read: ReadRecord) -> Self {
+        let first_late = to_client_log(log, read).iter().position(|entry| stop.is_late(entry));
         let (settled, late) = log.split_at(first_late.unwrap_or(log.len()));
-        let ((_, mut possible), (made, _)) = (recorded(settled, read), recorded(late, read));
-        let mut certain: BTreeSet<_> = possible.iter().map(|thing| thing.path.clone()).collect();
+        let (_, mut possible) = replay_resources(settled, read);
+        let (late_versions, _) = replay_resources(late, read);
+        let mut certain: BTreeSet<_> = possible.iter().map(|resource| resource.path.clone()).collect();
         for event in late.iter().flat_map(|entry| &entry.events).filter(|event| event.value.is_none()) {
             certain.remove(&event.key);
         }
-        possible.extend(made);
+        possible.extend(late_versions);
         Self { possible, certain }
     }
 
-    /// What is wrong with a list.
-    pub(super) fn check(&self, listed: &BTreeSet<Thing>) -> Violations {
-        let paths: BTreeSet<_> = listed.iter().map(|thing| thing.path.clone()).collect();
-        let untrue = listed.difference(&self.possible).map(|thing| format!("it is only listed: {thing:?}"));
-        let missing = self.certain.difference(&paths).map(|path| format!("it is only recorded: {path}"));
-        let twice = (paths.len() < listed.len()).then(|| "a thing is listed at two versions".to_owned());
-        untrue.chain(missing).chain(twice).collect()
+    /// Returns the violations in a listing.
+    pub(super) fn check(&self, listing: &BTreeSet<Resource>) -> Violations {
+        let paths: BTreeSet<_> = listing.iter().map(|resource| resource.path.clone()).collect();
+        let unexpected =
+            listing.difference(&self.possible).map(|resource| format!("listed but not stored: {resource:?}"));
+        let missing = self.certain.difference(&paths).map(|path| format!("stored but not listed: {path}"));
+        let duplicate =
+            (paths.len() < listing.len()).then(|| "a resource is listed at two versions".to_owned());
+        unexpected.chain(missing).chain(duplicate).collect()
     }
 }
 
@@ -69,23 +73,24 @@ mod tests {
 
     use super::{
         super::resource::{
-            Said,
+            RecordFacts,
             examples::{change, revision},
             field,
         },
         *,
     };
 
-    fn read(_path: &str, record: &Value) -> Said {
-        Said { text: Some(field(record, "text").to_owned()), ..Said::default() }
+    fn read(_path: &str, record: &Value) -> RecordFacts {
+        RecordFacts { text: Some(field(record, "text").to_owned()), ..RecordFacts::default() }
     }
 
-    /// How many violations a list of things at these versions has, where `a` is changed, `b` deleted and `c` made from revision 3 on.
-    fn violations(last: u64, listed: &[(&str, u64)]) -> usize {
-        violations_after(&Stop { last, unanswered: ["a".to_owned()].into() }, listed)
+    /// Counts the violations in a listing of `(path, version)` pairs. From revision 3, the log updates `a`,
+    /// creates `c` and deletes `b`.
+    fn violations(last: u64, listing: &[(&str, u64)]) -> usize {
+        violations_after(&WorkloadEnd { last, unanswered: ["a".to_owned()].into() }, listing)
     }
 
-    fn violations_after(stop: &Stop, listed: &[(&str, u64)]) -> usize {
+    fn violations_after(stop: &WorkloadEnd, listing: &[(&str, u64)]) -> usize {
         let put = |path: &str| change(path, Some(&format!(r#"{{"text":"{path} 1"}}"#)), 0);
         let log = [
             revision(1, &[put("a")]),
@@ -93,31 +98,32 @@ mod tests {
             revision(3, &[put("a"), put("c")]),
             revision(4, &[change("b", None, 2)]),
         ];
-        let thing = |&(path, version): &(&str, u64)| Thing::made(&put(path), version, read).unwrap();
-        FinalState::new(&log, stop, read).check(&listed.iter().map(thing).collect()).len()
+        let resource =
+            |&(path, version): &(&str, u64)| Resource::from_event(&put(path), version, read).unwrap();
+        FinalState::new(&log, stop, read).check(&listing.iter().map(resource).collect()).len()
     }
 
     #[test]
-    fn list_shows_exactly_the_end_when_no_change_came_late() {
+    fn listing_must_be_exact_without_late_changes() {
         assert_eq!(violations(4, &[("a", 3), ("c", 3)]), 0);
         assert_eq!(violations(4, &[("a", 2), ("c", 3)]), 1, "an old version");
-        assert_eq!(violations(4, &[("a", 3), ("b", 2), ("c", 3)]), 1, "what was deleted");
+        assert_eq!(violations(4, &[("a", 3), ("b", 2), ("c", 3)]), 1, "a deleted resource");
         assert_eq!(violations(4, &[("a", 3)]), 1, "one too few");
     }
 
     #[test]
-    fn list_shows_exactly_the_end_when_every_request_was_answered() {
-        let stop = Stop::new(2, &[]);
+    fn listing_must_be_exact_without_unanswered_requests() {
+        let stop = WorkloadEnd::new(2, &[]);
         assert_eq!(violations_after(&stop, &[("a", 3), ("c", 3)]), 0);
-        assert_eq!(violations_after(&stop, &[("a", 3), ("b", 2), ("c", 3)]), 1, "what was deleted");
+        assert_eq!(violations_after(&stop, &[("a", 3), ("b", 2), ("c", 3)]), 1, "a deleted resource");
     }
 
     #[test]
-    fn list_may_be_older_than_a_late_change_but_not_than_the_last_write() {
+    fn listing_may_miss_late_change_but_not_last_write() {
         assert_eq!(violations(2, &[("a", 2), ("b", 2)]), 0);
         assert_eq!(violations(2, &[("a", 3), ("c", 3)]), 0);
         assert_eq!(violations(2, &[("a", 1), ("b", 2)]), 1, "older than the last write");
-        assert_eq!(violations(2, &[("b", 2)]), 1, "without what was there all the time");
+        assert_eq!(violations(2, &[("b", 2)]), 1, "omits a resource that always existed");
         assert_eq!(violations(2, &[("a", 2), ("a", 3)]), 1, "twice");
     }
 }

@@ -1,101 +1,114 @@
-//! Checks exclusive resources, such as addresses, ports, names and node capacity. After each change, holders and ownership records must
-//! agree, so nothing is allocated twice or leaked. Each project's quota usage must match its resources. Pure.
+//! Checks exclusive resources, such as addresses, ports, names and node capacity. After each change, holders
+//! and ownership records must agree, so nothing is allocated twice or leaked. Each project's quota usage must
+//! match its resources.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::resource::{Claim, Read, Said, record};
+use super::resource::{Claim, ReadRecord, RecordFacts, record};
 use crate::faults::check::{Event, Revision, Violations};
 
-/// Where it stands how much a project has.
+/// The collection that stores each project's quota usage.
 const PROJECTS: &str = "projects";
 
-/// By project and kind.
+/// Usage by project and quota name.
 type Counts = BTreeMap<(String, String), u64>;
 
-/// Everything that does not hold, each with the revision from which on; and how often something was given out that only one can have.
-pub(super) fn check(log: &[Revision], read: Read) -> (usize, Violations) {
-    let (mut ledger, mut known, mut found) = (Ledger::default(), BTreeSet::new(), Violations::new());
+/// Returns the number of exclusive allocations, and each violation with the revision where it first appears.
+pub(super) fn check(log: &[Revision], read: ReadRecord) -> (usize, Violations) {
+    let mut ledger = Ledger::default();
+    let mut reported = BTreeSet::new();
+    let mut violations = Violations::new();
     for entry in log {
-        entry.events.iter().for_each(|event| ledger.take(event, read));
-        for wrong in ledger.wrong() {
-            if known.insert(wrong.clone()) {
-                found.push(format!("from revision {} on, {wrong}", entry.revision));
+        entry.events.iter().for_each(|event| ledger.apply(event, read));
+        for violation in ledger.violations() {
+            if reported.insert(violation.clone()) {
+                violations.push(format!("from revision {} on, {violation}", entry.revision));
             }
         }
     }
-    (ledger.given, found)
+    (ledger.grant_count, violations)
 }
 
 /// The records as of one revision.
 #[derive(Debug, Default)]
 struct Ledger<'a> {
-    /// Whose things are, by the records that give them.
-    owned: BTreeSet<Claim>,
-    /// The same, by the records of those who have them.
-    had: BTreeSet<Claim>,
-    /// What each record says, by its path.
-    said: HashMap<&'a str, Said>,
-    /// How much there is.
-    there: Counts,
-    /// The same, by the records of projects.
-    counted: Counts,
-    given: usize,
+    /// Allocations according to the ownership records.
+    granted: BTreeSet<Claim>,
+    /// Allocations according to the resources that hold them.
+    claimed: BTreeSet<Claim>,
+    /// The facts of each record, by path.
+    facts: HashMap<&'a str, RecordFacts>,
+    /// Usage summed over the existing resources.
+    actual_usage: Counts,
+    /// Usage according to the project records.
+    recorded_usage: Counts,
+    grant_count: usize,
 }
 
 impl<'a> Ledger<'a> {
-    fn take(&mut self, event: &'a Event, read: Read) {
-        let (record, mut parts) = (record(event), event.key.split('/'));
-        let (folder, project) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-        if folder == PROJECTS {
-            self.counted.retain(|(of, _), _| of != project);
-            for (kind, stock) in record["stocks"].as_object().into_iter().flatten() {
-                let count = stock["count"].as_u64().unwrap_or(0);
-                self.counted.insert((project.to_owned(), kind.clone()), count);
+    fn apply(&mut self, event: &'a Event, read: ReadRecord) {
+        let record = record(event);
+        let mut parts = event.key.split('/');
+        let collection = parts.next().unwrap_or_default();
+        let project = parts.next().unwrap_or_default();
+        if collection == PROJECTS {
+            self.recorded_usage.retain(|(owner, _), _| owner != project);
+            for (kind, usage) in record["stocks"].as_object().into_iter().flatten() {
+                let count = usage["count"].as_u64().unwrap_or(0);
+                self.recorded_usage.insert((project.to_owned(), kind.clone()), count);
             }
             return;
         }
-        let now = if event.value.is_some() { read(&event.key, &record) } else { Said::default() };
-        let before = self.said.insert(&event.key, now.clone()).unwrap_or_default();
-        self.given += now.gives.iter().filter(|claim| !before.gives.contains(claim)).count();
-        replace(&mut self.had, had(&event.key, before.has), had(&event.key, now.has));
-        replace(&mut self.owned, before.gives, now.gives);
+        let after = if event.value.is_some() { read(&event.key, &record) } else { RecordFacts::default() };
+        let before = self.facts.insert(&event.key, after.clone()).unwrap_or_default();
+        self.grant_count += after.grants.iter().filter(|claim| !before.grants.contains(claim)).count();
+        replace(
+            &mut self.claimed,
+            claims_with_owner(&event.key, before.claims),
+            claims_with_owner(&event.key, after.claims),
+        );
+        replace(&mut self.granted, before.grants, after.grants);
         for (kind, count) in before.counts {
-            let there = self.there.entry((project.to_owned(), kind.to_owned())).or_default();
-            *there = there.saturating_sub(count);
+            let actual = self.actual_usage.entry((project.to_owned(), kind.to_owned())).or_default();
+            *actual = actual.saturating_sub(count);
         }
-        for (kind, count) in now.counts {
-            *self.there.entry((project.to_owned(), kind.to_owned())).or_default() += count;
+        for (kind, count) in after.counts {
+            *self.actual_usage.entry((project.to_owned(), kind.to_owned())).or_default() += count;
         }
     }
 
-    fn wrong(&mut self) -> Violations {
-        let mut found = Violations::new();
-        if self.owned != self.had {
-            let lost = self.owned.difference(&self.had);
-            found.extend(lost.map(|(key, id)| format!("{key} is given to {id}, which does not have it")));
-            let taken = self.had.difference(&self.owned);
-            found.extend(taken.map(|(key, id)| format!("{id} has {key}, which is not given to it")));
+    fn violations(&mut self) -> Violations {
+        let mut violations = Violations::new();
+        if self.granted != self.claimed {
+            let leaked = self.granted.difference(&self.claimed);
+            violations
+                .extend(leaked.map(|(key, id)| format!("{key} is given to {id}, which does not have it")));
+            let ungranted = self.claimed.difference(&self.granted);
+            violations.extend(ungranted.map(|(key, id)| format!("{id} has {key}, which is not given to it")));
         }
-        self.there.retain(|_, count| *count > 0);
-        self.counted.retain(|_, count| *count > 0);
-        if self.there != self.counted {
-            found.push(format!("there are {:?}, and projects count {:?}", self.there, self.counted));
+        self.actual_usage.retain(|_, count| *count > 0);
+        self.recorded_usage.retain(|_, count| *count > 0);
+        if self.actual_usage != self.recorded_usage {
+            violations.push(format!(
+                "there are {:?}, and projects count {:?}",
+                self.actual_usage, self.recorded_usage
+            ));
         }
-        found
+        violations
     }
 }
 
-/// What the thing at a path has, which ends with its id.
-fn had(path: &str, has: BTreeSet<String>) -> Vec<Claim> {
+/// Pairs each claim with the resource's ID, which is the last segment of `path`.
+fn claims_with_owner(path: &str, claims: BTreeSet<String>) -> Vec<Claim> {
     let id = path.rsplit('/').next().unwrap_or_default();
-    has.into_iter().map(|key| (key, id.to_owned())).collect()
+    claims.into_iter().map(|key| (key, id.to_owned())).collect()
 }
 
-fn replace(of: &mut BTreeSet<Claim>, before: Vec<Claim>, after: Vec<Claim>) {
+fn replace(claims: &mut BTreeSet<Claim>, before: Vec<Claim>, after: Vec<Claim>) {
     for claim in before {
-        of.remove(&claim);
+        claims.remove(&claim);
     }
-    of.extend(after);
+    claims.extend(after);
 }
 
 #[cfg(test)]
@@ -111,63 +124,69 @@ mod tests {
     };
 
     const ADDRESS: &str = "addresses/s/0a000005";
-    const COUNTED: &str = r#"{"stocks":{"port":{"count":1},"network":{"count":0}}}"#;
+    const PROJECT_USAGE: &str = r#"{"stocks":{"port":{"count":1},"network":{"count":0}}}"#;
 
-    /// Ports have addresses, whose records say whose they are.
-    fn read(path: &str, record: &Value) -> Said {
+    /// A minimal schema: ports claim addresses, and address records name their owners.
+    fn read(path: &str, record: &Value) -> RecordFacts {
         match path.split('/').next() {
-            Some("ports") => Said {
-                has: [field(record, "address").to_owned()].into(),
+            Some("ports") => RecordFacts {
+                claims: [field(record, "address").to_owned()].into(),
                 counts: vec![("port", 1)],
-                ..Said::default()
+                ..RecordFacts::default()
             },
-            Some("addresses") => {
-                Said { gives: vec![(path.to_owned(), field(record, "id").to_owned())], ..Said::default() }
-            }
-            _ => Said::default(),
+            Some("addresses") => RecordFacts {
+                grants: vec![(path.to_owned(), field(record, "id").to_owned())],
+                ..RecordFacts::default()
+            },
+            _ => RecordFacts::default(),
         }
     }
 
-    /// A port comes, with its address.
-    fn come(id: &str, previous: u64) -> Vec<Event> {
+    /// The events that create a port and allocate its address.
+    fn create_port(id: &str, previous: u64) -> Vec<Event> {
         let port = format!(r#"{{"address":"{ADDRESS}"}}"#);
         vec![
             change(&format!("ports/default/{id}"), Some(&port), 0),
             change(ADDRESS, Some(&format!(r#"{{"id":"{id}"}}"#)), previous),
-            change("projects/default", Some(COUNTED), previous),
+            change("projects/default", Some(PROJECT_USAGE), previous),
         ]
     }
 
     #[track_caller]
-    fn rejected(words: &str, events: &[Event]) {
-        let (_, found) = check(&[revision(1, &come("a", 0)), revision(2, events)], read);
+    fn assert_rejected(expected: &str, events: &[Event]) {
+        let (_, violations) = check(&[revision(1, &create_port("a", 0)), revision(2, events)], read);
         assert!(
-            found.iter().any(|wrong| wrong.starts_with("from revision 2") && wrong.contains(words)),
-            "{found:?}"
+            violations
+                .iter()
+                .any(|violation| violation.starts_with("from revision 2") && violation.contains(expected)),
+            "{violations:?}"
         );
     }
 
     #[test]
-    fn address_may_go_from_one_port_to_the_next() {
-        let mut moved = come("b", 1);
+    fn address_may_move_between_ports() {
+        let mut moved = create_port("b", 1);
         moved.push(change("ports/default/a", None, 1));
-        assert_eq!(check(&[revision(1, &come("a", 0)), revision(2, &moved)], read), (2, Violations::new()));
+        assert_eq!(
+            check(&[revision(1, &create_port("a", 0)), revision(2, &moved)], read),
+            (2, Violations::new())
+        );
     }
 
     #[test]
-    fn address_of_two_ports_is_found() {
-        rejected(&format!("a has {ADDRESS}, which is not given to it"), &come("b", 1));
+    fn double_allocation_is_rejected() {
+        assert_rejected(&format!("a has {ADDRESS}, which is not given to it"), &create_port("b", 1));
     }
 
     #[test]
-    fn address_that_is_lost_to_nobody_is_found() {
-        let gone = change("ports/default/a", None, 1);
-        rejected(&format!("{ADDRESS} is given to a, which does not have it"), &[gone]);
+    fn leaked_address_is_rejected() {
+        let delete = change("ports/default/a", None, 1);
+        assert_rejected(&format!("{ADDRESS} is given to a, which does not have it"), &[delete]);
     }
 
     #[test]
-    fn wrong_count_is_found() {
-        rejected("projects count", &[change("projects/default", Some(r#"{"stocks":{}}"#), 1)]);
-        rejected("projects count", &[change("ports/default/b", Some(r#"{"address":"b"}"#), 0)]);
+    fn wrong_quota_usage_is_rejected() {
+        assert_rejected("projects count", &[change("projects/default", Some(r#"{"stocks":{}}"#), 1)]);
+        assert_rejected("projects count", &[change("ports/default/b", Some(r#"{"address":"b"}"#), 0)]);
     }
 }

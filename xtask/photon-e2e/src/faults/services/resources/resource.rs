@@ -1,4 +1,4 @@
-//! Things, as the API tells them and as their records do, and which of them the clients' notes speak of. Pure.
+//! A common form for API resources and stored records, and its mapping to workload keys.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -9,123 +9,125 @@ use serde_json::Value;
 
 use crate::faults::check::{Event, Revision};
 
-/// The key of something that only one can have, and the id of who has it.
+/// The key of an exclusive resource and the ID of its holder.
 pub(super) type Claim = (String, String);
 
-/// How a service's records are read, by their paths.
-pub(super) type Read = fn(&str, &Value) -> Said;
+/// Interprets a service's record, given its path.
+pub(super) type ReadRecord = fn(&str, &Value) -> RecordFacts;
 
-/// What a record says.
+/// The parts of a stored record that the checks use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in super::super) struct Said {
-    /// It is of a thing that clients make, which says this of itself.
+pub(in super::super) struct RecordFacts {
+    /// The resource's label, if the record is of a kind that clients create.
     pub(in super::super) text: Option<String>,
-    /// The API does not tell the version of such a thing.
-    pub(in super::super) is_undated: bool,
-    /// What it has that nobody else may have at the same time: the keys of what says whose that is.
-    pub(in super::super) has: BTreeSet<String>,
-    /// To whom it gives such things.
-    pub(in super::super) gives: Vec<Claim>,
-    /// What it counts for, by the names of quotas.
+    /// Whether the API omits this kind's version.
+    pub(in super::super) is_unversioned: bool,
+    /// The keys of the exclusive resources that this record claims to hold.
+    pub(in super::super) claims: BTreeSet<String>,
+    /// The exclusive resources that this record assigns, with their owners.
+    pub(in super::super) grants: Vec<Claim>,
+    /// The record's usage, by quota name.
     pub(in super::super) counts: Vec<(&'static str, u64)>,
 }
 
-impl Said {
-    /// The record of a name says which things have it.
-    pub(in super::super) fn of_name(path: &str, record: &Value) -> Self {
+impl RecordFacts {
+    /// Interprets a name index record, which lists the IDs that have the name.
+    pub(in super::super) fn from_name_record(path: &str, record: &Value) -> Self {
         let ids = record["ids"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        Self { gives: ids.map(|id| (path.to_owned(), id.to_owned())).collect(), ..Self::default() }
+        Self { grants: ids.map(|id| (path.to_owned(), id.to_owned())).collect(), ..Self::default() }
     }
 }
 
-/// What a thing has that is called so, if it has a name.
-pub(in super::super) fn named(folder: &str, project: &str, name: &str) -> BTreeSet<String> {
-    let key = (!name.is_empty()).then(|| format!("names/{folder}/{project}/{name}"));
+/// Returns the claim on `name`, or nothing if the name is empty.
+pub(in super::super) fn name_claims(collection: &str, project: &str, name: &str) -> BTreeSet<String> {
+    let key = (!name.is_empty()).then(|| format!("names/{collection}/{project}/{name}"));
     key.into_iter().collect()
 }
 
-/// A thing at one version.
+/// A resource at one version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in super::super) struct Thing {
-    /// Where its record is, below the service's prefix.
+pub(in super::super) struct Resource {
+    /// The record's path, relative to the service's prefix.
     pub(in super::super) path: String,
-    /// If the API does not tell it: the number of the text.
+    /// The version, or a hash of the label if the API reports none.
     pub(in super::super) version: u64,
-    /// The key and the value of the notes, if it is in them.
+    /// The label, which holds the workload key and value if a client created the resource.
     pub(in super::super) text: String,
-    /// As its record says.
-    pub(in super::super) has: BTreeSet<String>,
+    /// See [`RecordFacts::claims`].
+    pub(in super::super) claims: BTreeSet<String>,
 }
 
-/// What a thing says of itself that the notes know by a key.
-pub(in super::super) fn text(key: &str, value: &str) -> String {
+/// Encodes a workload key and value as a label, which is stored in the resource's description or name.
+pub(in super::super) fn label(key: &str, value: &str) -> String {
     format!("{key} {value}")
 }
 
-/// The number that stands for a text.
-pub(in super::super) fn number_of(text: &str) -> u64 {
+pub(in super::super) fn hash_text(text: &str) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
-impl Thing {
-    /// What a change makes of a thing; `None`: it is of something else, or ends it.
-    pub(in super::super) fn made(event: &Event, version: u64, read: Read) -> Option<Self> {
+impl Resource {
+    /// Returns the resource that an event writes, or `None` for a delete or another kind of record.
+    pub(in super::super) fn from_event(event: &Event, version: u64, read: ReadRecord) -> Option<Self> {
         event.value.as_ref()?;
-        let Said { text, is_undated, has, .. } = read(&event.key, &record(event));
+        let RecordFacts { text, is_unversioned, claims, .. } = read(&event.key, &record(event));
         let text = text?;
-        let version = if is_undated { number_of(&text) } else { version };
-        Some(Self { path: event.key.clone(), version, text, has })
+        let version = if is_unversioned { hash_text(&text) } else { version };
+        Some(Self { path: event.key.clone(), version, text, claims })
     }
 
-    /// Its key and its value in the notes; `None`: no client has made it.
-    fn noted(&self) -> Option<(&str, &str)> {
+    /// The workload key and value, or `None` if no client created the resource.
+    fn key_and_value(&self) -> Option<(&str, &str)> {
         self.text.split_once(' ')
     }
 
-    /// Whether the notes know it by this key.
-    pub(in super::super) fn is(&self, key: &str) -> bool {
-        self.noted().is_some_and(|(of, _)| of == key)
+    pub(in super::super) fn has_key(&self, key: &str) -> bool {
+        self.key_and_value().is_some_and(|(own_key, _)| own_key == key)
     }
 
-    /// Its value in the notes.
-    pub(in super::super) fn said(&self) -> &str {
-        self.noted().map_or(self.text.as_str(), |(_, value)| value)
+    /// The workload value.
+    pub(in super::super) fn value(&self) -> &str {
+        self.key_and_value().map_or(self.text.as_str(), |(_, value)| value)
     }
 }
 
-/// The record that a change writes; nothing if it deletes it.
+/// The record that an event writes, or null for a delete.
 pub(super) fn record(event: &Event) -> Value {
     let value = event.value.as_deref().and_then(|value| serde_json::from_str::<Value>(value).ok());
     value.and_then(|mut value| value.get_mut("record").map(Value::take)).unwrap_or_default()
 }
 
-/// A text in a record.
+/// A record's string field, or an empty string if it is missing.
 pub(in super::super) fn field<'a>(record: &'a Value, name: &str) -> &'a str {
     record[name].as_str().unwrap_or_default()
 }
 
-/// Everything that was ever recorded, and what is left of it in the end.
-pub(super) fn recorded(log: &[Revision], read: Read) -> (BTreeSet<Thing>, BTreeSet<Thing>) {
-    let (mut ever, mut left) = (BTreeSet::new(), BTreeMap::<&str, Thing>::new());
+/// Returns every resource version in the log, and those that remain at its end.
+pub(super) fn replay_resources(
+    log: &[Revision],
+    read: ReadRecord,
+) -> (BTreeSet<Resource>, BTreeSet<Resource>) {
+    let mut all_versions = BTreeSet::new();
+    let mut remaining = BTreeMap::<&str, Resource>::new();
     for (version, event) in
         log.iter().flat_map(|entry| entry.events.iter().map(|event| (entry.revision, event)))
     {
-        left.remove(event.key.as_str());
-        if let Some(thing) = Thing::made(event, version, read) {
-            ever.insert(thing.clone());
-            left.insert(&event.key, thing);
+        remaining.remove(event.key.as_str());
+        if let Some(resource) = Resource::from_event(event, version, read) {
+            all_versions.insert(resource.clone());
+            remaining.insert(&event.key, resource);
         }
     }
-    (ever, left.into_values().collect())
+    (all_versions, remaining.into_values().collect())
 }
 
-/// The history as the clients' notes know it: of everything that they have made, and by their keys.
-pub(in super::super) fn of_clients(log: &[Revision], read: Read) -> Vec<Revision> {
+/// Reduces the log to the resources that clients created, under their workload keys.
+pub(in super::super) fn to_client_log(log: &[Revision], read: ReadRecord) -> Vec<Revision> {
     let mut keys = HashMap::new();
-    let mut known = |event: &Event, version: u64| {
-        let (key, value) = match Thing::made(event, version, read) {
-            Some(thing) => {
-                let (key, value) = thing.noted()?;
+    let mut client_event = |event: &Event, version: u64| {
+        let (key, value) = match Resource::from_event(event, version, read) {
+            Some(resource) => {
+                let (key, value) = resource.key_and_value()?;
                 keys.insert(event.key.clone(), key.to_owned());
                 (key.to_owned(), Some(value.to_owned()))
             }
@@ -135,7 +137,7 @@ pub(in super::super) fn of_clients(log: &[Revision], read: Read) -> Vec<Revision
     };
     let mut revisions = Vec::new();
     for Revision { revision, events } in log {
-        let events = events.iter().filter_map(|event| known(event, *revision)).collect();
+        let events = events.iter().filter_map(|event| client_event(event, *revision)).collect();
         revisions.push(Revision { revision: *revision, events });
     }
     revisions
@@ -143,17 +145,16 @@ pub(in super::super) fn of_clients(log: &[Revision], read: Read) -> Vec<Revision
 
 #[cfg(test)]
 pub(in super::super) mod examples {
-    //! Changes of records, for the tests of the checks.
+    //! Record events for the checkers' tests.
 
     use super::{Event, Revision};
 
-    /// A change of the record at this path; without a record, its end.
+    /// A put of `record` at `path`, or a delete if it is `None`.
     pub(crate) fn change(path: &str, record: Option<&str>, previous: u64) -> Event {
         let value = record.map(|record| format!(r#"{{"kind":"K","schema":1,"record":{record}}}"#));
         Event { key: path.to_owned(), value, previous, meta: None }
     }
 
-    /// A revision that does all this.
     pub(crate) fn revision(revision: u64, events: &[Event]) -> Revision {
         Revision { revision, events: events.to_vec() }
     }
@@ -166,14 +167,14 @@ mod tests {
         *,
     };
 
-    /// Things say what they are; what else there is says nothing.
-    fn read(path: &str, record: &Value) -> Said {
+    /// A minimal schema in which only records under `things/` are resources.
+    fn read(path: &str, record: &Value) -> RecordFacts {
         let text = path.starts_with("things/").then(|| field(record, "text").to_owned());
-        Said { text, is_undated: path.ends_with("undated"), ..Said::default() }
+        RecordFacts { text, is_unversioned: path.ends_with("undated"), ..RecordFacts::default() }
     }
 
     #[test]
-    fn notes_know_what_clients_have_made_and_its_end() {
+    fn client_log_has_only_client_creates_and_deletes() {
         let log = [
             revision(3, &[change("things/a", Some(r#"{"text":""}"#), 0)]),
             revision(
@@ -185,24 +186,27 @@ mod tests {
             ),
             revision(5, &[change("things/a", None, 3), change("things/b", None, 4)]),
         ];
-        let known = |value: Option<&str>, previous| Event {
+        let client_event = |value: Option<&str>, previous| Event {
             key: "register/0-1".to_owned(),
             value: value.map(str::to_owned),
             previous,
             meta: None,
         };
-        let expected =
-            [revision(3, &[]), revision(4, &[known(Some("1-9"), 0)]), revision(5, &[known(None, 4)])];
-        assert_eq!(of_clients(&log, read), expected);
-        let (ever, left) = recorded(&log[..2], read);
-        assert_eq!((ever.len(), left.len()), (2, 2));
-        assert!(recorded(&log, read).1.is_empty());
+        let expected = [
+            revision(3, &[]),
+            revision(4, &[client_event(Some("1-9"), 0)]),
+            revision(5, &[client_event(None, 4)]),
+        ];
+        assert_eq!(to_client_log(&log, read), expected);
+        let (all_versions, remaining) = replay_resources(&log[..2], read);
+        assert_eq!((all_versions.len(), remaining.len()), (2, 2));
+        assert!(replay_resources(&log, read).1.is_empty());
     }
 
     #[test]
-    fn thing_without_a_version_has_the_number_of_its_text() {
+    fn unversioned_resource_uses_label_hash() {
         let record = Some(r#"{"text":"keys/1 1"}"#);
-        let made = |path| Thing::made(&change(path, record, 0), 7, read).unwrap().version;
-        assert_eq!([made("things/dated"), made("things/undated")], [7, number_of("keys/1 1")]);
+        let version_of = |path| Resource::from_event(&change(path, record, 0), 7, read).unwrap().version;
+        assert_eq!([version_of("things/dated"), version_of("things/undated")], [7, hash_text("keys/1 1")]);
     }
 }

@@ -1,4 +1,5 @@
-//! Clients that make things and delete them, all the time. Together they want more than there is of what only one can have.
+//! Tenant clients, which continuously create and delete resources. Together they request more exclusive
+//! resources than exist.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,24 +7,23 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::faults::{
-    history::{Did, Outcome},
+    history::{Action, Outcome},
     load::{
         Shared,
-        strong::{Requests, noted},
+        strong::{Requests, execute_and_record},
     },
 };
 
-/// Of these clients.
+/// The number of tenant clients per service.
 pub(in super::super) const TENANTS: u32 = 4;
-/// One change for each of them in so long.
+/// The interval between a tenant's changes.
 const PACE: Duration = Duration::from_millis(250);
-/// Their numbers begin here.
-const FIRST_CLIENT: u32 = 50;
-/// Most things of one of them; it has half as many most of the time.
-const THINGS_MAX: usize = 16;
+const FIRST_CLIENT_ID: u32 = 50;
+/// The maximum number of resources per tenant. The average is half of this.
+const RESOURCES_MAX: usize = 16;
 
-/// Asks for things of these kinds until it is told to stop. No key is used for a second thing, since a request without an answer may still make the
-/// first one.
+/// Creates and deletes resources of the given kinds until the load is stopped. Keys are never reused, because
+/// an unanswered create may still take effect.
 pub(in super::super) async fn run(
     shared: Arc<Shared>,
     mut requests: impl Requests,
@@ -31,33 +31,34 @@ pub(in super::super) async fn run(
     number: u32,
     seed: u64,
 ) {
-    let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let number = FIRST_CLIENT + number;
-    let mut random = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
-    let (mut keys, mut sequence) = (Vec::<String>::new(), 0_u64);
-    while shared.runs() {
-        pace.tick().await;
-        if random.random_range(0..THINGS_MAX) >= keys.len() {
+    let mut ticker = interval(PACE);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let number = FIRST_CLIENT_ID + number;
+    let mut rng = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
+    let mut keys = Vec::<String>::new();
+    let mut sequence = 0_u64;
+    while shared.is_running() {
+        ticker.tick().await;
+        if rng.random_range(0..RESOURCES_MAX) >= keys.len() {
             sequence += 1;
             let value = format!("{number}-{sequence}");
-            let key = format!("{}/{value}", kinds[random.random_range(0..kinds.len())]);
-            let create = (number, key.as_str(), Did::Swap(0, value));
-            noted(&shared, &mut requests, create, &mut random).await;
+            let key = format!("{}/{value}", kinds[rng.random_range(0..kinds.len())]);
+            let create = (number, key.as_str(), Action::Swap(0, value));
+            execute_and_record(&shared, &mut requests, create, &mut rng).await;
             keys.push(key);
             continue;
         }
-        let key = keys.swap_remove(random.random_range(0..keys.len()));
-        let look = (number, key.as_str(), Did::Get);
-        let is_gone = match noted(&shared, &mut requests, look, &mut random).await {
+        let key = keys.swap_remove(rng.random_range(0..keys.len()));
+        let get = (number, key.as_str(), Action::Get);
+        let is_gone = match execute_and_record(&shared, &mut requests, get, &mut rng).await {
             Outcome::Saw(0, _) => true,
             Outcome::Saw(version, _) => {
-                let delete = (number, key.as_str(), Did::Delete(version));
-                matches!(noted(&shared, &mut requests, delete, &mut random).await, Outcome::Done(_))
+                let delete = (number, key.as_str(), Action::Delete(version));
+                matches!(execute_and_record(&shared, &mut requests, delete, &mut rng).await, Outcome::Done(_))
             }
             _ => false,
         };
-        // What may still be there is looked at again.
+        // Keep the key for a later attempt if the resource may still exist.
         keys.extend((!is_gone).then_some(key));
     }
 }

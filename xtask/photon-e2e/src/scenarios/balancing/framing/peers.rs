@@ -1,69 +1,64 @@
-//! Proxies of others, each in front of a server that records what they take the same bytes for.
+//! Third-party proxies, each with a backend that records how the proxy parsed its input.
 
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result};
 use tokio::net::TcpStream;
 
-use super::{ask, recorder::Recorder};
+use super::{recorder::Recorder, send_until_closed};
 use crate::{
     ports,
     process::Process,
-    proxies::{Speech, envoy, start_proxy},
+    proxies::{FrontendProtocol, envoy, start_proxy},
     wait::wait_for,
 };
 
-const LISTENS_AFTER_AT_MOST: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Peer {
     pub(super) name: &'static str,
     address: String,
-    behind: Recorder,
+    backend: Recorder,
     _process: Process,
 }
 
 impl Peer {
     /// Starts nginx, HAProxy and Envoy.
-    ///
-    /// # Errors
-    /// When one is not installed, or does not listen in time.
-    pub(super) async fn start_all(folder: &Path) -> Result<Vec<Self>> {
+    pub(super) async fn start_all(dir: &Path) -> Result<Vec<Self>> {
         let program = envoy::fetch()?.display().to_string();
-        let envoy = |port, behind_port| envoy::settings(Speech::Http, port, behind_port);
+        let envoy = |port, backend_port| envoy::settings(FrontendProtocol::Http, port, backend_port);
         Ok(vec![
-            Self::start("nginx", "nginx", folder, nginx).await?,
-            Self::start("haproxy", "haproxy", folder, haproxy).await?,
-            Self::start("envoy", &program, folder, envoy).await?,
+            Self::start("nginx", "nginx", dir, nginx).await?,
+            Self::start("haproxy", "haproxy", dir, haproxy).await?,
+            Self::start("envoy", &program, dir, envoy).await?,
         ])
     }
 
     async fn start(
         name: &'static str,
         program: &str,
-        folder: &Path,
+        dir: &Path,
         settings: fn(u16, u16) -> String,
     ) -> Result<Self> {
-        let (behind, port) = (Recorder::start().await?, ports::free(1)?[0]);
-        let settings = settings(port, behind.address.port());
-        let process = start_proxy(program, &[], &folder.join(name), &settings)?;
+        let backend = Recorder::start().await?;
+        let port = ports::free(1)?[0];
+        let settings = settings(port, backend.address.port());
+        let process = start_proxy(program, &[], &dir.join(name), &settings)?;
         let address = format!("127.0.0.1:{port}");
-        let reached = async || TcpStream::connect(&address).await.ok().map(drop);
-        let listens = wait_for(name, LISTENS_AFTER_AT_MOST, reached).await;
-        listens.with_context(|| process.last_words())?;
-        Ok(Self { name, address, behind, _process: process })
+        let is_listening = async || TcpStream::connect(&address).await.ok().map(drop);
+        let result = wait_for(name, START_TIMEOUT, is_listening).await;
+        result.with_context(|| process.log_tail())?;
+        Ok(Self { name, address, backend, _process: process })
     }
 
-    /// The requests that these bytes are to this one, in words.
-    ///
-    /// # Errors
-    /// When it does not end the connection.
-    pub(super) async fn read(&self, bytes: &[u8]) -> Result<Vec<String>> {
-        ask(&self.address, bytes).await?;
-        Ok(self.behind.take().requests)
+    /// Sends `bytes` to the proxy and returns a summary of each request that it forwards.
+    pub(super) async fn parse(&self, bytes: &[u8]) -> Result<Vec<String>> {
+        send_until_closed(&self.address, bytes).await?;
+        Ok(self.backend.take().requests)
     }
 }
 
-fn nginx(port: u16, behind_port: u16) -> String {
+fn nginx(port: u16, backend_port: u16) -> String {
     format!(
         "user root; daemon off; worker_processes 1; pid pid; error_log stderr crit;
 events {{}}
@@ -73,14 +68,14 @@ http {{
     server {{
         listen 127.0.0.1:{port};
         location / {{
-            proxy_pass http://127.0.0.1:{behind_port}; proxy_http_version 1.1; proxy_set_header Host $http_host;
+            proxy_pass http://127.0.0.1:{backend_port}; proxy_http_version 1.1; proxy_set_header Host $http_host;
         }}
     }}
 }}\n"
     )
 }
 
-fn haproxy(port: u16, behind_port: u16) -> String {
+fn haproxy(port: u16, backend_port: u16) -> String {
     format!(
         "defaults
     mode http
@@ -89,6 +84,6 @@ fn haproxy(port: u16, behind_port: u16) -> String {
     timeout connect 5s
 listen all
     bind 127.0.0.1:{port}
-    server one 127.0.0.1:{behind_port}\n"
+    server one 127.0.0.1:{backend_port}\n"
     )
 }

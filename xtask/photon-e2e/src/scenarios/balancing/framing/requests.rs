@@ -1,41 +1,41 @@
-//! The list: requests that are malformed, or that programs are known to read differently, and what is wrong with each.
+//! Requests that are malformed, or that HTTP implementations are known to parse differently.
 //!
-//! `/hidden` is a request to those who see the end of the one before too early.
+//! A parser that ends the first request too early sees `/hidden` as a second request.
 
-/// Names and requests, each of them whole to somebody.
+/// Each case's name and bytes. Every request is complete under at least one interpretation.
 #[rustfmt::skip]
 pub(super) const REQUESTS: &[(&str, &str)] = &[
-    // Two ends.
-    ("length beside chunks", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
-    ("chunks beside a length", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nContent-Length: 38\r\n\r\n0\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
+    // Ambiguous body length.
+    ("length, then chunked", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
+    ("chunked, then length", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nContent-Length: 38\r\n\r\n0\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("two lengths", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nContent-Length: 0\r\n\r\nhello"),
     ("the same length twice", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nContent-Length: 5\r\n\r\nhello"),
     ("list of lengths", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5, 5\r\n\r\nhello"),
     ("length in GET", "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 33\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("chunks in GET", "GET / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"),
-    ("data of HEAD", "HEAD / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"),
-    ("data without a length", "POST / HTTP/1.1\r\nHost: a\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
-    // Numbers.
+    ("body in HEAD", "HEAD / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"),
+    ("body without a length", "POST / HTTP/1.1\r\nHost: a\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
+    // Content-Length syntax.
     ("length with a plus", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: +5\r\n\r\nhello"),
     ("length below zero", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: -5\r\n\r\nhello"),
     ("length in hexadecimal", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0x5\r\n\r\nhello"),
-    ("length that is octal to some", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 010\r\n\r\nhellohello"),
-    ("length with a word behind it", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5 a\r\n\r\nhello"),
+    ("length with a leading zero", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 010\r\n\r\nhellohello"),
+    ("length with trailing text", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5 a\r\n\r\nhello"),
     ("empty length", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length:\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
-    ("length of 64 bits and one", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 18446744073709551621\r\n\r\nhello"),
-    // Codings.
+    ("length that overflows 64 bits", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 18446744073709551621\r\n\r\nhello"),
+    // Transfer codings.
     ("chunks in HTTP/1.0", "POST / HTTP/1.0\r\nHost: a\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"),
     ("chunks that are not last", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked, identity\r\n\r\n0\r\n\r\n"),
     ("chunks in chunks", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n"),
     ("unknown coding", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: xchunked\r\n\r\n0\r\n\r\n"),
-    ("coding behind a vertical tab", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: \u{b}chunked\r\n\r\n0\r\n\r\n"),
+    ("coding after a vertical tab", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: \u{b}chunked\r\n\r\n0\r\n\r\n"),
     ("coding in quotes", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: \"chunked\"\r\n\r\n0\r\n\r\n"),
     ("coding in capitals", "POST / HTTP/1.1\r\nHost: a\r\ntransfer-encoding: CHUNKED\r\n\r\n5\r\nhello\r\n0\r\n\r\n"),
     ("coding in two lines", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: identity\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
     // Chunks.
     ("chunk size with 0x", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0x5\r\nhello\r\n0\r\n\r\n"),
     ("chunk size with white space", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5 \r\nhello\r\n0\r\n\r\n"),
-    ("chunk size of 64 bits and one", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n10000000000000005\r\nhello\r\n0\r\n\r\n"),
+    ("chunk size that overflows 64 bits", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n10000000000000005\r\nhello\r\n0\r\n\r\n"),
     ("chunk size with many zeros", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n00000000000000000005\r\nhello\r\n0\r\n\r\n"),
     ("chunk line that ends in LF", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\nhello\r\n0\r\n\r\n"),
     ("extension with LF", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5;a\nhello\r\n0\r\n\r\n"),
@@ -44,19 +44,19 @@ pub(super) const REQUESTS: &[(&str, &str)] = &[
     ("chunk longer than its size", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello!!0\r\n\r\n"),
     ("chunk that ends in LF", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\n0\r\n\r\n"),
     ("trailer with a length", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nContent-Length: 33\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
-    ("trailer for others", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX-Sum: 1\r\n\r\n"),
-    // Names and lines.
+    ("custom trailer", "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX-Sum: 1\r\n\r\n"),
+    // Header names and line endings.
     ("white space before a colon", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length : 5\r\n\r\nhello"),
-    ("header that goes on", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\r\n Content-Length: 5\r\n\r\nhello"),
+    ("folded header", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\r\n Content-Length: 5\r\n\r\nhello"),
     ("white space before the first header", "GET / HTTP/1.1\r\n Host: b\r\nHost: a\r\n\r\n"),
-    ("header behind LF", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\nContent-Length: 5\r\n\r\nhello"),
-    ("header behind CR", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\rContent-Length: 5\r\n\r\nhello"),
+    ("header after a bare LF", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\nContent-Length: 5\r\n\r\nhello"),
+    ("header after a bare CR", "POST / HTTP/1.1\r\nHost: a\r\nX-Any: b\rContent-Length: 5\r\n\r\nhello"),
     ("head that ends in LF", "GET / HTTP/1.1\r\nHost: a\r\n\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("NUL in a value", "GET / HTTP/1.1\r\nHost: a\r\nX-Any: b\0c\r\n\r\n"),
     ("NUL in a name", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length\0: 5\r\n\r\nhello"),
     ("header without a colon", "GET / HTTP/1.1\r\nHost: a\r\nX-Any\r\n\r\n"),
     ("length with an underscore", "POST / HTTP/1.1\r\nHost: a\r\nContent_Length: 33\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
-    ("line break behind the data", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello\r\n"),
+    ("line break after the body", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello\r\n"),
     // Hosts and targets.
     ("no host", "GET / HTTP/1.1\r\n\r\n"),
     ("empty host", "GET / HTTP/1.1\r\nHost:\r\n\r\n"),
@@ -69,15 +69,15 @@ pub(super) const REQUESTS: &[(&str, &str)] = &[
     ("target with a fragment", "GET /b#c HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("target with a space", "GET /b c HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("tabs in the first line", "GET\t/\tHTTP/1.1\r\nHost: a\r\n\r\n"),
-    ("method in small letters", "head / HTTP/1.1\r\nHost: a\r\n\r\n"),
+    ("lowercase method", "head / HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("request of HTTP/0.9", "GET /\r\n\r\n"),
-    ("version that is none", "GET / HTTP/1.10\r\nHost: a\r\n\r\n"),
-    // What is for one hop.
+    ("invalid version", "GET / HTTP/1.10\r\nHost: a\r\n\r\n"),
+    // Hop-by-hop headers.
     ("Connection names the length", "POST / HTTP/1.1\r\nHost: a\r\nConnection: Content-Length\r\nContent-Length: 33\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("Connection names the host", "GET / HTTP/1.1\r\nHost: a\r\nConnection: Host\r\n\r\n"),
     ("Connection names the coding", "POST / HTTP/1.1\r\nHost: a\r\nConnection: Transfer-Encoding\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"),
     ("upgrade to HTTP/2", "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__\r\n\r\n"),
     ("tunnel", "CONNECT a:80 HTTP/1.1\r\nHost: a:80\r\n\r\nGET /hidden HTTP/1.1\r\nHost: a\r\n\r\n"),
     ("odd expectation", "POST / HTTP/1.1\r\nHost: a\r\nExpect: b 100-continue\r\nContent-Length: 5\r\n\r\nhello"),
-    ("HTTP/1.0 that persists", "POST / HTTP/1.0\r\nHost: a\r\nConnection: keep-alive\r\nContent-Length: 5\r\n\r\nhello"),
+    ("HTTP/1.0 with keep-alive", "POST / HTTP/1.0\r\nHost: a\r\nConnection: keep-alive\r\nContent-Length: 5\r\n\r\nhello"),
 ];

@@ -1,4 +1,4 @@
-//! Changes of a load balancer that its answers show, there and back, one kind beside the other.
+//! Toggles four kinds of load balancer settings concurrently, and observes each change in the responses.
 
 use std::{
     fs,
@@ -19,175 +19,197 @@ use photon_runtime::client::{BearerToken, ClientTls};
 use tokio::time::interval;
 use tonic::transport::Channel;
 
-use super::super::{Member, NAME, members};
+use super::super::{Member, NAME, start_members};
 use crate::{
     cloud::Cloud,
     ports,
-    s3::{Answer, Connection},
+    s3::{Connection, HttpResponse},
 };
 
-/// Of each kind. With an even number, all is as before in the end.
+/// Changes per kind. An even number restores the initial state.
 const CHANGES: usize = 250;
-/// From one change of a kind to the next, so that all of them take a bit less than a minute.
-const BETWEEN: Duration = Duration::from_millis(230);
-/// New clients in a row that must see a change, as each worker of the load balancer hears of it by itself.
+/// Chosen so that all changes take just under a minute.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(230);
+/// The number of consecutive new connections that must see a change, because each worker applies it
+/// independently.
 const CLIENTS: usize = 8;
-const SEEN_AT_MOST: Duration = Duration::from_secs(10);
-/// What is there only now and then.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name of the listener and the policy that are repeatedly created and deleted.
 const CHANGING: &str = "changing";
 
-/// What is changed. Each has two states, which take turns.
+/// A setting that alternates between an initial and a toggled state.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// A member is there, or its backup has to answer.
+    /// Toggling deletes the primary member, so the backup responds.
     Member,
-    /// There is no such port, or there is.
+    /// Toggling creates an extra listener.
     Listener,
-    /// One of two, which different authorities have signed.
+    /// Toggling switches to a certificate from another CA.
     Certificate,
-    /// A path is served, or refused.
+    /// Toggling creates a policy that rejects a path.
     Policy,
 }
 
 const KINDS: [Kind; 4] = [Kind::Member, Kind::Listener, Kind::Certificate, Kind::Policy];
 
-/// A load balancer, and what is changed of it.
+/// A load balancer and the resources that are toggled.
 pub(super) struct Edits {
     api: (Channel, BearerToken),
     pub(super) http: u16,
     pub(super) https: u16,
-    /// The port of the listener that comes and goes.
-    changing: u16,
-    /// The first one comes and goes.
+    /// The port of the extra listener.
+    extra_port: u16,
+    /// The primary member, then the backup.
     members: Vec<Member>,
     identities: [Identity; 2],
 }
 
-/// A certificate, and who believes it.
+/// A certificate, and client settings that trust only its CA.
 struct Identity {
     spec: CertificateSpec,
     client: ClientTls,
 }
 
 impl Identity {
-    /// Makes it in a folder of its own, with an authority of its own.
-    fn new(cloud: &Cloud, folder: &Path) -> Result<Self> {
-        let dir = folder.display().to_string();
-        cloud.photon(&["pki", "init", "--dir", &dir, "--cluster", NAME])?;
-        let of = ["--service", "fiberlb", "--node", "1", "--address", "127.0.0.1"];
-        cloud.photon(&[&["pki", "issue", "--dir", dir.as_str()][..], &of].concat())?;
+    /// Creates a CA and a certificate in `dir`.
+    fn new(cloud: &Cloud, dir: &Path) -> Result<Self> {
+        let dir_arg = dir.display().to_string();
+        cloud.photon(&["pki", "init", "--dir", &dir_arg, "--cluster", NAME])?;
+        let subject_flags = ["--service", "fiberlb", "--node", "1", "--address", "127.0.0.1"];
+        cloud.photon(&[&["pki", "issue", "--dir", dir_arg.as_str()][..], &subject_flags].concat())?;
         let spec = CertificateSpec {
-            certificate: Some(fs::read(folder.join("fiberlb-1.crt"))?),
-            private_key: Some(fs::read(folder.join("fiberlb-1.key"))?),
+            certificate: Some(fs::read(dir.join("fiberlb-1.crt"))?),
+            private_key: Some(fs::read(dir.join("fiberlb-1.key"))?),
             ..CertificateSpec::default()
         };
-        let client = ClientTls { ca_pem: Some(fs::read(folder.join("ca.crt"))?), ..ClientTls::default() };
+        let client = ClientTls { ca_pem: Some(fs::read(dir.join("ca.crt"))?), ..ClientTls::default() };
         Ok(Self { spec, client })
     }
 
-    /// Whether a client that believes this one alone gets a connection.
-    async fn is_shown(&self, port: u16) -> Result<bool> {
-        // Each client begins anew: whoever comes back with a ticket is shown no certificate.
+    /// Whether `port` serves this certificate.
+    async fn is_served(&self, port: u16) -> Result<bool> {
+        // Use a fresh client, because a resumed session does not receive a certificate.
         let endpoint = self.client.endpoint(&format!("https://127.0.0.1:{port}"))?;
         Ok(endpoint.connect().await.is_ok())
     }
 }
 
 impl Edits {
-    /// Creates the load balancer. Whatever clients ask for below `/lasting/` goes to a member of its own.
-    pub(super) async fn prepare(cloud: &Cloud, folder: &Path, lasting: &str) -> Result<Self> {
-        let members = members(folder, &["first", "backup"]).await?;
+    /// Creates the load balancer. Requests under `/lasting/` are routed to `long_lived_member`.
+    pub(super) async fn prepare(cloud: &Cloud, dir: &Path, long_lived_member: &str) -> Result<Self> {
+        let members = start_members(dir, &["first", "backup"]).await?;
         let identities =
-            [Identity::new(cloud, &folder.join("pki-1"))?, Identity::new(cloud, &folder.join("pki-2"))?];
+            [Identity::new(cloud, &dir.join("pki-1"))?, Identity::new(cloud, &dir.join("pki-2"))?];
         let free = ports::free(3)?;
-        let [http, https, changing] = [free[0], free[1], free[2]];
+        let http = free[0];
+        let https = free[1];
+        let extra_port = free[2];
         let listen = format!("{http}/http,{https}/https");
-        let file = |name: &str| folder.join("pki-1").join(name).display().to_string();
-        let (certificate, key) = (file("fiberlb-1.crt"), file("fiberlb-1.key"));
+        let file = |name: &str| dir.join("pki-1").join(name).display().to_string();
+        let certificate = file("fiberlb-1.crt");
+        let key = file("fiberlb-1.key");
         #[rustfmt::skip]
         cloud.photon(&[
             "lb", "create", NAME, "--listen", &listen, "--certificate", &certificate, "--key", &key,
             "--member", &members[0].address, "--check", "none",
         ])?;
         cloud.photon(&["lb", "member", "add", NAME, &members[1].address, "--backup"])?;
-        cloud.photon(&["lb", "pool", "create", NAME, "lasting", "--member", lasting, "--check", "none"])?;
+        cloud.photon(&[
+            "lb",
+            "pool",
+            "create",
+            NAME,
+            "lasting",
+            "--member",
+            long_lived_member,
+            "--check",
+            "none",
+        ])?;
         let listener = format!("{NAME}-{http}");
         let condition = ["--if", "path starts with /lasting/", "--to-pool", "lasting"];
         cloud.photon(&[&["lb", "policy", "create", listener.as_str()][..], &condition].concat())?;
-        Ok(Self { api: cloud.balancer_api()?, http, https, changing, members, identities })
+        Ok(Self { api: cloud.balancer_api()?, http, https, extra_port, members, identities })
     }
 
-    /// Makes a thousand changes; returns how long after its answer each was in force.
-    pub(super) async fn make_all(&self) -> Result<Vec<Duration>> {
-        let in_force = try_join_all(KINDS.map(|kind| self.keep_changing(kind))).await?;
-        Ok(in_force.concat())
+    /// Makes a thousand changes, and returns each one's time from the API response until it took effect.
+    pub(super) async fn apply_all(&self) -> Result<Vec<Duration>> {
+        let latencies = try_join_all(KINDS.map(|kind| self.keep_changing(kind))).await?;
+        Ok(latencies.concat())
     }
 
     /// Makes one change of each kind.
-    pub(super) async fn make_one_of_each(&self) -> Result<()> {
+    pub(super) async fn apply_one_of_each(&self) -> Result<()> {
         for kind in KINDS {
             self.change(kind, true).await?;
-            self.until_seen(kind, true).await?;
+            self.measure_propagation(kind, true).await?;
         }
         Ok(())
     }
 
     async fn keep_changing(&self, kind: Kind) -> Result<Vec<Duration>> {
-        let (mut pace, mut in_force) = (interval(BETWEEN), Vec::new());
+        let mut ticker = interval(CHANGE_INTERVAL);
+        let mut latencies = Vec::new();
         for number in 0..CHANGES {
-            pace.tick().await;
-            let is_second = number % 2 == 0;
-            let changed = self.change(kind, is_second).await;
-            changed.with_context(|| format!("change {number} of a {kind:?}"))?;
-            in_force.push(self.until_seen(kind, is_second).await?);
+            ticker.tick().await;
+            let is_toggled = number % 2 == 0;
+            let result = self.change(kind, is_toggled).await;
+            result.with_context(|| format!("change {number} of a {kind:?}"))?;
+            latencies.push(self.measure_propagation(kind, is_toggled).await?);
         }
-        Ok(in_force)
+        Ok(latencies)
     }
 
-    /// How long it takes until the first of several clients in a row that all see a state.
-    async fn until_seen(&self, kind: Kind, is_second: bool) -> Result<Duration> {
-        let (answered, mut in_force, mut clients) = (Instant::now(), Duration::ZERO, 0);
-        while clients < CLIENTS {
-            if !self.is_seen(kind, is_second).await? {
-                clients = 0;
-                ensure!(answered.elapsed() < SEEN_AT_MOST, "a change of a {kind:?} is not in force");
+    /// Waits until [`CLIENTS`] consecutive connections see the state. Returns the time until the first of
+    /// them.
+    async fn measure_propagation(&self, kind: Kind, is_toggled: bool) -> Result<Duration> {
+        let acknowledged_at = Instant::now();
+        let mut latency = Duration::ZERO;
+        let mut streak = 0;
+        while streak < CLIENTS {
+            if !self.is_seen(kind, is_toggled).await? {
+                streak = 0;
+                ensure!(
+                    acknowledged_at.elapsed() < PROPAGATION_TIMEOUT,
+                    "a change of a {kind:?} did not take effect"
+                );
                 continue;
             }
-            if clients == 0 {
-                in_force = answered.elapsed();
+            if streak == 0 {
+                latency = acknowledged_at.elapsed();
             }
-            clients += 1;
+            streak += 1;
         }
-        Ok(in_force)
+        Ok(latency)
     }
 
-    async fn is_seen(&self, kind: Kind, is_second: bool) -> Result<bool> {
-        let is_second_seen = match kind {
-            Kind::Member => get(self.http, "/").await?.must_be(200)?.data == b"backup",
-            // A port that is going may still take a connection, and then break it off.
-            Kind::Listener => get(self.changing, "/").await.is_ok(),
+    async fn is_seen(&self, kind: Kind, is_toggled: bool) -> Result<bool> {
+        let appears_toggled = match kind {
+            Kind::Member => get(self.http, "/").await?.expect_status(200)?.data == b"backup",
+            // A listener that is being removed may still accept a connection and then reset it.
+            Kind::Listener => get(self.extra_port, "/").await.is_ok(),
             Kind::Certificate => {
-                return self.identities[usize::from(is_second)].is_shown(self.https).await;
+                return self.identities[usize::from(is_toggled)].is_served(self.https).await;
             }
             Kind::Policy => get(self.http, "/changing").await?.status == 403,
         };
-        Ok(is_second_seen == is_second)
+        Ok(appears_toggled == is_toggled)
     }
 
-    async fn change(&self, kind: Kind, is_second: bool) -> Result<()> {
+    async fn change(&self, kind: Kind, is_toggled: bool) -> Result<()> {
         match kind {
-            Kind::Member => self.change_member(is_second).await,
-            Kind::Listener => self.change_listener(is_second).await,
-            Kind::Certificate => self.change_certificate(is_second).await,
-            Kind::Policy => self.change_policy(is_second).await,
+            Kind::Member => self.change_member(is_toggled).await,
+            Kind::Listener => self.change_listener(is_toggled).await,
+            Kind::Certificate => self.change_certificate(is_toggled).await,
+            Kind::Policy => self.change_policy(is_toggled).await,
         }
     }
 
-    async fn change_member(&self, is_gone: bool) -> Result<()> {
+    async fn change_member(&self, should_delete: bool) -> Result<()> {
         let (channel, token) = self.api.clone();
         let mut client = MembersClient::with_interceptor(channel, token);
-        let (pool, member) = (NAME.to_owned(), self.members[0].address.clone());
-        if is_gone {
+        let pool = NAME.to_owned();
+        let member = self.members[0].address.clone();
+        if should_delete {
             client.delete_member(DeleteMemberRequest { pool, member, ..Default::default() }).await?;
             return Ok(());
         }
@@ -201,43 +223,44 @@ impl Edits {
         Ok(())
     }
 
-    async fn change_listener(&self, is_there: bool) -> Result<()> {
+    async fn change_listener(&self, should_create: bool) -> Result<()> {
         let (channel, token) = self.api.clone();
         let mut client = ListenersClient::with_interceptor(channel, token);
-        if !is_there {
+        if !should_create {
             let listener = CHANGING.to_owned();
             client.delete_listener(DeleteListenerRequest { listener, ..Default::default() }).await?;
             return Ok(());
         }
         let spec = ListenerSpec {
             name: Some(CHANGING.to_owned()),
-            protocol_port: Some(self.changing.into()),
+            protocol_port: Some(self.extra_port.into()),
             default_pool: Some(NAME.to_owned()),
             ..ListenerSpec::default()
         };
         let load_balancer = NAME.to_owned();
-        // An answer that waits for the machines would hide how long they take.
+        // If the API waited for the nodes, their delay would not be measured.
         let request =
             CreateListenerRequest { load_balancer, spec: Some(spec), no_wait: true, ..Default::default() };
         client.create_listener(request).await?;
         Ok(())
     }
 
-    async fn change_certificate(&self, is_second: bool) -> Result<()> {
+    async fn change_certificate(&self, is_toggled: bool) -> Result<()> {
         let (channel, token) = self.api.clone();
         let mut client = CertificatesClient::with_interceptor(channel, token);
-        let spec = Some(self.identities[usize::from(is_second)].spec.clone());
+        let spec = Some(self.identities[usize::from(is_toggled)].spec.clone());
         let certificate = NAME.to_owned();
         let request = UpdateCertificateRequest { certificate, spec, ..Default::default() };
         client.update_certificate(request).await?;
         Ok(())
     }
 
-    async fn change_policy(&self, is_there: bool) -> Result<()> {
+    async fn change_policy(&self, should_create: bool) -> Result<()> {
         let (channel, token) = self.api.clone();
         let mut client = PoliciesClient::with_interceptor(channel, token);
-        let (listener, policy) = (format!("{NAME}-{}", self.http), CHANGING.to_owned());
-        if !is_there {
+        let listener = format!("{NAME}-{}", self.http);
+        let policy = CHANGING.to_owned();
+        if !should_create {
             client.delete_policy(DeletePolicyRequest { listener, policy, ..Default::default() }).await?;
             return Ok(());
         }
@@ -260,9 +283,9 @@ impl Edits {
     }
 }
 
-/// What a new client gets from a path.
-async fn get(port: u16, path: &str) -> Result<Answer> {
+/// Requests `path` on a new connection.
+async fn get(port: u16, path: &str) -> Result<HttpResponse> {
     let mut connection = Connection::open(&format!("127.0.0.1:{port}")).await?;
     connection.send(format!("GET {path} HTTP/1.1\r\nHost: web.example\r\n\r\n").as_bytes()).await?;
-    connection.answer().await
+    connection.read_response().await
 }

@@ -1,4 +1,4 @@
-//! A service of gRPC that has all forms of calls, with texts for messages, and a client for it.
+//! A gRPC test service with string messages and every kind of call, and its client.
 
 use std::{convert::Infallible, future::ready, pin::Pin, sync::Arc};
 
@@ -21,54 +21,52 @@ use tonic_prost::ProstCodec;
 
 type Codec = ProstCodec<String, String>;
 type Messages = Pin<Box<dyn Stream<Item = Result<String, Status>> + Send>>;
-type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// One message, and one back.
+/// Unary: echoes the message.
 pub(super) const UNARY: &str = "/test.Echo/Unary";
-/// Many messages, and all of them back as one.
+/// Client streaming: joins all messages into one.
 pub(super) const JOIN: &str = "/test.Echo/Join";
-/// One message, and each of its words back.
+/// Server streaming: returns each word of the message.
 pub(super) const SPLIT: &str = "/test.Echo/Split";
-/// Each message comes back as soon as it is there.
+/// Bidirectional streaming: echoes each message immediately.
 pub(super) const EACH: &str = "/test.Echo/Each";
-/// A status without any message.
+/// Returns an error status and no message.
 pub(super) const FAIL: &str = "/test.Echo/Fail";
-/// Nothing comes back.
+/// Never responds.
 pub(super) const HANG: &str = "/test.Echo/Hang";
 
-/// The service.
 #[derive(Clone, Default)]
 pub(super) struct Echo {
-    /// A call that hangs has come in.
-    pub(super) hangs: Arc<Notify>,
-    /// One that hangs was taken back.
-    pub(super) ended: Arc<Notify>,
+    /// Notified when a [`HANG`] call arrives.
+    pub(super) hang_started: Arc<Notify>,
+    /// Notified when a [`HANG`] call is cancelled.
+    pub(super) hang_cancelled: Arc<Notify>,
 }
 
-/// One call.
+/// The handler for one call.
 struct Call {
     path: String,
     echo: Echo,
 }
 
-/// Tells when a call is dropped.
-struct Ended(Arc<Notify>);
+struct NotifyOnDrop(Arc<Notify>);
 
-impl Drop for Ended {
+impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
         self.0.notify_one();
     }
 }
 
 impl Echo {
-    /// Serves until the returned set is dropped; returns the address as well.
+    /// Starts the server and returns its address. It runs until the returned set is dropped.
     pub(super) async fn start(&self) -> Result<(String, JoinSet<Result<(), tonic::transport::Error>>)> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?.to_string();
-        let serve = Server::builder().add_service(self.clone());
-        let mut served = JoinSet::new();
-        served.spawn(serve.serve_with_incoming(TcpListenerStream::new(listener)));
-        Ok((address, served))
+        let router = Server::builder().add_service(self.clone());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(router.serve_with_incoming(TcpListenerStream::new(listener)));
+        Ok((address, tasks))
     }
 }
 
@@ -79,13 +77,13 @@ impl NamedService for Echo {
 impl Service<http::Request<Body>> for Echo {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Later<Result<Self::Response, Infallible>>;
+    type Future = BoxFuture<Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
-    /// On the wire all forms are the same: messages, and messages back.
+    /// On the wire, every kind of call is a bidirectional stream.
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let call = Call { path: request.uri().path().to_owned(), echo: self.clone() };
         Box::pin(async move { Ok(server::Grpc::new(Codec::default()).streaming(call, request).await) })
@@ -95,17 +93,18 @@ impl Service<http::Request<Body>> for Echo {
 impl StreamingService<String> for Call {
     type Response = String;
     type ResponseStream = Messages;
-    type Future = Later<Result<Response<Messages>, Status>>;
+    type Future = BoxFuture<Result<Response<Messages>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<String>>) -> Self::Future {
-        let (path, echo) = (self.path.clone(), self.echo.clone());
+        let path = self.path.clone();
+        let echo = self.echo.clone();
         Box::pin(async move {
             let mut messages = request.into_inner();
-            let answer: Messages = match path.as_str() {
+            let responses: Messages = match path.as_str() {
                 JOIN => {
-                    let all: Vec<_> = messages.collect().await;
-                    let all: Vec<String> = all.into_iter().collect::<Result<_, _>>()?;
-                    Box::pin(stream::once(ready(Ok::<_, Status>(all.join(" ")))))
+                    let parts: Vec<_> = messages.collect().await;
+                    let parts: Vec<String> = parts.into_iter().collect::<Result<_, _>>()?;
+                    Box::pin(stream::once(ready(Ok::<_, Status>(parts.join(" ")))))
                 }
                 SPLIT => {
                     let text = messages.message().await?.unwrap_or_default();
@@ -115,13 +114,13 @@ impl StreamingService<String> for Call {
                 }
                 UNARY | EACH => Box::pin(messages),
                 HANG => {
-                    let _ended = Ended(echo.ended);
-                    echo.hangs.notify_one();
+                    let _guard = NotifyOnDrop(echo.hang_cancelled);
+                    echo.hang_started.notify_one();
                     std::future::pending().await
                 }
-                _ => return Err(Status::resource_exhausted("as it was asked")),
+                _ => return Err(Status::resource_exhausted("requested failure")),
             };
-            Ok(Response::new(answer))
+            Ok(Response::new(responses))
         })
     }
 }
@@ -135,7 +134,7 @@ impl Client {
         Ok(Self(client::Grpc::new(channel)))
     }
 
-    /// Sends messages, and returns the stream of those that come back.
+    /// Makes a streaming call.
     pub(super) async fn call(
         &mut self,
         path: &'static str,
@@ -146,8 +145,7 @@ impl Client {
         self.0.streaming(messages, path, Codec::default()).await.map(Response::into_inner)
     }
 
-    /// Sends one message, and waits for the only one that comes back.
-    pub(super) async fn ask(
+    pub(super) async fn unary(
         &mut self,
         path: &'static str,
         request: Request<String>,

@@ -31,7 +31,7 @@ fn load_one(dir: &Path, program: &Program) -> Result<Image> {
     ensure!(actual == declared, "{name} has the programs {actual:?}, expected {declared:?}");
 
     let details = output(Command::new("docker").args(["inspect", "--format={{.Id}} {{.Size}}", &name]))?;
-    let (id, size) = details.trim().split_once(' ').context("Docker does not describe the image")?;
+    let (id, size) = details.trim().split_once(' ').context("unexpected output from `docker inspect`")?;
     Ok(Image { name, id: id.to_owned(), size_bytes: size.parse()? })
 }
 

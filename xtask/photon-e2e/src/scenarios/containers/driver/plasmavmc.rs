@@ -1,4 +1,5 @@
-//! The operations of PlasmaVMC that depend on its image: they start other programs, or must work without `/tmp`.
+//! The operations of PlasmaVMC that depend on its image: they start other programs, or must work without
+//! `/tmp`.
 
 use std::{fs, process::Command};
 
@@ -6,7 +7,7 @@ use anyhow::{Context as _, Result};
 use photon_up::layout::Layout;
 use serde_json::Value;
 
-use super::services::on_host;
+use super::services::run_on_host;
 use crate::process::output;
 
 pub(super) fn import_compressed_images(layout: &Layout) -> Result<()> {
@@ -17,14 +18,14 @@ pub(super) fn import_compressed_images(layout: &Layout) -> Result<()> {
     for (compressor, extension) in [("bzip2", "bz2"), ("gzip", "gz"), ("xz", "xz"), ("zstd", "zst")] {
         run(compressor, &["--keep", "disk.qcow2"])?;
         let file = format!("disk.qcow2.{extension}");
-        on_host(layout, "photon", ["image", "import", &file, "--name", compressor])?;
+        run_on_host(layout, "photon", ["image", "import", &file, "--name", compressor])?;
     }
     Ok(())
 }
 
 /// PlasmaVMC lists the bucket before it accepts the target.
 pub(super) fn add_backup_target_with_ca(layout: &Layout, s3_tls_port: u16) -> Result<()> {
-    let photon = |line: &str| on_host(layout, "photon", line.split(' '));
+    let photon = |line: &str| run_on_host(layout, "photon", line.split(' '));
     photon("storage bucket create backups")?;
     let key: Value = serde_json::from_str(&photon("storage key create --output json")?)?;
     let access_key = key["access_key"].as_str().context("no access key")?;

@@ -1,4 +1,4 @@
-//! The five services in containers, with their records in FlareDB's.
+//! Runs the five services in containers, backed by a containerized FlareDB.
 
 use std::{fs, os::unix::fs::chown, process::Command};
 
@@ -11,7 +11,7 @@ use super::{clusters::Clusters, plasmavmc};
 use crate::{cloud::binary, ports, process::output};
 
 const CONTEXTS: &str = "contexts.toml";
-/// A change for each service. Its name is in a key or a value afterwards.
+/// One command per service. Each writes the service's name into a key or a value.
 const CHANGES: [&str; 5] = [
     "lb create of-fiberlb --listen 8080 --no-wait",
     "dns zone create of-flashdns.test",
@@ -20,10 +20,10 @@ const CHANGES: [&str; 5] = [
     "vm group create of-plasmavmc",
 ];
 
-/// The stores with all five services, on free ports.
-pub(super) fn beside(stores: Layout) -> Result<Layout> {
+/// Adds all five services to the stores' layout, on free ports.
+pub(super) fn add_to_layout(stores: Layout) -> Result<Layout> {
     let mut ports = ports::free(15)?.into_iter();
-    let mut port = || ports.next().context("too few ports were found");
+    let mut port = || ports.next().context("not enough free ports");
     Ok(Layout {
         dns: Some(Dns { port: port()?, admin_port: port()?, dns_port: port()?, workers: 1 }),
         storage: vec![Storage { id: 1, port: port()?, admin_port: port()?, s3_port: port()? }],
@@ -54,7 +54,7 @@ pub(super) fn beside(stores: Layout) -> Result<Layout> {
 }
 
 /// Runs one of our binaries outside the containers, in the cloud's directory and with its context.
-pub(super) fn on_host<'a>(
+pub(super) fn run_on_host<'a>(
     layout: &Layout,
     program: &str,
     arguments: impl IntoIterator<Item = &'a str>,
@@ -76,28 +76,28 @@ fn enable_s3_tls(layout: &Layout) -> Result<u16> {
 pub(super) async fn run(clusters: &mut Clusters, images: &[Image]) -> Result<()> {
     let layout = clusters.layout.clone();
     let s3_tls_port = enable_s3_tls(&layout)?;
-    on_host(&layout, "photon", layout.context_command("test").iter().map(String::as_str))?;
+    run_on_host(&layout, "photon", layout.context_command("test").iter().map(String::as_str))?;
     let contexts = layout.folder.join(CONTEXTS);
     chown(&contexts, Some(USER), None)?;
     let (hosts, others) = layout.processes().into_iter().partition(|process| process.binary == "plasmavmc");
     clusters.start_processes(others, images).await?;
-    layout.prepare_hosts(|words| on_host(&layout, "photon", words.iter().copied()))?;
+    layout.prepare_hosts(|args| run_on_host(&layout, "photon", args.iter().copied()))?;
     chown(layout.config("plasmavmc"), Some(USER), None)?;
     clusters.start_processes(hosts, images).await?;
-    clusters.are_healthy().await?;
+    clusters.wait_until_healthy().await?;
     for change in CHANGES {
         clusters.photon(images, &contexts, change).await?;
     }
     plasmavmc::import_compressed_images(&layout)?;
     plasmavmc::add_backup_target_with_ca(&layout, s3_tls_port)?;
     for service in SERVICES {
-        let scanned = on_host(&layout, "flaredb", ["scan", service.name])?;
-        let stray = scanned.lines().skip(1).find(|row| !row.starts_with(service.prefix));
+        let rows = run_on_host(&layout, "flaredb", ["scan", service.name])?;
+        let stray = rows.lines().skip(1).find(|row| !row.starts_with(service.prefix));
         ensure!(stray.is_none(), "namespace {} has {stray:?}", service.name);
         let owners: Vec<_> = SERVICES
             .iter()
             .map(|other| other.name)
-            .filter(|name| scanned.contains(&format!("of-{name}")))
+            .filter(|name| rows.contains(&format!("of-{name}")))
             .collect();
         ensure!(owners == [service.name], "namespace {} has the changes of {owners:?}", service.name);
     }

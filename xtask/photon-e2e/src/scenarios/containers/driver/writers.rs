@@ -1,4 +1,4 @@
-//! Writers of records in several stores, and what each store has acknowledged.
+//! Background writers that record which writes each store has acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -19,21 +19,20 @@ use tokio::{
 
 use crate::wait::Timeout;
 
-/// One write in each store in so long, which leaves the cores to containers that start.
-const PACE: Duration = Duration::from_millis(10);
-/// Acknowledged writes in each store between two events.
+/// The interval between writes to a store. It leaves CPU time for starting containers.
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of writes that each store must acknowledge between two steps of the scenario.
 const WRITES: u64 = 100;
-const PROGRESS_AT_MOST: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One writer for each store.
 #[derive(Default)]
 pub(super) struct Writers {
     stop: Arc<AtomicBool>,
     progress: Vec<(Backend, watch::Receiver<Progress>)>,
-    tasks: JoinSet<Result<Written>>,
+    tasks: JoinSet<Result<WriteLog>>,
 }
 
-/// How far a writer is.
 #[derive(Debug, Default)]
 struct Progress {
     acknowledged: u64,
@@ -41,69 +40,68 @@ struct Progress {
     last_failure: Option<String>,
 }
 
-/// What a store has acknowledged.
-pub(super) struct Written {
+/// The writes that a store has acknowledged.
+pub(super) struct WriteLog {
     store: Arc<dyn MetadataStore>,
     service: Namespace,
     versions: BTreeMap<String, Version>,
 }
 
 impl Writers {
-    /// Begins to write into a store.
+    /// Spawns a writer for `store`.
     pub(super) fn start(&mut self, backend: Backend, store: Arc<dyn MetadataStore>, service: Namespace) {
-        let (stop, progress) = (Arc::clone(&self.stop), watch::Sender::default());
+        let stop = Arc::clone(&self.stop);
+        let progress = watch::Sender::default();
         self.progress.push((backend, progress.subscribe()));
-        let mut written = Written { store, service, versions: BTreeMap::new() };
+        let mut log = WriteLog { store, service, versions: BTreeMap::new() };
         self.tasks.spawn(async move {
-            written.go_on(&stop, &progress).await?;
-            Ok(written)
+            log.write_until_stopped(&stop, &progress).await?;
+            Ok(log)
         });
     }
 
-    /// Waits until each store has acknowledged some more writes.
-    ///
-    /// # Errors
-    /// When one was refused, or they were not in time.
-    pub(super) async fn run_on(&mut self) -> Result<()> {
+    /// Waits until each store has acknowledged another [`WRITES`] writes.
+    pub(super) async fn wait_for_progress(&mut self) -> Result<()> {
         let counts = || self.progress.iter().map(|(_, progress)| progress.borrow().acknowledged);
-        let wanted: Vec<_> = counts().map(|count| count + WRITES).collect();
-        let patience = Timeout::new("more acknowledged writes", PROGRESS_AT_MOST);
-        while counts().zip(&wanted).any(|(count, wanted)| count < *wanted) {
-            if let Some(ended) = self.tasks.try_join_next() {
-                bail!("a writer ended: {:?}", ended?.err());
+        let targets: Vec<_> = counts().map(|count| count + WRITES).collect();
+        let timeout = Timeout::new("more acknowledged writes", PROGRESS_TIMEOUT);
+        while counts().zip(&targets).any(|(count, target)| count < *target) {
+            if let Some(result) = self.tasks.try_join_next() {
+                bail!("a writer exited: {:?}", result?.err());
             }
-            patience.look_again().await.with_context(|| {
-                let told = self.progress.iter().zip(&wanted).map(|((backend, progress), wanted)| {
+            timeout.tick().await.with_context(|| {
+                let summaries = self.progress.iter().zip(&targets).map(|((backend, progress), target)| {
                     let Progress { acknowledged, failed, last_failure } = &*progress.borrow();
-                    format!("{backend:?} acknowledged {acknowledged} of {wanted}; {failed} failed, last {last_failure:?}")
+                    format!("{backend:?} acknowledged {acknowledged} of {target}; {failed} failed, last {last_failure:?}")
                 });
-                told.collect::<Vec<_>>().join("; ")
+                summaries.collect::<Vec<_>>().join("; ")
             })?;
         }
         Ok(())
     }
 
-    /// Ends them.
-    ///
-    /// # Errors
-    /// When a write was refused.
-    pub(super) async fn end(mut self) -> Result<Vec<Written>> {
+    /// Stops the writers and returns their acknowledged writes.
+    pub(super) async fn finish(mut self) -> Result<Vec<WriteLog>> {
         self.stop.store(true, Ordering::SeqCst);
-        let mut all = Vec::new();
-        while let Some(ended) = self.tasks.join_next().await {
-            all.push(ended??);
+        let mut logs = Vec::new();
+        while let Some(result) = self.tasks.join_next().await {
+            logs.push(result??);
         }
-        Ok(all)
+        Ok(logs)
     }
 }
 
-impl Written {
-    async fn go_on(&mut self, stop: &AtomicBool, progress: &watch::Sender<Progress>) -> Result<()> {
-        let mut pace = interval(PACE);
-        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+impl WriteLog {
+    async fn write_until_stopped(
+        &mut self,
+        stop: &AtomicBool,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<()> {
+        let mut ticker = interval(WRITE_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut number = 0;
         while !stop.load(Ordering::SeqCst) {
-            pace.tick().await;
+            ticker.tick().await;
             number += 1;
             let key = format!("{}{number:06}", self.service.prefix);
             match self.store.create(&key, format!("{{\"number\":{number}}}").into()).await {
@@ -111,8 +109,8 @@ impl Written {
                     self.versions.insert(key, version);
                     progress.send_modify(|progress| progress.acknowledged += 1);
                 }
-                // Nobody leads at the moment; what may have happened is not promised.
-                Err(error) if error.is_passing() => progress.send_modify(|progress| {
+                // The cluster has no leader at the moment. The write may or may not have been committed.
+                Err(error) if error.is_transient() => progress.send_modify(|progress| {
                     progress.failed += 1;
                     progress.last_failure = Some(error.to_string());
                 }),
@@ -122,23 +120,21 @@ impl Written {
         Ok(())
     }
 
-    /// Reads everything back: each acknowledged record is there, at the acknowledged version.
-    ///
-    /// # Errors
-    /// When one is lost.
-    pub(super) async fn is_there(&self) -> Result<()> {
-        let (mut found, mut token) = (BTreeMap::new(), None);
+    /// Checks that every acknowledged record exists at its acknowledged version.
+    pub(super) async fn verify(&self) -> Result<()> {
+        let mut stored_versions = BTreeMap::new();
+        let mut token = None;
         loop {
             let page = self.store.scan(self.service.prefix, 0, token.as_ref()).await?;
-            found.extend(page.records.into_iter().map(|record| (record.key, record.version)));
+            stored_versions.extend(page.records.into_iter().map(|record| (record.key, record.version)));
             token = page.next;
             if token.is_none() {
                 break;
             }
         }
         for (key, version) in &self.versions {
-            let there = found.get(key);
-            ensure!(there == Some(version), "{key} was acknowledged at {version}; what is there: {there:?}");
+            let actual = stored_versions.get(key);
+            ensure!(actual == Some(version), "{key} was acknowledged at {version}, but found {actual:?}");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The topology and rules under test. All three go by it, each in its own words.
+//! The topology and rules under test, from which the model, PrismNET and nftables are each configured.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,39 +20,39 @@ use prismnet_proto::v1::{
 use rand::{RngExt as _, rngs::StdRng};
 use uuid::Uuid;
 
-use super::super::testbed::{Guest, MACHINES, PROJECT, Station, Testbed};
+use super::super::testbed::{Guest, NODE_COUNT, NetIdentity, PROJECT, Testbed};
 use crate::faults::network::{End, address};
 
 pub(super) const PROJECTS: [&str; 2] = [PROJECT, "other"];
-/// The project of each network, and its number there. A router connects the first two, and the last one has the addresses of the first one.
+/// Each network's VNI, project and number within the project. A router connects the first two, and the third
+/// reuses the first one's addresses.
 const NETWORKS: [(Vni, usize, u8); 3] = [(1, 0, 1), (2, 0, 2), (3, 1, 1)];
 const ROUTER: &str = "net router create office --subnet net-1,net-1-fd00:1::,net-2,net-2-fd00:2::";
-/// In each network. Its members are at different machines, and two of them at the same one.
-const RESIDENTS: u8 = 4;
-/// Of each project.
-const GROUPS: u128 = 4;
+/// The hosts are spread over all nodes, and two of them share a node.
+const HOSTS_PER_NETWORK: u8 = 4;
+const GROUPS_PER_PROJECT: u128 = 4;
 const FAMILIES: [Family; 2] = [Family::Ipv4, Family::Ipv6];
 pub(super) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;
 /// A protocol for experiments (RFC 3692).
-pub(super) const OTHER: u8 = 253;
+pub(super) const EXPERIMENTAL_PROTOCOL: u8 = 253;
 
-/// Somebody in a network.
+/// A guest in the topology.
 pub(super) struct Host {
     pub(super) id: Uuid,
     pub(super) project: usize,
-    machine: usize,
-    pub(super) station: Station,
+    node: usize,
+    pub(super) identity: NetIdentity,
     groups: BTreeSet<Uuid>,
 }
 
 pub(super) struct Topology {
     pub(super) fabric: Fabric,
-    pub(super) residents: Vec<Host>,
+    pub(super) hosts: Vec<Host>,
 }
 
 impl Host {
     pub(super) fn addresses(&self) -> [IpAddr; 2] {
-        [self.station.ipv4().into(), self.station.ipv6().into()]
+        [self.identity.ipv4().into(), self.identity.ipv6().into()]
     }
 
     pub(super) fn is_in(&self, group: Uuid) -> bool {
@@ -62,33 +62,36 @@ impl Host {
     fn port(&self) -> Port {
         Port {
             is_enabled: true,
-            mac: Mac(self.station.mac()),
+            mac: Mac(self.identity.mac()),
             addresses: BTreeSet::from(self.addresses()),
             pairs: BTreeSet::new(),
             groups: Some(self.groups.clone()),
-            machine: Some(address(End::Node(self.machine)).into()),
+            machine: Some(address(End::Node(self.node)).into()),
         }
     }
 }
 
 impl Topology {
-    /// Chooses rules, and who is in which groups.
-    pub(super) fn build(dice: &mut StdRng) -> Self {
-        let (mut fabric, mut residents) = (Fabric::default(), Vec::new());
+    /// Generates random rules and group memberships.
+    pub(super) fn build(rng: &mut StdRng) -> Self {
+        let mut fabric = Fabric::default();
+        let mut hosts = Vec::new();
         for project in 0..PROJECTS.len() {
-            for id in groups(project) {
-                fabric.groups.insert(id, Arc::new(group(dice, &groups(project))));
+            for id in group_ids(project) {
+                fabric.groups.insert(id, Arc::new(random_group(rng, &group_ids(project))));
             }
         }
         for (vni, project, number) in NETWORKS {
             let mut ports = PersistentMap::default();
-            for (machine, host) in (0..MACHINES).cycle().zip(10..10 + RESIDENTS) {
-                let all = groups(project);
-                let chosen = iter::repeat_with(|| all[dice.random_range(0..all.len())]).take(2).collect();
-                let (id, station) = (Uuid::from_u128(dice.random()), Station::new(number, host));
-                let resident = Host { id, project, machine, station, groups: chosen };
-                ports.insert(id, Arc::new(resident.port()));
-                residents.push(resident);
+            for (node, host_number) in (0..NODE_COUNT).cycle().zip(10..10 + HOSTS_PER_NETWORK) {
+                let all_groups = group_ids(project);
+                let memberships =
+                    iter::repeat_with(|| all_groups[rng.random_range(0..all_groups.len())]).take(2).collect();
+                let id = Uuid::from_u128(rng.random());
+                let identity = NetIdentity::new(number, host_number);
+                let host = Host { id, project, node, identity, groups: memberships };
+                ports.insert(id, Arc::new(host.port()));
+                hosts.push(host);
             }
             let network = Network {
                 is_enabled: true,
@@ -99,22 +102,20 @@ impl Topology {
             };
             fabric.networks.insert(vni, Arc::new(network));
         }
-        Self { fabric, residents }
+        Self { fabric, hosts }
     }
 
-    /// Has PrismNET make all that.
-    ///
-    /// # Errors
-    /// When it refuses.
-    pub(super) async fn settle(&self, site: &mut Testbed) -> Result<Vec<Guest>> {
-        site.photon(&format!("project create {}", PROJECTS[1]))?;
-        let (channel, token) = site.cloud.net_api(0)?;
+    /// Creates the topology in PrismNET.
+    pub(super) async fn deploy(&self, testbed: &mut Testbed) -> Result<Vec<Guest>> {
+        testbed.photon(&format!("project create {}", PROJECTS[1]))?;
+        let (channel, token) = testbed.cloud.net_api(0)?;
         let mut client = SecurityGroupsClient::with_interceptor(channel, token);
-        let all = PROJECTS.iter().enumerate();
-        let all = all.flat_map(|(number, project)| groups(number).into_iter().map(move |id| (*project, id)));
-        let all: Vec<(&str, Uuid)> = all.collect();
-        for (project, id) in &all {
-            let spec = SecurityGroupSpec { name: Some(name(*id)), ..SecurityGroupSpec::default() };
+        let all_groups = PROJECTS.iter().enumerate();
+        let all_groups = all_groups
+            .flat_map(|(number, project)| group_ids(number).into_iter().map(move |id| (*project, id)));
+        let all_groups: Vec<(&str, Uuid)> = all_groups.collect();
+        for (project, id) in &all_groups {
+            let spec = SecurityGroupSpec { name: Some(group_name(*id)), ..SecurityGroupSpec::default() };
             let request = CreateSecurityGroupRequest {
                 project: (*project).to_owned(),
                 spec: Some(spec),
@@ -123,105 +124,107 @@ impl Topology {
             };
             client.create_security_group(request).await?;
         }
-        // They name each other.
-        for (project, id) in &all {
-            let rules = self.fabric.groups[id].rules.iter().map(spec).collect();
-            let (project, security_group) = ((*project).to_owned(), name(*id));
+        // Add the rules once all groups exist, because they refer to each other.
+        for (project, id) in &all_groups {
+            let rules = self.fabric.groups[id].rules.iter().map(to_rule_spec).collect();
+            let project = (*project).to_owned();
+            let security_group = group_name(*id);
             client.add_rules(AddRulesRequest { project, security_group, rules }).await?;
         }
         for (_, project, number) in NETWORKS {
-            site.create_network(PROJECTS[project], number, "")?;
+            testbed.create_network(PROJECTS[project], number, "")?;
         }
-        site.photon(ROUTER)?;
+        testbed.photon(ROUTER)?;
         let mut guests = Vec::new();
-        for resident in &self.residents {
-            let groups = resident.groups.iter().map(|id| name(*id)).collect::<Vec<_>>().join(",");
-            let (project, machine) = (PROJECTS[resident.project], resident.machine);
-            guests.push(site.guest(project, machine, resident.station, &format!("--group {groups}"))?);
+        for host in &self.hosts {
+            let groups = host.groups.iter().map(|id| group_name(*id)).collect::<Vec<_>>().join(",");
+            let project = PROJECTS[host.project];
+            let node = host.node;
+            guests.push(testbed.add_guest(project, node, host.identity, &format!("--group {groups}"))?);
         }
         Ok(guests)
     }
 }
 
-fn groups(project: usize) -> Vec<Uuid> {
-    (1..=GROUPS).map(|number| Uuid::from_u128(number << (8 * project))).collect()
+fn group_ids(project: usize) -> Vec<Uuid> {
+    (1..=GROUPS_PER_PROJECT).map(|number| Uuid::from_u128(number << (8 * project))).collect()
 }
 
-/// What people call a security group.
-fn name(group: Uuid) -> String {
+fn group_name(group: Uuid) -> String {
     format!("group-{}", group.as_u128())
 }
 
-/// Between the networks of a project.
+/// Returns the routes between a project's networks.
 fn routes(project: usize) -> BTreeMap<IpNet, Hop> {
     let networks = NETWORKS.into_iter().filter(|(_, owner, _)| *owner == project);
     let subnets = networks.flat_map(|(vni, _, number)| {
-        FAMILIES.map(|family| (subnet(family, Station::new(number, 0)), Hop::Network(vni)))
+        FAMILIES.map(|family| (subnet(family, NetIdentity::new(number, 0)), Hop::Network(vni)))
     });
     subnets.collect()
 }
 
-fn group(dice: &mut StdRng, groups: &[Uuid]) -> Group {
+fn random_group(rng: &mut StdRng, groups: &[Uuid]) -> Group {
     let mut rules: Vec<Rule> = Vec::new();
-    for _ in 0..dice.random_range(6..14) {
-        let rule = rule(dice, groups);
-        // PrismNET refuses what is there already.
-        if !rules.iter().any(|other| spec(other) == spec(&rule)) {
+    for _ in 0..rng.random_range(6..14) {
+        let rule = random_rule(rng, groups);
+        // PrismNET rejects duplicate rules.
+        if !rules.iter().any(|other| to_rule_spec(other) == to_rule_spec(&rule)) {
             rules.push(rule);
         }
     }
     Group { rules }
 }
 
-fn rule(dice: &mut StdRng, groups: &[Uuid]) -> Rule {
-    let family = FAMILIES[dice.random_range(0..FAMILIES.len())];
+fn random_rule(rng: &mut StdRng, groups: &[Uuid]) -> Rule {
+    let family = FAMILIES[rng.random_range(0..FAMILIES.len())];
     let (icmp, ping) = match family {
         Family::Ipv4 => (1, 8 << 8),
         Family::Ipv6 => (58, 128 << 8),
     };
-    let direction = if dice.random_range(0..2) == 0 { Direction::Egress } else { Direction::Ingress };
-    let (protocol, ports) = match dice.random_range(0..10) {
+    let direction = if rng.random_range(0..2) == 0 { Direction::Egress } else { Direction::Ingress };
+    let (protocol, ports) = match rng.random_range(0..10) {
         0 => (Some(6), 80..=443),
         1 => (Some(6), ALL_PORTS),
         2 => (Some(17), 53..=80),
         3 => (Some(17), ALL_PORTS),
         4 => (Some(icmp), ping..=ping + 255),
         5 => (Some(icmp), ALL_PORTS),
-        6 => (Some(OTHER), ALL_PORTS),
+        6 => (Some(EXPERIMENTAL_PROTOCOL), ALL_PORTS),
         _ => (None, ALL_PORTS),
     };
-    let station = Station::new(dice.random_range(1..3), dice.random_range(10..10 + RESIDENTS));
-    let remote = match dice.random_range(0..6) {
-        0 | 1 => Remote::Group(groups[dice.random_range(0..groups.len())]),
-        2 => Remote::Prefixes(BTreeSet::from([subnet(family, station)])),
-        3 => Remote::Prefixes(BTreeSet::from([IpNet::from(own(family, station))])),
-        _ => Remote::Prefixes(BTreeSet::from([IpNet::new_assert(own(family, station), 0).trunc()])),
+    let identity = NetIdentity::new(rng.random_range(1..3), rng.random_range(10..10 + HOSTS_PER_NETWORK));
+    let remote = match rng.random_range(0..6) {
+        0 | 1 => Remote::Group(groups[rng.random_range(0..groups.len())]),
+        2 => Remote::Prefixes(BTreeSet::from([subnet(family, identity)])),
+        3 => Remote::Prefixes(BTreeSet::from([IpNet::from(ip_address(family, identity))])),
+        _ => Remote::Prefixes(BTreeSet::from([IpNet::new_assert(ip_address(family, identity), 0).trunc()])),
     };
-    Rule { id: Uuid::from_u128(dice.random()), direction, family, protocol, ports, remote }
+    Rule { id: Uuid::from_u128(rng.random()), direction, family, protocol, ports, remote }
 }
 
-fn own(family: Family, station: Station) -> IpAddr {
+fn ip_address(family: Family, identity: NetIdentity) -> IpAddr {
     match family {
-        Family::Ipv4 => station.ipv4().into(),
-        Family::Ipv6 => station.ipv6().into(),
+        Family::Ipv4 => identity.ipv4().into(),
+        Family::Ipv6 => identity.ipv6().into(),
     }
 }
 
-/// That of the station's network.
-fn subnet(family: Family, station: Station) -> IpNet {
+/// Returns the subnet of a guest's network.
+fn subnet(family: Family, identity: NetIdentity) -> IpNet {
     let bits = match family {
         Family::Ipv4 => 24,
         Family::Ipv6 => 64,
     };
-    IpNet::new_assert(own(family, station), bits).trunc()
+    IpNet::new_assert(ip_address(family, identity), bits).trunc()
 }
 
-/// The rule as PrismNET's API has it.
-fn spec(rule: &Rule) -> RuleSpec {
-    let (first, last) = (u32::from(*rule.ports.start()), u32::from(*rule.ports.end()));
+/// Converts a rule to its API form.
+fn to_rule_spec(rule: &Rule) -> RuleSpec {
+    let first = u32::from(*rule.ports.start());
+    let last = u32::from(*rule.ports.end());
     let (port_range_min, port_range_max) = match rule.protocol {
         _ if rule.ports == ALL_PORTS => (None, None),
-        // The type alone.
+        // For ICMP, match the type but not the code.
         Some(1 | 58) => (Some(first >> 8), None),
         _ => (Some(first), Some(last)),
     };
@@ -240,8 +243,8 @@ fn spec(rule: &Rule) -> RuleSpec {
         ..RuleSpec::default()
     };
     match &rule.remote {
-        Remote::Group(id) => spec.remote_group = name(*id),
-        // There is one. That of everybody stands for none.
+        Remote::Group(id) => spec.remote_group = group_name(*id),
+        // Generated rules have exactly one prefix. The API expresses /0 as an empty string.
         Remote::Prefixes(prefixes) => {
             let prefix = prefixes.first().filter(|prefix| prefix.prefix_len() > 0);
             spec.remote_ip_prefix = prefix.map(IpNet::to_string).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Somebody deletes what PrismNET has made for a port: its interface, its program, its rows. All of that comes back.
+//! Deletes a port's interface, eBPF program and table rows behind PrismNET's back. Each must be repaired.
 
 use std::{
     fs,
@@ -11,18 +11,18 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::super::testbed::{Echo, Guest, Station, Testbed, Voice, holds};
+use super::super::testbed::{Echo, Guest, NetIdentity, Testbed, TrafficTag, contains_bytes};
 use crate::{process::output, wait::wait_for};
 
-/// Where the kernel keeps what machines have told it, by their names.
+/// The directory of pinned BPF objects, with a subdirectory per node.
 const PINS: &str = "/sys/fs/bpf/prismnet";
-/// The table that says who has which address.
+/// The table that maps addresses to ports.
 const TABLE: &str = "endpoints";
 const PORT: u16 = 7_000;
-const INTERFACES_WITHIN: Duration = Duration::from_secs(1);
-const ROWS_WITHIN: Duration = Duration::from_secs(10);
-/// An answer takes less than a millisecond.
-const ANSWERED_SOON: Duration = Duration::from_millis(20);
+const INTERFACE_REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
+const ROW_REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
+/// A reply normally takes less than a millisecond.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A row, as bpftool shows it.
 #[derive(Debug, Deserialize)]
@@ -30,59 +30,64 @@ struct Row {
     key: Vec<String>,
 }
 
-/// Deletes one after the other at the victim's machine. Each time, another guest reaches it soon again. Returns how soon, in words.
-pub(super) async fn is_repaired(
-    site: &Testbed,
-    machine: usize,
+/// Deletes each kind of state on the victim's node, and waits until `other` reaches the victim again. Returns
+/// a summary of the repair times.
+pub(super) async fn check_repairs(
+    testbed: &Testbed,
+    node: usize,
     victim: &Guest,
     other: &Guest,
 ) -> Result<String> {
-    let _echo = Echo::start(victim, victim.at(false, PORT), Voice::default())?;
-    let port = site.port(victim.station).await?;
+    let _echo = Echo::start(victim, victim.socket_addr(false, PORT), TrafficTag::default())?;
+    let port = testbed.port(victim.identity).await?;
     let device = format!("pn{}", port.id.rsplit('-').next().unwrap_or_default());
-    site.on(machine, &format!("ip link delete {device}"))?;
-    let interface = reached(other, victim, INTERFACES_WITHIN).await.context("an interface was deleted")?;
-    delete_program(site, machine, &device)?;
-    let program = reached(other, victim, INTERFACES_WITHIN).await.context("a program was deleted")?;
-    delete_rows(machine, victim.station)?;
-    let rows = reached(other, victim, ROWS_WITHIN).await.context("rows were deleted")?;
-    let [interface, program, rows] = [interface, program, rows].map(|took| took.as_millis());
+    testbed.run_on_node(node, &format!("ip link delete {device}"))?;
+    let interface = time_until_reachable(other, victim, INTERFACE_REPAIR_TIMEOUT)
+        .await
+        .context("an interface was deleted")?;
+    delete_program(testbed, node, &device)?;
+    let program = time_until_reachable(other, victim, INTERFACE_REPAIR_TIMEOUT)
+        .await
+        .context("a program was deleted")?;
+    delete_rows(node, victim.identity)?;
+    let rows = time_until_reachable(other, victim, ROW_REPAIR_TIMEOUT).await.context("rows were deleted")?;
+    let [interface, program, rows] = [interface, program, rows].map(|elapsed| elapsed.as_millis());
     Ok(format!(
         "an interface was back after {interface} ms, a program after {program} ms, and rows after {rows} ms"
     ))
 }
 
-/// How long it takes until one guest is answered by another one.
-async fn reached(from: &Guest, to: &Guest, at_most: Duration) -> Result<Duration> {
-    let began = Instant::now();
-    let socket = from.datagrams(from.at(false, 0))?;
-    let asked = async || {
-        socket.send_to(b"?", to.at(false, PORT)).await.ok()?;
-        timeout(ANSWERED_SOON, socket.recv(&mut [0])).await.ok()?.ok().map(drop)
+async fn time_until_reachable(from: &Guest, to: &Guest, time_limit: Duration) -> Result<Duration> {
+    let start = Instant::now();
+    let socket = from.bind_udp(from.socket_addr(false, 0))?;
+    let probe = async || {
+        socket.send_to(b"?", to.socket_addr(false, PORT)).await.ok()?;
+        timeout(REPLY_TIMEOUT, socket.recv(&mut [0])).await.ok()?.ok().map(drop)
     };
-    wait_for("a guest to be reached again", at_most, asked).await?;
-    Ok(began.elapsed())
+    wait_for("a guest to be reached again", time_limit, probe).await?;
+    Ok(start.elapsed())
 }
 
-/// Takes the program away from an interface: the file that keeps it there ends with the interface's number.
-fn delete_program(site: &Testbed, machine: usize, device: &str) -> Result<()> {
-    let shown = site.on(machine, &format!("ip -o link show dev {device}"))?;
-    let (number, _) = shown.split_once(':').context("ip shows no number")?;
-    let mut kept = pins(machine)?.into_iter();
-    let kept = kept.find(|pin| pin.to_string_lossy().ends_with(&format!("-{number}")));
-    Ok(fs::remove_file(kept.context("no file keeps the program of an interface")?)?)
+/// Detaches an interface's program by deleting its pinned link, whose name ends with the interface index.
+fn delete_program(testbed: &Testbed, node: usize, device: &str) -> Result<()> {
+    let link = testbed.run_on_node(node, &format!("ip -o link show dev {device}"))?;
+    let (index, _) = link.split_once(':').context("ip shows no interface index")?;
+    let mut all_pins = pins(node)?.into_iter();
+    let link_pin = all_pins.find(|pin| pin.to_string_lossy().ends_with(&format!("-{index}")));
+    Ok(fs::remove_file(link_pin.context("the interface has no pinned link")?)?)
 }
 
-/// Deletes what a machine knows of the victim's addresses, which is a tenth of a table.
-fn delete_rows(machine: usize, victim: Station) -> Result<()> {
-    let table = pins(machine)?.into_iter().find(|pin| pin.ends_with(TABLE)).context("there is no table")?;
-    let listed = output(Command::new("bpftool").args(["-j", "map", "dump", "pinned"]).arg(&table))?;
-    let rows: Vec<Row> = serde_json::from_str(&listed)?;
+/// Deletes a node's rows for the victim's addresses, which are at least a tenth of the table.
+fn delete_rows(node: usize, victim: NetIdentity) -> Result<()> {
+    let table = pins(node)?.into_iter().find(|pin| pin.ends_with(TABLE)).context("there is no table")?;
+    let dump = output(Command::new("bpftool").args(["-j", "map", "dump", "pinned"]).arg(&table))?;
+    let rows: Vec<Row> = serde_json::from_str(&dump)?;
     let mut deleted = 0;
     for Row { key } in &rows {
         let bytes = key.iter().map(|byte| u8::from_str_radix(byte.trim_start_matches("0x"), 16));
         let bytes = bytes.collect::<Result<Vec<_>, _>>()?;
-        if holds(&bytes, &victim.ipv4().octets()) || holds(&bytes, &victim.ipv6().octets()) {
+        if contains_bytes(&bytes, &victim.ipv4().octets()) || contains_bytes(&bytes, &victim.ipv6().octets())
+        {
             let mut delete = Command::new("bpftool");
             output(delete.args(["map", "delete", "pinned"]).arg(&table).arg("key").args(key))?;
             deleted += 1;
@@ -92,19 +97,18 @@ fn delete_rows(machine: usize, victim: Station) -> Result<()> {
     Ok(())
 }
 
-/// Where the kernel keeps what a machine has told it.
-pub(super) fn folder(machine: usize) -> PathBuf {
-    Path::new(PINS).join(format!("node-{}", machine + 1))
+pub(super) fn pin_dir(node: usize) -> PathBuf {
+    Path::new(PINS).join(format!("node-{}", node + 1))
 }
 
-/// All files there.
-fn pins(machine: usize) -> Result<Vec<PathBuf>> {
-    let mut folders = vec![folder(machine)];
+/// Lists a node's pinned objects recursively.
+fn pins(node: usize) -> Result<Vec<PathBuf>> {
+    let mut dirs = vec![pin_dir(node)];
     let mut pins = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(dir)? {
             let path = entry?.path();
-            if path.is_dir() { folders.push(path) } else { pins.push(path) }
+            if path.is_dir() { dirs.push(path) } else { pins.push(path) }
         }
     }
     Ok(pins)

@@ -1,18 +1,18 @@
-//! Who somebody is in a network: all addresses are made of two numbers.
+//! Derives a guest's addresses from a network number and a host number.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// An address on Ethernet.
+/// A MAC address.
 pub(in crate::scenarios) type Mac = [u8; 6];
 
-/// A place in a network.
+/// A guest's network and host numbers, which determine its addresses and port name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::scenarios) struct Station {
+pub(in crate::scenarios) struct NetIdentity {
     pub(in crate::scenarios) network: u8,
     pub(in crate::scenarios) number: u8,
 }
 
-impl Station {
+impl NetIdentity {
     pub(in crate::scenarios) const fn new(network: u8, number: u8) -> Self {
         Self { network, number }
     }
@@ -29,18 +29,17 @@ impl Station {
         [2, 0, 0, 0, self.network, self.number]
     }
 
-    /// The same as people write it.
+    /// Formats the MAC address with colons.
     pub(in crate::scenarios) fn mac_text(self) -> String {
         self.mac().map(|byte| format!("{byte:02x}")).join(":")
     }
 
-    /// What its port is called.
-    pub(in crate::scenarios) fn port(self) -> String {
+    pub(in crate::scenarios) fn port_name(self) -> String {
         format!("port-{}-{}", self.network, self.number)
     }
 
-    /// What is typed for its port.
-    pub(super) fn words(self) -> String {
+    /// Returns the address options for `net port create`.
+    pub(super) fn port_options(self) -> String {
         format!("--address {},{} --mac {}", self.ipv4(), self.ipv6(), self.mac_text())
     }
 }

@@ -1,4 +1,4 @@
-//! Servers of guests, which say back whatever they are told.
+//! Echo servers that run in guests.
 
 use std::{
     io,
@@ -19,88 +19,91 @@ use tokio::{
 use super::Guest;
 
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-const WAITING_MAX: u32 = 1_024;
+const BACKLOG: u32 = 1_024;
 
-/// How somebody is known by what they send.
+/// Marks traffic so that its sender can be identified.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::scenarios) struct Voice {
-    /// It comes before each datagram, and first of all on each connection.
+pub(in crate::scenarios) struct TrafficTag {
+    /// Sent at the start of each datagram and each connection.
     pub(in crate::scenarios) name: &'static str,
-    /// Which is on every packet, also on those without content. Not the last two bits, which others may change.
+    /// The IP type of service, which also marks packets without a payload. The two ECN bits must be zero,
+    /// because they can change in transit.
     pub(in crate::scenarios) service_type: u32,
 }
 
-impl Voice {
-    /// Has all packets of a socket be known.
-    pub(in crate::scenarios) fn give(self, socket: &TcpSocket, is_ipv6: bool) -> io::Result<()> {
+impl TrafficTag {
+    /// Sets the type of service on a TCP socket.
+    pub(in crate::scenarios) fn apply_to_tcp(self, socket: &TcpSocket, is_ipv6: bool) -> io::Result<()> {
         if is_ipv6 { socket.set_tclass_v6(self.service_type) } else { socket.set_tos_v4(self.service_type) }
     }
 
-    /// The same for datagrams.
-    pub(in crate::scenarios) fn give_datagrams(self, socket: &UdpSocket, is_ipv6: bool) -> io::Result<()> {
+    /// Sets the type of service on a UDP socket.
+    pub(in crate::scenarios) fn apply_to_udp(self, socket: &UdpSocket, is_ipv6: bool) -> io::Result<()> {
         if is_ipv6 { socket.set_tclass_v6(self.service_type) } else { socket.set_tos_v4(self.service_type) }
     }
 }
 
-/// A server for UDP and TCP. It ends with this value.
+/// A UDP and TCP echo server, which stops on drop.
 #[derive(Debug)]
 pub(in crate::scenarios) struct Echo {
-    heard_bytes: Arc<AtomicUsize>,
+    received_bytes: Arc<AtomicUsize>,
     _tasks: JoinSet<()>,
 }
 
 impl Echo {
-    /// Starts at a port of one of the guest's addresses.
-    ///
-    /// # Errors
-    /// When somebody listens there already.
-    pub(in crate::scenarios) fn start(guest: &Guest, at: SocketAddr, voice: Voice) -> Result<Self> {
-        let (heard_bytes, mut tasks) = (Arc::default(), JoinSet::new());
-        let (socket, datagrams) = (guest.socket(at)?, guest.datagrams(at)?);
-        voice.give(&socket, at.is_ipv6())?;
-        voice.give_datagrams(&datagrams, at.is_ipv6())?;
-        tasks.spawn(serve(socket.listen(WAITING_MAX)?, voice, Arc::clone(&heard_bytes)));
-        tasks.spawn(answer(datagrams, voice, Arc::clone(&heard_bytes)));
-        Ok(Self { heard_bytes, _tasks: tasks })
+    /// Starts a server in `guest` that listens on `address`.
+    pub(in crate::scenarios) fn start(guest: &Guest, address: SocketAddr, tag: TrafficTag) -> Result<Self> {
+        let received_bytes = Arc::default();
+        let mut tasks = JoinSet::new();
+        let socket = guest.bind_tcp(address)?;
+        let udp_socket = guest.bind_udp(address)?;
+        tag.apply_to_tcp(&socket, address.is_ipv6())?;
+        tag.apply_to_udp(&udp_socket, address.is_ipv6())?;
+        tasks.spawn(serve_tcp(socket.listen(BACKLOG)?, tag, Arc::clone(&received_bytes)));
+        tasks.spawn(serve_udp(udp_socket, tag, Arc::clone(&received_bytes)));
+        Ok(Self { received_bytes, _tasks: tasks })
     }
 
-    /// How much it was told so far.
-    pub(in crate::scenarios) fn heard_bytes(&self) -> usize {
-        self.heard_bytes.load(Relaxed)
+    pub(in crate::scenarios) fn received_bytes(&self) -> usize {
+        self.received_bytes.load(Relaxed)
     }
 }
 
-async fn serve(listener: TcpListener, voice: Voice, heard_bytes: Arc<AtomicUsize>) {
+async fn serve_tcp(listener: TcpListener, tag: TrafficTag, received_bytes: Arc<AtomicUsize>) {
     let mut connections = JoinSet::new();
     loop {
         if let Ok((stream, _)) = listener.accept().await {
-            connections.spawn(converse(stream, voice, Arc::clone(&heard_bytes)));
+            connections.spawn(echo_stream(stream, tag, Arc::clone(&received_bytes)));
         }
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn converse(mut stream: TcpStream, voice: Voice, heard_bytes: Arc<AtomicUsize>) -> io::Result<()> {
+async fn echo_stream(
+    mut stream: TcpStream,
+    tag: TrafficTag,
+    received_bytes: Arc<AtomicUsize>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    stream.write_all(voice.name.as_bytes()).await?;
+    stream.write_all(tag.name.as_bytes()).await?;
     let mut message = vec![0; MESSAGE_BYTES_MAX];
     loop {
         let bytes = stream.read(&mut message).await?;
         if bytes == 0 {
             return Ok(());
         }
-        heard_bytes.fetch_add(bytes, Relaxed);
+        received_bytes.fetch_add(bytes, Relaxed);
         stream.write_all(&message[..bytes]).await?;
     }
 }
 
-async fn answer(socket: UdpSocket, voice: Voice, heard_bytes: Arc<AtomicUsize>) {
+async fn serve_udp(socket: UdpSocket, tag: TrafficTag, received_bytes: Arc<AtomicUsize>) {
     let mut message = vec![0; MESSAGE_BYTES_MAX];
     loop {
-        // Errors are about earlier answers, whose askers are gone.
+        // Ignore errors, which refer to earlier replies to clients that have gone.
         if let Ok((bytes, from)) = socket.recv_from(&mut message).await {
-            heard_bytes.fetch_add(bytes, Relaxed);
-            socket.send_to(&[voice.name.as_bytes(), &message[..bytes]].concat(), from).await.ok();
+            received_bytes.fetch_add(bytes, Relaxed);
+            socket.send_to(&[tag.name.as_bytes(), &message[..bytes]].concat(), from).await.ok();
         }
     }
 }

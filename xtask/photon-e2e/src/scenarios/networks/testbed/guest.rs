@@ -1,4 +1,4 @@
-//! Somebody in a network: a network namespace that has a port, and whatever is done there.
+//! A simulated guest, in which the scenarios run commands and open sockets.
 
 use std::{
     io,
@@ -14,141 +14,122 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Station, Wire};
+use super::{NetIdentity, PacketSocket};
 use crate::{budget, cloud::Cloud, faults::network::Network, namespace::Namespace, process::output};
 
-/// Datagrams that nobody has read yet: enough for seconds in which the tests' machine is busy.
-const WAITING_BYTES_MAX: usize = 16 << 20;
-/// What is refused gets no answer. Who is let in has one long before the first packet would be sent again, after a second.
-const LET_IN_AT_MOST: Duration = Duration::from_millis(700);
+/// Large enough to buffer several seconds of datagrams while the test host is busy.
+const RECEIVE_BUFFER_BYTES: usize = 16 << 20;
+/// Denied packets get no reply. An allowed connection succeeds well before the first SYN retransmission at
+/// one second.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A network namespace with a port.
 #[derive(Debug)]
 pub(in crate::scenarios) struct Guest {
-    /// What `ip netns` calls it.
-    place: String,
-    pub(in crate::scenarios) station: Station,
+    namespace_name: String,
+    pub(in crate::scenarios) identity: NetIdentity,
     namespace: Namespace,
 }
 
 impl Guest {
-    /// Makes a guest, and has a machine plug it into the [`Station`]'s network. `more` is typed behind the creation of its port.
-    ///
-    /// # Errors
-    /// When `photon` refuses, or says that the port does not work everywhere.
+    /// Creates a guest and plugs it into its network on a node. `options` is appended to `net port create`.
     pub(in crate::scenarios) fn plug_in(
         cloud: &Cloud,
         network: &mut Network,
-        (project, machine): (&str, usize),
-        station: Station,
-        more: &str,
+        (project, node): (&str, usize),
+        identity: NetIdentity,
+        options: &str,
     ) -> Result<Self> {
-        let (place, port) = (network.add()?, station.port());
-        let photon = |words: &str| cloud.photon(&words.split_whitespace().collect::<Vec<_>>());
-        let create = format!("net port create net-{} --project {project} --no-wait", station.network);
-        photon(&format!("{create} --name {port} {} {more}", station.words()))?;
-        let plug = format!("net plug {port} --project {project} --namespace {place}");
-        photon(&format!("{plug} --machine node-{}", machine + 1))?;
-        Self::open(&place, station)
+        let namespace_name = network.add()?;
+        let port = identity.port_name();
+        let photon = |args: &str| cloud.photon(&args.split_whitespace().collect::<Vec<_>>());
+        let create = format!("net port create net-{} --project {project} --no-wait", identity.network);
+        photon(&format!("{create} --name {port} {} {options}", identity.port_options()))?;
+        let plug = format!("net plug {port} --project {project} --namespace {namespace_name}");
+        photon(&format!("{plug} --machine node-{}", node + 1))?;
+        Self::open(&namespace_name, identity)
     }
 
-    /// One that has its port already.
-    ///
-    /// # Errors
-    /// When there is no such namespace.
-    pub(in crate::scenarios) fn open(place: &str, station: Station) -> Result<Self> {
-        Ok(Self { place: place.to_owned(), station, namespace: Namespace::named(place)? })
+    /// Wraps an existing namespace that already has its interface.
+    pub(in crate::scenarios) fn open(namespace_name: &str, identity: NetIdentity) -> Result<Self> {
+        Ok(Self {
+            namespace_name: namespace_name.to_owned(),
+            identity,
+            namespace: Namespace::named(namespace_name)?,
+        })
     }
 
-    /// One of its addresses, and a port there.
-    pub(in crate::scenarios) fn at(&self, is_ipv6: bool, port: u16) -> SocketAddr {
-        let address: IpAddr = if is_ipv6 { self.station.ipv6().into() } else { self.station.ipv4().into() };
+    /// Returns the guest's IPv4 or IPv6 address with `port`.
+    pub(in crate::scenarios) fn socket_addr(&self, is_ipv6: bool, port: u16) -> SocketAddr {
+        let address: IpAddr = if is_ipv6 { self.identity.ipv6().into() } else { self.identity.ipv4().into() };
         SocketAddr::new(address, port)
     }
 
-    /// What a command says there.
-    ///
-    /// # Errors
-    /// When it fails.
-    pub(in crate::scenarios) fn run(&self, words: &str) -> Result<String> {
-        output(&mut self.command(words))
+    /// Runs a command in the guest and returns its stdout.
+    pub(in crate::scenarios) fn run(&self, args: &str) -> Result<String> {
+        output(&mut self.command(args))
     }
 
-    /// The same of a command that may fail.
-    ///
-    /// # Errors
-    /// When it cannot be run.
-    pub(in crate::scenarios) fn attempt(&self, words: &str) -> Result<String> {
-        let ran = self.command(words).output().with_context(|| format!("{words} cannot be run"))?;
-        Ok(String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned())
+    /// Runs a command and returns its stdout and stderr, ignoring its exit status.
+    pub(in crate::scenarios) fn run_unchecked(&self, args: &str) -> Result<String> {
+        let result = self.command(args).output().with_context(|| format!("{args} cannot be run"))?;
+        Ok(String::from_utf8_lossy(&[result.stdout, result.stderr].concat()).into_owned())
     }
 
-    fn command(&self, words: &str) -> Command {
+    fn command(&self, args: &str) -> Command {
         let mut command = Command::new("nsenter");
-        command.arg(self.enter()).args(words.split_whitespace());
+        command.arg(self.nsenter_arg()).args(args.split_whitespace());
         command
     }
 
-    /// What `nsenter` is told to get there.
-    pub(in crate::scenarios) fn enter(&self) -> String {
-        format!("--net=/run/netns/{}", self.place)
+    /// Returns the `nsenter` option that enters the guest's namespace.
+    pub(in crate::scenarios) fn nsenter_arg(&self) -> String {
+        format!("--net=/run/netns/{}", self.namespace_name)
     }
 
-    /// Listens at its interface.
-    ///
-    /// # Errors
-    /// When it has none.
-    pub(in crate::scenarios) fn wire(&self) -> Result<Wire> {
-        self.namespace.visit(Wire::open)
+    /// Opens a packet socket on the guest's interface.
+    pub(in crate::scenarios) fn packet_socket(&self) -> Result<PacketSocket> {
+        self.namespace.run_inside(PacketSocket::open)
     }
 
-    /// A socket for connections, from or to one of its addresses.
-    ///
-    /// # Errors
-    /// When the address is in use, or not the guest's.
-    pub(in crate::scenarios) fn socket(&self, at: SocketAddr) -> Result<TcpSocket> {
-        self.namespace.visit(|| {
-            let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    /// Binds a TCP socket in the guest.
+    pub(in crate::scenarios) fn bind_tcp(&self, address: SocketAddr) -> Result<TcpSocket> {
+        self.namespace.run_inside(|| {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
             socket.set_reuseaddr(true)?;
-            socket.bind(at)?;
+            socket.bind(address)?;
             Ok(socket)
         })
     }
 
-    /// A socket for datagrams.
-    ///
-    /// # Errors
-    /// When the address is in use, or not the guest's.
-    pub(in crate::scenarios) fn datagrams(&self, at: SocketAddr) -> Result<UdpSocket> {
-        let socket = self.namespace.visit(|| {
-            let socket = net::UdpSocket::bind(at)?;
+    /// Binds a UDP socket in the guest.
+    pub(in crate::scenarios) fn bind_udp(&self, address: SocketAddr) -> Result<UdpSocket> {
+        let socket = self.namespace.run_inside(|| {
+            let socket = net::UdpSocket::bind(address)?;
             socket.set_nonblocking(true)?;
-            setsockopt(&socket, RcvBufForce, &WAITING_BYTES_MAX)?;
+            setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
             Ok(socket)
         })?;
         Ok(UdpSocket::from_std(socket)?)
     }
 
-    /// A connection from any of its ports.
-    ///
-    /// # Errors
-    /// When there is no answer; in the perf tier, when the first packet gets none.
+    /// Connects from an ephemeral port. In the perf tier, this fails unless the first SYN is answered.
     pub(in crate::scenarios) async fn connect(&self, to: SocketAddr) -> Result<TcpStream> {
-        self.connect_within(to, budget::deadline(LET_IN_AT_MOST)).await
+        self.connect_within(to, budget::deadline(CONNECT_TIMEOUT)).await
     }
 
-    /// Whether a connection succeeds. One that is expected to is awaited patiently.
+    /// Whether a connection succeeds. Uses a longer timeout if success is expected.
     pub(in crate::scenarios) async fn reaches(&self, to: SocketAddr, is_expected: bool) -> bool {
-        if is_expected { self.connect(to).await } else { self.connect_within(to, LET_IN_AT_MOST).await }
+        if is_expected { self.connect(to).await } else { self.connect_within(to, CONNECT_TIMEOUT).await }
             .is_ok()
     }
 
     async fn connect_within(&self, to: SocketAddr, limit: Duration) -> Result<TcpStream> {
-        let socket = self.socket(self.at(to.is_ipv6(), 0))?;
-        let connected = timeout(limit, socket.connect(to)).await;
-        let stream = connected.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut));
+        let socket = self.bind_tcp(self.socket_addr(to.is_ipv6(), 0))?;
+        let result = timeout(limit, socket.connect(to)).await;
+        let stream = result.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut));
         let stream =
-            stream.flatten().with_context(|| format!("{} does not reach {to}", self.station.port()))?;
+            stream.flatten().with_context(|| format!("{} does not reach {to}", self.identity.port_name()))?;
         stream.set_nodelay(true)?;
         Ok(stream)
     }

@@ -14,47 +14,44 @@ use tokio::{
 
 use crate::namespace::Namespace;
 
-const WAITING_MAX: u32 = 128;
+const BACKLOG: u32 = 128;
 
-/// They are open for as long as this is there.
+/// A set of port forwards, which close on drop.
 #[derive(Debug, Default)]
 pub(super) struct PortForwards(JoinSet<()>);
 
 impl PortForwards {
-    /// Opens some ports of a namespace, which lead to another one.
-    ///
-    /// # Errors
-    /// When somebody listens there already.
+    /// Listens on `ports` in `from`, and forwards connections to the same ports in `to`.
     pub(super) fn open(&mut self, ports: &[u16], from: &Namespace, to: &Arc<Namespace>) -> Result<()> {
         for port in ports {
-            let place = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
-            let socket = from.visit(|| {
+            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
+            let socket = from.run_inside(|| {
                 let socket = TcpSocket::new_v4()?;
                 socket.set_reuseaddr(true)?;
-                socket.bind(place)?;
+                socket.bind(address)?;
                 Ok(socket)
             })?;
-            self.0.spawn(lead(socket.listen(WAITING_MAX)?, place, Arc::clone(to)));
+            self.0.spawn(accept_loop(socket.listen(BACKLOG)?, address, Arc::clone(to)));
         }
         Ok(())
     }
 }
 
-async fn lead(listener: TcpListener, place: SocketAddr, to: Arc<Namespace>) {
-    let mut visitors = JoinSet::new();
+async fn accept_loop(listener: TcpListener, address: SocketAddr, to: Arc<Namespace>) {
+    let mut connections = JoinSet::new();
     loop {
         if let Ok((client, _)) = listener.accept().await
-            && let Ok(socket) = to.visit(TcpSocket::new_v4)
+            && let Ok(socket) = to.run_inside(TcpSocket::new_v4)
         {
-            visitors.spawn(pass(client, socket, place));
+            connections.spawn(proxy(client, socket, address));
         }
-        while visitors.try_join_next().is_some() {}
+        while connections.try_join_next().is_some() {}
     }
 }
 
-/// Where nobody listens, the client's connection ends at once.
-async fn pass(mut client: TcpStream, socket: TcpSocket, place: SocketAddr) -> std::io::Result<()> {
-    let mut server = socket.connect(place).await?;
+/// Closes the client's connection immediately if the target port is closed.
+async fn proxy(mut client: TcpStream, socket: TcpSocket, address: SocketAddr) -> std::io::Result<()> {
+    let mut server = socket.connect(address).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     copy_bidirectional(&mut client, &mut server).await.map(drop)

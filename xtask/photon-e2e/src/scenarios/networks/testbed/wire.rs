@@ -1,4 +1,4 @@
-//! A guest's interface as whoever listens there has it, and as whoever writes frames by hand.
+//! Captures and injects raw frames on a guest's interface.
 
 use std::{
     io,
@@ -15,45 +15,38 @@ use nix::{
 };
 
 const INTERFACE: &str = "eth0";
-/// Large segments pass in one piece.
+/// Allows for segmentation offload, which produces frames larger than the MTU.
 const FRAME_BYTES_MAX: usize = 70_000;
-/// Frames that nobody has read yet. Once there are more, all others are missing.
-const WAITING_BYTES_MAX: usize = 64 << 20;
+/// The kernel drops further frames once the buffer is full.
+const RECEIVE_BUFFER_BYTES: usize = 64 << 20;
 
-/// Everything that passes waits here to be read.
+/// An `AF_PACKET` socket that buffers every frame on the interface.
 #[derive(Debug)]
-pub(in crate::scenarios) struct Wire(OwnedFd);
+pub(in crate::scenarios) struct PacketSocket(OwnedFd);
 
-impl Wire {
-    /// Begins to listen, in the network namespace of this thread.
-    ///
-    /// # Errors
-    /// When there is no such interface.
+impl PacketSocket {
+    /// Starts capturing in this thread's network namespace.
     pub(super) fn open() -> io::Result<Self> {
-        let mut known = getifaddrs()?.filter(|known| known.interface_name == INTERFACE);
-        let place = known.find_map(|known| known.address?.as_link_addr().copied());
-        let place = place.ok_or(io::ErrorKind::NotFound)?;
+        let mut interfaces = getifaddrs()?.filter(|interface| interface.interface_name == INTERFACE);
+        let address = interfaces.find_map(|interface| interface.address?.as_link_addr().copied());
+        let address = address.ok_or(io::ErrorKind::NotFound)?;
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
         let socket = socket(AddressFamily::Packet, SockType::Raw, flags, SockProtocol::EthAll)?;
-        setsockopt(&socket, RcvBufForce, &WAITING_BYTES_MAX)?;
-        bind(socket.as_raw_fd(), &place)?;
+        setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
+        bind(socket.as_raw_fd(), &address)?;
         Ok(Self(socket))
     }
 
-    /// Sends a frame as it is.
-    ///
-    /// # Errors
-    /// When the interface is down, or the frame larger than it takes.
+    /// Sends a raw frame.
     pub(in crate::scenarios) fn send(&self, frame: &[u8]) -> io::Result<()> {
         Ok(send(self.0.as_raw_fd(), frame, MsgFlags::empty()).map(drop)?)
     }
 
-    /// The frames that have passed since the last look, in both directions. Those that were sent here are not among them.
-    ///
-    /// # Errors
-    /// When the interface is gone.
+    /// Returns the frames captured in either direction since the last call, except those sent through this
+    /// socket.
     pub(in crate::scenarios) fn frames(&self) -> io::Result<Vec<Vec<u8>>> {
-        let (mut frames, mut frame) = (Vec::new(), vec![0; FRAME_BYTES_MAX]);
+        let mut frames = Vec::new();
+        let mut frame = vec![0; FRAME_BYTES_MAX];
         loop {
             match recv(self.0.as_raw_fd(), &mut frame, MsgFlags::empty()) {
                 Ok(bytes) => frames.push(frame[..bytes].to_vec()),
@@ -64,7 +57,6 @@ impl Wire {
     }
 }
 
-/// Whether some bytes are in a frame.
-pub(in crate::scenarios) fn holds(frame: &[u8], bytes: &[u8]) -> bool {
-    frame.windows(bytes.len()).any(|part| part == bytes)
+pub(in crate::scenarios) fn contains_bytes(frame: &[u8], bytes: &[u8]) -> bool {
+    frame.windows(bytes.len()).any(|window| window == bytes)
 }

@@ -1,6 +1,8 @@
-//! OVN's processes, as Debian has them: its databases with northd, and on each machine a switch with its controller.
+//! Runs Debian's OVN daemons: the central databases and northd, plus Open vSwitch and ovn-controller on each
+//! node.
 //!
-//! The switch forwards packets itself, since not every kernel has the module for it. That makes no difference to how soon it works by a change.
+//! The switches use the userspace datapath, because not every kernel has the module. This does not affect how
+//! fast changes are applied.
 
 use std::{
     fs,
@@ -17,102 +19,97 @@ use crate::{
 };
 
 const SCHEMAS: &str = "/usr/share";
-/// Where programs look for each other, and keep what they have to.
-const FOLDERS: [&str; 4] = ["OVS_RUNDIR", "OVS_DBDIR", "OVS_SYSCONFDIR", "OVN_RUNDIR"];
-const LISTENS_AFTER_AT_MOST: Duration = Duration::from_secs(20);
-/// Many interfaces take a while.
-const TOLD_AT_MOST: &str = "--timeout=300";
+/// Environment variables for the daemons' socket and state directories.
+const DIR_VARIABLES: [&str; 4] = ["OVS_RUNDIR", "OVS_DBDIR", "OVS_SYSCONFDIR", "OVN_RUNDIR"];
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Adding many interfaces is slow.
+const VSCTL_TIMEOUT_FLAG: &str = "--timeout=300";
 
-/// They end with this value.
+/// The running daemons, which are stopped on drop.
 #[derive(Debug)]
 pub(super) struct Daemons {
-    folder: PathBuf,
+    dir: PathBuf,
     processes: Vec<Process>,
 }
 
 impl Daemons {
-    /// Starts them below a folder, with a machine in each of the network namespaces.
-    ///
-    /// # Errors
-    /// When one is not installed, or does not start.
-    pub(super) async fn start(folder: &Path, places: &[String]) -> Result<Self> {
-        let mut daemons = Self { folder: folder.to_owned(), processes: Vec::new() };
-        let center = folder.join("center");
-        let northbound = daemons.start_database(&center, "nb", "ovn/ovn-nb").await?;
-        let southbound = daemons.start_database(&center, "sb", "ovn/ovn-sb").await?;
+    /// Starts the daemons under `dir`, with one node in each network namespace.
+    pub(super) async fn start(dir: &Path, namespaces: &[String]) -> Result<Self> {
+        let mut daemons = Self { dir: dir.to_owned(), processes: Vec::new() };
+        let central_dir = dir.join("center");
+        let northbound = daemons.start_database(&central_dir, "nb", "ovn/ovn-nb").await?;
+        let southbound = daemons.start_database(&central_dir, "sb", "ovn/ovn-sb").await?;
         let northbound = format!("--ovnnb-db={northbound}");
-        daemons.launch(&center, &["ovn-northd", &northbound, &format!("--ovnsb-db={southbound}")])?;
-        for (machine, place) in places.iter().enumerate() {
-            daemons.start_machine(machine, place, &southbound).await?;
+        daemons.launch(&central_dir, &["ovn-northd", &northbound, &format!("--ovnsb-db={southbound}")])?;
+        for (node, namespace) in namespaces.iter().enumerate() {
+            daemons.start_node(node, namespace, &southbound).await?;
         }
         Ok(daemons)
     }
 
-    /// Where clients of the northbound database connect to.
+    /// The path of the northbound database's socket.
     pub(super) fn northbound(&self) -> PathBuf {
-        self.folder.join("center/nb.sock")
+        self.dir.join("center/nb.sock")
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
         self.processes.iter().map(Process::pid).collect()
     }
 
-    /// Gives a machine's switch an interface for each of these ports.
-    ///
-    /// # Errors
-    /// When the switch does not take them.
-    pub(super) fn plug_in(&self, machine: usize, ports: &[String]) -> Result<()> {
+    /// Adds an interface for each port to a node's switch.
+    pub(super) fn add_interfaces(&self, node: usize, ports: &[String]) -> Result<()> {
         let ids: Vec<_> = ports.iter().map(|port| format!("external-ids:iface-id={port}")).collect();
         let add =
             |(port, id)| ["--", "add-port", "br-int", port, "--", "set", "interface", port, "type=tap", id];
-        let words: Vec<&str> =
+        let args: Vec<&str> =
             ports.iter().map(String::as_str).zip(ids.iter().map(String::as_str)).flat_map(add).collect();
-        self.configure(machine, &words)
+        self.configure(node, &args)
     }
 
-    async fn start_machine(&mut self, machine: usize, place: &str, southbound: &str) -> Result<()> {
-        let folder = self.machine(machine);
-        let database = self.start_database(&folder, "db", "openvswitch/vswitch").await?;
-        let name = format!("external-ids:system-id=machine{machine}");
+    async fn start_node(&mut self, node: usize, namespace: &str, southbound: &str) -> Result<()> {
+        let dir = self.node_dir(node);
+        let database = self.start_database(&dir, "db", "openvswitch/vswitch").await?;
+        let name = format!("external-ids:system-id=machine{node}");
         let remote = format!("external-ids:ovn-remote={southbound}");
-        let address = format!("external-ids:ovn-encap-ip=192.0.2.{}", machine + 1);
-        let (tunnels, bridges) =
-            ("external-ids:ovn-encap-type=geneve", "external-ids:ovn-bridge-datapath-type=netdev");
-        let about = ["set", "open_vswitch", ".", &name, &remote, &address, tunnels, bridges];
-        self.configure(machine, &[&["--no-wait", "init", "--"], &about[..]].concat())?;
-        let enter = format!("--net=/run/netns/{place}");
-        self.launch(&folder, &["nsenter", &enter, "ovs-vswitchd", &database])?;
+        let address = format!("external-ids:ovn-encap-ip=192.0.2.{}", node + 1);
+        let tunnels = "external-ids:ovn-encap-type=geneve";
+        let bridges = "external-ids:ovn-bridge-datapath-type=netdev";
+        let settings = ["set", "open_vswitch", ".", &name, &remote, &address, tunnels, bridges];
+        self.configure(node, &[&["--no-wait", "init", "--"], &settings[..]].concat())?;
+        let netns_flag = format!("--net=/run/netns/{namespace}");
+        self.launch(&dir, &["nsenter", &netns_flag, "ovs-vswitchd", &database])?;
         let bridge = ["set", "bridge", "br-int", "datapath_type=netdev", "fail-mode=secure"];
-        self.configure(machine, &[&["add-br", "br-int", "--"], &bridge[..]].concat())?;
-        self.launch(&folder, &["nsenter", &enter, "ovn-controller", &database])
+        self.configure(node, &[&["add-br", "br-int", "--"], &bridge[..]].concat())?;
+        self.launch(&dir, &["nsenter", &netns_flag, "ovn-controller", &database])
     }
 
-    fn machine(&self, machine: usize) -> PathBuf {
-        self.folder.join(format!("machine{machine}"))
+    fn node_dir(&self, node: usize) -> PathBuf {
+        self.dir.join(format!("machine{node}"))
     }
 
-    /// Starts a new database; returns where it is reached.
-    async fn start_database(&mut self, folder: &Path, name: &str, schema: &str) -> Result<String> {
-        fs::create_dir_all(folder)?;
-        let place = |ending| folder.join(format!("{name}.{ending}"));
-        let (file, socket) = (place("db").display().to_string(), place("sock"));
+    /// Creates and starts a database, and returns its address.
+    async fn start_database(&mut self, dir: &Path, name: &str, schema: &str) -> Result<String> {
+        fs::create_dir_all(dir)?;
+        let path_for = |extension| dir.join(format!("{name}.{extension}"));
+        let file = path_for("db").display().to_string();
+        let socket = path_for("sock");
         let schema = format!("{SCHEMAS}/{schema}.ovsschema");
         output(Command::new("ovsdb-tool").args(["create", &file, &schema]))?;
-        self.launch(folder, &["ovsdb-server", &format!("--remote=punix:{}", socket.display()), &file])?;
-        wait_for("OVN's database", LISTENS_AFTER_AT_MOST, async || socket.exists().then_some(())).await?;
+        self.launch(dir, &["ovsdb-server", &format!("--remote=punix:{}", socket.display()), &file])?;
+        wait_for("OVN's database", START_TIMEOUT, async || socket.exists().then_some(())).await?;
         Ok(format!("unix:{}", socket.display()))
     }
 
-    fn launch(&mut self, folder: &Path, words: &[&str]) -> Result<()> {
-        let folders = FOLDERS.map(|name| format!("{name}={}", folder.display()));
-        let words = folders.iter().map(String::as_str).chain(words.iter().copied()).chain(["-vconsole:warn"]);
-        self.processes.push(Process::start("env", &words.collect::<Vec<_>>(), &folder.join("log"))?);
+    fn launch(&mut self, dir: &Path, args: &[&str]) -> Result<()> {
+        let variables = DIR_VARIABLES.map(|name| format!("{name}={}", dir.display()));
+        let args = variables.iter().map(String::as_str).chain(args.iter().copied()).chain(["-vconsole:warn"]);
+        self.processes.push(Process::start("env", &args.collect::<Vec<_>>(), &dir.join("log"))?);
         Ok(())
     }
 
-    /// Tells a machine's switch something, and waits until it is so.
-    fn configure(&self, machine: usize, words: &[&str]) -> Result<()> {
-        let database = format!("--db=unix:{}", self.machine(machine).join("db.sock").display());
-        output(Command::new("ovs-vsctl").args([TOLD_AT_MOST, &database]).args(words)).map(drop)
+    /// Runs `ovs-vsctl` against a node's switch. By default it waits until the change is applied.
+    fn configure(&self, node: usize, args: &[&str]) -> Result<()> {
+        let database = format!("--db=unix:{}", self.node_dir(node).join("db.sock").display());
+        output(Command::new("ovs-vsctl").args([VSCTL_TIMEOUT_FLAG, &database]).args(args)).map(drop)
     }
 }

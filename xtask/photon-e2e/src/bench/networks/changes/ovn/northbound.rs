@@ -1,4 +1,4 @@
-//! OVN's northbound database, as its clients speak to it (RFC 7047).
+//! A minimal OVSDB client (RFC 7047) for OVN's northbound database.
 
 use std::{iter, path::PathBuf};
 
@@ -12,23 +12,20 @@ use tokio::{
 const DATABASE: &str = "OVN_Northbound";
 const WAIT_MS_MAX: u32 = 300_000;
 
-/// Every transaction has a connection of its own.
+/// Opens a new connection for each transaction.
 #[derive(Debug)]
 pub(super) struct Northbound {
     socket: PathBuf,
-    /// How many changes the machines were asked about.
-    changes: u32,
+    /// The last `nb_cfg` sequence number written.
+    nb_cfg: u32,
 }
 
 impl Northbound {
     pub(super) fn new(socket: PathBuf) -> Self {
-        Self { socket, changes: 0 }
+        Self { socket, nb_cfg: 0 }
     }
 
-    /// Carries out operations, all or none; returns what came of each.
-    ///
-    /// # Errors
-    /// When the database refuses one.
+    /// Runs `operations` atomically and returns the result of each.
     pub(super) async fn transact(&self, operations: Vec<Value>) -> Result<Vec<Value>> {
         let mut stream = UnixStream::connect(&self.socket).await?;
         let parameters: Vec<_> = iter::once(json!(DATABASE)).chain(operations).collect();
@@ -41,11 +38,11 @@ impl Northbound {
                 let mut messages = Deserializer::from_slice(&received).into_iter::<Value>();
                 while let Some(Ok(message)) = messages.next() {
                     if message["method"] != "echo" {
-                        return outcomes(message);
+                        return parse_results(message);
                     }
-                    // It wants to know whether somebody is still there.
-                    let answer = json!({ "id": message["id"], "result": message["params"], "error": null });
-                    stream.write_all(answer.to_string().as_bytes()).await?;
+                    // Reply to the server's keepalive.
+                    let response = json!({ "id": message["id"], "result": message["params"], "error": null });
+                    stream.write_all(response.to_string().as_bytes()).await?;
                 }
                 messages.byte_offset()
             };
@@ -53,63 +50,56 @@ impl Northbound {
         }
     }
 
-    /// Returns when all ports work on their machines.
-    ///
-    /// # Errors
-    /// When they do not in time.
-    pub(super) async fn until_up(&self) -> Result<()> {
+    pub(super) async fn wait_for_ports_up(&self) -> Result<()> {
         let down = json!([["up", "!=", true]]);
         self.wait("Logical_Switch_Port", &down, "name", &json!([])).await
     }
 
-    /// Carries out operations; returns when all machines work by them, and by whatever came before.
-    ///
-    /// # Errors
-    /// When the database refuses one, or a machine does not in time.
-    pub(super) async fn carry_out(&mut self, mut operations: Vec<Value>) -> Result<()> {
-        self.changes += 1;
-        let row = json!({ "nb_cfg": self.changes });
+    /// Runs `operations` and waits until every node has applied them and all earlier changes.
+    pub(super) async fn apply_and_wait(&mut self, mut operations: Vec<Value>) -> Result<()> {
+        self.nb_cfg += 1;
+        let row = json!({ "nb_cfg": self.nb_cfg });
         operations.push(json!({ "op": "update", "table": "NB_Global", "where": [], "row": row }));
         self.transact(operations).await?;
-        self.wait("NB_Global", &json!([]), "hv_cfg", &json!([{ "hv_cfg": self.changes }])).await
+        self.wait("NB_Global", &json!([]), "hv_cfg", &json!([{ "hv_cfg": self.nb_cfg }])).await
     }
 
-    /// Returns when a column is so in the rows that are looked at.
-    async fn wait(&self, table: &str, looked_at: &Value, column: &str, rows: &Value) -> Result<()> {
+    /// Waits until `column` of the rows matching `condition` equals `rows`.
+    async fn wait(&self, table: &str, condition: &Value, column: &str, rows: &Value) -> Result<()> {
         let wait = json!({
-            "op": "wait", "table": table, "where": looked_at, "columns": [column], "until": "==", "rows": rows,
+            "op": "wait", "table": table, "where": condition, "columns": [column], "until": "==", "rows": rows,
             "timeout": WAIT_MS_MAX,
         });
         self.transact(vec![wait]).await.map(drop)
     }
 }
 
-fn outcomes(mut answer: Value) -> Result<Vec<Value>> {
-    match answer["result"].take() {
-        Value::Array(outcomes) => match outcomes.iter().find(|outcome| outcome.get("error").is_some()) {
-            Some(refused) => bail!("the database refuses: {refused}"),
-            None => Ok(outcomes),
+fn parse_results(mut response: Value) -> Result<Vec<Value>> {
+    match response["result"].take() {
+        Value::Array(results) => match results.iter().find(|result| result.get("error").is_some()) {
+            Some(error) => bail!("OVSDB operation failed: {error}"),
+            None => Ok(results),
         },
-        _ => bail!("the database refuses: {answer}"),
+        _ => bail!("OVSDB request failed: {response}"),
     }
 }
 
-/// Inserts a row. Others of the same transaction name it so.
+/// Inserts a row that other operations in the transaction can refer to as `name`.
 pub(super) fn insert(table: &str, name: &str, row: Value) -> Value {
     json!({ "op": "insert", "table": table, "uuid-name": name, "row": row })
 }
 
-/// A row that the same transaction inserts.
+/// A reference to a row inserted by the same transaction.
 pub(super) fn named(name: &str) -> Value {
     json!(["named-uuid", name])
 }
 
-/// Changes a set in the row of this name: its column, `insert` or `delete`, and what.
+/// Mutates a set in the named row. `mutation` is `[column, "insert" or "delete", value]`.
 pub(super) fn mutate(table: &str, name: &str, mutation: Value) -> Value {
     json!({ "op": "mutate", "table": table, "where": [["name", "==", name]], "mutations": [mutation] })
 }
 
-/// Writes columns of the row of this name.
+/// Updates columns of the named row.
 pub(super) fn update(table: &str, name: &str, columns: Value) -> Value {
     json!({ "op": "update", "table": table, "where": [["name", "==", name]], "row": columns })
 }
