@@ -1,4 +1,4 @@
-//! Builds the processes of the cloud, and of them images and what people install.
+//! Builds the cloud's binaries, and from them the container images and packages.
 
 use std::{fs, path::PathBuf};
 
@@ -7,7 +7,7 @@ use xtask::{image, package};
 
 use crate::workspace;
 
-/// The packages that people start, each with a binary of its own.
+/// The packages whose binaries users run.
 const SERVERS: [&str; 9] = [
     "chainfire-server",
     "fiberlb-server",
@@ -20,21 +20,18 @@ const SERVERS: [&str; 9] = [
     "prismnet-server",
 ];
 
-/// Has `photon` be the command line alone, which is linked quickly.
-const APART: &str = "--no-default-features";
+/// Builds `photon` as the CLI only, which links quickly.
+const CLI_ONLY: &str = "--no-default-features";
 
-/// Builds the servers and `photon`, and says in which folder they are. Cargo shows its own progress bar.
-///
-/// # Errors
-/// When cargo does not end with 0.
+/// Builds the servers and `photon`, and returns their directory. Cargo shows its own progress bar.
 fn build(release: bool) -> Result<PathBuf> {
-    cargo_build(&[], &[&[APART], profile(release)].concat())?;
-    Ok(folder(release))
+    cargo_build(&[], &[&[CLI_ONLY], profile(release)].concat())?;
+    Ok(binary_dir(release))
 }
 
-/// Builds the servers and `photon-e2e` with these features of it, and returns their folder.
+/// Builds the servers and `photon-e2e` with the given features, and returns their directory.
 ///
-/// The servers are built first and alone, so that they reuse the build of the package or of the tests.
+/// The servers are built first and separately, so that they reuse the package build or the test build.
 pub(crate) fn build_harness(features: &[&str], release: bool) -> Result<PathBuf> {
     let features: Vec<_> = features.iter().map(|feature| format!("photon-e2e/{feature}")).collect();
     let options = ["--bin=photon-e2e", "--features", &features.join(",")];
@@ -45,87 +42,77 @@ pub(crate) fn build_harness(features: &[&str], release: bool) -> Result<PathBuf>
         build_for_tests()?;
         workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace"]).args(options))?;
     }
-    Ok(folder(release))
+    Ok(binary_dir(release))
 }
 
 fn profile(release: bool) -> &'static [&'static str] {
     if release { &["--release"] } else { &[] }
 }
 
-/// Where cargo puts the binaries.
-fn folder(release: bool) -> PathBuf {
+fn binary_dir(release: bool) -> PathBuf {
     workspace::target().join(if release { "release" } else { "debug" })
 }
 
-/// Where images, packages and the program of `up` go.
-pub(crate) fn output_folder(release: bool) -> Result<PathBuf> {
-    let folder = workspace::artifacts().join(if release { "release" } else { "debug" });
-    fs::create_dir_all(&folder)?;
-    Ok(folder)
+/// Returns the directory for images, packages and the binary that `up` runs.
+pub(crate) fn output_dir(release: bool) -> Result<PathBuf> {
+    let dir = workspace::artifacts().join(if release { "release" } else { "debug" });
+    fs::create_dir_all(&dir)?;
+    Ok(dir)
 }
 
-/// Builds `photon` with all servers in it, and returns its path. Without `release`, it is the one that the tests use.
-///
-/// # Errors
-/// When cargo does not end with 0.
+/// Builds `photon` with all servers linked in, and returns its path. Without `release`, this is the binary
+/// that the tests use.
 pub(crate) fn build_photon(release: bool) -> Result<PathBuf> {
-    let choice = if release { ["--release", "--package=photon"] } else { ["--workspace", "--bin=photon"] };
-    workspace::run(workspace::cargo()?.args(["build", "--locked"]).args(choice))?;
-    Ok(folder(release).join("photon"))
+    let selection = if release { ["--release", "--package=photon"] } else { ["--workspace", "--bin=photon"] };
+    workspace::run(workspace::cargo()?.args(["build", "--locked"]).args(selection))?;
+    Ok(binary_dir(release).join("photon"))
 }
 
-/// Everything that tests start. All packages are chosen, as for the tests beside the code: with fewer, some libraries would have fewer features, and
-/// whatever uses them would be compiled once more.
-///
-/// # Errors
-/// When cargo does not end with 0.
+/// Builds every binary that the tests start. It selects the whole workspace, as the crate tests do: with
+/// fewer packages, some dependencies would get different features and be compiled again.
 pub(crate) fn build_for_tests() -> Result<PathBuf> {
     workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace", "--bins"]))?;
-    Ok(folder(false))
+    Ok(binary_dir(false))
 }
 
-/// Servers and scenarios with bugs that can be switched on. The simulation has the feature that brings the replicas'.
+/// Builds the servers and scenarios with planted bugs that can be enabled at run time. The replicas' bugs
+/// come from `flaredb-sim`'s feature.
 pub(crate) fn build_planted() -> Result<PathBuf> {
     let features = "flaredb-sim/planted,photon-e2e/planted,chainfire-server/planted";
-    cargo_build(&["photon-e2e", "flaredb-sim"], &[APART, "--features", features])?;
-    Ok(folder(false))
+    cargo_build(&["photon-e2e", "flaredb-sim"], &[CLI_ONLY, "--features", features])?;
+    Ok(binary_dir(false))
 }
 
-fn cargo_build(more: &[&str], options: &[&str]) -> Result<()> {
+fn cargo_build(extra_packages: &[&str], options: &[&str]) -> Result<()> {
     let mut cargo = workspace::cargo()?;
     cargo.args(["build", "--locked"]).args(options);
-    for package in SERVERS.iter().chain(more) {
+    for package in SERVERS.iter().chain(extra_packages) {
         cargo.args(["--package", package]);
     }
     workspace::run(&mut cargo)
 }
 
-/// Builds them, makes an image of each, and says how these are loaded.
-///
-/// # Errors
-/// When anything of that fails.
+/// Builds the container images, and prints the command that loads them.
 #[expect(clippy::print_stdout, reason = "the images are this command's result")]
 pub(crate) fn images(release: bool) -> Result<()> {
-    let folder = build(release)?;
-    let archive = output_folder(release)?.join("images.tar");
-    for image in image::write(&folder, &image::ALL, env!("CARGO_PKG_VERSION"), &archive)? {
+    let dir = build(release)?;
+    let archive = output_dir(release)?.join("images.tar");
+    for image in image::write(&dir, &image::ALL, env!("CARGO_PKG_VERSION"), &archive)? {
         println!("{:28} {}  {:3} MiB", image.name, image.id, image.size_bytes >> 20);
     }
     println!("\ndocker load --input {}", archive.display());
     Ok(())
 }
 
-/// Builds `photon` with all servers in it, makes a Debian package and a tarball of it, and says how these are installed.
-///
-/// # Errors
-/// When anything of that fails.
+/// Builds the Debian package and the tarball, and prints the commands that install them.
 #[expect(clippy::print_stdout, reason = "the files are this command's result")]
 pub(crate) fn packages(release: bool) -> Result<()> {
-    let folder = output_folder(release)?;
-    let (photon, version) = (build_photon(release)?, env!("CARGO_PKG_VERSION"));
-    let made = package::write(&photon, workspace::root(), version, &folder.join("package"))?;
-    println!("# checksums: {}", made.package.with_file_name(package::CHECKSUMS).display());
-    println!("apt install {}", made.package.display());
-    println!("tar -xzf {} -C /usr/local --strip-components=1", made.tarball.display());
+    let dir = output_dir(release)?;
+    let photon = build_photon(release)?;
+    let version = env!("CARGO_PKG_VERSION");
+    let artifacts = package::write(&photon, workspace::root(), version, &dir.join("package"))?;
+    println!("# checksums: {}", artifacts.package.with_file_name(package::CHECKSUMS).display());
+    println!("apt install {}", artifacts.package.display());
+    println!("tar -xzf {} -C /usr/local --strip-components=1", artifacts.tarball.display());
     Ok(())
 }

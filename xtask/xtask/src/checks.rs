@@ -55,7 +55,8 @@ pub(crate) struct Options {
     /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this.
     #[arg(long, default_value = "", hide_default_value = true)]
     filter: String,
-    /// The seed of property tests, simulation and scenarios. By default it is fixed in the gate, and fresh otherwise.
+    /// The seed of property tests, simulation and scenarios. By default it is fixed in the gate, and fresh
+    /// otherwise.
     #[arg(long)]
     seed: Option<u32>,
     /// Fail if a check is skipped, as CI does.
@@ -87,7 +88,7 @@ enum Action {
     Required(fn(&Options) -> Result<()>),
     /// One check.
     Check(fn(&Options) -> Result<()>),
-    /// Many checks, and what the summary calls them.
+    /// Several checks, with their title in the summary.
     Suite(&'static str, fn(&Options) -> Result<Vec<Outcome>>),
 }
 
@@ -117,31 +118,32 @@ fn lint_stages() -> Vec<Stage> {
 fn test_stages(options: &Options) -> Vec<Stage> {
     use Action::{Check, Required, Suite};
     let stage = |name, is_chosen, needs, action| Stage { name, is_chosen, needs, action };
-    let (is_perf, is_unfiltered) = (options.tier == Tier::Perf, options.filter.is_empty());
-    let is_whole = !is_perf && is_unfiltered && options.service.is_none();
-    let simulates = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
-    let gossips = is_perf && is_unfiltered && options.covers(Service::Chainfire);
-    let plants = is_whole && options.tier != Tier::Gate;
-    let checks_api = is_whole && options.tier == Tier::Full;
-    let mut stages = if is_whole && !options.stage.is_empty() { lint_stages() } else { Vec::new() };
+    let is_perf = options.tier == Tier::Perf;
+    let is_unfiltered = options.filter.is_empty();
+    let is_full_run = !is_perf && is_unfiltered && options.service.is_none();
+    let runs_simulation = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
+    let runs_gossip = is_perf && is_unfiltered && options.covers(Service::Chainfire);
+    let runs_planted = is_full_run && options.tier != Tier::Gate;
+    let checks_api = is_full_run && options.tier == Tier::Full;
+    let mut stages = if is_full_run && !options.stage.is_empty() { lint_stages() } else { Vec::new() };
     stages.extend([
         stage("build", true, &[], Required(|options| crates::build(options).map(drop))),
         stage("tests", true, &[], Suite("crate tests", crates::run)),
-        stage("doc tests", is_whole, &[], Check(|_| cargo::doc_tests())),
-        stage("simulation", simulates, &[], Check(simulation)),
+        stage("doc tests", is_full_run, &[], Check(|_| cargo::doc_tests())),
+        stage("simulation", runs_simulation, &[], Check(simulation)),
         stage("api", checks_api, &[needs::SEMVER_CHECKS, "git"], Check(|_| api::check())),
         stage("e2e", true, &[], Suite("scenarios", scenarios::run)),
         stage(
             "planted",
-            plants,
+            runs_planted,
             &["root", "curl", "ip", "nft", "strace", "qemu-system-x86_64", "qemu-img"],
             Check(planted),
         ),
         stage(
             "gossip",
-            gossips,
+            runs_gossip,
             &["root", "ip", "nft", "serf"],
-            Check(|_| heavy::e2e(&words("gossip --release"))),
+            Check(|_| heavy::e2e(&split_args("gossip --release"))),
         ),
     ]);
     stages.retain(|stage| stage.is_chosen);
@@ -203,16 +205,16 @@ struct Report {
 fn run_stages(stages: &[Stage], options: &Options) -> Result<Report> {
     let mut report = Report::default();
     for stage in stages {
-        let (whole, parts) = progress::stage(stage.name, || stage.run(options))?;
-        progress::say(&result_line(&whole, &parts));
-        let has_failed = matches!(whole.status, Status::Failed(_));
-        report.matched += parts.len();
+        let (outcome, checks) = progress::stage(stage.name, || stage.run(options))?;
+        progress::say(&result_line(&outcome, &checks));
+        let has_failed = matches!(outcome.status, Status::Failed(_));
+        report.matched += checks.len();
         match stage.action {
             Action::Suite(title, _) if !has_failed => {
-                report.slowest += &summary::slowest(title, &parts);
-                report.outcomes.extend(parts);
+                report.slowest += &summary::slowest(title, &checks);
+                report.outcomes.extend(checks);
             }
-            _ => report.outcomes.push(whole),
+            _ => report.outcomes.push(outcome),
         }
         if has_failed && matches!(stage.action, Action::Required(_)) {
             progress::say("the remaining stages were not run");
@@ -222,13 +224,13 @@ fn run_stages(stages: &[Stage], options: &Options) -> Result<Report> {
     Ok(report)
 }
 
-fn result_line(stage: &Outcome, parts: &[Outcome]) -> String {
+fn result_line(stage: &Outcome, checks: &[Outcome]) -> String {
     let (label, detail) = match &stage.status {
         Status::Failed(error) => ("FAIL", error.clone()),
         Status::Skipped(missing) => ("skip", format!("needs {}", missing.join(", "))),
-        Status::Passed if parts.is_empty() => ("ok", String::new()),
-        Status::Passed if summary::is_success(parts, false) => ("ok", summary::counts(parts)),
-        Status::Passed => ("FAIL", summary::counts(parts)),
+        Status::Passed if checks.is_empty() => ("ok", String::new()),
+        Status::Passed if summary::is_success(checks, false) => ("ok", summary::counts(checks)),
+        Status::Passed => ("FAIL", summary::counts(checks)),
     };
     progress::stage_line(label, &stage.name, stage.wall, &detail)
 }
@@ -236,19 +238,21 @@ fn result_line(stage: &Outcome, parts: &[Outcome]) -> String {
 impl Stage {
     /// Returns the stage's own outcome, and those of a suite's checks.
     fn run(&self, options: &Options) -> Result<(Outcome, Vec<Outcome>)> {
-        let (started, cpu_before) = (Instant::now(), children_cpu());
+        let started = Instant::now();
+        let cpu_before = children_cpu();
         let missing = needs::missing(self.needs)?;
         let result = match self.action {
             _ if !missing.is_empty() => Ok((Status::Skipped(missing), Vec::new())),
             Action::Required(run) | Action::Check(run) => run(options).map(|()| (Status::Passed, Vec::new())),
-            Action::Suite(_, run) => run(options).map(|parts| (Status::Passed, parts)),
+            Action::Suite(_, run) => run(options).map(|checks| (Status::Passed, checks)),
         };
-        let (status, parts) =
+        let (status, checks) =
             result.unwrap_or_else(|error| (Status::Failed(format!("error: {error:#}")), Vec::new()));
-        let (wall, cpu) = (started.elapsed(), children_cpu().saturating_sub(cpu_before));
+        let wall = started.elapsed();
+        let cpu = children_cpu().saturating_sub(cpu_before);
         Ok((
             Outcome { name: self.name.to_owned(), status, wall, cpu, repeat: options.command(self.name) },
-            parts,
+            checks,
         ))
     }
 }
@@ -261,12 +265,12 @@ fn web() -> Result<()> {
     relay::run_quietly(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(console))
 }
 
-fn words(line: &str) -> Vec<OsString> {
+fn split_args(line: &str) -> Vec<OsString> {
     line.split_whitespace().map(OsString::from).collect()
 }
 
 fn simulation(options: &Options) -> Result<()> {
-    let simulate = |line: &str| relay::run_quietly(&mut heavy::sim_command(&words(line))?);
+    let simulate = |line: &str| relay::run_quietly(&mut heavy::sim_command(&split_args(line))?);
     let (seeds, points) = if options.tier == Tier::Gate { (50, 1_000) } else { (300, 10_000) };
     simulate(&format!("--seeds {seeds} --from {}", options.seed()))?;
     simulate(&format!("power-cut --points {points} --seed {}", options.seed()))?;
@@ -277,5 +281,5 @@ fn simulation(options: &Options) -> Result<()> {
 }
 
 fn planted(options: &Options) -> Result<()> {
-    heavy::e2e(&words(&format!("--plant all --seed {}", options.seed())))
+    heavy::e2e(&split_args(&format!("--plant all --seed {}", options.seed())))
 }

@@ -1,11 +1,10 @@
-//! Our programs as container images: each alone with the libraries that it needs, and the same bytes whenever it is
-//! made.
+//! Builds reproducible container images, each with one program and its shared libraries.
 //!
-//! They are written as `docker save` writes them (Docker's image specification 1.2), and not made by `docker build`,
-//! whose images hold the time at which they were made. So no daemon is needed either.
+//! The images are written directly in the format of `docker save` (Docker image specification 1.2), because
+//! `docker build` embeds the build time. No daemon is needed.
 //!
-//! **Architecture invariant**: an image holds nothing of when, by whom or where it was made but what the compiler puts
-//! into the binary.
+//! **Architecture invariant**: an image does not depend on the build's time, user or host, except for what
+//! the compiler puts into the binary.
 
 use std::{
     collections::BTreeSet,
@@ -23,24 +22,24 @@ use tar::{Builder, EntryType, Header};
 
 use crate::process::output;
 
-/// Whom a container's process runs as, and who owns its data: the number that images without users commonly take.
+/// The user and group id that runs a container's process and owns its data. It is the conventional id for
+/// images without user accounts.
 pub const USER: u32 = 65_532;
 
 /// Public CAs, for ACME and for other providers' S3.
 const CA_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
-/// How often Docker asks a server whether it is ready.
-const CHECK_EVERY_NS: u64 = 10_000_000_000;
+const HEALTH_CHECK_INTERVAL_NS: u64 = 10_000_000_000;
 
-/// A program that there is an image of.
+/// A program that has an image.
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
     /// Name of the binary, and of the image.
     pub name: &'static str,
-    /// The words that start its server; `None` where there is none.
+    /// The arguments that start the server, or `None` if the program is not a server.
     serve: Option<&'static [&'static str]>,
-    /// Where its server listens, by the examples of `docs/operations/operating.md`.
+    /// The exposed ports, which match the examples in `docs/operations/operating.md`.
     ports: &'static [&'static str],
-    /// Programs of others that it starts. They are in its image if they are on this machine.
+    /// External programs that this one runs. They are included if they are installed on the build host.
     pub tools: &'static [&'static str],
 }
 
@@ -68,11 +67,11 @@ pub const FLASHDNS: Program = Program {
 pub const LIGHTNINGSTOR: Program =
     Program { name: "lightningstor", serve: Some(&["serve"]), ports: &["7202/tcp", "9000/tcp"], tools: &[] };
 
-/// FiberLB. Its load balancers listen where people want them to.
+/// FiberLB. Listener ports are chosen by users, so they are not listed.
 pub const FIBERLB: Program =
     Program { name: "fiberlb", serve: Some(&["serve"]), ports: &["7203/tcp", "9876/tcp"], tools: &[] };
 
-/// PrismNET. Its machines send each other packets by VXLAN.
+/// PrismNET. Port 4789 carries VXLAN between nodes.
 pub const PRISMNET: Program = Program {
     name: "prismnet",
     serve: Some(&["serve"]),
@@ -80,7 +79,7 @@ pub const PRISMNET: Program = Program {
     tools: &[],
 };
 
-/// PlasmaVMC, which serves its API alone there: it takes images, and runs no virtual machines.
+/// PlasmaVMC. In a container it only serves its API: it imports images, but runs no virtual machines.
 pub const PLASMAVMC: Program = Program {
     name: "plasmavmc",
     serve: Some(&["serve"]),
@@ -88,42 +87,44 @@ pub const PLASMAVMC: Program = Program {
     tools: &["/bin/bzip2", "/bin/gzip", "/usr/bin/qemu-img", "/usr/bin/xz", "/usr/bin/zstd"],
 };
 
-/// The command line, which makes the certificates that the servers need.
+/// The CLI, which also generates the servers' certificates.
 pub const PHOTON: Program = Program { name: "photon", serve: None, ports: &[], tools: &[] };
 
 /// Every program that has an image.
 pub const ALL: [Program; 8] =
     [CHAINFIRE, FIBERLB, FLAREDB, FLASHDNS, LIGHTNINGSTOR, PHOTON, PLASMAVMC, PRISMNET];
 
-/// An image that was made.
+/// A built image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// What it is called: `photoncloud/flaredb:VERSION`.
+    /// The name and tag, such as `photoncloud/flaredb:VERSION`.
     pub name: String,
-    /// What it is: the hash of its configuration, which holds the hash of its files. Docker's image id.
+    /// Docker's image id: the hash of the configuration, which includes the hash of the layer.
     pub id: String,
-    /// Bytes of its files.
+    /// The size of the layer.
     pub size_bytes: usize,
 }
 
-/// Makes images of programs whose binaries are in `folder`, and writes them into one archive.
+/// Builds an image of each program from the binaries in `dir`, and writes them to one archive.
 ///
 /// # Errors
-/// When a binary is not built, `strip` or `ldd` is not installed, or the archive cannot be written.
-pub fn write(folder: &Path, programs: &[Program], version: &str, archive: &Path) -> Result<Vec<Image>> {
+/// If a binary is not built, `strip` or `ldd` is not installed, or the archive cannot be written.
+pub fn write(dir: &Path, programs: &[Program], version: &str, archive: &Path) -> Result<Vec<Image>> {
     let file = File::create(archive).with_context(|| format!("{} cannot be written", archive.display()))?;
     let mut archive = Builder::new(file);
-    let (mut images, mut manifest) = (Vec::new(), Vec::new());
+    let mut images = Vec::new();
+    let mut manifest = Vec::new();
     for program in programs {
-        let files = program.files(&folder.join(program.name))?;
+        let files = program.build_layer(&dir.join(program.name))?;
         let layer = sha256(&files);
         let config = program.config(version, &layer).to_string();
         let id = sha256(config.as_bytes());
         let name = format!("photoncloud/{}:{version}", program.name);
-        let [layer, kept] = [format!("{layer}.tar"), format!("{id}.json")];
+        let layer = format!("{layer}.tar");
+        let config_file = format!("{id}.json");
         add(&mut archive, &layer, 0o644, &files)?;
-        add(&mut archive, &kept, 0o644, config.as_bytes())?;
-        manifest.push(json!({ "Config": kept, "RepoTags": [name], "Layers": [layer] }));
+        add(&mut archive, &config_file, 0o644, config.as_bytes())?;
+        manifest.push(json!({ "Config": config_file, "RepoTags": [name], "Layers": [layer] }));
         images.push(Image { name, id: format!("sha256:{id}"), size_bytes: files.len() });
     }
     add(&mut archive, "manifest.json", 0o644, Value::from(manifest).to_string().as_bytes())?;
@@ -132,30 +133,30 @@ pub fn write(folder: &Path, programs: &[Program], version: &str, archive: &Path)
 }
 
 impl Program {
-    /// The image's only layer: the binary, its libraries, and an empty folder for the data.
-    fn files(&self, binary: &Path) -> Result<Vec<u8>> {
+    /// Builds the image's only layer, with the binary, its libraries and an empty data directory.
+    fn build_layer(&self, binary: &Path) -> Result<Vec<u8>> {
         let mut layer = Builder::new(Vec::new());
         add(&mut layer, self.name, 0o755, &stripped(binary)?)?;
-        let mut linked = output(Command::new("ldd").arg(binary))?;
+        let mut ldd_output = output(Command::new("ldd").arg(binary))?;
         for tool in self.tools.iter().filter(|tool| Path::new(tool).exists()) {
             add(&mut layer, tool.trim_start_matches('/'), 0o755, &fs::read(tool)?)?;
-            linked += &output(Command::new("ldd").arg(tool))?;
+            ldd_output += &output(Command::new("ldd").arg(tool))?;
         }
-        for library in libraries(&linked)? {
+        for library in libraries(&ldd_output)? {
             add(&mut layer, library.trim_start_matches('/'), 0o755, &fs::read(library)?)?;
         }
         let roots = fs::read(CA_ROOTS)
             .with_context(|| format!("{CA_ROOTS} cannot be read; install ca-certificates"))?;
         add(&mut layer, CA_ROOTS.trim_start_matches('/'), 0o644, &roots)?;
         if self.serve.is_some() {
-            // A new volume takes over the folder's owner.
+            // A new volume inherits the directory's owner.
             let mut header = header(EntryType::Directory, 0o700, USER);
-            layer.append_data(&mut header, self.data().trim_start_matches('/'), io::empty())?;
+            layer.append_data(&mut header, self.data_dir().trim_start_matches('/'), io::empty())?;
         }
         Ok(layer.into_inner()?)
     }
 
-    fn data(&self) -> String {
+    fn data_dir(&self) -> String {
         format!("/var/lib/{}", self.name)
     }
 
@@ -191,14 +192,15 @@ impl Program {
     }
 
     fn add_server(&self, config: &mut Value, serve: &[&str]) {
-        let (binary, file) = (format!("/{}", self.name), format!("/etc/photon/{}.toml", self.name));
+        let binary = format!("/{}", self.name);
+        let file = format!("/etc/photon/{}.toml", self.name);
         let command = [serve, &["--config", &file]].concat();
         let check = [&["CMD", &binary], command.as_slice(), &["--check-ready"]].concat();
         let ports: Map<_, _> = self.ports.iter().map(|&port| (port.to_owned(), json!({}))).collect();
         config["Cmd"] = json!(command);
-        config["Healthcheck"] = json!({ "Test": check, "Interval": CHECK_EVERY_NS });
+        config["Healthcheck"] = json!({ "Test": check, "Interval": HEALTH_CHECK_INTERVAL_NS });
         config["ExposedPorts"] = ports.into();
-        config["Volumes"] = json!({ self.data(): {} });
+        config["Volumes"] = json!({ self.data_dir(): {} });
     }
 }
 
@@ -208,7 +210,7 @@ fn add<W: Write>(archive: &mut Builder<W>, name: &str, mode: u32, bytes: &[u8]) 
     Ok(archive.append_data(&mut header, name, bytes)?)
 }
 
-/// Of the beginning of time.
+/// Returns a tar header with a modification time of zero.
 pub(crate) fn header(kind: EntryType, mode: u32, owner: u32) -> Header {
     let mut header = Header::new_ustar();
     header.set_entry_type(kind);
@@ -224,20 +226,20 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
 
-/// A binary without what only debuggers read.
+/// Returns the contents of a binary with its symbols stripped.
 pub(crate) fn stripped(binary: &Path) -> Result<Vec<u8>> {
-    let smaller = binary.with_extension("stripped");
-    output(Command::new("strip").arg(binary).arg("-o").arg(&smaller))?;
-    let bytes = fs::read(&smaller)?;
-    fs::remove_file(smaller)?;
+    let stripped_path = binary.with_extension("stripped");
+    output(Command::new("strip").arg(binary).arg("-o").arg(&stripped_path))?;
+    let bytes = fs::read(&stripped_path)?;
+    fs::remove_file(stripped_path)?;
     Ok(bytes)
 }
 
-/// The files that `ldd` lists, the loader among them, where the loader will look for them.
-fn libraries(listed: &str) -> Result<BTreeSet<&str>> {
-    ensure!(!listed.contains("not found"), "a library is missing:\n{listed}");
-    let words = listed.lines().filter_map(|line| line.rsplit("=>").next()?.split_whitespace().next());
-    Ok(words.filter(|word| word.starts_with('/')).collect())
+/// Parses the paths of the shared libraries and the dynamic loader from `ldd`'s output.
+fn libraries(ldd_output: &str) -> Result<BTreeSet<&str>> {
+    ensure!(!ldd_output.contains("not found"), "a library is missing:\n{ldd_output}");
+    let names = ldd_output.lines().filter_map(|line| line.rsplit("=>").next()?.split_whitespace().next());
+    Ok(names.filter(|name| name.starts_with('/')).collect())
 }
 
 #[cfg(test)]
@@ -245,11 +247,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libraries_are_where_the_loader_finds_them_and_the_kernels_own_is_left_out() {
-        let listed = "\tlinux-vdso.so.1 (0x00007f)\n\tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\t\
+    fn libraries_include_loader_and_exclude_vdso() {
+        let ldd_output = "\tlinux-vdso.so.1 (0x00007f)\n\tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\t\
                       /lib64/ld-linux-x86-64.so.2 (0x00007f)\n";
-        let found = ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"];
-        assert_eq!(libraries(listed).unwrap(), BTreeSet::from(found));
+        let expected = ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"];
+        assert_eq!(libraries(ldd_output).unwrap(), BTreeSet::from(expected));
         assert!(libraries("\tlibm.so.6 => not found\n").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! Code that `cargo xtask` shares with `photon-e2e`: the test runner, container images, packages, external programs and the cache.
+//! Code that `cargo xtask` shares with `photon-e2e`: the test runner, container images, packages, external
+//! programs and the cache.
 //!
 //! The commands themselves are the binary's modules.
 

@@ -1,7 +1,8 @@
 //! `cargo xtask`: the developer's commands, and the first thing that a user runs.
 //!
-//! It compiles in seconds because it links none of the servers: what is heavy is a program of its own (`photon-e2e`),
-//! built and started from here. Every command sets up the build dependencies; only `setup` and `bench` install the tests' programs.
+//! It compiles in seconds because it links none of the servers. The heavy code is in a separate program,
+//! `photon-e2e`, which xtask builds and starts. Every command sets up the build dependencies; only `setup`
+//! and `bench` install the tests' programs.
 
 mod binaries;
 mod checks;
@@ -29,26 +30,26 @@ use xtask::selection::Tier;
 )]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Install the system packages that building and testing need, and compile RocksDB once.
     Setup {
         /// The tier to prepare for. `full` also compiles cargo-semver-checks.
         #[arg(long, value_enum, default_value = "gate")]
         tier: Tier,
     },
-    /// Start the whole cloud on this machine.
+    /// Start the whole cloud on this host.
     Up(up::Options),
-    /// Make container images of the seven services and `photon`: the same bytes each time.
+    /// Build reproducible container images of the seven services and `photon`.
     Image {
         /// Build without optimizations, as the tests do.
         #[arg(long)]
         debug: bool,
     },
-    /// Make what people install: a Debian package and a tarball, the same bytes each time.
+    /// Build a reproducible Debian package and tarball.
     Package {
         /// Build without optimizations, as the tests do.
         #[arg(long)]
@@ -56,54 +57,58 @@ enum Verb {
     },
     /// Run the static checks: format, script and web linters, clippy, docs, eBPF objects and tidy.
     Lint(checks::LintOptions),
-    /// Run the tests of the gate, or of another tier. Tests that lack root or a program are skipped and listed.
+    /// Run the tests of the gate, or of another tier. Tests that lack root or a program are skipped and
+    /// listed.
     Test(checks::Options),
-    /// Run clusters of real processes, break them, and look whether anything was lost.
+    /// Run clusters of real processes, inject faults, and check that nothing is lost.
     ///
-    /// Options are those of the scenarios: --seed S, --filter F, --backend embedded|flaredb|chainfire, --keep;
-    /// --list shows them, --tier gate|full|perf|soak and --service NAME say which to run,
-    /// --minutes N for how long to soak, and --repro SEED/SCENARIO repeats a failure.
-    /// --plant BUG|all builds servers with bugs in them, which must be found.
-    /// Or, for faults of your choice and checks of what clients saw: flaredb --faults all|none|NAME,... --secs N
-    /// [--seed S], or chainfire, or chainfire --peer etcd, or embedded, with the same. Or, for deaths
-    /// that gossip is to notice, beside Serf: gossip --rounds N --within-ms N. With --release,
-    /// everything is built for release.
+    /// Scenario options: --seed S, --filter F, --backend embedded|flaredb|chainfire, --keep. --list lists the
+    /// scenarios, --tier gate|full|perf|soak and --service NAME select them, --minutes N sets the soak time,
+    /// and --repro SEED/SCENARIO repeats a failure. --plant BUG|all builds servers with planted bugs, which
+    /// must be detected. --release uses release builds.
+    ///
+    /// To inject chosen faults and check the clients' history: flaredb --faults all|none|NAME,... --secs N
+    /// [--seed S]. The same options work for chainfire, chainfire --peer etcd and embedded.
+    ///
+    /// To compare gossip's failure detection with Serf: gossip --rounds N --within-ms N.
     E2e {
-        /// Handed over to the scenarios.
+        /// Arguments for the scenario runner.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Play FlareDB's replicas under crashes, partitions and lost messages, everything from one seed.
+    /// Simulate FlareDB's replicas under crashes, partitions and lost messages, deterministically from a
+    /// seed.
     ///
-    /// Options are those of the simulation: --seeds N, --from K, or --plant BUG|all for bugs that it must find, or
-    /// power-cut --points N for the log alone.
+    /// Options: --seeds N, --from K, --plant BUG|all for planted bugs that must be detected, or power-cut
+    /// --points N to test only the log.
     Sim {
-        /// Handed over to the simulation.
+        /// Arguments for the simulation.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Check the shape of the workspace: dependency arrows, licences, sources, files, and that whatever was released of messages,
-    /// flags and settings is still there.
+    /// Check the workspace's rules: dependencies between crates, licences, sources and files. Also check that
+    /// no released message, flag or setting was removed.
     Tidy {
-        /// Write down today's messages as released, for later versions to keep.
+        /// Record the current messages as released, so that later versions must keep them.
         #[arg(long)]
         record: bool,
     },
-    /// Measure beside peers in the same run: `flaredb` and `chainfire` (etcd), `dns` (NSD, Knot, BIND), `lightningstor` (Ceph), `fiberlb`
-    /// (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables) or `plasmavmc` (QEMU alone, libvirt).
+    /// Benchmark a service against its peers in the same run: `flaredb` and `chainfire` (etcd), `dns` (NSD,
+    /// Knot, BIND), `lightningstor` (Ceph), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
+    /// or `plasmavmc` (plain QEMU, libvirt).
     ///
-    /// Options are those of the benchmark: --json FILE, --rounds N, --seconds S, --filter TEXT.
+    /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT.
     Bench {
-        /// Handed over to the benchmark.
+        /// Arguments for the benchmark.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         arguments: Vec<OsString>,
     },
-    /// Print the environment of our builds, for cargo calls of your own: `eval "$(cargo xtask env)"`.
+    /// Print the build environment, for running Cargo directly: `eval "$(cargo xtask env)"`.
     Env,
 }
 
 fn main() -> ExitCode {
-    match run(Cli::parse().verb) {
+    match run(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             progress::say(&format!("error: {error:#}"));
@@ -112,29 +117,29 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(verb: Verb) -> Result<()> {
-    match verb {
-        Verb::Setup { tier } => setup::for_tier(tier),
-        Verb::Up(options) => up::run(&options),
-        Verb::Image { debug } => {
+fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Setup { tier } => setup::for_tier(tier),
+        Command::Up(options) => up::run(&options),
+        Command::Image { debug } => {
             prepare(setup::Scope::Build)?;
-            setup::add_virtual_machines();
+            setup::install_qemu();
             binaries::images(!debug)
         }
-        Verb::Package { debug } => {
+        Command::Package { debug } => {
             prepare(setup::Scope::Build)?;
             binaries::packages(!debug)
         }
-        Verb::Lint(options) => checks::lint(options),
-        Verb::Test(options) => checks::test(&options),
-        Verb::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
-        Verb::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
-        Verb::Tidy { record: true } => {
+        Command::Lint(options) => checks::lint(options),
+        Command::Test(options) => checks::test(&options),
+        Command::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
+        Command::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
+        Command::Tidy { record: true } => {
             prepare(setup::Scope::Build).and_then(|()| tidy::record(workspace::checkout()))
         }
-        Verb::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
-        Verb::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
-        Verb::Env => print_environment(),
+        Command::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
+        Command::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
+        Command::Env => print_environment(),
     }
 }
 

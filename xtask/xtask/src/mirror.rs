@@ -1,7 +1,9 @@
-//! The build mirror: one copy of the sources in the cache, which every clone updates and builds in, under a lock.
+//! The build mirror: one copy of the sources in the cache, which every clone updates and builds in, under a
+//! lock.
 //!
-//! Cargo decides what to compile by modification times. In a fresh clone all of them are new, and a clone that is older than another
-//! one's build would be handed that one's binaries. Here a file is rewritten exactly when its content differs, so neither happens.
+//! Cargo decides what to compile from modification times. A fresh clone would rebuild everything, and a clone
+//! older than another clone's build would get that clone's binaries. The mirror rewrites a file only when its
+//! content differs, which avoids both.
 
 use std::{
     collections::BTreeSet,
@@ -17,10 +19,10 @@ use anyhow::{Context as _, Result};
 
 use crate::progress;
 
-/// No source file is larger; a disk image that lies in the checkout is.
+/// Excludes files that are too large to be sources, such as disk images in the checkout.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Top-level folders with sources but without a crate.
-const SOURCE_FOLDERS: [&str; 6] = [".cargo", ".ci", ".config", "docs", "examples", "nix"];
+/// Top-level directories that have sources but no crate.
+const SOURCE_DIRS: [&str; 6] = [".cargo", ".ci", ".config", "docs", "examples", "nix"];
 /// Above this, rustc's incremental caches are deleted. One build of everything leaves less than half of it.
 const INCREMENTAL_BYTES_MAX: u64 = 30 << 30;
 
@@ -34,21 +36,22 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    /// Waits for the lock of the mirror in `folder`, and makes its sources equal to the checkout's.
-    pub(crate) fn open(folder: &Path, checkout: &Path) -> Result<Self> {
-        let (source, target) = (folder.join("source"), folder.join("target"));
+    /// Locks the mirror in `dir`, waiting if necessary, and synchronizes it with the checkout.
+    pub(crate) fn open(dir: &Path, checkout: &Path) -> Result<Self> {
+        let source = dir.join("source");
+        let target = dir.join("target");
         fs::create_dir_all(&source).with_context(|| format!("cannot create {}", source.display()))?;
-        let lock = File::create(folder.join("lock"))?;
+        let lock = File::create(dir.join("lock"))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => {
-                progress::say(&format!("waiting for another `cargo xtask` that uses {}", folder.display()));
+                progress::say(&format!("waiting for another `cargo xtask` that uses {}", dir.display()));
                 lock.lock()?;
             }
-            locked => locked?,
+            result => result?,
         }
         let mut names = entries(checkout)?;
         names.retain(|name| is_source(&checkout.join(name)));
-        sync_folder(checkout, &source, &names)?;
+        sync_dir(checkout, &source, &names)?;
         let incremental = target.join("debug/incremental");
         if incremental.exists() && size_bytes(&incremental)? > INCREMENTAL_BYTES_MAX {
             fs::remove_dir_all(&incremental)?;
@@ -62,48 +65,50 @@ impl Mirror {
     }
 }
 
-/// Whether a top-level entry is mirrored. A cloud's data folder, which may have any name, is not.
+/// Whether a top-level entry is mirrored. This excludes a cloud's data directory, which may have any name.
 fn is_source(path: &Path) -> bool {
-    let is_crate = |folder: &Path| folder.join("Cargo.toml").exists();
+    let is_crate = |dir: &Path| dir.join("Cargo.toml").exists();
     !path.is_dir()
-        || SOURCE_FOLDERS.iter().any(|name| path.ends_with(name))
+        || SOURCE_DIRS.iter().any(|name| path.ends_with(name))
         || is_crate(path)
         || fs::read_dir(path).into_iter().flatten().flatten().any(|entry| is_crate(&entry.path()))
 }
 
-/// The names in a folder that may be sources.
-fn entries(folder: &Path) -> Result<BTreeSet<OsString>> {
+/// Lists the entries of `dir` that may be sources.
+fn entries(dir: &Path) -> Result<BTreeSet<OsString>> {
     let mut names = BTreeSet::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
+    for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        let is_wanted = if metadata.is_dir() {
-            // Cargo marks its target folders.
+        let is_included = if metadata.is_dir() {
+            // Cargo marks its target directories with this file.
             !entry.path().join("CACHEDIR.TAG").exists()
         } else {
             metadata.is_symlink() || (metadata.is_file() && metadata.len() <= FILE_BYTES_MAX)
         };
-        if is_wanted && entry.file_name() != ".git" {
+        if is_included && entry.file_name() != ".git" {
             names.insert(entry.file_name());
         }
     }
     Ok(names)
 }
 
-fn sync_folder(from: &Path, to: &Path, names: &BTreeSet<OsString>) -> Result<()> {
+fn sync_dir(from: &Path, to: &Path, names: &BTreeSet<OsString>) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(to)? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         if !names.contains(&name) || !is_current(&from.join(&name), &entry.path())? {
             if kind.is_dir() { fs::remove_dir_all(entry.path()) } else { fs::remove_file(entry.path()) }?;
         }
     }
     for name in names {
-        let (from, to) = (from.join(name), to.join(name));
+        let from = from.join(name);
+        let to = to.join(name);
         let kind = from.symlink_metadata()?.file_type();
         if kind.is_dir() {
-            sync_folder(&from, &to, &entries(&from)?)?;
+            sync_dir(&from, &to, &entries(&from)?)?;
         } else if to.symlink_metadata().is_err() {
             // On Linux, a copy gets the current time as its modification time.
             if kind.is_symlink() { symlink(from.read_link()?, &to) } else { fs::copy(&from, &to).map(drop) }
@@ -114,7 +119,8 @@ fn sync_folder(from: &Path, to: &Path, names: &BTreeSet<OsString>) -> Result<()>
 }
 
 fn is_current(original: &Path, copy: &Path) -> io::Result<bool> {
-    let (left, right) = (original.symlink_metadata()?, copy.symlink_metadata()?);
+    let left = original.symlink_metadata()?;
+    let right = copy.symlink_metadata()?;
     let is_executable = |metadata: &fs::Metadata| metadata.permissions().mode() & 0o100 != 0;
     Ok(match left.file_type() {
         kind if kind != right.file_type() => false,
@@ -126,7 +132,8 @@ fn is_current(original: &Path, copy: &Path) -> io::Result<bool> {
 
 fn copy_newer(from: &Path, to: &Path, since: SystemTime) -> Result<()> {
     for name in entries(from)? {
-        let (file, copy) = (from.join(&name), to.join(&name));
+        let file = from.join(&name);
+        let copy = to.join(&name);
         let metadata = file.symlink_metadata()?;
         if metadata.is_dir() {
             copy_newer(&file, &copy, since)?;
@@ -139,12 +146,12 @@ fn copy_newer(from: &Path, to: &Path, since: SystemTime) -> Result<()> {
     Ok(())
 }
 
-fn size_bytes(folder: &Path) -> io::Result<u64> {
+fn size_bytes(dir: &Path) -> io::Result<u64> {
     let size = |entry: io::Result<fs::DirEntry>| {
         let entry = entry?;
         if entry.file_type()?.is_dir() { size_bytes(&entry.path()) } else { Ok(entry.metadata()?.len()) }
     };
-    fs::read_dir(folder)?.map(size).sum()
+    fs::read_dir(dir)?.map(size).sum()
 }
 
 #[cfg(test)]
@@ -156,13 +163,13 @@ mod tests {
     use super::*;
 
     fn checkout(files: &[(&str, &str)]) -> TempDir {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         for (name, text) in files {
-            let file = folder.path().join(name);
+            let file = dir.path().join(name);
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text).unwrap();
         }
-        folder
+        dir
     }
 
     fn program(word: &str) -> TempDir {
@@ -196,15 +203,16 @@ mod tests {
         drop(Mirror::open(cache.path(), checkout(&[("docs/gone", ""), ("docs/page", "")]).path()).unwrap());
         let clone = checkout(&[("docs/page/now-a-folder", ""), ("cloud/pki/ca.key", "")]);
         let mirror = Mirror::open(cache.path(), clone.path()).unwrap();
-        let found =
+        let exists =
             ["docs/gone", "docs/page/now-a-folder", "cloud"].map(|name| mirror.source.join(name).exists());
-        assert_eq!(found, [false, true, false]);
+        assert_eq!(exists, [false, true, false]);
         assert!(File::open(cache.path().join("lock")).unwrap().try_lock().is_err());
     }
 
     #[test]
     fn only_rewritten_files_are_copied_back() {
-        let (cache, clone) = (TempDir::new().unwrap(), checkout(&[("golden", "old"), ("edited", "old")]));
+        let cache = TempDir::new().unwrap();
+        let clone = checkout(&[("golden", "old"), ("edited", "old")]);
         let mirror = Mirror::open(cache.path(), clone.path()).unwrap();
         fs::write(clone.path().join("edited"), "new").unwrap();
         let golden = mirror.source.join("golden");

@@ -1,4 +1,5 @@
-//! Prerequisites of checks: root, and external programs. A check whose prerequisites are missing is skipped and reported.
+//! Prerequisites of checks: root, and external programs. A check whose prerequisites are missing is skipped
+//! and reported.
 
 use std::{
     env,
@@ -12,7 +13,8 @@ use std::{
 use anyhow::{Context as _, Result};
 use nix::unistd::geteuid;
 
-/// The need for root with the right to mount and to create namespaces. Most other needs are in [`PROGRAMS`] or [`COMPONENTS`].
+/// Requires root with permission to mount and to create namespaces. Most other needs are in [`PROGRAMS`] or
+/// [`COMPONENTS`].
 pub const ROOT: &str = "root";
 
 /// The checker of the Rust API. Debian has no package of it, so `cargo xtask setup --tier full` compiles it.
@@ -116,10 +118,10 @@ pub const COMPONENTS: [(&str, &str); 2] = [("cargo-fmt", "rustfmt"), ("cargo-cli
 /// From capabilities(7).
 const CAP_SYS_ADMIN: u64 = 1 << 21;
 
-/// Those of `needs` that this machine or user lacks.
+/// Returns the needs that this host or user does not meet.
 ///
 /// # Errors
-/// When a need is unknown, so that a typo does not become a permanent skip.
+/// If a need is unknown, so that a typo does not become a permanent skip.
 pub fn missing(needs: &[impl AsRef<str>]) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     for need in needs.iter().map(AsRef::as_ref) {
@@ -161,7 +163,7 @@ fn succeeds(program: &str, arguments: &[&str]) -> bool {
 }
 
 fn lookup(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
-    table.iter().find(|(known, _)| *known == name).map(|(_, source)| *source)
+    table.iter().find(|(key, _)| *key == name).map(|(_, source)| *source)
 }
 
 /// The Debian package of a program.
@@ -192,7 +194,7 @@ pub fn remedy(missing: &[String]) -> String {
     commands.into_iter().flatten().collect::<Vec<_>>().join(" && ")
 }
 
-/// `PATH` for tests. Debian keeps servers such as `nsd` in folders that only root's `PATH` has.
+/// `PATH` for tests. Debian installs servers such as `nsd` in directories that only root's `PATH` includes.
 pub fn search_path() -> OsString {
     let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     path.push(":/usr/sbin:/sbin");
@@ -201,7 +203,7 @@ pub fn search_path() -> OsString {
 
 /// Whether a program is in [`search_path`].
 pub fn on_path(program: &str) -> bool {
-    env::split_paths(&search_path()).any(|folder: PathBuf| folder.join(program).is_file())
+    env::split_paths(&search_path()).any(|dir: PathBuf| dir.join(program).is_file())
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! Builds the Debian package and the tarball, each with the single binary.
 //!
-//! Both have the same tree, which is that of `/usr` or `/usr/local`. They are written by ourselves and not by `dpkg-deb`, which need not be there.
+//! Both have the same tree, relative to `/usr` or `/usr/local`. They are written directly, because `dpkg-deb`
+//! may not be installed.
 //!
-//! **Architecture invariant**: the same program makes the same bytes. Nothing of when, by whom or where it was made is in them.
+//! **Architecture invariant**: the same binary produces the same bytes, regardless of the build's time, user
+//! or host.
 
 mod archive;
 mod control;
@@ -23,17 +25,17 @@ use crate::{
     process::output,
 };
 
-/// What the program is called, and its other names, by each of which it is that server.
+/// The name of the multi-call binary. When run under one of [`SERVERS`], it acts as that server.
 const PHOTON: &str = "photon";
 const SERVERS: [&str; 7] =
     ["chainfire", "fiberlb", "flaredb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
-/// This one has no command line.
+/// Another name of the binary. It has no CLI, and so no completions or manual pages.
 const GUARD: &str = "plasmavmc-guard";
 
 /// The file beside the package and the tarball that `sha256sum --check` reads.
 pub const CHECKSUMS: &str = "SHA256SUMS";
 
-/// Shells, and where they look for the completions of a program.
+/// Each shell, with the path prefix and suffix of its completion files.
 const SHELLS: [(&str, &str, &str); 3] = [
     ("bash", "share/bash-completion/completions/", ""),
     ("fish", "share/fish/vendor_completions.d/", ".fish"),
@@ -43,41 +45,42 @@ const SHELLS: [(&str, &str, &str); 3] = [
 /// Files by their paths, in the order in which they are written.
 type Tree = BTreeMap<String, Entry>;
 
-/// Something at a path.
+/// An archive entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entry {
-    /// A program.
+    /// An executable file.
     Program(Vec<u8>),
-    /// A file that is only read.
+    /// A non-executable file.
     Text(Vec<u8>),
-    /// A link to something beside it.
+    /// A symbolic link to a file in the same directory.
     Link(&'static str),
-    Folder,
+    Directory,
 }
 
-/// What was made.
+/// The paths of the built files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Made {
-    /// For `apt install`.
+pub struct Artifacts {
+    /// The Debian package.
     pub package: PathBuf,
-    /// For everybody else.
+    /// The tarball, for other distributions.
     pub tarball: PathBuf,
 }
 
-/// Makes both in a folder, which is emptied before. `photon` has all servers in it, and `sources` is the root of the workspace.
+/// Empties `dir` and builds the package and the tarball there. `photon` must include all servers, and
+/// `sources` is the workspace root.
 ///
 /// # Errors
-/// When the program cannot be run, `strip`, `readelf` or `gzip` is not installed, or the folder cannot be written.
-pub fn write(photon: &Path, sources: &Path, version: &str, folder: &Path) -> Result<Made> {
-    if folder.exists() {
-        fs::remove_dir_all(folder)?;
+/// If the binary cannot be run, `strip`, `readelf` or `gzip` is not installed, or `dir` cannot be written.
+pub fn write(photon: &Path, sources: &Path, version: &str, dir: &Path) -> Result<Artifacts> {
+    if dir.exists() {
+        fs::remove_dir_all(dir)?;
     }
-    fs::create_dir_all(folder)?;
-    let tree = tree(photon, sources, folder)?;
-    let tarball = archive::tarball(&tree, version, folder)?;
-    let package = archive::package(&tree, &control::of(photon, &tree, version)?, version, folder)?;
-    fs::write(folder.join(CHECKSUMS), checksum_line(&package)? + &checksum_line(&tarball)?)?;
-    Ok(Made { package, tarball })
+    fs::create_dir_all(dir)?;
+    let tree = tree(photon, sources, dir)?;
+    let tarball = archive::tarball(&tree, version, dir)?;
+    let package = archive::package(&tree, &control::generate(photon, &tree, version)?, version, dir)?;
+    fs::write(dir.join(CHECKSUMS), checksum_line(&package)? + &checksum_line(&tarball)?)?;
+    Ok(Artifacts { package, tarball })
 }
 
 fn checksum_line(file: &Path) -> Result<String> {
@@ -86,7 +89,7 @@ fn checksum_line(file: &Path) -> Result<String> {
     Ok(format!("{digest}  {}\n", name.display()))
 }
 
-fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
+fn tree(photon: &Path, sources: &Path, dir: &Path) -> Result<Tree> {
     let mut tree = Tree::from([
         (format!("bin/{PHOTON}"), Entry::Program(stripped(photon)?)),
         (format!("share/doc/{PHOTON}/copyright"), Entry::Text(fs::read(sources.join("LICENSE"))?)),
@@ -111,26 +114,27 @@ fn tree(photon: &Path, sources: &Path, folder: &Path) -> Result<Tree> {
         }
     }
     tree.insert(format!("{doc}/THIRD-PARTY-NOTICES"), Entry::Text(notices::render(sources)?.into_bytes()));
-    add_help(&mut tree, photon, folder)?;
+    add_help(&mut tree, photon, dir)?;
     Ok(tree)
 }
 
-/// Completions and manual pages, which the program writes itself under each of its names.
-fn add_help(tree: &mut Tree, photon: &Path, folder: &Path) -> Result<()> {
-    let (links, pages) = (folder.join("links"), folder.join("man1"));
-    for new in [&links, &pages] {
-        fs::create_dir_all(new)?;
+/// Adds the completions and manual pages, which the binary generates under each of its names.
+fn add_help(tree: &mut Tree, photon: &Path, dir: &Path) -> Result<()> {
+    let links = dir.join("links");
+    let pages = dir.join("man1");
+    for subdir in [&links, &pages] {
+        fs::create_dir_all(subdir)?;
     }
     for name in SERVERS.into_iter().chain([PHOTON]) {
         let program = links.join(name);
         std::os::unix::fs::symlink(photon, &program)?;
-        // With nothing of this shell's settings.
-        let ask = |words: &[&str]| output(Command::new(&program).args(words).env_clear());
-        for (shell, before, after) in SHELLS {
-            let script = ask(&["completions", shell])?;
-            tree.insert(format!("{before}{name}{after}"), Entry::Text(script.into_bytes()));
+        // Clear the environment, so that the output is reproducible.
+        let run = |args: &[&str]| output(Command::new(&program).args(args).env_clear());
+        for (shell, prefix, suffix) in SHELLS {
+            let script = run(&["completions", shell])?;
+            tree.insert(format!("{prefix}{name}{suffix}"), Entry::Text(script.into_bytes()));
         }
-        ask(&["man", &pages.display().to_string()])?;
+        run(&["man", &pages.display().to_string()])?;
     }
     for page in archive::compress_all(&pages)? {
         let name = page.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -144,27 +148,28 @@ fn add_help(tree: &mut Tree, photon: &Path, folder: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// `true` says nothing under any name, and so has neither completions nor pages.
+    /// `true` prints nothing, so this package has empty completions and no manual pages.
     #[test]
-    fn same_program_makes_the_same_bytes_and_dpkg_reads_them() {
-        let folder = std::env::temp_dir().join(format!("xtask-package-{}", std::process::id()));
-        // Tests run in the folder of their package.
+    fn package_is_reproducible_and_readable_by_dpkg() {
+        let dir = std::env::temp_dir().join(format!("xtask-package-{}", std::process::id()));
+        // Tests run in their package's directory.
         let sources = Path::new("../..");
-        let program = folder.join("true");
-        fs::create_dir(&folder).unwrap();
+        let program = dir.join("true");
+        fs::create_dir(&dir).unwrap();
         fs::copy("/bin/true", &program).unwrap();
-        let made = || {
-            let made = write(&program, sources, "1.2.3", &folder.join("made")).unwrap();
-            let bytes = [&made.package, &made.tarball].map(|file| fs::read(file).unwrap());
-            (made, bytes)
+        let build = || {
+            let artifacts = write(&program, sources, "1.2.3", &dir.join("made")).unwrap();
+            let bytes = [&artifacts.package, &artifacts.tarball].map(|file| fs::read(file).unwrap());
+            (artifacts, bytes)
         };
-        let (first, second) = (made(), made());
+        let first = build();
+        let second = build();
         assert!(first == second);
         let mut verify = Command::new("sha256sum");
-        verify.args(["--check", "--strict", CHECKSUMS]).current_dir(folder.join("made"));
+        verify.args(["--check", "--strict", CHECKSUMS]).current_dir(dir.join("made"));
         assert_eq!(output(&mut verify).unwrap().lines().count(), 2);
-        if let Ok(listed) = Command::new("dpkg-deb").arg("--contents").arg(&first.0.package).output() {
-            let text = String::from_utf8(listed.stdout).unwrap();
+        if let Ok(listing) = Command::new("dpkg-deb").arg("--contents").arg(&first.0.package).output() {
+            let text = String::from_utf8(listing.stdout).unwrap();
             for file in [
                 "usr/bin/photon",
                 "usr/bin/flaredb -> photon",
@@ -177,6 +182,6 @@ mod tests {
                 assert!(text.contains(file), "{file} is missing in\n{text}");
             }
         }
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -73,23 +73,23 @@ pub(crate) fn set_status(status: String) {
     }
 }
 
-/// A progress bar over `steps`; where there is no terminal, one line that says what begins.
-pub(crate) fn bar(what: &str, steps: usize) -> ProgressBar {
+/// Creates a progress bar. Without a terminal, prints one line with the description instead.
+pub(crate) fn bar(description: &str, steps: usize) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
-        say(&format!("{what} ({steps} steps)"));
+        say(&format!("{description} ({steps} steps)"));
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::new(u64::try_from(steps).unwrap_or(u64::MAX));
     if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} {wide_bar} {pos}/{len} {elapsed}") {
         bar.set_style(style);
     }
-    bar.set_message(what.to_owned());
+    bar.set_message(description.to_owned());
     bar.enable_steady_tick(TICK);
     bar
 }
 
 /// Prints a message above the status line.
-#[expect(clippy::print_stderr, reason = "this is a command line tool, and stderr is where it talks")]
+#[expect(clippy::print_stderr, reason = "progress messages go to stderr")]
 pub(crate) fn say(message: &str) {
     match &*current() {
         Some(line) => line.suspend(|| eprintln!("{message}")),

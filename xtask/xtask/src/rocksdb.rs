@@ -1,9 +1,9 @@
-//! RocksDB, compiled once for each machine and version.
+//! Compiles RocksDB once per host and version.
 //!
-//! The sources are those that `librocksdb-sys` ships, so that nothing else is downloaded and the version is the one in
-//! Cargo.lock. Most of the time that its 340 files cost goes into reading the same headers again, so they are compiled
-//! in chunks that read them once: 10 CPU-minutes instead of 25. Cargo links the result because `ROCKSDB_LIB_DIR` says
-//! where it is; without it a plain `cargo build` compiles the bundled sources itself.
+//! The sources come from `librocksdb-sys`, so nothing else is downloaded and the version matches Cargo.lock.
+//! Its 340 files spend most of their compile time parsing the same headers, so they are combined into chunks
+//! (a unity build), which takes 10 CPU-minutes instead of 25. Cargo finds the library through
+//! `ROCKSDB_LIB_DIR`. Without that variable, a plain `cargo build` compiles the bundled sources itself.
 
 use std::{
     fmt::Write as _,
@@ -27,7 +27,7 @@ pub(crate) const LIBRARY: &str = "librocksdb.a";
 /// Files in one chunk. Larger chunks take more than 1.5 GB of memory each.
 const CHUNK_FILES: usize = 16;
 
-/// What `librocksdb-sys` itself defines on Linux with our features.
+/// The macros that `librocksdb-sys` defines on Linux with our features.
 const DEFINES: [&str; 11] = [
     "NDEBUG",
     "LZ4=1",
@@ -42,31 +42,28 @@ const DEFINES: [&str; 11] = [
     "ROCKSDB_RANGESYNC_PRESENT",
 ];
 
-/// Where the library of the locked version is, or will be.
-pub(crate) fn folder(metadata: &Metadata) -> Result<PathBuf> {
+/// Returns the cache directory for the version in Cargo.lock.
+pub(crate) fn library_dir(metadata: &Metadata) -> Result<PathBuf> {
     let version = &workspace::package(metadata, "librocksdb-sys")?.version;
-    Ok(xtask::cache::folder()?.join("rocksdb").join(version.to_string()))
+    Ok(xtask::cache::dir()?.join("rocksdb").join(version.to_string()))
 }
 
-/// Compiles the library unless it is there.
-///
-/// # Errors
-/// When there is no C++ compiler, or a source does not compile.
+/// Compiles the library unless it is cached.
 pub(crate) fn build() -> Result<()> {
     let metadata = workspace::metadata()?;
-    let folder = folder(&metadata)?;
-    fs::create_dir_all(&folder).with_context(|| format!("{} cannot be made", folder.display()))?;
-    // Two calls at once would write the same files.
-    let lock = fs::File::create(folder.join("lock"))?;
+    let dir = library_dir(&metadata)?;
+    fs::create_dir_all(&dir).with_context(|| format!("{} cannot be created", dir.display()))?;
+    // Concurrent builds would write the same files.
+    let lock = fs::File::create(dir.join("lock"))?;
     lock.lock()?;
-    if folder.join(LIBRARY).exists() {
+    if dir.join(LIBRARY).exists() {
         return Ok(());
     }
     let sources = Sources::find(&metadata)?;
-    let mut objects = sources.compile(&folder)?;
-    // Threads have made them in any order.
+    let mut objects = sources.compile(&dir)?;
+    // The threads finish in arbitrary order, so sort for a reproducible archive.
     objects.sort();
-    archive(&folder, &objects)?;
+    archive(&dir, &objects)?;
     for object in objects {
         fs::remove_file(object)?;
     }
@@ -81,11 +78,11 @@ struct Sources {
 
 impl Sources {
     fn find(metadata: &Metadata) -> Result<Self> {
-        let folder_of = |name| -> Result<PathBuf> {
+        let package_dir = |name| -> Result<PathBuf> {
             let manifest = &workspace::package(metadata, name)?.manifest_path;
-            Ok(manifest.parent().context("a manifest lies in a folder")?.as_std_path().to_owned())
+            Ok(manifest.parent().context("the manifest has no parent directory")?.as_std_path().to_owned())
         };
-        let root = folder_of("librocksdb-sys")?;
+        let root = package_dir("librocksdb-sys")?;
         let list = root.join("rocksdb_lib_sources.txt");
         let files =
             fs::read_to_string(&list).with_context(|| format!("{} cannot be read", list.display()))?;
@@ -96,16 +93,16 @@ impl Sources {
             .map(|file| format!("rocksdb/{file}"))
             .collect();
         files.push("build_version.cc".to_owned());
-        Ok(Self { root, lz4: folder_of("lz4-sys")?.join("liblz4/lib"), files })
+        Ok(Self { root, lz4: package_dir("lz4-sys")?.join("liblz4/lib"), files })
     }
 
-    fn compile(&self, folder: &Path) -> Result<Vec<PathBuf>> {
+    fn compile(&self, dir: &Path) -> Result<Vec<PathBuf>> {
         let chunks: Vec<_> = self.files.chunks(CHUNK_FILES).collect();
         let bar = crate::progress::bar("compiling RocksDB, once for this machine", chunks.len());
         let next = AtomicUsize::new(0);
         let workers = thread::available_parallelism().map_or(1, NonZero::get);
         let results: Vec<Result<Vec<PathBuf>>> = thread::scope(|scope| {
-            let worker = || self.work(folder, &chunks, &next, &bar);
+            let worker = || self.work(dir, &chunks, &next, &bar);
             let handles: Vec<_> = (0..workers).map(|_| scope.spawn(worker)).collect();
             handles
                 .into_iter()
@@ -116,10 +113,10 @@ impl Sources {
         Ok(results.into_iter().collect::<Result<Vec<_>>>()?.concat())
     }
 
-    /// Takes chunks until none is left.
+    /// Compiles chunks from the shared queue until none is left.
     fn work(
         &self,
-        folder: &Path,
+        dir: &Path,
         chunks: &[&[String]],
         next: &AtomicUsize,
         bar: &ProgressBar,
@@ -128,43 +125,43 @@ impl Sources {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             let Some(files) = chunks.get(number) else { return Ok(objects) };
-            objects.extend(self.compile_chunk(folder, number, files)?);
+            objects.extend(self.compile_chunk(dir, number, files)?);
             bar.inc(1);
         }
     }
 
-    /// One object from all files; where they do not get along in one translation unit, one from each.
-    fn compile_chunk(&self, folder: &Path, number: usize, files: &[String]) -> Result<Vec<PathBuf>> {
-        match self.compile_unit(folder, &format!("chunk-{number}"), files) {
+    /// Compiles `files` as one translation unit, or separately if that fails.
+    fn compile_chunk(&self, dir: &Path, number: usize, files: &[String]) -> Result<Vec<PathBuf>> {
+        match self.compile_unit(dir, &format!("chunk-{number}"), files) {
             Ok(object) => Ok(vec![object]),
             Err(error) => {
                 crate::progress::say(&format!("RocksDB: chunk {number} is compiled file by file: {error:#}"));
                 let single = |(index, file): (usize, &String)| {
-                    self.compile_unit(folder, &format!("chunk-{number}-{index}"), std::slice::from_ref(file))
+                    self.compile_unit(dir, &format!("chunk-{number}-{index}"), std::slice::from_ref(file))
                 };
                 files.iter().enumerate().map(single).collect()
             }
         }
     }
 
-    fn compile_unit(&self, folder: &Path, name: &str, files: &[String]) -> Result<PathBuf> {
-        let object = folder.join(format!("{name}.o"));
+    fn compile_unit(&self, dir: &Path, name: &str, files: &[String]) -> Result<PathBuf> {
+        let object = dir.join(format!("{name}.o"));
         if object.exists() {
-            // An earlier call was interrupted after it.
+            // Reuse the object from an interrupted build.
             return Ok(object);
         }
-        let unit = folder.join(format!("{name}.cc"));
+        let unit = dir.join(format!("{name}.cc"));
         let mut text = String::new();
         for file in files {
             writeln!(text, "#include \"{}\"", self.root.join(file).display())?;
         }
         fs::write(&unit, text)?;
-        let unfinished = folder.join(format!("{name}.unfinished"));
+        let temp_file = dir.join(format!("{name}.unfinished"));
         let output = self
             .compiler()
-            .arg(format!("-ffile-prefix-map={}=rocksdb-chunks", folder.display()))
+            .arg(format!("-ffile-prefix-map={}=rocksdb-chunks", dir.display()))
             .arg("-o")
-            .arg(&unfinished)
+            .arg(&temp_file)
             .arg(&unit)
             .output()
             .context("c++ cannot be started")?;
@@ -174,7 +171,7 @@ impl Sources {
             let first = errors.lines().find(|line| line.contains("error")).unwrap_or("no reason given");
             bail!("{first}");
         }
-        fs::rename(&unfinished, &object)?;
+        fs::rename(&temp_file, &object)?;
         Ok(object)
     }
 
@@ -183,10 +180,11 @@ impl Sources {
         compiler.current_dir(&self.root);
         compiler.args(["-c", "-std=c++20", "-O2", "-fPIC", "-ffunction-sections", "-fdata-sections", "-w"]);
         compiler.args(["-include", "cstdint"]);
-        // Its messages name source files, and are to be the same wherever these lie.
+        // RocksDB's messages contain source paths, which must not depend on the build directory.
         compiler.arg(format!("-ffile-prefix-map={}=librocksdb-sys", self.root.display()));
         if cfg!(target_arch = "x86_64") {
-            // Every x86-64 server of the last fifteen years has them; without, checksums are slow.
+            // Checksums are slow without these instructions, which every x86-64 server of the last fifteen
+            // years has.
             compiler.args(["-msse4.2", "-mpclmul"]);
         }
         compiler.args(DEFINES.map(|define| format!("-D{define}")));
@@ -195,13 +193,13 @@ impl Sources {
     }
 }
 
-/// Packs the objects; the library appears whole or not at all.
-fn archive(folder: &Path, objects: &[PathBuf]) -> Result<()> {
-    let unfinished = folder.join("unfinished.a");
-    if unfinished.exists() {
-        fs::remove_file(&unfinished)?;
+/// Archives the objects into the library, which is created atomically.
+fn archive(dir: &Path, objects: &[PathBuf]) -> Result<()> {
+    let temp_file = dir.join("unfinished.a");
+    if temp_file.exists() {
+        fs::remove_file(&temp_file)?;
     }
-    workspace::run(Command::new("ar").arg("crs").arg(&unfinished).args(objects))?;
-    fs::rename(&unfinished, folder.join(LIBRARY))?;
+    workspace::run(Command::new("ar").arg("crs").arg(&temp_file).args(objects))?;
+    fs::rename(&temp_file, dir.join(LIBRARY))?;
     Ok(())
 }

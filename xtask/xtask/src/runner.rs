@@ -1,6 +1,8 @@
-//! The test runner for crate tests and scenarios: each job is a process with prerequisites, a deadline and a log.
+//! The test runner for crate tests and scenarios: each job is a process with prerequisites, a deadline and a
+//! log.
 //!
-//! Nothing is retried and no result is cached. It needs no tool beyond the toolchain, so a newcomer runs tests exactly as CI does.
+//! Nothing is retried and no result is cached. It needs no tool beyond the toolchain, so a newcomer runs
+//! tests exactly as CI does.
 
 mod child;
 #[cfg(test)]
@@ -24,28 +26,29 @@ use crate::{
     summary::{Outcome, Status},
 };
 
-/// The environment variable with a job's slot, below [`SLOTS_MAX`]. Jobs that run at the same time have different slots.
+/// The environment variable with a job's slot, below [`SLOTS_MAX`]. Jobs that run at the same time have
+/// different slots.
 pub const SLOT_VARIABLE: &str = "TEST_SLOT";
 
-/// Jobs at the same time. Most wait for the disk, which more of them would only slow down.
+/// The maximum number of concurrent jobs. Most are disk-bound, so more would only slow each other down.
 pub const SLOTS_MAX: u16 = 8;
 
 /// One test or scenario.
 #[derive(Debug)]
 pub struct Job {
-    /// Its name in reports.
+    /// The job's name in reports.
     pub name: String,
-    /// It passes if this exits with 0.
+    /// The command to run. The job passes if it exits with 0.
     pub command: Command,
-    /// See [`needs`].
+    /// The job's prerequisites; see [`needs`].
     pub needs: Vec<String>,
-    /// After this time it fails, and its processes are killed.
+    /// The time after which the job fails and its processes are killed.
     pub deadline: Duration,
-    /// Whether no other job may run beside it.
+    /// Whether the job must run alone.
     pub exclusive: bool,
-    /// Where its output goes. The file is kept only if it fails.
+    /// The output file, which is kept only if the job fails.
     pub log: PathBuf,
-    /// The command that runs it again.
+    /// The command line that reruns the job.
     pub repeat: String,
 }
 
@@ -55,7 +58,8 @@ pub fn default_slots() -> u16 {
     u16::try_from(cores).unwrap_or(SLOTS_MAX).min(SLOTS_MAX)
 }
 
-/// Runs the jobs in their order, the exclusive ones last. `report` gets each outcome with the job's output, as soon as it is known.
+/// Runs the jobs in their order, the exclusive ones last. `report` gets each outcome with the job's output,
+/// as soon as it is known.
 pub fn run(jobs: Vec<Job>, slots: u16, report: impl Fn(&Outcome, &str) + Sync) -> Vec<Outcome> {
     let (exclusive, shared): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| job.exclusive);
     let outcomes = Mutex::new(Vec::new());

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 /// The environment variable that tells a test process its tier.
 pub const TIER_VARIABLE: &str = "TEST_TIER";
 
-/// The gate always makes the same random choices.
+/// The gate uses a fixed seed, so that its runs are repeatable.
 pub const GATE_SEED: u64 = 1;
 
 /// How much is tested.

@@ -1,8 +1,8 @@
-//! Puts the system packages on the machine that building and testing need, and compiles RocksDB once.
+//! Installs the system packages for building and testing, and compiles RocksDB once.
 //!
-//! Idempotent, and quick when nothing is missing. As root on a Debian-like system it installs; everywhere else it says
-//! exactly what to type. The daemons among the packages are peers for tests and benchmarks: they are never started as
-//! services of this machine.
+//! Setup is idempotent, and quick when nothing is missing. As root on a Debian-like system it installs the
+//! packages; otherwise it prints what to install. The daemons among them are peers for tests and benchmarks,
+//! and are never started as system services.
 
 use std::{
     collections::BTreeSet,
@@ -21,19 +21,19 @@ use xtask::{
 
 use crate::{progress, rocksdb, workspace};
 
-/// What a build needs: a C++ compiler and `ar` for RocksDB, libclang for its bindings.
+/// Build dependencies: a C++ compiler and `ar` for RocksDB, and libclang for its bindings.
 const BUILD: [&str; 2] = ["g++", "libclang-dev"];
 
-/// What benchmarks need besides the packages of [`needs::PROGRAMS`].
+/// Packages for benchmarks, in addition to those of [`needs::PROGRAMS`].
 const BENCHMARKS: [&str; 4] = ["libnginx-mod-stream", "ovn-central", "ovn-host", "python3-libvirt"];
 
-/// What virtual machines run in, and what their images are read with.
+/// Packages for running virtual machines and reading their images.
 const VIRTUAL_MACHINES: [&str; 4] = ["qemu-system-x86", "qemu-utils", "xz-utils", "zstd"];
 
-/// What runs clients that are written in JavaScript.
+/// Packages for running JavaScript clients.
 const NODE: [&str; 2] = ["nodejs", "npm"];
 
-/// What packages would have the machine start: a package, and a unit of systemd's.
+/// Packages with the systemd units that they enable on installation.
 const DAEMONS: [(&str, &str); 15] = [
     ("bind9", "named.service"),
     ("bird2", "bird.service"),
@@ -52,7 +52,7 @@ const DAEMONS: [(&str, &str); 15] = [
     ("serf", "serf.service"),
 ];
 
-/// It must support the rustdoc JSON format of the workspace's Rust version.
+/// This version must support the rustdoc JSON format of the workspace's Rust version.
 const SEMVER_CHECKS_VERSION: &str = "0.51.0";
 
 /// How much is set up.
@@ -60,19 +60,16 @@ const SEMVER_CHECKS_VERSION: &str = "0.51.0";
 pub(crate) enum Scope {
     /// Enough to build and run.
     Build,
-    /// Everything that the tests and benchmarks ask for as well.
+    /// Also the prerequisites of tests and benchmarks.
     Test,
 }
 
-/// Installs what is missing.
-///
-/// # Errors
-/// When something is missing that this user cannot install; the message is the line to type.
+/// Installs the missing prerequisites. If this user cannot, the error contains the command to run.
 pub(crate) fn run(scope: Scope) -> Result<()> {
-    let wanted: Vec<_> = match scope {
+    let required: Vec<_> = match scope {
         Scope::Build => BUILD.to_vec(),
         Scope::Test => {
-            // Node.js from elsewhere brings npm along, and does not go together with Debian's.
+            // A Node.js from another source includes npm, and conflicts with Debian's.
             let has_node = on_path("npm");
             let programs = needs::PROGRAMS.iter().flat_map(|(_, packages)| packages.split(' '));
             let programs = programs.filter(|package| !(has_node && NODE.contains(package)));
@@ -80,11 +77,11 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
         }
     };
     if on_path("dpkg-query") {
-        provide(&wanted)?;
+        ensure_installed(&required)?;
     } else {
         progress::say(&format!(
-            "not a Debian-like system; needed are the equivalents of: {}",
-            wanted.join(" ")
+            "not a Debian-like system; install the equivalents of: {}",
+            required.join(" ")
         ));
     }
     if scope == Scope::Test {
@@ -110,62 +107,66 @@ pub(crate) fn for_tier(tier: Tier) -> Result<()> {
     workspace::run(&mut cargo)
 }
 
-/// Installs what virtual machines need, if this user can. The cloud starts without it as well, and says so.
-pub(crate) fn add_virtual_machines() {
+/// Installs QEMU and its tools if this user can. The cloud also starts without them, and reports that they
+/// are missing.
+pub(crate) fn install_qemu() {
     let add = || {
-        if on_path("dpkg-query") && geteuid().is_root() { provide(&VIRTUAL_MACHINES) } else { Ok(()) }
+        if on_path("dpkg-query") && geteuid().is_root() {
+            ensure_installed(&VIRTUAL_MACHINES)
+        } else {
+            Ok(())
+        }
     };
     if let Err(error) = add() {
-        progress::say(&format!("going on without QEMU: {error:#}"));
+        progress::say(&format!("continuing without QEMU: {error:#}"));
     }
 }
 
-/// Installs those that are missing.
-fn provide(wanted: &[&'static str]) -> Result<()> {
-    install(&missing(wanted)?)?;
-    // apt may have removed one that was there: a qemu-utils from backports does not go with Debian's own QEMU.
-    install(&missing(wanted)?)?;
-    let left = missing(wanted)?;
+fn ensure_installed(required: &[&'static str]) -> Result<()> {
+    install(&missing(required)?)?;
+    // apt may have removed an installed package: qemu-utils from backports conflicts with Debian's own QEMU.
+    install(&missing(required)?)?;
+    let still_missing = missing(required)?;
     ensure!(
-        left.is_empty(),
+        still_missing.is_empty(),
         "apt removes {} to install the other packages; install them together",
-        left.join(" ")
+        still_missing.join(" ")
     );
     Ok(())
 }
 
-/// Which of `wanted` dpkg does not have.
-fn missing(wanted: &[&'static str]) -> Result<Vec<&'static str>> {
+/// Returns the packages that are not installed.
+fn missing(required: &[&'static str]) -> Result<Vec<&'static str>> {
     let output = Command::new("dpkg-query")
         .args(["--show", "--showformat=${db:Status-Status} ${Package}\n"])
-        .args(wanted)
+        .args(required)
         .stderr(Stdio::null())
         .output()
         .context("dpkg-query cannot be started")?;
     let list = String::from_utf8_lossy(&output.stdout).into_owned();
     let installed: Vec<_> = list.lines().filter_map(|line| line.strip_prefix("installed ")).collect();
-    Ok(wanted.iter().copied().filter(|package| !installed.contains(package)).collect())
+    Ok(required.iter().copied().filter(|package| !installed.contains(package)).collect())
 }
 
 fn install(packages: &[&str]) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
-    let of_new = DAEMONS.iter().filter(|(package, _)| packages.contains(package));
-    let daemons: Vec<_> = of_new.map(|(_, unit)| *unit).collect();
+    let new_daemons = DAEMONS.iter().filter(|(package, _)| packages.contains(package));
+    let daemons: Vec<_> = new_daemons.map(|(_, unit)| *unit).collect();
     let mut line =
         format!("sudo apt-get update && sudo apt-get install --no-install-recommends {}", packages.join(" "));
     if !daemons.is_empty() {
         line = format!("{line}\n    sudo systemctl disable --now {}", daemons.join(" "));
     }
-    ensure!(geteuid().is_root(), "packages are missing; type:\n\n    {line}\n");
+    ensure!(geteuid().is_root(), "packages are missing; run:\n\n    {line}\n");
     progress::say(&format!("installing {}", packages.join(" ")));
-    let quiet = QuietServices::begin()?;
+    let guard = NoAutostartGuard::begin()?;
     apt(&["update", "-qq"])?;
     let mut arguments = vec!["install", "-y", "-qq", "--no-install-recommends"];
     arguments.extend(packages);
     apt(&arguments)?;
-    quiet.end()?;
+    guard.end()?;
     if !daemons.is_empty() && on_path("systemctl") {
         workspace::run(Command::new("systemctl").args(["disable", "--quiet"]).args(daemons))?;
     }
@@ -182,35 +183,35 @@ fn apt(arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Says to [`POLICY`] that a package is installed by us.
+/// The environment variable by which [`POLICY`] recognizes our installations.
 const QUIET: &str = "PHOTON_SETUP";
-/// Harmless to everybody else, should it be left behind.
+/// The `policy-rc.d` script. It does not affect other installations, even if it is left behind.
 const POLICY: &str = "#!/bin/sh\n[ -z \"$PHOTON_SETUP\" ] || exit 101\n";
 
-/// While it exists, installing a daemon does not start it (Debian Policy §9.11, `policy-rc.d`).
-struct QuietServices {
-    made: Option<PathBuf>,
+/// While this guard exists, installing a daemon does not start it (Debian Policy §9.11, `policy-rc.d`).
+struct NoAutostartGuard {
+    policy_file: Option<PathBuf>,
 }
 
-impl QuietServices {
+impl NoAutostartGuard {
     fn begin() -> Result<Self> {
         let file = Path::new("/usr/sbin/policy-rc.d");
         if fs::read_to_string(file).is_ok_and(|text| text != POLICY) {
-            return Ok(Self { made: None });
+            return Ok(Self { policy_file: None });
         }
         fs::write(file, POLICY)?;
         fs::set_permissions(file, fs::Permissions::from_mode(0o755))?;
-        Ok(Self { made: Some(file.to_owned()) })
+        Ok(Self { policy_file: Some(file.to_owned()) })
     }
 
     fn end(mut self) -> Result<()> {
-        self.made.take().map_or(Ok(()), |file| Ok(fs::remove_file(file)?))
+        self.policy_file.take().map_or(Ok(()), |file| Ok(fs::remove_file(file)?))
     }
 }
 
-impl Drop for QuietServices {
+impl Drop for NoAutostartGuard {
     fn drop(&mut self) {
-        if let Some(file) = self.made.take()
+        if let Some(file) = self.policy_file.take()
             && let Err(error) = fs::remove_file(&file)
         {
             progress::say(&format!("{} is left behind: {error}", file.display()));
@@ -218,7 +219,7 @@ impl Drop for QuietServices {
     }
 }
 
-/// Format and lint come with the toolchain, but not with its minimal profile.
+/// Installs rustfmt and clippy, which the toolchain's minimal profile lacks.
 fn add_toolchain_components() -> Result<()> {
     for (command, component) in needs::COMPONENTS {
         if !needs::missing(&[command])?.is_empty() {

@@ -1,4 +1,5 @@
-//! Results of checks, and the summary that ends a run: the slowest checks, the skips, and how to repeat each failure.
+//! Results of checks, and the summary that ends a run: the slowest checks, the skips, and how to repeat each
+//! failure.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -11,14 +12,14 @@ const SLOWEST_COUNT: usize = 8;
 const EXCERPT_LINES: usize = 12;
 const EXCERPT_LINE_CHARS: usize = 400;
 
-/// How a check ended.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// It ran and passed.
+    /// The check passed.
     Passed,
-    /// It failed, with this output.
+    /// The check failed, with this output.
     Failed(String),
-    /// It did not run, because these needs are missing.
+    /// The check did not run, because these prerequisites are missing.
     Skipped(Vec<String>),
 }
 
@@ -27,18 +28,18 @@ pub enum Status {
 pub struct Outcome {
     /// The check's name.
     pub name: String,
-    /// How it ended.
+    /// Whether the check passed, failed or was skipped.
     pub status: Status,
     /// Elapsed time.
     pub wall: Duration,
-    /// CPU time, with that of the child processes that it waited for.
+    /// CPU time, including that of reaped child processes.
     pub cpu: Duration,
-    /// The command that runs it again.
+    /// The command line that reruns the check.
     pub repeat: String,
 }
 
 impl Outcome {
-    /// Its row in a table of times.
+    /// Formats a row for the table of timings.
     pub fn timing(&self) -> String {
         format!("{:7.1} s {:7.1} s CPU  {}", self.wall.as_secs_f64(), self.cpu.as_secs_f64(), self.name)
     }
@@ -55,10 +56,10 @@ pub fn is_success(outcomes: &[Outcome], strict: bool) -> bool {
 
 /// A table of the checks that took longest; empty if none ran.
 pub fn slowest(title: &str, outcomes: &[Outcome]) -> String {
-    let mut ran: Vec<_> =
+    let mut executed: Vec<_> =
         outcomes.iter().filter(|outcome| !matches!(outcome.status, Status::Skipped(_))).collect();
-    ran.sort_by_key(|outcome| Reverse(outcome.wall));
-    let rows: Vec<_> = ran.into_iter().take(SLOWEST_COUNT).map(Outcome::timing).collect();
+    executed.sort_by_key(|outcome| Reverse(outcome.wall));
+    let rows: Vec<_> = executed.into_iter().take(SLOWEST_COUNT).map(Outcome::timing).collect();
     if rows.is_empty() { String::new() } else { format!("\nSlowest {title}:\n{}\n", rows.join("\n")) }
 }
 
@@ -93,7 +94,7 @@ pub fn counts(outcomes: &[Outcome]) -> String {
     format!("{passed} passed, {failed} failed, {skipped} skipped")
 }
 
-/// The lines from the first panic or error on; else the last ones.
+/// Returns the lines starting at the first panic or error, or else the last lines.
 fn excerpt(output: &str) -> String {
     let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
     let cause = lines.iter().position(|line| line.contains(" panicked at ") || line.starts_with("error: "));
@@ -108,7 +109,8 @@ mod tests {
     use super::*;
 
     fn outcome(name: &str, status: Status, seconds: u64) -> Outcome {
-        let (wall, cpu) = (Duration::from_secs(seconds), Duration::ZERO);
+        let wall = Duration::from_secs(seconds);
+        let cpu = Duration::ZERO;
         Outcome { name: name.to_owned(), status, wall, cpu, repeat: format!("run {name}") }
     }
 

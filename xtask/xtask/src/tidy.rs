@@ -1,7 +1,7 @@
-//! The house rules that no compiler checks: dependency arrows, licences and sources, the shape of files, that what was
-//! released still works, and that what is compiled and kept is what its sources say.
+//! Project rules that the compiler does not check: dependencies between crates, licences and sources, file
+//! conventions, compatibility with releases, and that committed build products match their sources.
 //!
-//! Each rule is a function from what it looks at to its findings; a finding says where, what, and what would be right.
+//! Each rule is a function that returns findings. A finding gives the location, the problem and the fix.
 
 mod arrows;
 mod files;
@@ -19,13 +19,10 @@ use xtask::needs;
 pub(crate) use self::released::record;
 use crate::{progress, workspace};
 
-/// Another compiler would make other eBPF objects.
+/// The compiler version is pinned, because another would produce different eBPF objects.
 pub(crate) const EBPF_NEEDS: &[&str] = &["clang-14", "llvm-strip-14", "/usr/include/bpf/bpf_helpers.h"];
 
-/// Checks all rules and prints every finding.
-///
-/// # Errors
-/// When there is a finding, or the workspace cannot be read.
+/// Checks all rules and prints every finding. Fails if there is any.
 pub(crate) fn run() -> Result<()> {
     workspace_rules()?;
     let missing = needs::missing(EBPF_NEEDS)?;
@@ -56,10 +53,10 @@ pub(crate) fn ebpf() -> Result<()> {
 /// Lints the shell and Python scripts.
 pub(crate) fn scripts() -> Result<()> {
     let root = workspace::root();
-    let lint = |program, extension, more: &[&str]| {
+    let lint = |program, extension, extra_files: &[&str]| {
         let files = files::sources(root, extension)?;
         let files = files.iter().map(|file| file.strip_prefix(root).unwrap_or(file));
-        workspace::run(Command::new(program).args(files).args(more).current_dir(root))
+        workspace::run(Command::new(program).args(files).args(extra_files).current_dir(root))
     };
     lint("shellcheck", "sh", &[".ci/run"])?;
     lint("pyflakes3", "py", &[])

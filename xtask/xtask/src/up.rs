@@ -1,4 +1,4 @@
-//! `cargo xtask up`: builds the cloud, and has `photon up` start it.
+//! `cargo xtask up`: builds the cloud and starts it with `photon up`.
 
 use std::{fs, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
@@ -10,34 +10,34 @@ use crate::{binaries, setup, workspace};
 /// How to start the cloud.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Nodes of FlareDB and of ChainFire. Chosen when the data folder is made; later starts keep the number.
+    /// The number of FlareDB and ChainFire nodes. It is fixed when the data directory is created.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=7))]
     nodes: Option<u16>,
-    /// Where the five services keep their records. Chosen when the data folder is made. Default: flaredb.
+    /// The metadata backend of the five services. It is fixed when the data directory is created. Default:
+    /// flaredb.
     #[arg(long, value_name = "BACKEND", value_parser = ["flaredb", "chainfire"])]
     metadata: Option<String>,
     /// Build with optimizations.
     #[arg(long)]
     release: bool,
-    /// Where the cloud keeps its data.
-    #[arg(long, value_name = "FOLDER", default_value = ".photon")]
+    /// The cloud's data directory.
+    #[arg(long, value_name = "DIR", default_value = ".photon")]
     data: PathBuf,
 }
 
-/// Sets up and builds. `photon` takes the place of this process then, so that Ctrl-C and signals are its own.
-///
-/// # Errors
-/// When anything of that fails.
+/// Sets up and builds, then replaces this process with `photon up`, so that it receives Ctrl-C and other
+/// signals directly.
 pub(crate) fn run(options: &Options) -> Result<()> {
     setup::run(setup::Scope::Build)?;
-    setup::add_virtual_machines();
+    setup::install_qemu();
     workspace::enter_mirror()?;
-    // The cloud runs its own copy: a server that restarts must not become what another clone has built since.
-    let folder = binaries::output_folder(options.release)?.join("up");
-    fs::create_dir_all(&folder)?;
-    let (unfinished, program) = (folder.join("photon.new"), folder.join("photon"));
-    fs::copy(binaries::build_photon(options.release)?, &unfinished)?;
-    fs::rename(unfinished, &program)?;
+    // Run a private copy, so that a restarted server does not pick up another clone's later build.
+    let dir = binaries::output_dir(options.release)?.join("up");
+    fs::create_dir_all(&dir)?;
+    let temp_file = dir.join("photon.new");
+    let program = dir.join("photon");
+    fs::copy(binaries::build_photon(options.release)?, &temp_file)?;
+    fs::rename(temp_file, &program)?;
     let mut photon = Command::new(program);
     photon.arg("up").arg("--data").arg(workspace::checkout().join(&options.data));
     if let Some(nodes) = options.nodes {

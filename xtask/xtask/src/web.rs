@@ -1,4 +1,5 @@
-//! The web console's npm tools, which only its linters and browser tests need. They are cached outside the clone.
+//! The web console's npm tools, which only its linters and browser tests need. They are cached outside the
+//! clone.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -7,14 +8,15 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{cache, process::output};
 
-/// Copies the console of the workspace at `root` to the new directory `target`, and links its `node_modules` there.
+/// Copies the console of the workspace at `root` to the new directory `target`, and links its `node_modules`
+/// there.
 ///
 /// # Errors
 /// When the packages cannot be installed, or the copy fails.
 pub fn stage(root: &Path, target: &Path) -> Result<()> {
     let source = root.join("photon/photon-console");
     let digest = format!("{:x}", Sha256::digest(fs::read(source.join("package-lock.json"))?));
-    let tools = cache::folder()?.join(format!("suites/console-{digest:.16}"));
+    let tools = cache::dir()?.join(format!("suites/console-{digest:.16}"));
     fs::create_dir_all(&tools)?;
     let lock = fs::File::create(tools.join("lock"))?;
     lock.lock()?;

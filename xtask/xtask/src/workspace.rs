@@ -1,6 +1,7 @@
-//! Workspace paths, build outputs, and cargo with our build environment.
+//! Workspace paths, build outputs, and Cargo with our build environment.
 //!
-//! Commands build in the [mirror](crate::mirror), unless `CARGO_TARGET_DIR` is set: then they build the checkout into that folder.
+//! Commands build in the [mirror](crate::mirror). If `CARGO_TARGET_DIR` is set, they build the checkout into
+//! that directory instead.
 
 use std::{
     env,
@@ -24,10 +25,10 @@ const COMMIT_VARIABLE: &str = "PHOTON_COMMIT";
 /// The checkout's commit when it was mirrored. The mirror has no Git repository to read it from.
 static MIRRORED_COMMIT: OnceLock<String> = OnceLock::new();
 
-/// Updates the mirror, and makes it the [`root`] of all that follows.
+/// Updates the mirror and makes it the [`root`] for the rest of this process.
 pub(crate) fn enter_mirror() -> Result<()> {
     if chosen_target().is_none() && MIRROR.get().is_none() {
-        let mirror = Mirror::open(&cache::folder()?.join("build"), checkout())?;
+        let mirror = Mirror::open(&cache::dir()?.join("build"), checkout())?;
         MIRROR.get_or_init(|| mirror);
         if let Some(commit) = head_commit() {
             MIRRORED_COMMIT.get_or_init(|| commit);
@@ -42,7 +43,7 @@ fn head_commit() -> Option<String> {
     Some(output(&mut git).ok()?.trim().to_owned())
 }
 
-/// With `UPDATE_EXPECT` set, tests rewrite their expected results. Brings these from the mirror to the checkout.
+/// Copies expected results from the mirror to the checkout, if `UPDATE_EXPECT` made the tests rewrite them.
 pub(crate) fn keep_updated_expectations() -> Result<()> {
     let mirror = MIRROR.get().filter(|_| env::var_os("UPDATE_EXPECT").is_some());
     mirror.map_or(Ok(()), |mirror| mirror.copy_back(checkout()))
@@ -53,7 +54,7 @@ pub(crate) fn root() -> &'static Path {
     MIRROR.get().map_or_else(checkout, |mirror| &mirror.source)
 }
 
-/// The clone in which the command was typed.
+/// The clone in which the command was run.
 pub(crate) fn checkout() -> &'static Path {
     // The clone may have been moved since this program was compiled.
     static MANIFEST: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -63,29 +64,30 @@ pub(crate) fn checkout() -> &'static Path {
 }
 
 fn chosen_target() -> Option<PathBuf> {
-    env::var_os("CARGO_TARGET_DIR").filter(|folder| !folder.is_empty()).map(|folder| checkout().join(folder))
+    env::var_os("CARGO_TARGET_DIR").filter(|dir| !dir.is_empty()).map(|dir| checkout().join(dir))
 }
 
-/// Where cargo builds.
+/// Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     MIRROR.get().map_or_else(artifacts, |mirror| mirror.target.clone())
 }
 
-/// Where results go that outlive the command, out of other clones' reach: the checkout's own target folder.
+/// The checkout's own target directory, for outputs that outlive the command. Other clones cannot overwrite
+/// them there.
 pub(crate) fn artifacts() -> PathBuf {
     chosen_target().unwrap_or_else(|| checkout().join("target"))
 }
 
-/// The variables that every cargo call of ours has.
+/// The environment variables for every Cargo command.
 pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
-    // The time of a build is in no binary, so that the same sources are the same images.
+    // Keep the build time out of the binaries, so that images are reproducible.
     let mut variables = vec![("SOURCE_DATE_EPOCH", PathBuf::from("0"))];
     // Scenarios inherit the variable, so their calls of xtask find the binaries up to date.
     if env::var_os(COMMIT_VARIABLE).is_none_or(|commit| commit.is_empty()) {
         variables.extend(MIRRORED_COMMIT.get().map(|commit| (COMMIT_VARIABLE, PathBuf::from(commit))));
     }
     if env::var_os("ROCKSDB_LIB_DIR").is_none() {
-        let library = crate::rocksdb::folder(&metadata()?)?;
+        let library = crate::rocksdb::library_dir(&metadata()?)?;
         if library.join(crate::rocksdb::LIBRARY).exists() {
             variables.push(("ROCKSDB_LIB_DIR", library));
             variables.push(("ROCKSDB_STATIC", PathBuf::from("1")));
@@ -98,7 +100,7 @@ pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
 pub(crate) fn cargo() -> Result<Command> {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(root());
-    // What `cargo run` set for xtask itself would make cargo think that everything has changed.
+    // The variables that `cargo run` set for xtask would make Cargo rebuild everything.
     for (name, _) in env::vars_os() {
         let name_text = name.to_string_lossy();
         if name_text.starts_with("CARGO_PKG_") || name_text.starts_with("CARGO_MANIFEST_") {
@@ -115,10 +117,7 @@ pub(crate) fn cargo() -> Result<Command> {
     Ok(cargo)
 }
 
-/// Runs a command to its end.
-///
-/// # Errors
-/// When it cannot be started or does not end with 0.
+/// Runs a command, and fails unless it exits successfully.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     if progress::is_in_stage() {
         return relay::run(command, relay::classify_cargo);
@@ -132,13 +131,13 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
 pub(crate) fn check_status(command: &Command, status: ExitStatus) -> Result<()> {
     if !status.success() {
         let name = command.get_program().display();
-        let arguments: Vec<_> = command.get_args().map(|word| word.to_string_lossy()).collect();
+        let arguments: Vec<_> = command.get_args().map(|argument| argument.to_string_lossy()).collect();
         bail!("`{name} {}` failed ({status})", arguments.join(" "));
     }
     Ok(())
 }
 
-/// What cargo knows about the workspace and everything it links.
+/// Returns `cargo metadata` for the workspace and its dependencies.
 pub(crate) fn metadata() -> Result<Metadata> {
     MetadataCommand::new()
         .current_dir(root())
@@ -147,7 +146,7 @@ pub(crate) fn metadata() -> Result<Metadata> {
         .context("cargo metadata failed")
 }
 
-/// The package of this name that the lock file chose.
+/// Finds the locked package with this name.
 pub(crate) fn package<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a Package> {
     metadata
         .packages

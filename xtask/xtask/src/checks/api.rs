@@ -36,7 +36,7 @@ pub(super) fn check() -> Result<()> {
 fn baseline() -> Result<PathBuf> {
     let rustdoc = output(Command::new("rustdoc").arg("--version"))?;
     let rustdoc = rustdoc.trim().replace(' ', "-");
-    let cached = cache::folder()?.join(format!("api-{BASELINE_COMMIT}-{rustdoc}"));
+    let cached = cache::dir()?.join(format!("api-{BASELINE_COMMIT}-{rustdoc}"));
     if cached.exists() {
         return Ok(cached);
     }
@@ -83,8 +83,8 @@ fn document(mut cargo: Command, source: &Path, target: &Path) -> Result<TempDir>
     cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/checks/api/rustdoc-json.sh"));
     workspace::run(cargo.env("RUSTDOCFLAGS", "--cap-lints=allow"))?;
 
-    fs::create_dir_all(cache::folder()?)?;
-    let files = TempDir::new_in(cache::folder()?)?;
+    fs::create_dir_all(cache::dir()?)?;
+    let files = TempDir::new_in(cache::dir()?)?;
     for library in libraries {
         let name = format!("{library}.json");
         let file = doc_dir.join(&name);

@@ -1,4 +1,4 @@
-//! The stages that are one call of cargo: format, clippy, doc tests and docs.
+//! The stages that consist of one Cargo command: format, clippy, doc tests and docs.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use crate::{relay, workspace};
 
-/// The arguments of [`clippy`] behind `--`, as `cargo clippy` hands them over.
+/// The arguments that [`clippy`] passes after `--`, encoded as `cargo clippy` does.
 const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
 /// The parts of `photon-e2e` that the gate checks but does not build.
@@ -42,15 +42,18 @@ pub(super) fn clippy() -> Result<()> {
     ])
 }
 
-/// What `cargo clippy` starts in place of rustc, if it is installed.
+/// Returns the path of `clippy-driver`, if it is installed.
 fn clippy_driver() -> Option<PathBuf> {
     let output = Command::new("rustc").args(["--print", "sysroot"]).output().ok()?;
     let driver = Path::new(String::from_utf8(output.stdout).ok()?.trim()).join("bin/clippy-driver");
     driver.exists().then_some(driver)
 }
 
-/// It goes on from what clippy has checked: with another compiler, or other arguments, cargo would check everything again. Each crate gets a
-/// folder of its own: in one that they share, each writes the index of all others anew, which takes ten times as long as the crate itself.
+/// Builds the docs from clippy's artifacts. With another compiler or other arguments, Cargo would check
+/// everything again.
+///
+/// Each crate gets its own output directory. In a shared one, every crate rewrites the index of all the
+/// others, which takes ten times as long as documenting the crate.
 pub(super) fn docs() -> Result<()> {
     let mut cargo = doc_command()?;
     cargo.env("RUSTDOC", workspace::root().join("xtask/xtask/src/rustdoc.sh"));

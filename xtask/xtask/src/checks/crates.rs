@@ -1,7 +1,7 @@
 //! Crate tests: builds the test executables, and runs each of their tests as a job.
 //!
-//! A crate declares what is special about its tests in `[package.metadata.tests]`; see [`Declarations`].
-//! Plain `cargo test` does not read them, so a test with prerequisites also has a matching `#[ignore]`.
+//! A crate declares its tests' requirements in `[package.metadata.tests]`; see [`Declarations`]. Plain
+//! `cargo test` does not read them, so a test with prerequisites also has a matching `#[ignore]`.
 
 use std::{
     collections::BTreeMap,
@@ -33,18 +33,20 @@ const DEADLINE: Duration = Duration::from_secs(420);
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Declarations {
-    /// Their prerequisites.
+    /// The prerequisites of the matching tests.
     needs: BTreeMap<String, Vec<String>>,
-    /// No other test runs beside them.
+    /// Tests that must run alone.
     exclusive: Vec<String>,
-    /// They have a time budget, which the perf tier enforces.
+    /// Tests with a time budget, which the perf tier enforces.
     timed: Vec<String>,
 }
 
 impl Declarations {
-    fn of(package: &Package) -> Result<Self> {
-        let declared = package.metadata.get("tests").map(Self::deserialize).transpose();
-        Ok(declared.with_context(|| format!("{}: package.metadata.tests", package.name))?.unwrap_or_default())
+    fn from_package(package: &Package) -> Result<Self> {
+        let declarations = package.metadata.get("tests").map(Self::deserialize).transpose();
+        Ok(declarations
+            .with_context(|| format!("{}: package.metadata.tests", package.name))?
+            .unwrap_or_default())
     }
 
     fn needs_of(&self, test: &str) -> Vec<String> {
@@ -75,7 +77,7 @@ fn matches(prefixes: &[String], test: &str) -> bool {
     prefixes.iter().any(|prefix| test.starts_with(prefix))
 }
 
-/// A crate belongs to the service whose folder it is in.
+/// A crate belongs to the service whose directory contains it.
 fn service_of(metadata: &Metadata, package: &Package) -> Service {
     let path = package.manifest_path.strip_prefix(&metadata.workspace_root).ok();
     path.and_then(|path| Service::from_str(path.iter().next()?, false).ok()).unwrap_or(Service::Photon)
@@ -84,20 +86,22 @@ fn service_of(metadata: &Metadata, package: &Package) -> Service {
 /// Builds the tests, and returns the chosen packages with their test executables.
 pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
     let metadata = workspace::metadata()?;
-    let mut chosen = Vec::new();
+    let mut packages = Vec::new();
     for package in metadata.workspace_packages() {
-        let is_in_tier = options.tier != Tier::Perf || !Declarations::of(package)?.timed.is_empty();
+        let is_in_tier = options.tier != Tier::Perf || !Declarations::from_package(package)?.timed.is_empty();
         if is_in_tier && options.covers(service_of(&metadata, package)) {
-            chosen.push((package.clone(), Vec::new()));
+            packages.push((package.clone(), Vec::new()));
         }
     }
-    if chosen.is_empty() {
-        return Ok(chosen);
+    if packages.is_empty() {
+        return Ok(packages);
     }
     let mut cargo = workspace::cargo()?;
     cargo.args(["build", "--locked", "--tests", "--message-format=json-render-diagnostics"]);
     if options.tier == Tier::Perf {
-        cargo.arg("--release").args(chosen.iter().map(|(package, _)| format!("--package={}", package.name)));
+        cargo
+            .arg("--release")
+            .args(packages.iter().map(|(package, _)| format!("--package={}", package.name)));
     } else {
         // With fewer packages, dependencies would get other features and be compiled again.
         cargo.args(["--workspace", "--bins"]);
@@ -108,12 +112,12 @@ pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
         if let Message::CompilerArtifact(artifact) = message?
             && artifact.profile.test
             && let Some((_, executables)) =
-                chosen.iter_mut().find(|(package, _)| package.id == artifact.package_id)
+                packages.iter_mut().find(|(package, _)| package.id == artifact.package_id)
         {
             executables.extend(artifact.executable.map(PathBuf::from));
         }
     }
-    Ok(chosen)
+    Ok(packages)
 }
 
 /// Runs the chosen tests.
@@ -126,7 +130,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
     jobs.retain(|job| job.name.contains(&options.filter));
     let total = jobs.len();
     let finished = AtomicUsize::new(0);
-    // They spend a third of their time waiting for disks and timers.
+    // Oversubscribe, because the tests spend a third of their time waiting for disks and timers.
     let slots = (runner::default_slots() * 3 / 2).min(runner::SLOTS_MAX);
     let outcomes = runner::run(jobs, slots, |outcome, output| {
         let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
@@ -142,36 +146,36 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
 }
 
 fn jobs_of(package: &Package, executables: &[PathBuf], options: &Options, logs: &Path) -> Result<Vec<Job>> {
-    let declared = Declarations::of(package)?;
-    let folder = package.manifest_path.parent().context("a manifest has no folder")?;
+    let declarations = Declarations::from_package(package)?;
+    let dir = package.manifest_path.parent().context("a manifest has no parent directory")?;
     let mut tests = Vec::new();
     for executable in executables {
         let reasons = ignore_reasons(executable)?;
         for test in list(executable, "--include-ignored")? {
             let reason = reasons.get(&test).map(String::as_str);
-            declared.check_ignore(&test, reason).with_context(|| package.name.to_string())?;
+            declarations.check_ignore(&test, reason).with_context(|| package.name.to_string())?;
             tests.push((test, executable));
         }
     }
     tests.sort();
-    for prefix in declared.needs.keys().chain(&declared.exclusive).chain(&declared.timed) {
+    for prefix in declarations.needs.keys().chain(&declarations.exclusive).chain(&declarations.timed) {
         let is_used = tests.iter().any(|(test, _)| test.starts_with(prefix));
         ensure!(is_used, "{}: {prefix:?} in package.metadata.tests matches no test", package.name);
     }
-    tests.retain(|(test, _)| options.tier != Tier::Perf || matches(&declared.timed, test));
+    tests.retain(|(test, _)| options.tier != Tier::Perf || matches(&declarations.timed, test));
     let jobs = tests.into_iter().enumerate().map(|(number, (test, executable))| {
         let mut command = Command::new(executable);
-        command.args(["--exact", &test, "--nocapture", "--include-ignored"]).current_dir(folder);
-        command.env("CARGO_MANIFEST_DIR", folder).env("PATH", needs::search_path());
+        command.args(["--exact", &test, "--nocapture", "--include-ignored"]).current_dir(dir);
+        command.env("CARGO_MANIFEST_DIR", dir).env("PATH", needs::search_path());
         command
             .env(TIER_VARIABLE, options.tier.to_string())
             .env("PROPTEST_RNG_SEED", options.seed().to_string());
         let name = format!("{}::{test}", package.name);
         Job {
             command,
-            needs: declared.needs_of(&test),
+            needs: declarations.needs_of(&test),
             deadline: DEADLINE,
-            exclusive: options.tier == Tier::Perf || matches(&declared.exclusive, &test),
+            exclusive: options.tier == Tier::Perf || matches(&declarations.exclusive, &test),
             log: logs.join(format!("{}-{number}.log", package.name)),
             repeat: format!("{} --filter {name}", options.command("tests")),
             name,
@@ -181,8 +185,8 @@ fn jobs_of(package: &Package, executables: &[PathBuf], options: &Options, logs: 
 }
 
 fn list(executable: &Path, selection: &str) -> Result<Vec<String>> {
-    let listed = output(Command::new(executable).args(["--list", "--format=terse", selection]))?;
-    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+    let listing = output(Command::new(executable).args(["--list", "--format=terse", selection]))?;
+    Ok(listing.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
 /// The ignored tests with their reasons. The harness prints a reason only when it skips the test.
@@ -207,17 +211,17 @@ mod tests {
     #[test]
     fn ignore_must_match_the_declarations() {
         let json = r#"{"needs": {"disk::": ["root", "xz"]}, "exclusive": ["load::"]}"#;
-        let declared: Declarations = serde_json::from_str(json).unwrap();
+        let declarations: Declarations = serde_json::from_str(json).unwrap();
         let is_accepted = |line| {
             let (test, reason) = parse_ignored(line).unwrap();
-            declared.check_ignore(&test, Some(&reason)).is_ok()
+            declarations.check_ignore(&test, Some(&reason)).is_ok()
         };
 
         assert!(is_accepted("test disk::full ... ignored, needs root, xz"));
         assert!(is_accepted("test load::peak ... ignored, needs an idle host"));
         assert!(!is_accepted("test disk::full ... ignored, needs root"));
         assert!(!is_accepted("test plain ... ignored"));
-        assert!(declared.check_ignore("disk::full", None).is_err());
-        assert!(declared.check_ignore("plain", None).is_ok());
+        assert!(declarations.check_ignore("disk::full", None).is_err());
+        assert!(declarations.check_ignore("plain", None).is_ok());
     }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use xtask::{selection::Tier, summary::Outcome};
 
-use super::{Options, words};
+use super::{Options, split_args};
 use crate::{
     heavy, progress,
     relay::{self, Line},
@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
     let results = tempfile::NamedTempFile::new()?;
-    let mut arguments = words(&format!("--tier {} --seed {}", options.tier, options.seed()));
+    let mut arguments = split_args(&format!("--tier {} --seed {}", options.tier, options.seed()));
     arguments.extend(options.service.map(|service| format!("--service={service}").into()));
     arguments.push(format!("--filter={}", options.filter).into());
     let mut command = heavy::e2e_command(&arguments)?;

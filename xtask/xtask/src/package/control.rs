@@ -7,8 +7,8 @@ use anyhow::Result;
 use super::{Entry, PHOTON, Tree, archive::architecture};
 use crate::process::output;
 
-/// Makes the user that servers run as. Nothing is started: a cloud is, by `photon up`.
-const AFTER_INSTALL: &str = "\
+/// Creates the user that the servers run as. It starts nothing; `photon up` does that.
+const POSTINST: &str = "\
 #!/bin/sh
 set -e
 if [ \"$1\" = configure ]; then
@@ -18,8 +18,8 @@ if [ \"$1\" = configure ]; then
 fi
 ";
 
-/// Data and configuration stay, whoever removes the program.
-const BEFORE_REMOVAL: &str = "\
+/// Stops the services. Data and configuration are kept.
+const PRERM: &str = "\
 #!/bin/sh
 set -e
 if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
@@ -28,8 +28,9 @@ if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
 fi
 ";
 
-/// A purge also takes what only leads to the program. Keys and settings are needed to read the data, so they stay with it.
-const AFTER_REMOVAL: &str = "\
+/// A purge also deletes the links to the binary and the logs. Keys and settings stay, because they are needed
+/// to read the data.
+const POSTRM: &str = "\
 #!/bin/sh
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
@@ -39,25 +40,25 @@ if [ \"$1\" = purge ] && [ -d /var/lib/photon ]; then
 fi
 ";
 
-/// What is in the package beside its files.
+/// The text of the package's control file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Control(String);
 
 impl Control {
-    /// The files that `dpkg` keeps.
+    /// Returns the contents of `control.tar`.
     pub(super) fn tree(&self) -> Tree {
         Tree::from([
             ("control".to_owned(), Entry::Text(self.0.clone().into_bytes())),
-            ("postinst".to_owned(), Entry::Program(AFTER_INSTALL.into())),
-            ("postrm".to_owned(), Entry::Program(AFTER_REMOVAL.into())),
-            ("prerm".to_owned(), Entry::Program(BEFORE_REMOVAL.into())),
+            ("postinst".to_owned(), Entry::Program(POSTINST.into())),
+            ("postrm".to_owned(), Entry::Program(POSTRM.into())),
+            ("prerm".to_owned(), Entry::Program(PRERM.into())),
         ])
     }
 }
 
-/// Finds out what the program needs.
-pub(super) fn of(photon: &Path, tree: &Tree, version: &str) -> Result<Control> {
-    let needed = output(Command::new("readelf").args(["--version-info", "--wide"]).arg(photon))?;
+/// Generates the control file, with library dependencies derived from the binary.
+pub(super) fn generate(photon: &Path, tree: &Tree, version: &str) -> Result<Control> {
+    let version_info = output(Command::new("readelf").args(["--version-info", "--wide"]).arg(photon))?;
     let bytes: usize = tree.values().map(size).sum();
     Ok(Control(format!(
         "Package: {PHOTON}\n\
@@ -75,22 +76,22 @@ pub(super) fn of(photon: &Path, tree: &Tree, version: &str) -> Result<Control> {
          machine or many. `photon up` starts it.\n",
         architecture(),
         bytes.div_ceil(1024),
-        libraries(&needed),
+        library_dependencies(&version_info),
     )))
 }
 
 fn size(entry: &Entry) -> usize {
     match entry {
         Entry::Program(bytes) | Entry::Text(bytes) => bytes.len(),
-        Entry::Link(_) | Entry::Folder => 0,
+        Entry::Link(_) | Entry::Directory => 0,
     }
 }
 
-/// The packages of the libraries, in the versions that have all the functions which the program calls, by what `readelf` says.
-fn libraries(needed: &str) -> String {
+/// Derives the minimum library package versions from the symbol versions in `readelf`'s output.
+fn library_dependencies(version_info: &str) -> String {
     let newest = |prefix: &str| {
         let versions =
-            needed.split_whitespace().filter_map(|word| word.strip_prefix(prefix)?.parse::<u32>().ok());
+            version_info.split_whitespace().filter_map(|word| word.strip_prefix(prefix)?.parse::<u32>().ok());
         versions.max().unwrap_or_default()
     };
     let compiler = match newest("GLIBCXX_3.4.") {
@@ -109,10 +110,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn package_needs_libraries_that_are_as_new_as_its_program() {
-        let needed = "  0x0010:   Name: GLIBC_2.34  Flags: none  Version: 21\n\
+    fn dependencies_follow_newest_symbol_versions() {
+        let version_info = "  0x0010:   Name: GLIBC_2.34  Flags: none  Version: 21\n\
                       0x0020:   Name: GLIBC_2.2.5  Flags: none  Version: 5\n\
                       0x0030:   Name: GLIBCXX_3.4.30  Flags: none  Version: 9\n";
-        assert_eq!(libraries(needed), "libc6 (>= 2.34), libgcc-s1, libstdc++6 (>= 12)");
+        assert_eq!(library_dependencies(version_info), "libc6 (>= 2.34), libgcc-s1, libstdc++6 (>= 12)");
     }
 }

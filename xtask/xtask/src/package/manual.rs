@@ -20,7 +20,8 @@ pub(super) fn files(sources: &Path) -> Result<BTreeSet<PathBuf>> {
             for entry in fs::read_dir(&path)? {
                 pending.push(entry?.path());
             }
-        } else if files.insert(name.to_owned()) && path.extension().is_some_and(|ending| ending == "md") {
+        } else if files.insert(name.to_owned()) && path.extension().is_some_and(|extension| extension == "md")
+        {
             for link in relative_links(&fs::read_to_string(&path)?) {
                 let target = path.with_file_name(link).canonicalize();
                 pending.push(target.with_context(|| format!("{}: broken link to {link}", name.display()))?);

@@ -26,7 +26,7 @@ use nix::{
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
 
 pub(super) struct Exit {
-    /// `None`: it exceeded its deadline.
+    /// `None` if the process exceeded its deadline.
     pub(super) status: Option<ExitStatus>,
     pub(super) cpu: Duration,
 }
@@ -39,7 +39,7 @@ pub(super) fn run(command: &mut Command, deadline: Duration) -> Result<Exit> {
     let pid = Pid::from_raw(i32::try_from(child.id())?);
     let is_late = thread::scope(|scope| {
         let (sender, exited) = sync_channel(1);
-        // Not reaping it yet keeps its pid from being reused while it may still get a signal.
+        // Do not reap the child yet, so that its pid cannot be reused while it may still be signalled.
         scope.spawn(move || sender.send(waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT)));
         let outlives = |time| exited.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
         let is_late = outlives(deadline);
@@ -57,10 +57,11 @@ pub(super) fn run(command: &mut Command, deadline: Duration) -> Result<Exit> {
     Ok(Exit { status: (!is_late).then_some(status), cpu: children_cpu().saturating_sub(before) })
 }
 
-/// Signals a process and kills its descendants. Servers have process groups of their own, so a signal to a group would miss them.
+/// Signals a process and kills its descendants. Servers have process groups of their own, so a signal to a
+/// group would miss them.
 fn stop(pid: Pid, signal: Signal) {
     let children = children(pid);
-    // It may have exited meanwhile.
+    // The process may have exited already.
     kill(pid, signal).ok();
     for child in children {
         stop(child, Signal::SIGKILL);

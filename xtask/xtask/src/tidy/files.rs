@@ -1,4 +1,5 @@
-//! The shape of source files: each opens with why it exists, holds one idea, and leaves nothing unfinished.
+//! File conventions: each source file starts with a module comment, has a limited length, and contains no
+//! `todo` macro.
 
 use std::{
     fs,
@@ -7,10 +8,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-/// Lines of a file that need no reason.
+/// Longer files need a justification.
 const LINES_MAX: usize = 600;
 
-/// The word in a file's first comment that says why it is longer than that.
+/// The phrase that introduces the justification in the module comment.
 const REASON: &str = "Long because";
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
@@ -18,42 +19,42 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     for file in sources(root, "rs")? {
         let text = fs::read_to_string(&file).with_context(|| format!("{} cannot be read", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
-        findings.extend(faults(&text).into_iter().map(|fault| format!("{name}: {fault}")));
+        findings.extend(violations(&text).into_iter().map(|problem| format!("{name}: {problem}")));
     }
     Ok(findings)
 }
 
-fn faults(text: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+fn violations(text: &str) -> Vec<String> {
+    let mut problems = Vec::new();
     if !text.starts_with("//!") {
-        faults.push("does not open with `//!`".to_owned());
+        problems.push("does not open with `//!`".to_owned());
     }
-    let opening: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
+    let module_comment: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
     let lines = text.lines().count();
-    if lines > LINES_MAX && !opening.contains(REASON) {
-        faults.push(format!("{lines} lines; over {LINES_MAX} need a \"{REASON} …\" in the first comment"));
+    if lines > LINES_MAX && !module_comment.contains(REASON) {
+        problems.push(format!("{lines} lines; over {LINES_MAX} need a \"{REASON} …\" in the first comment"));
     }
-    let unfinished = ["to", "do!("].concat();
-    if text.contains(&unfinished) {
-        faults.push("is unfinished".to_owned());
+    let todo_macro = ["to", "do!("].concat();
+    if text.contains(&todo_macro) {
+        problems.push("is unfinished".to_owned());
     }
-    faults
+    problems
 }
 
-/// Every file with an extension, without what was built.
-pub(super) fn sources(folder: &Path, wanted: &str) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("{} cannot be read", folder.display()))? {
+/// Lists the files with `extension` recursively, skipping build output and hidden directories.
+pub(super) fn sources(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir).with_context(|| format!("{} cannot be read", dir.display()))? {
         let path = entry?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         if path.is_dir() && name != "target" && name != "node_modules" && !name.starts_with('.') {
-            found.extend(sources(&path, wanted)?);
-        } else if path.extension().is_some_and(|extension| extension == wanted) {
-            found.push(path);
+            files.extend(sources(&path, extension)?);
+        } else if path.extension().is_some_and(|actual| actual == extension) {
+            files.push(path);
         }
     }
-    found.sort();
-    Ok(found)
+    files.sort();
+    Ok(files)
 }
 
 #[cfg(test)]
@@ -61,10 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_without_a_first_comment_and_one_too_long_are_found() {
-        assert_eq!(faults("fn main() {}").len(), 1);
+    fn reports_missing_module_comment_and_long_file() {
+        assert_eq!(violations("fn main() {}").len(), 1);
         let long = "x\n".repeat(601);
-        assert_eq!(faults(&format!("//! Why.\n{long}")).len(), 1);
-        assert!(faults(&format!("//! Long because it is a table.\n{long}")).is_empty());
+        assert_eq!(violations(&format!("//! Why.\n{long}")).len(), 1);
+        assert!(violations(&format!("//! Long because it is a table.\n{long}")).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! The programs that are loaded into the kernel are those that their sources make.
+//! Checks that the committed eBPF objects match their sources.
 
 use std::{fs, path::Path, process::Command};
 
@@ -6,25 +6,26 @@ use anyhow::{Context as _, Result};
 
 use crate::workspace;
 
-/// Where their sources are, and what the objects there are called.
+/// Each program's source directory and object file.
 const PROGRAMS: [(&str, &str); 2] =
     [("fiberlb/fiberlb-xdp/bpf", "fiberlb.o"), ("prismnet/prismnet-ebpf/bpf", "prismnet.o")];
 
-/// Compiles them, and compares.
+/// Recompiles each program and compares it with the committed object.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
-    let findings = PROGRAMS.iter().map(|(folder, object)| compare(root, folder, object));
+    let findings = PROGRAMS.iter().map(|(dir, object)| compare(root, dir, object));
     Ok(findings.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
 }
 
-fn compare(root: &Path, folder: &str, object: &str) -> Result<Option<String>> {
-    let (script, made) = (root.join(folder).join("compile.sh"), workspace::target().join(object));
+fn compare(root: &Path, dir: &str, object: &str) -> Result<Option<String>> {
+    let script = root.join(dir).join("compile.sh");
+    let fresh_object = workspace::target().join(object);
     fs::create_dir_all(workspace::target())?;
-    let compiled = Command::new(&script).arg(&made).output();
-    let compiled = compiled.with_context(|| format!("{} cannot be started", script.display()))?;
-    if !compiled.status.success() {
-        return Ok(Some(format!("{folder}: {}", String::from_utf8_lossy(&compiled.stderr))));
+    let output = Command::new(&script).arg(&fresh_object).output();
+    let output = output.with_context(|| format!("{} cannot be started", script.display()))?;
+    if !output.status.success() {
+        return Ok(Some(format!("{dir}: {}", String::from_utf8_lossy(&output.stderr))));
     }
-    let kept = fs::read(root.join(folder).join(object)).unwrap_or_default();
-    let finding = format!("{folder}/{object} is not what its sources make; type {folder}/compile.sh");
-    Ok((fs::read(&made)? != kept).then_some(finding))
+    let committed = fs::read(root.join(dir).join(object)).unwrap_or_default();
+    let finding = format!("{dir}/{object} does not match its sources; run {dir}/compile.sh");
+    Ok((fs::read(&fresh_object)? != committed).then_some(finding))
 }

@@ -1,4 +1,5 @@
-//! The files in `nix/settings`, of which the NixOS modules are made, are what the services say of their settings.
+//! Checks that the schemas in `nix/settings`, from which the NixOS modules are generated, match those that
+//! the services print.
 
 use std::{fs, path::Path, process::Command};
 
@@ -8,23 +9,25 @@ use xtask::process::output;
 
 use crate::binaries;
 
-const FOLDER: &str = "nix/settings";
-const WORDS: [&str; 2] = ["serve", "--print-schema"];
+const SCHEMA_DIR: &str = "nix/settings";
+const SCHEMA_ARGS: [&str; 2] = ["serve", "--print-schema"];
 
-/// Asks every service that has a file there.
+/// Checks every service that has a schema file.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let programs = binaries::build_for_tests()?;
     let mut findings = Vec::new();
-    for entry in fs::read_dir(root.join(FOLDER)).context(FOLDER)? {
+    for entry in fs::read_dir(root.join(SCHEMA_DIR)).context(SCHEMA_DIR)? {
         let file = entry?.path();
         let program = programs.join(file.file_stem().unwrap_or_default());
-        // With nothing of this shell's settings.
-        let said = output(Command::new(&program).args(WORDS).env_clear())?;
-        let kept = fs::read_to_string(&file)?;
-        if serde_json::from_str::<Value>(&kept).ok() != Some(serde_json::from_str(&said)?) {
+        // Clear the environment, so that it cannot affect the schema.
+        let current = output(Command::new(&program).args(SCHEMA_ARGS).env_clear())?;
+        let committed = fs::read_to_string(&file)?;
+        if serde_json::from_str::<Value>(&committed).ok() != Some(serde_json::from_str(&current)?) {
             let file = file.strip_prefix(root)?;
-            let (program, words, file) = (program.display(), WORDS.join(" "), file.display());
-            findings.push(format!("{file} is old; type {program} {words} > {file}"));
+            let program = program.display();
+            let args = SCHEMA_ARGS.join(" ");
+            let file = file.display();
+            findings.push(format!("{file} is out of date; run {program} {args} > {file}"));
         }
     }
     Ok(findings)

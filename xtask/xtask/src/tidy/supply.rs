@@ -1,7 +1,7 @@
-//! Checks the sources and licences of dependencies against `deny.toml`, without its tool.
+//! Checks the sources and licences of dependencies against `deny.toml`, without requiring `cargo deny`.
 //!
-//! Where `cargo deny` is installed, it checks the same rules too. Advisories need the network and change
-//! without a commit, so the scheduled and release workflows check them instead.
+//! If `cargo deny` is installed, it checks the same rules too. Advisories need the network and change without
+//! a commit, so the scheduled and release workflows check them instead.
 
 use std::{collections::BTreeMap, fs, process::Command};
 
@@ -11,7 +11,7 @@ use spdx::{Expression, ParseMode};
 
 use crate::workspace;
 
-/// What `deny.toml` says.
+/// The rules in `deny.toml`.
 struct Rules {
     licences: Vec<String>,
     banned: BTreeMap<String, String>,
@@ -29,7 +29,7 @@ pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
             findings.push(format!("{name} does not come from crates.io"));
         }
         let licence = package.license.as_deref().unwrap_or("no licence");
-        if !allowed(licence, &rules.licences) {
+        if !is_allowed(licence, &rules.licences) {
             findings.push(format!("{name}: {licence} is not among the licences of deny.toml"));
         }
     }
@@ -52,7 +52,7 @@ fn rules() -> Result<Rules> {
 }
 
 /// Whether an SPDX expression can be satisfied by the allowed licences (SPDX 2.3, annex D).
-fn allowed(licence: &str, allowed: &[String]) -> bool {
+fn is_allowed(licence: &str, allowed: &[String]) -> bool {
     Expression::parse_mode(licence, ParseMode::LAX).is_ok_and(|expression| {
         expression.evaluate(|requirement| allowed.iter().any(|name| *name == requirement.to_string()))
     })
@@ -73,9 +73,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_licence_passes_when_one_way_to_satisfy_it_is_allowed() {
-        let ours = ["MIT".to_owned(), "Apache-2.0".to_owned(), "Apache-2.0 WITH LLVM-exception".to_owned()];
-        for (licence, verdict) in [
+    fn evaluates_spdx_expressions_against_allowlist() {
+        let allowlist =
+            ["MIT".to_owned(), "Apache-2.0".to_owned(), "Apache-2.0 WITH LLVM-exception".to_owned()];
+        for (licence, expected) in [
             ("MIT", true),
             ("GPL-3.0", false),
             ("MIT OR GPL-3.0", true),
@@ -84,7 +85,7 @@ mod tests {
             ("Apache-2.0 WITH LLVM-exception", true),
             ("no licence", false),
         ] {
-            assert_eq!(allowed(licence, &ours), verdict, "{licence}");
+            assert_eq!(is_allowed(licence, &allowlist), expected, "{licence}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Targets without tests have `test = false` or `doctest = false`, which saves their builds. A test added to one would never run.
+//! Targets without tests have `test = false` or `doctest = false`, which saves their builds. A test added to
+//! one would never run.
 
 use std::{fs, path::PathBuf};
 
@@ -30,12 +31,12 @@ pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
     Ok(findings)
 }
 
-/// Beside a library, a binary is its one file.
+/// Returns a target's source files. In a package with a library, a binary consists of only its main file.
 fn files(package: &Package, target: &Target) -> Result<Vec<PathBuf>> {
     if target.is_bin() && package.targets.iter().any(Target::is_lib) {
         return Ok(vec![target.src_path.clone().into()]);
     }
-    sources(target.src_path.parent().context("a source file has no folder")?.as_std_path(), "rs")
+    sources(target.src_path.parent().context("a source file has no parent directory")?.as_std_path(), "rs")
 }
 
 fn has_test(text: &str) -> bool {
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tests_and_rust_examples_are_found_and_other_blocks_are_not() {
+    fn detects_tests_and_rust_doctests() {
         assert!(has_test("    #[tokio::test(start_paused = true)]") && !has_test("fn test() {}"));
         assert!(has_doctest("/// ```\n/// f();\n/// ```") && has_doctest("//! ```no_run\n//! ```"));
         assert!(!has_doctest("//! ```text\n//! a table\n//! ```"));

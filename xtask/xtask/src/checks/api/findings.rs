@@ -1,4 +1,4 @@
-//! The findings of `cargo-semver-checks`, and the exceptions that upgrade notes make.
+//! Parses the findings of `cargo-semver-checks`, and applies the exceptions in the upgrade notes.
 
 use std::{path::Path, process::Command};
 

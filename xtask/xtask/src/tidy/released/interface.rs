@@ -1,4 +1,5 @@
-//! Every command, flag and setting that the programs describe, one per line: `photon vm launch --cpus`, `flaredb: node.id integer`.
+//! Every command, flag and setting that the programs describe, one per line: `photon vm launch --cpus`,
+//! `flaredb: node.id integer`.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +14,7 @@ use xtask::process::output;
 const SERVERS: [&str; 8] =
     ["chainfire", "fiberlb", "flaredb", "flashdns", "lightningstor", "photon-join", "plasmavmc", "prismnet"];
 
-/// Asks the programs in a folder for their help and their schemas.
+/// Collects the interface from the help and the schemas of the binaries in `programs`.
 pub(super) fn describe(programs: &Path) -> Result<BTreeSet<String>> {
     let mut lines = BTreeSet::new();
     add_command(programs, "photon", &BTreeSet::new(), &mut lines)?;
@@ -28,21 +29,21 @@ pub(super) fn describe(programs: &Path) -> Result<BTreeSet<String>> {
 /// The released lines that no longer hold.
 pub(super) fn missing(programs: &Path, released: &str) -> Result<Vec<String>> {
     let current = describe(programs)?;
-    let gone = released.lines().filter(|line| !current.contains(*line) && !is_alias(programs, line));
-    Ok(gone.map(|line| format!("`{line}` was released, and is gone")).collect())
+    let removed = released.lines().filter(|line| !current.contains(*line) && !is_alias(programs, line));
+    Ok(removed.map(|line| format!("`{line}` was released, and is gone")).collect())
 }
 
-/// A renamed command or flag may live on as an alias that the help does not show.
+/// A renamed command or flag may remain as a hidden alias.
 fn is_alias(programs: &Path, line: &str) -> bool {
-    command(programs, line).arg("--help").stdout(Stdio::null()).output().is_ok_and(|ran| {
-        ran.status.success() || String::from_utf8_lossy(&ran.stderr).contains("a value is required")
+    command(programs, line).arg("--help").stdout(Stdio::null()).output().is_ok_and(|output| {
+        output.status.success() || String::from_utf8_lossy(&output.stderr).contains("a value is required")
     })
 }
 
 fn command(programs: &Path, line: &str) -> Command {
-    let mut words = line.split(' ');
-    let mut command = Command::new(programs.join(words.next().unwrap_or_default()));
-    command.args(words).env_clear();
+    let mut tokens = line.split(' ');
+    let mut command = Command::new(programs.join(tokens.next().unwrap_or_default()));
+    command.args(tokens).env_clear();
     command
 }
 
@@ -69,8 +70,8 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
 fn flags(help: &str) -> BTreeSet<&str> {
     let options = help.lines().take_while(|line| !line.starts_with("Example"));
     let options = options.filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-    let words = options.flat_map(|line| line.split_whitespace().take_while(|word| word.starts_with('-')));
-    words.filter_map(|word| word.split([',', '[', '=', '.']).next()).collect()
+    let tokens = options.flat_map(|line| line.split_whitespace().take_while(|token| token.starts_with('-')));
+    tokens.filter_map(|token| token.split([',', '[', '=', '.']).next()).collect()
 }
 
 fn add_settings(prefix: &str, schema: &Value, lines: &mut BTreeSet<String>) {

@@ -1,5 +1,5 @@
-//! Flags and settings, asked of the programs themselves: each released command line must be understood, and each released
-//! configuration file be read as it stands.
+//! Checks flags and settings against the binaries. Each released command line must still parse, and each
+//! released configuration file must yield the same values.
 
 use std::{
     fs,
@@ -11,80 +11,90 @@ use anyhow::{Context as _, Result};
 
 use crate::binaries;
 
-/// Programs' names, flags and values, a command a line.
+/// The file of released command lines, one per line.
 const COMMANDS: &str = "commands.txt";
 
-/// Builds the programs and asks them.
+/// Builds the binaries and runs the checks.
 pub(super) fn check(released: &Path) -> Result<Vec<String>> {
     let programs = binaries::build_for_tests()?;
     let commands = fs::read_to_string(released.join(COMMANDS)).context(COMMANDS)?;
     let mut findings = Vec::new();
     for line in commands.lines() {
-        findings.extend(refused(&programs, line)?);
+        findings.extend(check_command(&programs, line)?);
     }
     for file in configurations(released)? {
-        findings.extend(unread(&programs, &file)?);
+        findings.extend(check_config(&programs, &file)?);
     }
     Ok(findings)
 }
 
-/// Configurations that together have every released setting. Their names begin with the program's that reads them.
+/// Lists the configuration files, which together cover every released setting. Each file name starts with its
+/// program's name.
 fn configurations(released: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(released)? {
         files.push(entry?.path());
     }
-    files.retain(|file| file.extension().is_some_and(|ending| ending == "toml"));
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "toml"));
     files.sort();
     Ok(files)
 }
 
-/// Why a command line is not understood any more. Asked for help at its end, the program does nothing else.
-fn refused(programs: &Path, line: &str) -> Result<Option<String>> {
-    let mut words = line.split_whitespace();
-    let Some(name) = words.next() else { return Ok(None) };
-    let ran = run(Command::new(programs.join(name)).args(words).arg("--help"))?;
-    Ok((!ran.status.success()).then(|| format!("`{line}` was released: {}", first_line(&ran.stderr))))
+/// Returns a finding if a command line no longer parses. The appended `--help` keeps the command from
+/// running.
+fn check_command(programs: &Path, line: &str) -> Result<Option<String>> {
+    let mut args = line.split_whitespace();
+    let Some(name) = args.next() else { return Ok(None) };
+    let output = run(Command::new(programs.join(name)).args(args).arg("--help"))?;
+    Ok((!output.status.success()).then(|| format!("`{line}` was released: {}", first_line(&output.stderr))))
 }
 
-/// The settings that a program does not read as they stand in the file.
-fn unread(programs: &Path, file: &Path) -> Result<Vec<String>> {
+/// Reports the settings whose effective value differs from the one in `file`.
+fn check_config(programs: &Path, file: &Path) -> Result<Vec<String>> {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = name.split('-').next().unwrap_or_default();
-    // Released without a verb.
-    let verb: &[&str] = if name == "flashdns" { &[] } else { &["serve"] };
-    let ran =
-        run(Command::new(programs.join(name)).args(verb).arg("--config").arg(file).arg("--print-config"))?;
-    if !ran.status.success() {
-        return Ok(vec![format!("a released configuration of {name}: {}", first_line(&ran.stderr))]);
+    // FlashDNS was released without the `serve` subcommand.
+    let subcommand: &[&str] = if name == "flashdns" { &[] } else { &["serve"] };
+    let output = run(Command::new(programs.join(name))
+        .args(subcommand)
+        .arg("--config")
+        .arg(file)
+        .arg("--print-config"))?;
+    if !output.status.success() {
+        return Ok(vec![format!("a released configuration of {name}: {}", first_line(&output.stderr))]);
     }
-    let wanted: toml::Table = fs::read_to_string(file)?.parse()?;
-    let found: toml::Table = String::from_utf8(ran.stdout)?.parse()?;
+    let expected: toml::Table = fs::read_to_string(file)?.parse()?;
+    let actual: toml::Table = String::from_utf8(output.stdout)?.parse()?;
     let mut findings = Vec::new();
-    compare(name, &wanted.into(), Some(&found.into()), &mut findings);
+    compare(name, &expected.into(), Some(&actual.into()), &mut findings);
     Ok(findings)
 }
 
-fn compare(key: &str, wanted: &toml::Value, found: Option<&toml::Value>, findings: &mut Vec<String>) {
-    match wanted {
+fn compare(key: &str, expected: &toml::Value, actual: Option<&toml::Value>, findings: &mut Vec<String>) {
+    match expected {
         toml::Value::Table(table) => {
             for (name, value) in table {
-                compare(&format!("{key}.{name}"), value, found.and_then(|found| found.get(name)), findings);
+                compare(
+                    &format!("{key}.{name}"),
+                    value,
+                    actual.and_then(|actual| actual.get(name)),
+                    findings,
+                );
             }
         }
-        _ if found == Some(wanted) => {}
-        _ => findings.push(format!("{key}: {wanted} was released, and is read as {found:?}")),
+        _ if actual == Some(expected) => {}
+        _ => findings.push(format!("{key}: {expected} was released, and is read as {actual:?}")),
     }
 }
 
-/// Runs it with nothing of this shell's settings.
+/// Runs a command with an empty environment.
 fn run(command: &mut Command) -> Result<Output> {
     let name = command.get_program().to_owned();
     command.env_clear().output().with_context(|| format!("{} cannot be run", name.display()))
 }
 
-fn first_line(words: &[u8]) -> String {
-    String::from_utf8_lossy(words).lines().next().unwrap_or_default().to_owned()
+fn first_line(text: &[u8]) -> String {
+    String::from_utf8_lossy(text).lines().next().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]
@@ -92,11 +102,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn setting_that_is_gone_or_reads_otherwise_is_named() {
+    fn reports_removed_and_changed_settings() {
         let table = |text: &str| toml::Value::from(text.parse::<toml::Table>().unwrap());
         let mut findings = Vec::new();
-        let wanted = table("[a]\nx = 1\ny = 2\nz = 3");
-        compare("flaredb", &wanted, Some(&table("b = 1\n[a]\nx = 1\ny = 3")), &mut findings);
+        let expected = table("[a]\nx = 1\ny = 2\nz = 3");
+        compare("flaredb", &expected, Some(&table("b = 1\n[a]\nx = 1\ny = 3")), &mut findings);
         assert_eq!(findings.len(), 2, "{findings:?}");
         assert!(findings[0].starts_with("flaredb.a.y") && findings[1].starts_with("flaredb.a.z"));
     }

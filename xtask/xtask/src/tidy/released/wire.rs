@@ -1,5 +1,5 @@
-//! Protobuf messages as a list of what programs rely on: each field's number, name and type, each value of an enum, each call.
-//! Pure but for reading the files.
+//! Flattens the protobuf definitions into a list of compatibility facts: each field's number, name and type,
+//! each enum value, and each RPC. The only I/O is reading the `.proto` files.
 
 use std::{
     collections::BTreeMap,
@@ -13,34 +13,34 @@ use prost_types::{
     field_descriptor_proto::Label,
 };
 
-/// What stands between a place and its definition.
-const IS: &str = " = ";
+/// Separates a key from its definition.
+const SEPARATOR: &str = " = ";
 
-/// By place (a message and a number, an enum and a number, a service and a call), what is there.
+/// Definitions by key. A key is a message and a field number, an enum and a value, or a service and a method.
 pub(super) type Definitions = BTreeMap<String, String>;
 
-/// Those of every protobuf file of the workspace.
+/// Collects the definitions from every protobuf file in the workspace.
 pub(super) fn definitions(root: &Path) -> Result<Definitions> {
-    let mut found = Definitions::new();
-    // Some import files of others.
+    let mut definitions = Definitions::new();
+    // Some files import those of other crates.
     let includes = includes(root)?;
     let files = includes.iter().map(|include| protos(include)).collect::<Result<Vec<_>>>()?;
     let set = protox::compile(files.concat(), &includes).context("the protobuf files do not compile")?;
-    set.file.iter().for_each(|file| add_file(&mut found, file));
-    Ok(found)
+    set.file.iter().for_each(|file| add_file(&mut definitions, file));
+    Ok(definitions)
 }
 
-/// The folders `SYSTEM/CRATE/proto`.
+/// Returns the directories `SYSTEM/CRATE/proto`.
 fn includes(root: &Path) -> Result<Vec<PathBuf>> {
-    let systems = folders(root)?;
-    let crates = systems.iter().map(|system| folders(system)).collect::<Result<Vec<_>>>()?;
-    let protos = crates.into_iter().flatten().map(|folder| folder.join("proto"));
-    Ok(protos.filter(|folder| folder.is_dir()).collect())
+    let systems = subdirs(root)?;
+    let crates = systems.iter().map(|system| subdirs(system)).collect::<Result<Vec<_>>>()?;
+    let protos = crates.into_iter().flatten().map(|dir| dir.join("proto"));
+    Ok(protos.filter(|dir| dir.is_dir()).collect())
 }
 
-fn folders(of: &Path) -> Result<Vec<PathBuf>> {
+fn subdirs(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(of)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() && !entry.file_name().to_string_lossy().starts_with('.') {
             paths.push(entry.path());
@@ -50,38 +50,39 @@ fn folders(of: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn protos(folder: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
+fn protos(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() {
-            found.extend(protos(&path)?);
-        } else if path.extension().is_some_and(|ending| ending == "proto") {
-            found.push(path);
+            files.extend(protos(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "proto") {
+            files.push(path);
         }
     }
-    found.sort();
-    Ok(found)
+    files.sort();
+    Ok(files)
 }
 
-fn add_file(found: &mut Definitions, file: &FileDescriptorProto) {
+fn add_file(definitions: &mut Definitions, file: &FileDescriptorProto) {
     let package = file.package();
-    file.message_type.iter().for_each(|message| add_message(found, package, message));
-    file.enum_type.iter().for_each(|of| add_enum(found, package, of));
-    file.service.iter().for_each(|service| add_service(found, package, service));
+    file.message_type.iter().for_each(|message| add_message(definitions, package, message));
+    file.enum_type.iter().for_each(|descriptor| add_enum(definitions, package, descriptor));
+    file.service.iter().for_each(|service| add_service(definitions, package, service));
 }
 
-fn add_message(found: &mut Definitions, scope: &str, message: &DescriptorProto) {
+fn add_message(definitions: &mut Definitions, scope: &str, message: &DescriptorProto) {
     let name = format!("{scope}.{}", message.name());
     for field in &message.field {
-        found.insert(format!("{name} {}", field.number()), format!("{} {}", field.name(), kind(field)));
+        definitions
+            .insert(format!("{name} {}", field.number()), format!("{} {}", field.name(), field_type(field)));
     }
-    message.nested_type.iter().for_each(|nested| add_message(found, &name, nested));
-    message.enum_type.iter().for_each(|of| add_enum(found, &name, of));
+    message.nested_type.iter().for_each(|nested| add_message(definitions, &name, nested));
+    message.enum_type.iter().for_each(|descriptor| add_enum(definitions, &name, descriptor));
 }
 
-/// A field's type. Whether a single value may be absent makes no difference to who sends it.
-fn kind(field: &FieldDescriptorProto) -> String {
+/// Returns a field's type. `optional` is ignored, because it makes no difference to senders.
+fn field_type(field: &FieldDescriptorProto) -> String {
     let repeated = if field.label() == Label::Repeated { "repeated " } else { "" };
     let kind = match field.type_name().trim_start_matches('.') {
         "" => field.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase(),
@@ -90,56 +91,55 @@ fn kind(field: &FieldDescriptorProto) -> String {
     format!("{repeated}{kind}")
 }
 
-fn add_enum(found: &mut Definitions, scope: &str, of: &EnumDescriptorProto) {
-    for value in &of.value {
-        found.insert(format!("{scope}.{} {}", of.name(), value.number()), value.name().to_owned());
+fn add_enum(definitions: &mut Definitions, scope: &str, descriptor: &EnumDescriptorProto) {
+    for value in &descriptor.value {
+        definitions
+            .insert(format!("{scope}.{} {}", descriptor.name(), value.number()), value.name().to_owned());
     }
 }
 
-fn add_service(found: &mut Definitions, package: &str, service: &ServiceDescriptorProto) {
+fn add_service(definitions: &mut Definitions, package: &str, service: &ServiceDescriptorProto) {
     let side = |streams: bool, name: &str| {
         format!("{}{}", if streams { "stream " } else { "" }, name.trim_start_matches('.'))
     };
     for method in &service.method {
-        let (asked, answered) = (
-            side(method.client_streaming(), method.input_type()),
-            side(method.server_streaming(), method.output_type()),
-        );
-        found.insert(
+        let request = side(method.client_streaming(), method.input_type());
+        let response = side(method.server_streaming(), method.output_type());
+        definitions.insert(
             format!("{package}.{}/{}", service.name(), method.name()),
-            format!("{asked} -> {answered}"),
+            format!("{request} -> {response}"),
         );
     }
 }
 
-/// As lines.
+/// Formats the definitions, one per line.
 pub(super) fn write(definitions: &Definitions) -> String {
-    definitions.iter().map(|(place, what)| format!("{place}{IS}{what}\n")).collect()
+    definitions.iter().map(|(key, definition)| format!("{key}{SEPARATOR}{definition}\n")).collect()
 }
 
-/// From lines.
+/// Parses the definitions, one per line.
 pub(super) fn read(text: &str) -> Definitions {
-    let lines = text.lines().filter_map(|line| line.split_once(IS));
-    lines.map(|(place, what)| (place.to_owned(), what.to_owned())).collect()
+    let lines = text.lines().filter_map(|line| line.split_once(SEPARATOR));
+    lines.map(|(key, definition)| (key.to_owned(), definition.to_owned())).collect()
 }
 
-/// What was released and is not there any more as it was.
-pub(super) fn missing(released: &Definitions, today: &Definitions) -> Vec<String> {
-    let changed = released.iter().filter(|(place, what)| today.get(*place) != Some(what));
-    changed.map(|(place, what)| complaint(place, what, today)).collect()
+/// Reports the released definitions that were removed or changed.
+pub(super) fn missing(released: &Definitions, current: &Definitions) -> Vec<String> {
+    let changed = released.iter().filter(|(key, definition)| current.get(*key) != Some(definition));
+    changed.map(|(key, definition)| describe_change(key, definition, current)).collect()
 }
 
-fn complaint(place: &str, what: &str, today: &Definitions) -> String {
-    let scope = place.rsplit_once(' ').map_or(place, |(scope, _)| scope);
-    let moved = today.iter().find(|(other, same)| {
-        *same == what && other.rsplit_once(' ').is_some_and(|(other, _)| other == scope)
+fn describe_change(key: &str, definition: &str, current: &Definitions) -> String {
+    let scope = key.rsplit_once(' ').map_or(key, |(scope, _)| scope);
+    let moved = current.iter().find(|(other, candidate)| {
+        *candidate == definition && other.rsplit_once(' ').is_some_and(|(other, _)| other == scope)
     });
-    match (moved, today.get(place)) {
+    match (moved, current.get(key)) {
         (Some((other, _)), _) => {
-            format!("{place}: {what:?} was released under this number, and is {other} now")
+            format!("{key}: {definition:?} was released under this number, and is {other} now")
         }
-        (None, Some(now)) => format!("{place}: {what:?} was released, and is {now:?} now"),
-        (None, None) => format!("{place}: {what:?} was released, and is gone"),
+        (None, Some(actual)) => format!("{key}: {definition:?} was released, and is {actual:?} now"),
+        (None, None) => format!("{key}: {definition:?} was released, and is gone"),
     }
 }
 
@@ -152,20 +152,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_renumbered_or_narrowed_is_named_and_what_is_new_is_not() {
+    fn reports_removed_renumbered_and_narrowed_fields() {
         let released = definitions(&["p.Put 1 = key bytes", "p.Put 2 = value bytes", "p.Put 3 = size int64"]);
         assert_eq!(missing(&released, &released), Vec::<String>::new());
-        let today = definitions(&["p.Put 1 = key bytes", "p.Put 4 = value bytes", "p.Put 3 = size int32"]);
-        let found = missing(&released, &today);
-        assert_eq!(found.len(), 2, "{found:?}");
-        assert!(found[0].contains("p.Put 2") && found[0].contains("p.Put 4 now"), "{found:?}");
-        assert!(found[1].contains("size int32"), "{found:?}");
-        let gone = missing(&released, &definitions(&["p.Put 2 = value bytes", "p.Put 3 = size int64"]));
-        assert_eq!(gone, ["p.Put 1: \"key bytes\" was released, and is gone"]);
+        let current = definitions(&["p.Put 1 = key bytes", "p.Put 4 = value bytes", "p.Put 3 = size int32"]);
+        let findings = missing(&released, &current);
+        assert_eq!(findings.len(), 2, "{findings:?}");
+        assert!(findings[0].contains("p.Put 2") && findings[0].contains("p.Put 4 now"), "{findings:?}");
+        assert!(findings[1].contains("size int32"), "{findings:?}");
+        let removals = missing(&released, &definitions(&["p.Put 2 = value bytes", "p.Put 3 = size int64"]));
+        assert_eq!(removals, ["p.Put 1: \"key bytes\" was released, and is gone"]);
     }
 
     #[test]
-    fn list_is_read_as_it_was_written() {
+    fn definitions_round_trip() {
         let all = definitions(&["p.Put 1 = key bytes", "p.Kv/Put = p.Put -> stream p.Done"]);
         assert_eq!(read(&write(&all)), all);
     }
