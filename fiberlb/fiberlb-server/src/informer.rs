@@ -8,7 +8,7 @@ pub(crate) type Informer = photon_records::Informer<DesiredState, Plan>;
 impl photon_records::Plan<DesiredState> for Plan {
     fn next(&self, desired: &DesiredState) -> Self {
         let plan = Self::next(self, desired);
-        tracing::debug!(version = plan.version.0, listeners = plan.listeners.len(), "there is a new plan");
+        tracing::debug!(version = plan.version.0, listeners = plan.listeners.len(), "built a new plan");
         plan
     }
 }

@@ -178,7 +178,7 @@ impl Reconciler {
                     }
                 }
                 Err(status) => {
-                    tracing::debug!(pool = %id, error = status.message(), "members stay as they are")
+                    tracing::debug!(pool = %id, error = status.message(), "could not query PrismNET; leaving the members unchanged")
                 }
             }
         }

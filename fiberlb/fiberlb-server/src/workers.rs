@@ -86,7 +86,7 @@ pub(crate) fn start(
     pool.datagrams.set_takeover(context.takeover.clone());
     pool.takeover = context.takeover.clone();
     let scoreboard = pool.scoreboard.clone();
-    tracing::info!(workers, "balancing load");
+    tracing::info!(workers, "data plane started");
     context.tasks.spawn_critical("workers", pool.run(plans, drain, closing));
     Ok(scoreboard)
 }
@@ -165,8 +165,8 @@ impl WorkerPool {
                 () = sleep(BIND_RETRY_INTERVAL), if self.sockets.has_unbound() || self.datagrams.has_unbound() => {}
                 () = draining.cancelled() => break,
                 Some(exit) = self.exits.next() => {
-                    exit.map_err(|_panic| "one of its threads has panicked")??;
-                    return Err("one of its threads has ended".into());
+                    exit.map_err(|_panic| "a data plane thread panicked")??;
+                    return Err("a data plane thread exited".into());
                 }
             }
         }
@@ -204,7 +204,7 @@ impl WorkerPool {
             let (done, ack) = oneshot::channel();
             acks.push(ack);
             let command = WorkerCommand::ApplyPlan { plan: Arc::clone(plan), sockets, datagrams, done };
-            worker.send(command).await.map_err(|_closed| "a worker has ended")?;
+            worker.send(command).await.map_err(|_closed| "a worker thread has exited")?;
         }
         for done in acks {
             done.await?;

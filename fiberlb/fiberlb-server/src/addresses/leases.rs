@@ -52,7 +52,7 @@ impl Leases {
             match self.claim(&addresses).await {
                 Ok(holders) => drop(table.send_replace(holders)),
                 Err(error) => {
-                    tracing::debug!(error = %chain(&error), "could not check whose the addresses are");
+                    tracing::debug!(error = %chain(&error), "could not check the address leases");
                     // Keep treating other nodes' leases as held: two holders of an address are worse than a
                     // delayed takeover.
                     table.send_modify(|holders| holders.retain(|_, lease| *lease == Lease::OtherNode));

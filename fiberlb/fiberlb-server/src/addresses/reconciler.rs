@@ -284,7 +284,7 @@ impl AddressReconciler {
                 .retain(|claim| is_on_interface(&claim.address) && !released.contains(&claim.address));
             heartbeat.left = released.iter().copied().filter(is_on_interface).collect();
             if let Err(error) = link.send_heartbeat(&heartbeat) {
-                tracing::debug!(interface, %error, "the other machines do not hear this one");
+                tracing::debug!(interface, %error, "could not send a heartbeat");
             }
         }
     }

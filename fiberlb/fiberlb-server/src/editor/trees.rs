@@ -53,6 +53,6 @@ impl Editor {
 
 fn decode_member_with_pool(record: &Record) -> Result<(Uuid, MemberEntry), StoreError> {
     let pool = record.key.rsplit('/').nth(1).and_then(|id| id.parse().ok());
-    let pool = pool.ok_or_else(|| StoreError::corrupt(&record.key, "it names no pool"))?;
+    let pool = pool.ok_or_else(|| StoreError::corrupt(&record.key, "the key has no pool id"))?;
     Ok((pool, decode_member(record)?))
 }

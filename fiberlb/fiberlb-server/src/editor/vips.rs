@@ -82,7 +82,7 @@ impl Editor {
             && self.cloud.has_networks()
             && let Err(status) = self.cloud.delete_vip(project, balancer).await
         {
-            tracing::warn!(port = %balancer, error = status.message(), "a load balancer's port is left; remove it with photon net port delete");
+            tracing::warn!(port = %balancer, error = status.message(), "could not delete a load balancer's port; remove it with photon net port delete");
         }
     }
 }

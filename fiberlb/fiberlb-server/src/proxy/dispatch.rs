@@ -90,7 +90,7 @@ async fn identify_client(
         Err(error) => {
             let failure = Failure::ProxyHeader(error);
             route.counters.record_failure(&failure);
-            tracing::debug!(listener = %route.listener.id, proxy = %address, error = %chain(&failure), "a proxy is not let in");
+            tracing::debug!(listener = %route.listener.id, proxy = %address, error = %chain(&failure), "rejected a connection from a proxy");
             None
         }
     }

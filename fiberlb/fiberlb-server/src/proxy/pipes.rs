@@ -46,7 +46,7 @@ pub(super) async fn run(
         timer.poll(deadline, cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     });
     if let Err(error) = relay.await {
-        tracing::debug!(%error, "a connection of another protocol than HTTP is broken off");
+        tracing::debug!(%error, "tunnel aborted");
         client.abort();
         member.abort();
     }

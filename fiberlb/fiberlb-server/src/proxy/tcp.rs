@@ -62,7 +62,7 @@ pub(super) async fn serve(
     if let Err(failure) = result {
         route.counters.record_failure(&failure);
         log.set_failure(&failure);
-        tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a connection is broken off");
+        tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "TCP connection aborted");
         if matches!(failure, Failure::ResourceExhausted(_)) {
             worker.release_idle_resources();
         }
@@ -74,7 +74,7 @@ pub(super) async fn serve(
 /// Makes the connection end with a reset when it is dropped.
 fn abort(stream: &TcpStream) {
     if let Err(error) = stream.set_zero_linger() {
-        tracing::debug!(%error, "a connection ends as if all were well");
+        tracing::debug!(%error, "could not set SO_LINGER; the connection will close without a reset");
     }
 }
 

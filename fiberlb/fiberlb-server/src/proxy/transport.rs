@@ -176,7 +176,7 @@ impl Transport {
     /// complete message.
     pub(crate) fn abort(&self) {
         if let Err(error) = self.stream.abort() {
-            tracing::debug!(%error, "a connection ends as if all were well");
+            tracing::debug!(%error, "could not set SO_LINGER; the connection will close without a reset");
         }
     }
 

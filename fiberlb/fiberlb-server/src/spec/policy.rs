@@ -266,7 +266,7 @@ fn validate_scalar_rule(part: &PartRecord, comparison: Comparison, value: &str) 
     if comparison != Comparison::EqualTo {
         return Err(Invalid::new(
             "compare_type",
-            "another way",
+            "another comparison",
             "EQUAL_TO for SSL_CONN_HAS_CERT and SSL_VERIFY_RESULT",
         ));
     }

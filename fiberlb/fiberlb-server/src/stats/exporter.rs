@@ -78,7 +78,7 @@ impl Exporter {
                 },
                 Some(result) = connections.next() => {
                     if let Ok(Err(error)) = result {
-                        tracing::debug!(error = %chain(error.as_ref()), "metrics were not told");
+                        tracing::debug!(error = %chain(error.as_ref()), "could not serve a metrics request");
                     }
                 }
             }
@@ -93,7 +93,7 @@ impl Exporter {
                 break scrape;
             }
             if input.len() >= REQUEST_BYTES_MAX || client.read_buf(&mut input).await? == 0 {
-                return Err("the request does not end".into());
+                return Err("the request is incomplete or too large".into());
             }
         };
         client.write_all(self.build_response(&scrape).await.as_bytes()).await?;
@@ -130,7 +130,7 @@ impl Exporter {
 fn parse_request(input: &[u8]) -> Result<Option<ScrapeRequest>, BoxError> {
     let Some(header) = proxy_protocol::read(input)? else { return Ok(None) };
     let Some(request) = Request::read(&input[header.length..], 0)? else { return Ok(None) };
-    let addresses = header.addresses.ok_or("nobody says where the client has connected")?;
+    let addresses = header.addresses.ok_or("the PROXY header has no destination address")?;
     let path = request.target.split('?').next().unwrap_or_default().to_owned();
     Ok(Some(ScrapeRequest { destination: addresses.server, path, is_head: request.method == "HEAD" }))
 }

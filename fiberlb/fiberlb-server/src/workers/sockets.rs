@@ -124,7 +124,9 @@ impl TcpSockets {
         for index in count..self.workers {
             match sockets[index % count].try_clone() {
                 Ok(socket) => sockets.push(socket),
-                Err(error) => tracing::warn!(%address, %error, "a worker does not listen; the others do"),
+                Err(error) => {
+                    tracing::warn!(%address, %error, "could not duplicate a listening socket; one worker will not accept on it")
+                }
             }
         }
         Ok(sockets)

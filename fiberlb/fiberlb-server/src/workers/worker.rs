@@ -154,7 +154,7 @@ impl Worker {
         for (address, socket) in sockets {
             let result = plan.listeners.get(&address).map(|listener| self.open(address, listener, socket));
             if let Some(Err(error)) = result {
-                tracing::error!(%address, %error, "one worker cannot listen; the others do");
+                tracing::error!(%address, %error, "could not register a listening socket; this worker will not accept on it");
             }
         }
         let Self { context, routes, tcp_frontends, sites, closed, .. } = self;

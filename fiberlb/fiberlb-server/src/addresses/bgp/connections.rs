@@ -91,6 +91,6 @@ pub(super) fn shut_down<S: AsFd>(router: IpAddr, stream: &S) {
     if let Err(error) = SockRef::from(stream).shutdown(Shutdown::Both)
         && error.kind() != io::ErrorKind::NotConnected
     {
-        tracing::debug!(%router, %error, "the connection to a router ends by itself");
+        tracing::debug!(%router, %error, "could not shut down a router connection");
     }
 }

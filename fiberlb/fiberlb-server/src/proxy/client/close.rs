@@ -34,7 +34,7 @@ impl Client {
     /// Aborts a partly forwarded response, so that the client does not mistake it for a complete one.
     pub(super) fn abort_response(&self, route: &Route, failure: &Failure) -> Next {
         route.counters.record_failure(failure);
-        tracing::debug!(listener = %route.listener.id, %failure, "an answer was cut off");
+        tracing::debug!(listener = %route.listener.id, %failure, "response aborted");
         self.log.set_failure(failure);
         self.transport.abort();
         Next::Close

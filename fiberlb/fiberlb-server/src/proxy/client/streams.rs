@@ -224,11 +224,11 @@ impl StreamAcceptor {
                         Ok(accepted) => return Poll::Ready(accepted),
                         Err(error) => error,
                     };
-                    tracing::debug!(client = %context.address, error = %chain(&error), "a connection has ended");
+                    tracing::debug!(client = %context.address, error = %chain(&error), "HTTP/2 connection failed");
                     return Poll::Ready(None);
                 }
                 if self.budget.is_exhausted() && self.close_deadline.is_none() {
-                    tracing::debug!(client = %context.address, "a client sends too many frames without content");
+                    tracing::debug!(client = %context.address, "client sent too many control or empty frames");
                     self.abort(Reason::ENHANCE_YOUR_CALM);
                     continue;
                 }

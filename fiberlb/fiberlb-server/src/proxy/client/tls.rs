@@ -63,7 +63,7 @@ impl Client {
             Err(error) => {
                 let failure = Failure::Handshake(error);
                 route.counters.record_failure(&failure);
-                tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a client is not let in");
+                tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "rejected a client connection");
                 None
             }
         }

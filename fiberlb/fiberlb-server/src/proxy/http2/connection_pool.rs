@@ -173,6 +173,6 @@ async fn drive(connection: Connection<Http2Transport>, budget: Rc<Budget>) {
         result => result,
     });
     if let Err(error) = result.await {
-        tracing::debug!(error = %chain(&error), "a connection to a member has ended");
+        tracing::debug!(error = %chain(&error), "HTTP/2 connection to a member failed");
     }
 }

@@ -102,7 +102,7 @@ impl Http2Transport {
         });
         match self.first_frame_type {
             None | Some(SETTINGS) => Ok(()),
-            Some(_) => Err(invalid_data("the first frame of HTTP/2 is not SETTINGS")),
+            Some(_) => Err(invalid_data("the first HTTP/2 frame is not SETTINGS")),
         }
     }
 

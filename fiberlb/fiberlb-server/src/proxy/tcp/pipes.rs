@@ -83,7 +83,7 @@ impl Pipe {
             Ok((read_end, write_end)) => Some(Self { write_end, read_end, bytes: 0 }),
             Err(error) => {
                 PIPES_AVAILABLE.fetch_add(1, Relaxed);
-                tracing::debug!(%error, "there is no pipe, so data is copied");
+                tracing::debug!(%error, "could not create a pipe; falling back to copying");
                 None
             }
         }

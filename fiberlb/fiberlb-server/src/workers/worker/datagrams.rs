@@ -30,7 +30,7 @@ impl Worker {
                     drop(spawn_local(task));
                 }
                 Err(error) => {
-                    tracing::error!(%address, %error, "one worker cannot receive datagrams; the others do")
+                    tracing::error!(%address, %error, "could not register a UDP socket; this worker will not receive on it")
                 }
             }
         }
