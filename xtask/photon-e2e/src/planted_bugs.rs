@@ -52,7 +52,7 @@ fn planted_bugs() -> Vec<PlantedBug> {
     let migrator_bug = PlantedBug {
         bug: "skip-seal",
         program: "migrator",
-        run: vec!["--filter", "records_move_while_their_service_writes"],
+        run: vec!["--filter", "records_migrate_under_write_load"],
     };
     database_bugs.chain([lease_bug, migrator_bug]).collect()
 }
@@ -122,4 +122,19 @@ fn first_failure(bug: &str, arguments: &[&str]) -> Result<Option<String>> {
     let check =
         first.into_iter().chain(failures).find(|message| !message.contains(NO_RECOVERY_MARKER)).or(first);
     Ok(check.map(|message| message.chars().take(300).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenarios::catalog;
+
+    #[test]
+    fn filters_name_existing_scenarios() {
+        for planted in planted_bugs() {
+            if let ["--filter", name] = planted.run[..] {
+                assert!(catalog::all().any(|(_, scenario)| scenario.name == name), "{name}");
+            }
+        }
+    }
 }
