@@ -181,7 +181,7 @@ pub(crate) async fn create(
             backup.created_unix_ms.to_string(),
         )
     {
-        remark(&format!("`photon doctor` will not know of this backup: {error}"));
+        remark(&format!("cannot record this backup for `photon doctor`: {error}"));
     }
     result.map(|()| backup).with_context(|| format!("no backup was written to {dir}"))
 }

@@ -120,9 +120,9 @@ pub(crate) async fn list_members(
             Err(status) => last_error = Some((status, endpoint)),
         }
     }
-    let (status, endpoint) = last_error.context("no node was asked")?;
+    let (status, endpoint) = last_error.context("no ChainFire endpoints are configured")?;
     let message = credentials.explain(&status);
-    Err(Status::new(status.code(), format!("{endpoint}: {message}"))).context("no node of ChainFire answered")
+    Err(Status::new(status.code(), format!("{endpoint}: {message}"))).context("no ChainFire node responded")
 }
 
 async fn member_row(credentials: &Credentials, member: Member, timeout: Duration) -> MemberRow {

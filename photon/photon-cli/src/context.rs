@@ -203,10 +203,10 @@ fn apply_overrides(context: Context, endpoints: Endpoints, identity: Identity) -
     let absolute = |path: PathBuf| -> Result<PathBuf> {
         let path_text = path.display().to_string();
         if hide(&path_text) != path_text {
-            let message = "--ca, --token-file, --cert and --key take the names of files, not what is in them";
+            let message = "--ca, --token-file, --cert and --key take file paths, not file contents";
             return Err(Misuse(message.to_owned()).into());
         }
-        std::path::absolute(&path).with_context(|| format!("{path_text} is no path"))
+        std::path::absolute(&path).with_context(|| format!("{path_text} is not a valid path"))
     };
     let new_or_old = |new: Vec<String>, old| if new.is_empty() { old } else { new };
     Ok(Context {

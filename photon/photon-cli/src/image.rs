@@ -85,7 +85,7 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
         }
         Command::Show { image } => show(&image, &session).await,
         Command::Capture { instance, name, description } => {
-            let error_context = format!("image {name} was not made");
+            let error_context = format!("image {name} was not created");
             let request = CaptureImageRequest { project: session.project(), instance, name, description };
             let response = session.client.transfers().capture_image(request).await;
             let image = transfer::wait_for_transfer(response, None, error_context).await?;

@@ -262,7 +262,7 @@ pub(crate) async fn run(
             migration.resume().await?;
             match progress::with_progress(&migration, metrics.as_deref(), migration.run()).await {
                 Err(MigrateError::Locked { holder }) => {
-                    remark(&format!("{holder} goes on"));
+                    remark(&format!("resumed by {holder}"));
                     Ok(())
                 }
                 result => report_final_phase(result?),

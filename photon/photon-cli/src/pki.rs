@@ -154,7 +154,7 @@ fn parse_name(text: &str) -> Result<String, String> {
 fn reject_secret(text: &str) -> Result<(), String> {
     match hide(text) {
         Cow::Borrowed(_) => Ok(()),
-        Cow::Owned(_) => Err("expected a name, and this is a secret".to_owned()),
+        Cow::Owned(_) => Err("expected a name, but this looks like a secret".to_owned()),
     }
 }
 
@@ -190,7 +190,7 @@ impl Init {
             ))
             .into());
         }
-        fs::create_dir_all(&self.dir).with_context(|| format!("{} cannot be made", self.dir.display()))?;
+        fs::create_dir_all(&self.dir).with_context(|| format!("cannot create {}", self.dir.display()))?;
         let ca = pki::create_ca(&self.cluster, Validity::days(self.days)?)?;
         write_private(&key, &ca.key_pem)?;
         write_public(&self.dir.join("cluster"), &format!("{}\n", self.cluster))?;
@@ -258,7 +258,8 @@ impl NewToken {
         if let (true, Ok(remaining)) = (self.replace, remove_token(&text, &self.name)) {
             text = remaining;
         } else if remove_token(&text, &self.name).is_ok() {
-            let message = format!("{} has a token; --replace makes a new one and revokes it", self.name);
+            let message =
+                format!("{} already has a token; use --replace to revoke it and create a new one", self.name);
             return Err(Misuse(message).into());
         }
         let token = Token::generate();

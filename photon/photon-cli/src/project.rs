@@ -137,7 +137,7 @@ pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
     let endpoints = failover::with_node_endpoints(context.flaredb_endpoints.clone(), voters);
     if endpoints.is_empty() && crate::login::is_login(context) {
         return Err(Misuse(
-            "this needs an operator; to log in as one, type at a voter: photon login --print".to_owned(),
+            "this requires an operator; to log in as one, run on a voter: photon login --print".to_owned(),
         )
         .into());
     }

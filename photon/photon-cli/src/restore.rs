@@ -78,7 +78,7 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
     let is_in_place = workspace.has_cloud() && !restore.rebuild;
     ensure!(
         !is_in_place || restore.address.is_none(),
-        Misuse("this folder has a cloud; --address needs --rebuild".to_owned())
+        Misuse("this data directory already holds a cloud; --address needs --rebuild".to_owned())
     );
     let archive = Archive::open(&workspace, &restore.backup, &restore.access).await?;
     let time = format_time(archive.manifest.created_unix_ms);

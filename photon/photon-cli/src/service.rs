@@ -94,7 +94,7 @@ impl<S: VersionedService> Session<S> {
         if wait.no_wait {
             return Ok(());
         }
-        let lagging = RefCell::new(vec!["the machines".to_owned()]);
+        let lagging = RefCell::new(vec!["the nodes".to_owned()]);
         let progress_message = || format!("waiting for {}", lagging.borrow().join(", "));
         let polling = with_progress(self.poll_until_applied(version, &lagging), progress_message);
         let result = timeout(APPLY_TIMEOUT, polling).await;

@@ -149,7 +149,7 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
         return Err(Misuse("give a name and --role, or --join".to_owned()).into());
     };
     if role == Role::Admin && project.is_some() {
-        let message = "an admin works in all projects; leave out --project, or choose --role editor";
+        let message = "the admin role applies to all projects; leave out --project, or choose --role editor";
         return Err(Misuse(message.to_owned()).into());
     }
     let command = login.then(|| crate::login::command_prefix(context, &name)).transpose()?;
@@ -163,8 +163,10 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
     let token = editor.create_token(&name, grant.clone()).await?.expose().to_owned();
     let login = command.map(|command| command + &token);
     let hint = match login {
-        Some(_) => "The line is shown this once, and holds the token. Its owner pastes it at their computer."
-            .to_owned(),
+        Some(_) => {
+            "This command contains the token and is shown only once. Run it on the token owner's computer."
+                .to_owned()
+        }
         None => setup_hint(&name, context),
     };
     match output {
@@ -188,8 +190,8 @@ fn setup_hint(name: &str, context: &Context) -> String {
     let dns = context.flashdns_endpoint.iter().map(|url| format!(" --flashdns-endpoint {url}"));
     let other_endpoints: String = lb.chain(networking).chain(compute).chain(dns).collect();
     format!(
-        "The token is shown this once, and is valid within seconds. Its owner saves it in a file that nobody \
-         else may read, and names that in a context:\n  photon context set {name} --lightningstor-endpoint \
+        "The token is shown only once, and becomes valid within seconds. Save it in a file that no other \
+         user can read, and reference the file in a context:\n  photon context set {name} --lightningstor-endpoint \
          {storage}{other_endpoints} --ca {} --token-file {name}.token",
         context.ca.display()
     )

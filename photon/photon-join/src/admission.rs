@@ -82,7 +82,7 @@ impl Joining for Admission {
         }
         let result = self.records.editor.join(&sha256_hex(&secret), &new_node).await;
         let (node, other_nodes) = result.map_err(|error| join_error_status(&error))?;
-        tracing::info!(machine = node.name, %address, voter = node.voter, "a machine has joined");
+        tracing::info!(machine = node.name, %address, voter = node.voter, "node joined");
         let new_roster = build_roster(other_nodes.iter().chain([&node]));
         files.push(file(ROSTER, new_roster.text()));
         if node.voter {

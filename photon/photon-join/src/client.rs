@@ -26,7 +26,7 @@ pub enum JoinError {
     #[error("{0}")]
     Refused(String),
     /// The outcome is unknown: the node may have been admitted. Retrying is safe.
-    #[error("the cloud has not answered: {0}; type the same command again")]
+    #[error("the cloud did not respond: {0}; run the same command again")]
     Lost(String),
     /// The async runtime could not be created.
     #[error("the cloud cannot be called")]

@@ -56,10 +56,10 @@ pub enum CredentialError {
         source: io::Error,
     },
     /// A file name points outside the credential directory.
-    #[error("the cloud has sent a file with the name {0:?}")]
+    #[error("the cloud sent a file with the invalid name {0:?}")]
     Name(String),
     /// A node requested a certificate for a service that is not in [`crate::SERVICES`].
-    #[error("{0:?} is no service of a new node")]
+    #[error("a joining node cannot request a certificate for service {0:?}")]
     Service(String),
     /// A name is not valid in a certificate identity.
     #[error(transparent)]

@@ -32,7 +32,7 @@ enum SyncError {
 pub(crate) fn renew(credential_store: &CredentialStore, lifetime: Duration) -> Result<(), CredentialError> {
     let renewed = credential_store.renew_own(lifetime)?;
     if !renewed.is_empty() {
-        tracing::info!(certificates = renewed.join(", "), "renewed");
+        tracing::info!(certificates = renewed.join(", "), "renewed certificates");
     }
     Ok(())
 }

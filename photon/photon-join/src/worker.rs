@@ -94,7 +94,7 @@ impl Worker {
 
     /// Refreshes the credentials in an endless loop and reports each result to `condition`.
     pub(crate) async fn refresh_periodically(mut self, condition: Condition) {
-        condition.not_ready("no voter was asked yet");
+        condition.not_ready("no voter has been contacted yet");
         loop {
             match self.refresh().await {
                 Ok(()) => condition.ok(),
@@ -132,7 +132,7 @@ impl Worker {
     async fn send_refresh(&self, channel: Channel, request: RefreshRequest) -> Result<Vec<File>, String> {
         let mut client = JoiningClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let response = timeout(REFRESH_TIMEOUT, client.refresh(request)).await;
-        let response = response.map_err(|_elapsed| "it does not answer".to_owned())?;
+        let response = response.map_err(|_elapsed| "the request timed out".to_owned())?;
         Ok(response.map_err(|status| self.tls.explain(&status))?.into_inner().files)
     }
 

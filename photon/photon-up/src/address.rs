@@ -54,7 +54,7 @@ pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
             stored.unwrap_or_else(|| LocalNode::first(SOLE_NODE.to_owned(), Ipv4Addr::LOCALHOST.into()));
         ensure!(
             name.is_none_or(|name| name == old.name),
-            "this node is {} in its cloud, and stays so; leave out --name",
+            "this node is already named {} and cannot be renamed; leave out --name",
             old.name
         );
         preflight::bind(&[SocketAddr::new(address, 0)])?;
@@ -79,7 +79,7 @@ fn change_address(paths: &Paths, node: &LocalNode) -> Result<()> {
     );
     ensure!(
         plan::read_node_count(&paths.data.join("nodes"))?.is_none_or(|nodes| nodes == 1),
-        "a cloud of --nodes is for this node alone; back it up, and type: photon restore --rebuild --address {}",
+        "a cloud created with --nodes cannot get an address; back it up, then run: photon restore --rebuild --address {}",
         node.address
     );
     let _lock = deployment::lock(&paths.data)?;

@@ -97,7 +97,7 @@ impl Workspace {
     pub fn admin(&self) -> Result<Admin> {
         ensure!(
             self.paths.credential_store().authority_key().exists(),
-            "{} holds no voter of a cloud; run this on a voter, as the user of `photon up` and with the same --data",
+            "{} is not the data directory of a voter; run this on a voter, as the user of `photon up` and with the same --data",
             self.data().display()
         );
         self.admin_for_layout(plan(&self.paths, None)?, "context.toml")

@@ -43,7 +43,7 @@ impl Binaries {
     /// depending on `servers`.
     pub(crate) fn link(data_dir: &Path, photon: &Path, servers: Servers) -> Result<Self> {
         let dir = data_dir.join("bin");
-        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be created", dir.display()))?;
         for name in NAMES {
             let file = match servers {
                 Servers::Within => photon.to_owned(),
@@ -102,7 +102,7 @@ fn replace_symlink(link: &Path, file: &Path) -> Result<()> {
         _ => Ok(()),
     };
     let result = cleanup.and_then(|()| symlink(file, &temp_link)).and_then(|()| fs::rename(&temp_link, link));
-    result.with_context(|| format!("{} cannot be made", link.display()))
+    result.with_context(|| format!("{} cannot be created", link.display()))
 }
 
 #[cfg(test)]

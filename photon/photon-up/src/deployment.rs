@@ -43,7 +43,7 @@ impl Deployment {
         servers: Servers,
     ) -> Result<Self> {
         let error_context =
-            || format!("{} cannot be made; --data chooses another folder", paths.data.display());
+            || format!("{} cannot be created; choose another directory with --data", paths.data.display());
         fs::create_dir_all(&paths.data).with_context(error_context)?;
         let lock = lock(&paths.data)?;
         let binaries = Binaries::link(&paths.data, photon, servers)?;
@@ -90,7 +90,7 @@ impl Deployment {
         if let Err(error) = self.layout.write_endpoints() {
             remark(&format!("{error:#}"));
         }
-        self.layout.make_folders().context("a folder of the configuration cannot be made")?;
+        self.layout.make_folders().context("a configuration directory cannot be created")?;
         create_private_dir(&self.layout.logs())?;
         for process in self.layout.processes() {
             // Continue: the service reports a failed disk itself.
@@ -178,7 +178,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File> {
     let lock = File::create(dir.join("lock"))?;
     ensure!(
         lock.try_lock().is_ok(),
-        "another `photon up` runs in {}; end it with Ctrl-C, or choose another folder with --data",
+        "another `photon up` runs in {}; stop it with Ctrl-C, or choose another directory with --data",
         dir.display()
     );
     Ok(lock)

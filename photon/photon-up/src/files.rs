@@ -57,7 +57,7 @@ impl ConfigWriter {
         let state = classify(current.as_deref(), base.as_deref(), text, self.owns_config_dir);
         ensure!(
             state != FileState::Foreign,
-            "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
+            "{} exists, and `photon up` has not written it; choose another directory with --data, or move the file away",
             file.display()
         );
         if state == FileState::Unedited {

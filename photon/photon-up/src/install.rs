@@ -157,10 +157,10 @@ fn check_data_dir(dir: &Path) -> Result<()> {
     let is_safe = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
     ensure!(
         path.chars().all(is_safe),
-        "{path} cannot be in a unit; choose a folder of letters, digits, '.', '_' and '-'"
+        "{path} cannot be in a unit; choose a path of letters, digits, '.', '_' and '-'"
     );
     if let Some(hidden) = HIDDEN_DIRS.iter().find(|hidden| dir.starts_with(hidden)) {
-        bail!("units do not keep data below {hidden}; choose another folder with --data, or leave it out");
+        bail!("units do not keep data below {hidden}; choose another directory with --data, or leave it out");
     }
     Ok(())
 }
@@ -196,7 +196,7 @@ fn set_ownership(layout: &Layout, processes: &[Process]) -> Result<()> {
     }
     for process in processes {
         let dir = layout.folder.join(&process.name);
-        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+        fs::create_dir_all(&dir).with_context(|| format!("{} cannot be created", dir.display()))?;
         if !units::needs_root(process.binary) {
             chown_recursive(&dir, USER)?;
         }
@@ -228,7 +228,7 @@ fn allow_traversal(dir: &Path) -> Result<()> {
     let result = fs::metadata(dir).and_then(|metadata| {
         fs::set_permissions(dir, Permissions::from_mode(metadata.permissions().mode() | 0o055))
     });
-    result.with_context(|| format!("{} cannot be opened to the user {USER}", dir.display()))
+    result.with_context(|| format!("{} cannot be made accessible to the user {USER}", dir.display()))
 }
 
 fn chown_recursive(path: &Path, user: &str) -> Result<()> {

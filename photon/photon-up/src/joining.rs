@@ -37,7 +37,7 @@ pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Resul
         if stored.is_some() { authority == Some(token.authority().0) } else { !is_initialized(paths) };
     ensure!(
         is_compatible,
-        "{} holds a cloud of its own; choose another folder with --data",
+        "{} belongs to another cloud; choose another directory with --data",
         paths.data.display()
     );
     if let Some(stored) = stored.as_ref().filter(|_| !is_removed(token, paths.credential_store())) {
@@ -59,8 +59,9 @@ pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Resul
     let _listeners = preflight::bind(&probe_addresses)?;
     let dir = paths.pki();
     let is_new = !dir.exists();
-    fs::create_dir_all(&dir)
-        .with_context(|| format!("{} cannot be made; --data chooses another folder", dir.display()))?;
+    fs::create_dir_all(&dir).with_context(|| {
+        format!("{} cannot be created; choose another directory with --data", dir.display())
+    })?;
     let _lock = lock(&paths.data)?;
     let join_request = build_request(&dir, &candidate)?;
     match request_admission(token, join_request) {
@@ -109,7 +110,7 @@ fn store_response(paths: &Paths, candidate: LocalNode, response: &JoinResponse) 
     let role = if response.voter { candidate.part } else { NodeRole::Worker };
     let node = LocalNode { number: response.number, part: role, ..candidate };
     node.write(paths)?;
-    remark(&format!("this node is number {} of the cloud, and is called {}", node.number, node.name));
+    remark(&format!("joined the cloud as node {} with the name {}", node.number, node.name));
     Ok(())
 }
 

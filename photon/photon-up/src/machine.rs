@@ -84,7 +84,7 @@ impl LocalNode {
     pub(crate) fn write(&self, paths: &Paths) -> Result<()> {
         let file = node_file(paths);
         fs::create_dir_all(&paths.data).with_context(|| {
-            format!("{} cannot be made; --data chooses another folder", paths.data.display())
+            format!("{} cannot be created; choose another directory with --data", paths.data.display())
         })?;
         write(&file, &serde_json::to_string_pretty(self)?, PUBLIC_MODE)
     }

@@ -55,7 +55,7 @@ pub(crate) fn register(paths: &Paths, binaries: &Binaries) -> Result<()> {
 pub(crate) fn add_database(paths: &Paths, binaries: &Binaries) -> Result<()> {
     let Some(mut node) = LocalNode::read(paths)? else { return Ok(()) };
     let NodeRole::Voter { member, is_added: false } = node.part else { return Ok(()) };
-    remark("this node gets the data of FlareDB");
+    remark("replicating FlareDB to this node");
     let number = node.number.to_string();
     let peer_url = url(node.address, FLAREDB_PORT);
     let args = ["--timeout-s", MEMBER_ADD_TIMEOUT_S, "member", "add", &number, &peer_url];
@@ -118,7 +118,7 @@ fn find_member_id(output: &str, url: &str) -> Option<u64> {
 fn parse_member_id(output: &str) -> Result<u64> {
     let digits = output.trim().trim_start_matches("0x");
     u64::from_str_radix(digits, 16)
-        .with_context(|| format!("ChainFire has answered {output:?}, and no number"))
+        .with_context(|| format!("ChainFire returned {output:?} instead of a member ID"))
 }
 
 #[cfg(test)]

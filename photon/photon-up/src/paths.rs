@@ -36,11 +36,12 @@ impl Paths {
 
     /// Returns the paths for the `requested` data directory, or the current user's defaults.
     pub(crate) fn find(requested: Option<&Path>) -> Result<Self> {
-        let requested = requested.map(std::path::absolute).transpose().context("--data is no path")?;
+        let requested =
+            requested.map(std::path::absolute).transpose().context("--data is not a valid path")?;
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let data_home = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
         let paths = select_paths(requested, geteuid().is_root(), data_home);
-        paths.context("HOME is not set; give the cloud's data folder with --data")
+        paths.context("HOME is not set; give the cloud's data directory with --data")
     }
 }
 

@@ -21,8 +21,8 @@ pub(crate) fn plan(paths: &Paths, requested: Option<u16>) -> Result<Layout> {
     if let (Some(stored), Some(requested)) = (stored, requested) {
         ensure!(
             stored == requested,
-            "{} holds a cloud of {stored} nodes, --nodes asks for {requested}; leave it out to go on with the cloud that is \
-             there, or choose another folder with --data",
+            "{} holds a cloud of {stored} nodes, --nodes asks for {requested}; leave it out to use the cloud that is \
+             there, or choose another directory with --data",
             paths.data.display()
         );
     }

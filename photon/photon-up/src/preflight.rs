@@ -53,7 +53,7 @@ fn clear_leftovers(paths: &Paths, layout: &Layout) -> Result<()> {
             (is_needed || is_store_config) && read(&file)?.is_some_and(|text| text.contains(&ca_path));
         ensure!(
             is_leftover || !is_needed,
-            "{} exists, and `photon up` has not written it; choose another folder with --data, or move the file away",
+            "{} exists, and `photon up` has not written it; choose another directory with --data, or move the file away",
             file.display()
         );
         leftovers.extend(is_leftover.then_some(file));

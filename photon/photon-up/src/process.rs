@@ -100,7 +100,7 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        bail!("{} did not end within {} s of SIGTERM", self.name, DRAIN_TIMEOUT.as_secs())
+        bail!("{} did not exit within {} s of SIGTERM", self.name, DRAIN_TIMEOUT.as_secs())
     }
 
     /// Returns the exit status, or `None` if the process is still running.

@@ -25,12 +25,9 @@ pub(crate) fn watch(
     if !supervisor.watch(signals, || deployment.is_promoted())? {
         return Ok(());
     }
-    remark("this node becomes a voter");
+    remark("promoting this node to voter");
     while let Err(error) = promote(deployment, supervisor) {
-        remark(&format!(
-            "it is not a voter yet, and tries again in {} s: {error:#}",
-            RETRY_INTERVAL.as_secs()
-        ));
+        remark(&format!("promotion failed; retrying in {} s: {error:#}", RETRY_INTERVAL.as_secs()));
         let failed_at = Instant::now();
         if !supervisor.watch(signals, || failed_at.elapsed() >= RETRY_INTERVAL)? {
             return Ok(());

@@ -215,7 +215,7 @@ pub(crate) fn set_aside(paths: &Paths) -> Result<()> {
         result.with_context(|| format!("{} cannot be moved out of the way", path.display()))?;
     }
     if archive_dir.exists() {
-        remark(&format!("what this node had before is in {}", archive_dir.display()));
+        remark(&format!("this node's previous files were moved to {}", archive_dir.display()));
     }
     Ok(())
 }

@@ -92,7 +92,7 @@ impl Down {
         {
             ensure!(
                 started.elapsed() < STOP_TIMEOUT,
-                "`photon up` (pid {pid}) has not ended; see: photon logs"
+                "`photon up` (pid {pid}) did not exit; see: photon logs"
             );
             sleep(POLL_INTERVAL);
         }
@@ -122,5 +122,7 @@ pub fn uninstall() -> Result<&'static str> {
     stop_units(false)?;
     units.iter().try_for_each(|unit| install::remove_unit(unit))?;
     install::run_command("systemctl", &["daemon-reload"])?;
-    Ok("stopped the node and removed its units; data and configuration stay until you delete their folders")
+    Ok(
+        "stopped the node and removed its units; data and configuration stay until you delete their directories",
+    )
 }

@@ -102,7 +102,7 @@ impl Supervisor {
         while !should_return() {
             match signals.recv_timeout(POLL_INTERVAL) {
                 Ok(_) => return Ok(false),
-                Err(RecvTimeoutError::Disconnected) => bail!("the signal thread has ended"),
+                Err(RecvTimeoutError::Disconnected) => bail!("the signal thread exited"),
                 Err(RecvTimeoutError::Timeout) => {}
             }
             let is_reload = crate::signals::take_reload();
@@ -114,7 +114,7 @@ impl Supervisor {
                 child.poll(&self.binaries, &self.data_dir)?;
             }
             let all_failed = self.children.iter().all(|child| matches!(child.state, State::Failed));
-            ensure!(!all_failed, "every process has ended");
+            ensure!(!all_failed, "all processes have exited");
         }
         Ok(true)
     }
@@ -177,7 +177,7 @@ fn drain(children: Vec<SupervisedProcess>) -> Result<()> {
     }
     for (name, mut process) in running {
         let result =
-            process.wait_for_drain().map(drop).with_context(|| format!("{name} did not end; it is killed"));
+            process.wait_for_drain().map(drop).with_context(|| format!("{name} did not exit and was killed"));
         outcome = outcome.and(result);
     }
     outcome
@@ -234,10 +234,10 @@ impl SupervisedProcess {
         }
         let backoff = self.exit_history.backoff();
         let next = match should_restart {
-            true => format!("it starts again in {:.1} s", backoff.as_secs_f64()),
+            true => format!("restarting in {:.1} s", backoff.as_secs_f64()),
             false => "its configuration is invalid, so it is not restarted".to_owned(),
         };
-        remark(&format!("{} has ended ({}); {next}", self.spec.name, self.exit_history.why));
+        remark(&format!("{} exited ({}); {next}", self.spec.name, self.exit_history.why));
         self.state = if should_restart { State::Backoff(Instant::now() + backoff) } else { State::Failed };
     }
 }

@@ -67,7 +67,7 @@ CapabilityBoundingSet=
 ";
 
 const JOIN: &str = "\
-# The key of the CA is root's, and what machines share is the other processes'.
+# Runs as root to read the CA key, and must also read shared secrets owned by the service user.
 CapabilityBoundingSet=CAP_DAC_READ_SEARCH
 ";
 
@@ -80,7 +80,7 @@ CapabilityBoundingSet=CAP_NET_BIND_SERVICE
 const FIBERLB: &str = "\
 SystemCallFilter=bpf
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
-# Ports below 1024, such as 80; and the addresses of address pools, which move from machine to machine.
+# Ports below 1024, such as 80; and the addresses of address pools, which move between nodes.
 AmbientCapabilities=CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_NET_RAW
 CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_NET_RAW
 ";
@@ -89,17 +89,17 @@ const PRISMNET: &str = "\
 PrivateTmp=yes
 # The control socket of wireguard-go.
 TemporaryFileSystem=/run/wireguard:mode=1777
-# Tables of the program in the kernel; kernels before 5.11 count them as locked memory.
+# For eBPF maps; kernels before 5.11 count them as locked memory.
 LimitMEMLOCK=infinity
-# Where the program in the kernel stays while no process runs.
+# The eBPF program stays pinned here while the service is stopped.
 ExecStartPre=+/bin/sh -c 'chmod 711 /sys/fs/bpf && install -d -o photon -m 700 /sys/fs/bpf/prismnet'
-# The interfaces, the program in the kernel, and the namespaces that ports are plugged into.
+# For network interfaces, the eBPF program and the namespaces that ports attach to.
 AmbientCapabilities=CAP_NET_ADMIN CAP_BPF CAP_PERFMON CAP_SYS_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_BPF CAP_PERFMON CAP_SYS_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
 ";
 
 const PLASMAVMC: &str = "\
-# Guests go on without it, and each has a control group of its own.
+# Guests outlive the service, each in its own cgroup.
 KillMode=process
 ";
 
@@ -129,11 +129,9 @@ fn service_profile(service: &str) -> (&'static str, u32, &'static [&'static str]
         "flashdns" => {
             ("FlashDNS, authoritative DNS", 65_536, &[SERVER_HARDENING, NETWORK_HARDENING, FLASHDNS])
         }
-        "photon-join" => (
-            "PhotonCloud, the certificates of this machine",
-            4_096,
-            &[SERVER_HARDENING, NETWORK_HARDENING, JOIN],
-        ),
+        "photon-join" => {
+            ("PhotonCloud, node certificates", 4_096, &[SERVER_HARDENING, NETWORK_HARDENING, JOIN])
+        }
         // Each in-flight request needs two descriptors: one for the client and one for the pool member.
         "fiberlb" => ("FiberLB, load balancers", 1_048_576, &[TAKEOVER, SERVER_HARDENING, FIBERLB]),
         "prismnet" => ("PrismNET, networks", 1_048_576, &[TAKEOVER, PRISMNET]),
@@ -169,7 +167,7 @@ impl Unit<'_> {
              StartLimitIntervalSec=0\n{}\n\
              [Service]\n{user}ExecStart={} {} --config {}\n{}\
              Restart=always\n\
-             # A wrong configuration does not get right by itself.\nRestartPreventExitStatus=64\n\
+             # Restarting does not fix an invalid configuration.\nRestartPreventExitStatus=64\n\
              # server.drain_timeout_ms, and some time to spare.\nTimeoutStopSec=20\n\
              LimitNOFILE={open_files_max}\n{BASE_HARDENING}{}\n\
              [Install]\nWantedBy={}\n",
@@ -205,7 +203,7 @@ pub(crate) fn process_unit(process: &layout::Process, layout: &Layout, binaries:
         service: process.binary,
         unit_lines: format!("PartOf={TARGET}\n{after}"),
         service_lines: format!(
-            "# Notes how it has ended, and has the next one wait. Its folder is root's.\n\
+            "# Record each exit and delay the restart. The history directory is owned by root.\n\
              ExecStartPre=+-{photon} unit starts {history_path}\n\
              ExecStopPost=+-{photon} unit ended {history_path} {}\n\
              RestartSec=100ms\nReadWritePaths={}\n",
@@ -231,13 +229,13 @@ fn writable_dirs(process: &layout::Process, layout: &Layout) -> impl Iterator<It
 /// Returns the names and contents of the units that rerun `photon up --install` when a worker receives the CA
 /// key.
 pub(crate) fn promotion(paths: &Paths, binaries: &Binaries) -> [(&'static str, String); 2] {
-    let header = "[Unit]\nDescription=PhotonCloud, makes this machine a voter when the cloud asks for that\n";
+    let header = "[Unit]\nDescription=PhotonCloud, promotes this node to voter on request\n";
     let key = paths.credential_store().authority_key();
     let path = format!("{header}\n[Path]\nPathExists={}\n\n[Install]\nWantedBy={TARGET}\n", key.display());
     let data = data_option(paths);
     let service = format!(
         "{header}StartLimitIntervalSec=0\n\n[Service]\nType=oneshot\n\
-         # For its home, where the operator's context is written.\nUser=root\n\
+         # Sets HOME, where the operator's context is written.\nUser=root\n\
          ExecStart={} up --install{data}\nRestart=on-failure\nRestartSec=5\n",
         binaries.path("photon").display()
     );

@@ -22,8 +22,8 @@ const HEADER_BYTES_MAX: u64 = 256;
 const CHUNK_BYTES: usize = 64 << 10;
 const TAG_BYTES: usize = 16;
 const PASSPHRASE_CHARS: std::ops::RangeInclusive<usize> = 8..=1_024;
-const INVALID_HEADER: &str = "it is not a backup, or its beginning is damaged";
-const ENCRYPTION_FAILED: &str = "encryption has failed";
+const INVALID_HEADER: &str = "the file is not a backup, or its header is damaged";
+const ENCRYPTION_FAILED: &str = "encryption failed";
 
 /// Reads a single-line passphrase file, stripping the byte order mark and line ending.
 pub(super) fn read_passphrase(file: &Path) -> Result<String> {
@@ -82,11 +82,11 @@ pub(super) fn decrypt(mut ciphertext: impl BufRead, mut out: impl Write, passphr
     let mac = BASE64.decode(mac).context(INVALID_HEADER)?;
     hmac::verify(&header_key(file_key), signed_header.as_bytes(), &mac).ok().context(INVALID_HEADER)?;
     let mut payload_salt = [0; 16];
-    ciphertext.read_exact(&mut payload_salt).context("the file is cut short")?;
+    ciphertext.read_exact(&mut payload_salt).context("the file is truncated")?;
     let key = aead_key(hkdf(file_key, &payload_salt, "payload").as_ref())?;
     for_each_chunk(ciphertext, CHUNK_BYTES + TAG_BYTES, |nonce, chunk| {
         let plaintext =
-            key.open_in_place(nonce, Aad::empty(), chunk).ok().context("the file is damaged or cut short")?;
+            key.open_in_place(nonce, Aad::empty(), chunk).ok().context("the file is damaged or truncated")?;
         Ok(out.write_all(plaintext)?)
     })
 }

@@ -107,7 +107,7 @@ pub(super) fn remove(workspace: &Workspace) -> Result<()> {
 pub(super) fn report(workspace: &Workspace) -> Result<()> {
     match Schedule::read(workspace)? {
         None => remark("This node takes no scheduled backups; see: photon backup schedule --help"),
-        Some(Schedule { error: Some(error), .. }) => bail!("the last scheduled backup has failed: {error}"),
+        Some(Schedule { error: Some(error), .. }) => bail!("the last scheduled backup failed: {error}"),
         Some(Schedule { settings, next_unix_s, .. }) => {
             remark(&format!(
                 "The next backup goes to {} at {}.",

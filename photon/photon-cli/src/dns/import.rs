@@ -100,7 +100,7 @@ pub(super) async fn run(
             }
             Some(message) => progress.show(message.stored, message.record_sets),
             None => {
-                return Err(Status::unknown("the server ended the call without an answer"))
+                return Err(Status::unknown("the server closed the stream without a result"))
                     .with_context(error_context);
             }
         }

@@ -74,7 +74,7 @@ pub(super) fn skipped(checks: &str, subject: &str, reason: &str) -> Finding {
         "skipped",
         subject,
         format!("{checks}: {reason}"),
-        "ask as an admin, when the node runs this version",
+        "run this as an admin, once the node runs this version",
     )
 }
 
@@ -143,7 +143,7 @@ fn check_clock(node: &NodeFacts, median: &NodeFacts) -> Option<Finding> {
 fn check_disk(NodeFacts { name, inspection, .. }: &NodeFacts) -> Option<Finding> {
     let is_full = inspection.disk_free_bytes < FREE_ERROR_BYTES;
     let message = format!(
-        "{} of {} are free for the data folder",
+        "{} of {} are free for the data directory",
         HumanBytes(inspection.disk_free_bytes),
         HumanBytes(inspection.disk_bytes)
     );
@@ -167,7 +167,7 @@ fn check_certificate(NodeFacts { name, inspection, .. }: &NodeFacts) -> Option<F
 fn check_backup(facts: &[NodeFacts], now_ms: u64) -> Option<Finding> {
     let last_ms = facts.iter().map(|node| node.inspection.backup_unix_ms).max()?;
     let found = match now_ms.saturating_sub(last_ms) / 1_000 / DAY_S {
-        _ if last_ms == 0 => "no node that answers has taken a backup".to_owned(),
+        _ if last_ms == 0 => "no reachable node has taken a backup".to_owned(),
         ..BACKUP_WARNING_DAYS => return None,
         days => format!("the last backup is {days} days old"),
     };
@@ -189,7 +189,7 @@ pub(super) fn check_overlay(responses: &[ProbeOverlayResponse]) -> impl Iterator
                 "skipped",
                 &receiver.node,
                 "the overlay: it has no tunnel yet".to_owned(),
-                "ask again once a guest runs there",
+                "run this again once a guest runs there",
             ));
         }
         let silent: Vec<_> = nodes()

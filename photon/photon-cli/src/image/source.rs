@@ -73,7 +73,7 @@ impl Source {
                 let output = download.wait_with_output().await?;
                 ensure!(
                     output.status.success(),
-                    "the download has failed: {}",
+                    "the download failed: {}",
                     String::from_utf8_lossy(&output.stderr).trim()
                 );
             }

@@ -218,7 +218,7 @@ impl BalancerView {
     /// configuration.
     fn outdated_reason(&self) -> Option<String> {
         let row = self.table().into_iter().find(|row| row.why.contains(TOO_OLD))?;
-        let nodes = if row.machines == "all" { "any machine" } else { row.machines.as_str() };
+        let nodes = if row.machines == "all" { "every node" } else { row.machines.as_str() };
         Some(format!("{} is out of date on {nodes}: {}", row.what, row.why))
     }
 

@@ -175,7 +175,7 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
             latest_per_flow(records).into_iter().map(|record| FlowRow::new(record, &ports)).collect();
         session.output.rows(&rows)?;
         if lost_records > 0 {
-            remark(&format!("{lost_records} records of flows are missing, as there were too many at a time"));
+            remark(&format!("{lost_records} flow records were dropped because too many arrived at once"));
         }
         for node in unanswered {
             remark(&format!("node {node} did not return its flows"));

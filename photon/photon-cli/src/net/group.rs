@@ -321,7 +321,7 @@ async fn add_missing(group: &str, rules: Vec<RuleSpec>, session: &Session) -> Re
             response => {
                 let error_context = || {
                     format!(
-                        "security group {group} did not get all rules{}",
+                        "not all rules were added to security group {group}{}",
                         partial_success_note(added_rules.len())
                     )
                 };

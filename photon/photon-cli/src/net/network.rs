@@ -265,7 +265,7 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
     if takes_whole_lan {
         let next = session.command(&["subnet", "update", &name, "--range", "FIRST-LAST"]);
         remark(&format!(
-            "any address but the nodes' may be handed out; if other devices are in this network: {next}"
+            "any address not used by a node may be allocated; if other devices are in this network: {next}"
         ));
     }
     show(network, session).await

@@ -16,7 +16,7 @@ pub(super) fn cidr(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err(match addresses::containing_network(text) {
-        Some(network) => format!("expected a network by its first address, which is {network}"),
+        Some(network) => format!("the CIDR has host bits set; the network is {network}"),
         None => "expected a network, such as 10.0.0.0/24 or fd00:1::/64".to_owned(),
     })
 }
@@ -63,7 +63,7 @@ pub(super) fn route(text: &str) -> Result<Route, &'static str> {
         destination: destination.to_owned(),
         next_hop: next_hop.to_owned(),
     });
-    route.ok_or("expected a network and the address that forwards to it, such as 10.9.0.0/16=10.0.0.9")
+    route.ok_or("expected a CIDR and a next hop, such as 10.9.0.0/16=10.0.0.9")
 }
 
 /// Parses an allowed address pair written as `ADDRESS[=MAC]`. An empty string yields the default value.

@@ -202,7 +202,8 @@ async fn fetch_network_details(network: Network, session: &Session) -> Result<Ne
     let subnets = subnet::list_all(session, &network.id).await?;
     let requests = stream::iter(ports.iter().map(|port| fetch_status(&port.id, session)));
     let requests = requests.buffered(STATUS_CONCURRENCY).try_collect::<Vec<_>>();
-    let statuses = with_progress(requests, || format!("asking about {} ports", ports.len())).await?;
+    let statuses =
+        with_progress(requests, || format!("fetching the status of {} ports", ports.len())).await?;
     let networks: Names = [(network.id.clone(), network.name.clone())].into_iter().collect();
     let groups = group::names(session).await?;
     let cidrs: Names = subnets.iter().map(|subnet| (subnet.id.clone(), subnet.cidr.clone())).collect();

@@ -277,7 +277,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     let request =
         CreateSubnetRequest { project: session.project(), network: network.clone(), spec: Some(spec) };
     let response = session.client.subnets().create_subnet(session.request(request)).await;
-    let subnet = check_response(response, || format!("network {network} did not get the subnet {cidr}"))?;
+    let subnet = check_response(response, || format!("network {network}: subnet {cidr} was not created"))?;
     session.wait_until_applied(subnet.version, &wait).await?;
     show(subnet, session).await
 }

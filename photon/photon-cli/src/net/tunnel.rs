@@ -62,7 +62,7 @@ pub(super) async fn run(target: Connect, session: &Session) -> Result<()> {
         {}
     });
     let input = stream::poll_fn(move |context| receiver.poll_recv(context));
-    let error_context = || format!("there is no connection to {}:{}", target.port, target.number);
+    let error_context = || format!("connection to {}:{} failed", target.port, target.number);
     let response = target.open(&session.client, &session.project, input).await;
     let mut output = check_response(response, error_context)?;
     while let Some(message) = output.message().await.with_context(error_context)? {

@@ -127,7 +127,7 @@ pub(super) async fn run(
     fiberlb: impl Fn() -> Result<FiberLb>,
 ) -> Result<()> {
     let Traffic { protocol, port } = traffic;
-    let error_context = format!("it is not known whether {from} reaches {to}");
+    let error_context = format!("cannot determine whether {from} reaches {to}");
     let find_balancer = async |endpoint: &str| {
         let Some(name) = endpoint.strip_prefix("lb:") else { return anyhow::Ok(None) };
         let request = GetLoadBalancerRequest { project: session.project(), load_balancer: name.to_owned() };

@@ -46,7 +46,7 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     }
     let name = &node.name;
     match cancel {
-        true => Ok(report(&format!("{name} is used again"))?),
+        true => Ok(report(&format!("{name} is back in service"))?),
         false => Ok(report(&format!("{name} is empty; to remove it: photon node remove {name}"))?),
     }
 }

@@ -40,7 +40,7 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     }
     move_instances(target, cancel).await?;
     Ok(match cancel {
-        true => report(&format!("{name} is used again")),
+        true => report(&format!("{name} is back in service")),
         false => report(&format!(
             "{name} can be switched off; afterwards: photon node maintenance {name} --cancel"
         )),

@@ -86,7 +86,7 @@ async fn mark_disks_gone(node: &Machine, storage: &LightningStor) -> Result<()> 
         let request = DrainDiskRequest { id: id.clone(), is_gone: true, ..DrainDiskRequest::default() };
         storage.disks().drain_disk(storage.request(request)).await?;
         remark(&format!(
-            "the other disks restore what its disk had; then type: photon storage disk remove {id}"
+            "the other disks are rebuilding this disk's data; afterwards run: photon storage disk remove {id}"
         ));
     }
     Ok(())

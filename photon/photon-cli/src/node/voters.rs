@@ -58,7 +58,7 @@ pub(super) async fn wait_until_promoted(node: &Machine, target: &TargetNode<'_>)
     while !is_voter().await.unwrap_or(false) {
         if started.elapsed() > PROMOTION_TIMEOUT {
             bail!(
-                "{name} does not have it after {} s, and continues in the background; see what `photon up` says there, or `journalctl -u photon-promote`",
+                "{name} has not caught up after {} s, and continues in the background; check the output of `photon up` on that node, or `journalctl -u photon-promote`",
                 PROMOTION_TIMEOUT.as_secs()
             );
         }
@@ -127,7 +127,7 @@ async fn leave_chainfire(target: &TargetNode<'_>) -> Result<()> {
         }
     }
     Err(last_error.context("ChainFire has no other node")?)
-        .context("ChainFire has not removed the node's node")
+        .context("ChainFire did not remove the node's member")
 }
 
 async fn members(target: &TargetNode<'_>) -> Result<Vec<Member>> {

@@ -69,7 +69,10 @@ pub(super) async fn run(workspace: &Workspace, archive: &Archive, restore: &Rest
     let manifest = &archive.manifest;
     let is_same_cloud = manifest.keys.get("ca.crt") == Some(&fs::read_to_string(admin.layout.ca())?);
     ensure!(is_same_cloud, "the backup is of another cloud; to replace this one, stop it and add --rebuild");
-    ensure!(admin.is_running(), "the cloud does not run; start it, or add --rebuild if its database is lost");
+    ensure!(
+        admin.is_running(),
+        "the cloud is not running; start it, or add --rebuild if its database is lost"
+    );
     let file = workspace.data().join(RESTORE_JOURNAL);
     let interrupted: Option<Journal> =
         if file.exists() { Some(serde_json::from_slice(&fs::read(&file)?)?) } else { None };
@@ -95,7 +98,7 @@ pub(super) async fn run(workspace: &Workspace, archive: &Archive, restore: &Rest
         remark(&format!("Warning: {service} will not be restored, because {reason}."));
     }
     confirm(
-        &format!("This takes all projects back to {}.", format_time(manifest.created_unix_ms)),
+        &format!("This rolls all projects back to {}.", format_time(manifest.created_unix_ms)),
         restore.yes,
         NonInteractive::Refused,
     )?;

@@ -41,7 +41,9 @@ impl fmt::Display for Quorum {
         write!(f, "{} of {} voters ready: the cloud ", self.ready, self.voters)?;
         match self.failure_tolerance() {
             None => f.write_str("has no quorum"),
-            Some(0) if self.voters < 3 => f.write_str("tolerates no failure, which takes three voters"),
+            Some(0) if self.voters < 3 => {
+                f.write_str("tolerates no failure; fault tolerance needs three voters")
+            }
             Some(0) => f.write_str("tolerates no further failure"),
             Some(1) => f.write_str("tolerates 1 failure"),
             Some(spare) => write!(f, "tolerates {spare} failures"),

@@ -81,7 +81,7 @@ async fn examine(
         }
         progress.show(&update);
     }
-    Err(Status::unavailable("the server ended the call without an answer"))
+    Err(Status::unavailable("the server closed the stream without a result"))
 }
 
 /// Waits for the server's next response for at most `limit`, the user's `--timeout-s`.

@@ -126,7 +126,10 @@ impl Import {
         }
         let result = source.buckets().await;
         let buckets = result.with_context(|| {
-            format!("the buckets of {} cannot be listed; if the key may not, name them", self.from)
+            format!(
+                "cannot list the buckets of {}; if the key lacks that permission, give the bucket names",
+                self.from
+            )
         })?;
         Ok(buckets.into_iter().map(|bucket| bucket.name).collect())
     }

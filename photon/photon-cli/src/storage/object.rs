@@ -122,7 +122,7 @@ pub(super) async fn run(
                 let prefix = names::dir_prefix(key);
                 let operation = async |s3: &S3| clear(s3, bucket, &prefix, Versions::Current).await;
                 let count = with_s3(client, context, bucket, &error_context, operation).await?;
-                ensure!(count > 0, "there is nothing below {bucket}/{prefix}");
+                ensure!(count > 0, "no objects found under {bucket}/{prefix}");
                 return Ok(report(&format!("deleted {count} objects"))?);
             }
             let operation = async |s3: &S3| delete(s3, ObjectRef::new(bucket, key)).await;

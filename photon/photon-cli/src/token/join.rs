@@ -52,7 +52,7 @@ pub(crate) async fn create(
         nodes.iter().filter(|node| node.voter).map(|node| join_service_address(node.address)).collect();
     if join_endpoints.is_empty() {
         let message =
-            "this cloud is for one node; to let others join, stop it and type `photon up --address IP`";
+            "this is a single-node cloud; to let other nodes join, stop it and run `photon up --address IP`";
         return Err(Misuse(message.to_owned()).into());
     }
     let ca = fs::read(&context.ca).with_context(|| format!("{} cannot be read", context.ca.display()))?;
@@ -70,8 +70,8 @@ pub(crate) async fn create(
             line(&serde_json::to_string_pretty(&created_token)?)?;
         }
     }
-    let nodes = if uses == 1 { "one machine".to_owned() } else { format!("{uses} machines") };
-    remark(&format!("Type this at the new node. It lets in {nodes} within {minutes} minutes."));
+    let nodes = if uses == 1 { "one node".to_owned() } else { format!("{uses} nodes") };
+    remark(&format!("Run this on the new node. It admits {nodes} within {minutes} minutes."));
     if !voter && join_endpoints.len() < 3 {
         remark(
             "warning: the cloud tolerates no failure before it has three voters, and this adds none; use --voter",

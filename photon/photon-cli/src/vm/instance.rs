@@ -143,7 +143,7 @@ pub(super) async fn resize(args: Resize, session: &Session) -> Result<()> {
     print(Some(resized_instance), session).await?;
     if !is_off {
         let hint = session.command(&["restart", &instance]);
-        remark(&format!("{instance} has its new processors and memory when it is started again: {hint}"));
+        remark(&format!("{instance} gets its new vCPUs and memory at the next start: {hint}"));
     }
     Ok(())
 }

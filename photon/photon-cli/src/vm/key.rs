@@ -113,16 +113,16 @@ pub(super) async fn run(command: KeyCommand, session: &Session) -> Result<()> {
 fn read_public_key(file: Option<&Path>, dir: &Path) -> Result<(PathBuf, String)> {
     let default_file = || DEFAULT_KEY_FILES.iter().map(|name| dir.join(name)).find(|file| file.exists());
     let Some(file) = file.map(Path::to_owned).or_else(default_file) else {
-        let message = format!("there is no key in {}; to make one: ssh-keygen -t ed25519", dir.display());
+        let message =
+            format!("no public key found in {}; to create one: ssh-keygen -t ed25519", dir.display());
         return Err(Misuse(message).into());
     };
     let data = fs::read(&file).with_context(|| format!("{} cannot be read", file.display()))?;
     let text = text_file::decode(&data).unwrap_or_default();
     let path = file.display();
     if text.contains(PRIVATE_KEY_MARKER) {
-        let message = format!(
-            "{path} is your private key, which nobody else may have; the public one is in {path}.pub"
-        );
+        let message =
+            format!("{path} is your private key and must stay secret; the public key is in {path}.pub");
         return Err(Misuse(message).into());
     }
     if text.trim_start().starts_with(RFC_4716) {

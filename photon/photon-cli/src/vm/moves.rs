@@ -101,7 +101,7 @@ fn failure_reason(error: &anyhow::Error) -> String {
 
 async fn migrate(request: MoveInstanceRequest, wait: &Wait, session: &Session) -> Result<Option<Instance>> {
     let name_or_id = request.instance.clone();
-    let error_context = || format!("instance {name_or_id} is not moved");
+    let error_context = || format!("instance {name_or_id} was not moved");
     let response = session.client.instances().move_instance(session.request(request)).await;
     let pending = check_response(response, error_context)?;
     if let Some(instance) = pending

@@ -67,7 +67,7 @@ pub(super) async fn wait_until_done(
     let result = result.map_err(|_elapsed| {
         let show_command = session.command(&["show", &instance]);
         NotApplied(format!(
-            "it is still in progress after {} s; to see its status: {show_command}",
+            "the operation is still in progress after {} s; to see its status: {show_command}",
             time_limit.as_secs()
         ))
     })?;

@@ -129,7 +129,9 @@ impl OrphanSelector {
         match &nodes[..] {
             [node] => Ok((id, node.clone())),
             [] => bail!(Status::not_found(format!("there is no orphan {id}; see: photon vm orphan list"))),
-            _ => bail!(Misuse(format!("{} have it; choose one with --node", nodes.join(" and ")))),
+            _ => {
+                bail!(Misuse(format!("the orphan exists on {}; choose one with --node", nodes.join(" and "))))
+            }
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn source(text: &str) -> Result<Source, &'static str> {
     };
     let (Source::Image(name) | Source::Volume(name) | Source::Template(name)) = &source;
     let is_named = !name.is_empty();
-    let expected = "expected an image, volume: and the name of a volume, or template: and that of a template";
+    let expected = "expected an image, volume:NAME or template:NAME";
     is_named.then_some(source).ok_or(expected)
 }
 

@@ -77,7 +77,7 @@ impl PowerCommand {
     /// Returns the text that follows "instance NAME" in this command's error message.
     fn failure_text(&self) -> &'static str {
         match self {
-            Self::Start(_) | Self::Resume(_) => "does not run",
+            Self::Start(_) | Self::Resume(_) => "is not running",
             Self::Stop(_) => "is not off",
             Self::Restart(_) => "was not restarted",
             Self::Pause(_) => "is not paused",

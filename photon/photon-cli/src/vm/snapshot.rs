@@ -188,7 +188,7 @@ async fn restore(name_or_id: &str, yes: bool, wait: &Wait, session: &Session) ->
     let instance = instance::names(session).await?.name_or_id(&snapshot.instance_id);
     let created_at = format_utc(snapshot.created_unix_ms);
     let warning = format!(
-        "This takes the disks of instance {instance} back to {created_at} (UTC). What was written since then is lost."
+        "This reverts the disks of instance {instance} to {created_at} (UTC). Data written since then is lost."
     );
     confirm(&warning, yes, NonInteractive::Done)?;
     let request = RestoreSnapshotRequest {
@@ -216,7 +216,7 @@ async fn wait_until_settled(id: &str, session: &Session) -> Result<Option<Snapsh
     result.unwrap_or_else(|_elapsed| {
         let seconds = WAIT_TIMEOUT.as_secs();
         Err(NotApplied(format!(
-            "the instance's node has not done it after {seconds} s; see photon vm machine list"
+            "the instance's node has not finished after {seconds} s; see photon vm machine list"
         ))
         .into())
     })

@@ -96,7 +96,7 @@ pub(super) async fn run(
     let instance = instance::find(name, session).await?;
     let Some(interface) = instance.interfaces.first() else {
         return Err(Misuse(format!(
-            "instance {name} is in no network; try: {}",
+            "instance {name} has no network interface; try: {}",
             session.command(&["console", name])
         ))
         .into());

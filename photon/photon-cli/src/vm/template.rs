@@ -205,8 +205,10 @@ async fn wait_until_ready(id: &str, session: &Session) -> Result<Template> {
     result.unwrap_or_else(|_elapsed| {
         let list_command = session.command(&["template", "list"]);
         let seconds = BOOT_TIMEOUT.as_secs();
-        Err(NotApplied(format!("it is still booting after {seconds} s; to see its status: {list_command}"))
-            .into())
+        Err(NotApplied(format!(
+            "the template is still booting after {seconds} s; to see its status: {list_command}"
+        ))
+        .into())
     })
 }
 

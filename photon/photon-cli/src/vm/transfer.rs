@@ -31,7 +31,7 @@ pub(crate) async fn wait_for_transfer(
             length = update.total_bytes;
             progress.set(update.done_bytes, length);
         }
-        bail!("the server has ended the transfer early")
+        bail!("the server closed the stream before the transfer finished")
     };
     progress.display_during(receive).await.context(error_context)
 }
@@ -45,7 +45,10 @@ pub(super) async fn export(volume: String, path: &Path, session: &Session) -> Re
     });
     ensure!(
         is_raw,
-        Misuse("disks are exported raw; name the file so, and convert it with `qemu-img convert`".to_owned())
+        Misuse(
+            "disks are exported in raw format; use a .raw file name and convert it with `qemu-img convert`"
+                .to_owned()
+        )
     );
     let output = WholeFile::create(path).with_context(|| format!("{display_path} cannot be written"))?;
     let response = session

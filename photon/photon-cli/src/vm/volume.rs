@@ -134,11 +134,7 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
             print(find(&volume, session).await?, session).await
         }
         VolumeCommand::Delete { volume, yes, expected } => {
-            confirm(
-                &format!("This deletes volume {volume} with all that is on it."),
-                yes,
-                NonInteractive::Done,
-            )?;
+            confirm(&format!("This deletes volume {volume} and all its data."), yes, NonInteractive::Done)?;
             let project = session.project();
             let expected_version = expected.version;
             let request = DeleteVolumeRequest { project, volume: volume.clone(), expected_version };
@@ -165,7 +161,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
 }
 
 async fn attach(volume: String, instance: String, wait: &Wait, session: &Session) -> Result<()> {
-    let error_context = format!("instance {instance} did not get volume {volume}");
+    let error_context = format!("instance {instance} could not attach volume {volume}");
     let request = AttachVolumeRequest {
         project: session.project(),
         instance,

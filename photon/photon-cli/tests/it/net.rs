@@ -23,7 +23,7 @@ fn invalid_subnet_route_and_rule_are_rejected() {
     assert_usage_error(
         "create shop --subnet 10.0.0.1/24",
         expect![[r#"
-            error: invalid value '10.0.0.1/24' for '--subnet <CIDR>': expected a network by its first address, which is 10.0.0.0/24
+            error: invalid value '10.0.0.1/24' for '--subnet <CIDR>': the CIDR has host bits set; the network is 10.0.0.0/24
 
             For more information, try '--help'.
         "#]],
@@ -31,7 +31,7 @@ fn invalid_subnet_route_and_rule_are_rejected() {
     assert_usage_error(
         "subnet update shop --route 10.9.0.0/16",
         expect![[r#"
-            error: invalid value '10.9.0.0/16' for '--route <CIDR=ADDRESS>': expected a network and the address that forwards to it, such as 10.9.0.0/16=10.0.0.9
+            error: invalid value '10.9.0.0/16' for '--route <CIDR=ADDRESS>': expected a CIDR and a next hop, such as 10.9.0.0/16=10.0.0.9
 
             For more information, try '--help'.
         "#]],

@@ -71,7 +71,7 @@ fn existing_ca_and_token_are_not_overwritten() {
     let second_run = home.photon(&["pki", "token", "--dir", "pki", "--name", "ada", "--role", "admin"]);
     assert_eq!((second_run.code, fs::read(home.path().join("pki/ada.token")).unwrap()), (64, token));
     expect![[r#"
-        error: ada has a token; --replace makes a new one and revokes it
+        error: ada already has a token; use --replace to revoke it and create a new one
     "#]]
     .assert_eq(&second_run.stderr);
 }

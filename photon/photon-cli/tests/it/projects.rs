@@ -36,7 +36,7 @@ fn token_create_rejects_project_admin_and_unknown_role() {
         &home,
         "token create ada --role admin --project shop",
         expect![[r#"
-            error: an admin works in all projects; leave out --project, or choose --role editor
+            error: the admin role applies to all projects; leave out --project, or choose --role editor
         "#]],
     );
     assert_usage_error(

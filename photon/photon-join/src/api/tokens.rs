@@ -65,7 +65,8 @@ impl Tokens for Api {
     }
 
     async fn create_console_link(&self, request: Request<cloud::Empty>) -> Reply<cloud::ConsoleLink> {
-        let token = bearer_token(&request).ok_or_else(|| Status::permission_denied("this takes a token"))?;
+        let token = bearer_token(&request)
+            .ok_or_else(|| Status::permission_denied("this call requires a bearer token"))?;
         let console = self.console.as_ref().map_err(|reason| {
             Status::failed_precondition(format!("the web console is not running: {reason}"))
         })?;
@@ -88,7 +89,7 @@ impl Tokens for Api {
         let [output, _] = self.run_photon_checked(&arguments).await?;
         let output: Value = serde_json::from_str(&output).unwrap_or_default();
         let token =
-            output["token"].as_str().ok_or_else(|| Status::internal("photon has printed no token"))?;
+            output["token"].as_str().ok_or_else(|| Status::internal("photon did not print a token"))?;
         Ok(Response::new(cloud::Secret { token: token.to_owned() }))
     }
 }

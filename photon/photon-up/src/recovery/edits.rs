@@ -40,10 +40,7 @@ impl ConfigEdits {
             merge(&mut config, &generated.parse()?, edited.parse()?);
             fs::write(&file, config.to_string())
                 .with_context(|| format!("{} cannot be written", file.display()))?;
-            remark(&format!(
-                "{} has your earlier changes; check their folders and addresses",
-                file.display()
-            ));
+            remark(&format!("{} has your earlier changes; check their paths and addresses", file.display()));
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ fn net_card(net: &GraphNetwork) -> Card {
     let kinds = [external, &net.physical, off].into_iter().filter(|kind| !kind.is_empty()).map(str::to_owned);
     let note: Vec<String> = net.cidrs.iter().cloned().chain(kinds).collect();
     let floating_ip_line = |(address, port): &(String, String)| {
-        let association = if port.is_empty() { "nobody's".to_owned() } else { format!("is {port}") };
+        let association = if port.is_empty() { "unassociated".to_owned() } else { format!("is {port}") };
         (address.clone(), association)
     };
     let mut lines = truncate_lines(net.floats.iter().map(floating_ip_line), "floating IPs");
@@ -122,7 +122,7 @@ fn truncate_lines(
 fn guest_line(guest: &GraphPort) -> (String, String) {
     let location = match guest.machine.as_str() {
         _ if !guest.is_on => "off".to_owned(),
-        "" => "plugged in nowhere".to_owned(),
+        "" => "not attached".to_owned(),
         node => format!("on {node}"),
     };
     (guest.name.clone(), format!("{} {location}", guest.addresses.join(", ")))
@@ -135,7 +135,7 @@ fn drops_card(nodes: &[NodeDrops]) -> Card {
     };
     let lines = nodes.iter().map(line).collect();
     let title = "dropped packets".to_owned();
-    Card { title, note: "by machine".to_owned(), lines, depth: 0 }
+    Card { title, note: "by node".to_owned(), lines, depth: 0 }
 }
 
 #[cfg(test)]

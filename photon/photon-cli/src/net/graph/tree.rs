@@ -50,13 +50,13 @@ mod tests {
                └─ 203.0.113.10  is web-1
             edge  router, at 203.0.113.9 in office
             ├─ db  10.0.2.0/24
-            │  └─ db-1  10.0.2.5 plugged in nowhere
+            │  └─ db-1  10.0.2.5 not attached
             └─ shop  10.0.1.0/24
                ├─ <b>&  10.0.1.6 off
                └─ web-1  10.0.1.5 on host-1
             inner  router
             alone  10.0.3.0/24
-            dropped packets  by machine
+            dropped packets  by node
             └─ host-1  refused_in 7"#]]
         .assert_eq(&draw(&Cards::from(&example_topology()).cards));
     }

@@ -97,7 +97,7 @@ async fn fetch_all(s3: &S3, at: ObjectRef<'_>, to: &Path, progress: &Progress) -
             objects.iter().map(|(key, path)| fetch(s3, ObjectRef::new(bucket, key), path, progress));
         stream::iter(fetches).buffer_unordered(OBJECT_CONCURRENCY).try_collect::<()>().await?;
     }
-    ensure!(count > 0, "there is nothing below {bucket}/{prefix}; see photon storage object list {bucket}");
+    ensure!(count > 0, "no objects found under {bucket}/{prefix}; see photon storage object list {bucket}");
     Ok(())
 }
 
