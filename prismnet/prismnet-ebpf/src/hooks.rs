@@ -49,9 +49,10 @@ pub enum Hook {
 }
 
 /// The program's entry points. The names are used in pin file names, where bpffs does not allow dots.
-const ENTRY_POINTS: [&str; 7] = ["guest", "overlay", "services", "outside", ASKING, "to_vip", FROM_VIP];
+const ENTRY_POINTS: [&str; 7] =
+    ["guest", "overlay", "services", "outside", EXTERNAL_EGRESS, "to_vip", FROM_VIP];
 /// These two entry points attach at egress; all others attach at ingress.
-const ASKING: &str = "asking";
+const EXTERNAL_EGRESS: &str = "asking";
 const FROM_VIP: &str = "from_vip";
 
 impl Hook {
@@ -60,7 +61,7 @@ impl Hook {
             Self::Guest => &["guest"],
             Self::Overlay => &["overlay"],
             Self::Services => &["services"],
-            Self::Outside => &["outside", ASKING],
+            Self::Outside => &["outside", EXTERNAL_EGRESS],
             Self::Vip => &["to_vip", FROM_VIP],
         }
     }
@@ -164,7 +165,11 @@ fn entry_point_mut<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a 
 }
 
 fn attach_type(entry_point: &str) -> TcAttachType {
-    if matches!(entry_point, ASKING | FROM_VIP) { TcAttachType::Egress } else { TcAttachType::Ingress }
+    if matches!(entry_point, EXTERNAL_EGRESS | FROM_VIP) {
+        TcAttachType::Egress
+    } else {
+        TcAttachType::Ingress
+    }
 }
 
 /// Attaches the program to an interface, replacing any earlier version.

@@ -18,7 +18,7 @@ pub struct Inspector {
 /// Omits the tables' contents, which are in the kernel.
 impl fmt::Debug for Inspector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Look").finish_non_exhaustive()
+        f.debug_struct("Inspector").finish_non_exhaustive()
     }
 }
 

@@ -53,7 +53,7 @@ fn preference_order(node: IpAddr) -> impl Iterator<Item = u32> {
     let first = u32::from_be_bytes([0, 0, a, b]);
     let step = u32::from_be_bytes([0, 0, c, d]);
     // An odd step visits every block, because their number is a power of 2.
-    (0..BLOCKS).map(move |turn| (first + turn * (step | 1)) % BLOCKS)
+    (0..BLOCKS).map(move |index| (first + index * (step | 1)) % BLOCKS)
 }
 
 #[cfg(test)]

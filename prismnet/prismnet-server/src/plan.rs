@@ -9,13 +9,13 @@
 //! traffic with a local port.
 
 mod claims;
+mod cluster;
 mod groups;
 pub(crate) mod hosts;
 mod net;
 mod outdated;
 mod plug;
 mod sets;
-mod site;
 mod topology;
 
 use std::{
@@ -31,8 +31,10 @@ use prismnet_fabric::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::{
+    cluster::ClusterView, groups::port_range, net::Net, plug::LocalPort, topology::Topology,
+};
 use self::{groups::Groups, sets::CompiledSets, topology::Topologies};
-pub(crate) use self::{groups::port_range, net::Net, plug::LocalPort, site::Site, topology::Topology};
 use crate::{
     access::AccessState,
     budget::Budgets,
@@ -57,7 +59,7 @@ pub(crate) struct Plan {
     pub(crate) peers: BTreeSet<IpAddr>,
     /// Ports whose desired state this process cannot apply, with the reason.
     pub(crate) outdated: BTreeMap<Uuid, String>,
-    site: Arc<Site>,
+    cluster: Arc<ClusterView>,
     topologies: Topologies,
     /// Keyed by network ID.
     nets: BTreeMap<Uuid, Arc<Net>>,
@@ -67,7 +69,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Creates an empty plan.
-    pub(crate) fn new(site: Site) -> Self {
+    pub(crate) fn new(cluster: ClusterView) -> Self {
         Self {
             version: Version::ABSENT,
             fabric: Fabric::default(),
@@ -78,7 +80,7 @@ impl Plan {
             budgets: Shared::default(),
             peers: BTreeSet::new(),
             outdated: BTreeMap::new(),
-            site: Arc::new(site),
+            cluster: Arc::new(cluster),
             topologies: Topologies::default(),
             nets: BTreeMap::new(),
             groups: Groups::default(),
@@ -111,18 +113,18 @@ impl Plan {
     /// Returns the addresses from which tunnel packets are accepted: those of all nodes, or none if this is
     /// the only node. Guests cannot send tunnel packets to these addresses.
     pub(crate) fn tunnel_endpoints(&self) -> BTreeSet<IpAddr> {
-        let own = (!self.peers.is_empty()).then_some(self.site.address);
+        let own = (!self.peers.is_empty()).then_some(self.cluster.address);
         self.peers.iter().copied().chain(own).collect()
     }
 
     /// Returns the next node in address order, wrapping around.
     pub(crate) fn successor(&self) -> Option<IpAddr> {
-        self.peers.range(self.site.address..).chain(&self.peers).next().copied()
+        self.peers.range(self.cluster.address..).chain(&self.peers).next().copied()
     }
 
     /// The names of all nodes.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
-        self.site.hosts.keys()
+        self.cluster.hosts.keys()
     }
 
     /// The floating IPs that have names in FlashDNS.
@@ -138,22 +140,22 @@ impl Plan {
 
     /// Returns the blocks of source NAT ports that other nodes allocate from.
     pub(crate) fn blocks(&self) -> &BTreeMap<u32, Block> {
-        &self.site.blocks
+        &self.cluster.blocks
     }
 
     fn next_nets(
         &self,
         topologies: &Topologies,
-        site: &Arc<Site>,
+        cluster: &Arc<ClusterView>,
         desired: &DesiredState,
     ) -> BTreeMap<Uuid, Arc<Net>> {
         let no_ports = Records::default();
         let next_net = |(id, topology): (&Uuid, &Arc<Topology>)| {
             let same_topology =
                 self.topologies.all.get(id).is_some_and(|previous| Arc::ptr_eq(previous, topology));
-            let only_ports_changed = same_topology && Arc::ptr_eq(site, &self.site);
+            let only_ports_changed = same_topology && Arc::ptr_eq(cluster, &self.cluster);
             let port_records = desired.ports.get(id).unwrap_or(&no_ports);
-            (*id, Net::next(self.nets.get(id), only_ports_changed, topology, port_records, site))
+            (*id, Net::next(self.nets.get(id), only_ports_changed, topology, port_records, cluster))
         };
         topologies.all.iter().map(next_net).collect()
     }
@@ -161,9 +163,9 @@ impl Plan {
 
 impl photon_records::Plan<DesiredState> for Plan {
     fn next(&self, desired: &DesiredState) -> Self {
-        let site = self.site.next(&desired.hosts).map_or_else(|| Arc::clone(&self.site), Arc::new);
+        let cluster = self.cluster.next(&desired.hosts).map_or_else(|| Arc::clone(&self.cluster), Arc::new);
         let topologies = self.topologies.next(desired);
-        let nets = self.next_nets(&topologies, &site, desired);
+        let nets = self.next_nets(&topologies, &cluster, desired);
         let groups = self.groups.next(desired);
         let by_vni = |(id, topology): (&Uuid, &Arc<Topology>)| {
             nets.get(id).map(|net| (topology.vni, (Arc::clone(topology), Arc::clone(net))))
@@ -197,12 +199,12 @@ impl photon_records::Plan<DesiredState> for Plan {
             projects: desired.projects.clone(),
             access: desired.access.clone(),
             budgets: desired.budgets.clone(),
-            peers: site.peer_addresses(),
+            peers: cluster.peer_addresses(),
             outdated: BTreeMap::new(),
             fabric,
             needed,
             targets,
-            site,
+            cluster,
             topologies,
             nets,
             groups,

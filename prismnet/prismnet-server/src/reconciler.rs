@@ -44,7 +44,7 @@ use crate::{
     encryption,
     flows::{FlowLog, Recorder},
     metadata::{keys, records::NodeStatusRecord},
-    plan::{Plan, Site},
+    plan::{ClusterView, Plan},
     reports::StatusReporter,
     services::{self, GuestDirectory, Instances},
 };
@@ -85,7 +85,7 @@ pub(crate) fn start(
     let address = node.tunnel_address();
     let store = editor.store();
     let condition = context.health.condition("networks");
-    let empty_plan = Plan::new(Site::new(name.clone(), address));
+    let empty_plan = Plan::new(ClusterView::new(name.clone(), address));
     let (informer, plans) = Informer::<DesiredState, Plan>::new(
         store.clone(),
         keys::PREFIX,

@@ -14,7 +14,7 @@ use super::{
     machine::{Outcome, TestNode, load},
 };
 
-const CLOUDS: u64 = 500;
+const TOPOLOGY_COUNT: u64 = 500;
 const PACKETS: usize = 200;
 /// In this cloud, 10.0.1.10 and 10.0.2.12 reach 10.0.9.10 from one shared address, and one sends an error
 /// about the other's flow.
@@ -118,7 +118,7 @@ fn program_and_model_agree() {
     let first_seed: u64 = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut delivered = 0;
     let mut divergences = 0;
-    for (cloud, seed) in (0_u32..).zip((first_seed..first_seed + CLOUDS).chain([SHARED_NAT_SEED])) {
+    for (cloud, seed) in (0_u32..).zip((first_seed..first_seed + TOPOLOGY_COUNT).chain([SHARED_NAT_SEED])) {
         let mut rng = StdRng::seed_from_u64(seed);
         let fabric = examples::fabric(&mut rng);
         configure_nodes(&mut nodes, &fabric, cloud);

@@ -33,7 +33,7 @@ fn replies_need_no_ingress_rule() {
 
 #[test]
 fn removing_rule_cuts_existing_flows() {
-    let mut fabric = town();
+    let mut fabric = topology();
     let mut flows = Flows::default();
     let request = || tcp("10.0.1.10", "10.0.1.11", 80);
     assert_eq!(send(&fabric, 10, request(), &mut flows), delivered_to(11));
@@ -87,7 +87,7 @@ fn ipv4_rule_does_not_match_ipv6() {
 
 #[test]
 fn ping_allows_reply_but_not_reverse_ping() {
-    let mut fabric = town();
+    let mut fabric = topology();
     let mut flows = Flows::default();
     change_rules(&mut fabric, |rules| rules.retain(|rule| rule.id != id(203)));
     assert_eq!(send(&fabric, 10, ip("10.0.1.10", "10.0.1.12", icmp(8)), &mut flows), delivered_to(12));

@@ -24,7 +24,7 @@ const ACTIVATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the stored policy. Without one, a cloud is open only if it has networks, whose guests may rely on
 /// that.
-async fn policy(store: &ServiceStore) -> Result<(Version, AccessRecord), StoreError> {
+async fn read_policy(store: &ServiceStore) -> Result<(Version, AccessRecord), StoreError> {
     if let Some(stored) = read(store, keys::ACCESS).await? {
         return Ok(stored);
     }
@@ -38,7 +38,12 @@ async fn active_projects(store: &ServiceStore) -> Result<BTreeSet<String>, Store
     let scan = Scan::under(prefix.clone());
     let projects: Vec<(String, QuotaUsage)> =
         scan_all(store, &scan, |record| Ok((record.key.clone(), record.decode()?))).await?;
-    let active = projects.iter().filter(|(_, usage)| usage.of(Kind::Network).0 + usage.of(Kind::Port).0 > 0);
+    let is_active = |usage: &QuotaUsage| {
+        let (networks, _) = usage.usage_and_limit(Kind::Network);
+        let (ports, _) = usage.usage_and_limit(Kind::Port);
+        networks + ports > 0
+    };
+    let active = projects.iter().filter(|(_, usage)| is_active(usage));
     Ok(active.filter_map(|(key, _)| key.strip_prefix(&prefix)).map(str::to_owned).collect())
 }
 
@@ -54,7 +59,7 @@ impl Editor {
     }
 
     async fn store_legacy_projects(&self) -> Result<(), StoreError> {
-        let (version, mut policy) = policy(self.store()).await?;
+        let (version, mut policy) = read_policy(self.store()).await?;
         if version == Version::ABSENT && !policy.is_closed {
             policy.legacy_projects = Some(active_projects(self.store()).await?);
             self.store().compare_and_set(keys::ACCESS, version, metadata_store::encode(&policy)?).await?;
@@ -63,13 +68,13 @@ impl Editor {
     }
 
     pub(crate) async fn is_legacy(&self, project: &str) -> Result<bool, StoreError> {
-        let (_, policy) = policy(self.store()).await?;
+        let (_, policy) = read_policy(self.store()).await?;
         Ok(policy.is_legacy(project))
     }
 
     /// Reads the policy with its version, and the nodes. Load balancers are omitted.
     pub(crate) async fn access(&self) -> Result<(Version, AccessState), StoreError> {
-        let (version, policy) = policy(self.store()).await?;
+        let (version, policy) = read_policy(self.store()).await?;
         let scan = Scan::under(keys::host(""));
         let hosts = scan_all(self.store(), &scan, |host| Ok((host.key.clone(), host.decode()?))).await?;
         Ok((version, AccessState { policy, hosts: hosts.into_iter().collect(), ..AccessState::default() }))
@@ -84,7 +89,7 @@ impl Change for CloseNewCloud {
     type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (version, mut policy) = policy(transaction.records.store()).await?;
+        let (version, mut policy) = read_policy(transaction.records.store()).await?;
         if version == Version::ABSENT && policy.is_closed {
             policy.legacy_projects = Some(BTreeSet::new());
             transaction.records.create(keys::ACCESS.to_owned(), &policy)?;
@@ -105,7 +110,7 @@ impl Change for UpdateAccess {
     type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (version, mut policy) = policy(transaction.records.store()).await?;
+        let (version, mut policy) = read_policy(transaction.records.store()).await?;
         if !self.remove.exceptions.is_subset(&policy.exceptions)
             || !self.remove.blocked.is_subset(&policy.blocked)
         {

@@ -87,7 +87,7 @@ impl Editor {
         project: Option<&str>,
         id: Uuid,
     ) -> Result<(Uuid, Stored<RuleRecord>), EditError> {
-        let scan = Scan { begins: keys::group_id_prefix(id), ..Scan::under(keys::HOMES) };
+        let scan = Scan { begins: keys::group_id_prefix(id), ..Scan::under(keys::OWNERS) };
         for stored in self.store().page(&scan, None).await?.records {
             let OwnerRecord { project: owner, id: group } = stored.decode()?;
             if project.is_some_and(|project| project != owner) {
@@ -155,7 +155,7 @@ pub(super) async fn public_networks(store: &ServiceStore) -> Result<Vec<Stored<N
 }
 
 pub(super) async fn owning_project(store: &ServiceStore, id: Uuid) -> Result<Option<String>, StoreError> {
-    let stored = read::<OwnerRecord>(store, &keys::home(id)).await?;
+    let stored = read::<OwnerRecord>(store, &keys::owner(id)).await?;
     Ok(stored.map(|(_, owner)| owner.project))
 }
 

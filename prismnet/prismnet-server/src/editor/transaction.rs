@@ -130,13 +130,13 @@ impl<'a, 's> Transaction<'a, 's> {
     pub(super) fn add<E: Entity>(&mut self, kind: Kind, id: Uuid, record: &E) -> Result<(), EditError> {
         self.records.create(keys::object(kind, self.project, id), record)?;
         let owner = OwnerRecord { project: self.project.to_owned(), id };
-        Ok(self.records.put_unchecked(keys::home(id), &owner)?)
+        Ok(self.records.put_unchecked(keys::owner(id), &owner)?)
     }
 
     /// Deletes a resource and its index entry, provided that it still has `version`.
     pub(super) fn remove(&mut self, kind: Kind, id: Uuid, version: Version) {
         self.records.delete(keys::object(kind, self.project, id), version);
-        self.records.delete_unchecked(keys::home(id));
+        self.records.delete_unchecked(keys::owner(id));
     }
 
     /// Makes the commit conditional on a resource being unchanged.
@@ -147,7 +147,7 @@ impl<'a, 's> Transaction<'a, 's> {
         }
     }
 
-    /// Like [`Self::keep`], for one of the project's own resources.
+    /// Like [`Self::guard`], for one of the project's own resources.
     pub(super) fn guard_own(&mut self, kind: Kind, id: Uuid, version: Version) {
         self.guard(kind, &Stored { project: self.project.to_owned(), id, version, record: () });
     }

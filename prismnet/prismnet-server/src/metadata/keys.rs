@@ -45,7 +45,7 @@ pub(crate) const NODES: &str = "/prismnet/machines/";
 pub(crate) const ADDRESSES: &str = "/prismnet/addresses/";
 
 /// The prefix of the index from resource ID to owning project.
-pub(crate) const HOMES: &str = "/prismnet/homes/";
+pub(crate) const OWNERS: &str = "/prismnet/homes/";
 
 /// The prefix of the index of shared and external networks.
 pub(crate) const OPEN: &str = "/prismnet/open/";
@@ -176,8 +176,8 @@ pub(crate) fn group_id_prefix(rule: Uuid) -> String {
 
 /// Returns the key that maps a resource ID to its project. Rules are found through [`group_id_prefix`]
 /// instead.
-pub(crate) fn home(id: Uuid) -> String {
-    format!("{HOMES}{id}")
+pub(crate) fn owner(id: Uuid) -> String {
+    format!("{OWNERS}{id}")
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
@@ -356,7 +356,7 @@ mod tests {
             (host("host-1"), Some(RecordKey::Host("host-1".to_owned()))),
             (name(Kind::Port, "shop", &id.to_string()), None),
             (used_by(id, Kind::Port, id), None),
-            (home(id), None),
+            (owner(id), None),
             (guest_port(group, id), None),
             (open_network("lan", id), None),
             (open_network("", id), None),
@@ -385,7 +385,7 @@ mod tests {
         assert!(rules.is_sorted() && rules[1..].iter().all(|rule| *rule > rules[0]));
         for rule in rules {
             assert_eq!(rule_page_id(rule, 0), rules[0]);
-            assert!(home(group).starts_with(&format!("{HOMES}{}-", group_id_prefix(rule))));
+            assert!(owner(group).starts_with(&format!("{OWNERS}{}-", group_id_prefix(rule))));
             assert_eq!(rule.get_variant(), uuid::Variant::RFC4122);
         }
         assert_ne!(rule_page_id(rule_id(group, 1, 0xa8), 0), rules[0]);

@@ -7,7 +7,7 @@ use photon_records::{DesiredState as _, Plan as _};
 use prismnet_fabric::{Mac, Vni};
 use uuid::Uuid;
 
-use super::{Plan, Site};
+use super::{ClusterView, Plan};
 use crate::{
     desired_state::DesiredState,
     metadata::{
@@ -28,8 +28,8 @@ pub(crate) struct Cloud {
 
 impl Cloud {
     pub(crate) fn new() -> Self {
-        let site = Site::new("host-1".to_owned(), "192.0.2.1".parse().unwrap());
-        let mut cloud = Self { desired: DesiredState::default(), plan: Plan::new(site) };
+        let cluster = ClusterView::new("host-1".to_owned(), "192.0.2.1".parse().unwrap());
+        let mut cloud = Self { desired: DesiredState::default(), plan: Plan::new(cluster) };
         for (name, address) in [("host-1", "192.0.2.1"), ("host-2", "192.0.2.2")] {
             cloud.put(&keys::host(name), &HostRecord { links: None, address: address.parse().unwrap() });
         }

@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use super::{
     claims::{self, Claims},
+    cluster::ClusterView,
     hosts,
     plug::LocalPort,
-    site::Site,
     topology::{Topology, default_prefix},
 };
 use crate::{desired_state::Records, metadata::records::PortRecord};
@@ -57,7 +57,7 @@ impl Net {
         only_ports_changed: bool,
         topology: &Topology,
         source: &Records<PortRecord>,
-        site: &Site,
+        cluster: &ClusterView,
     ) -> Arc<Self> {
         let base = previous.filter(|_| only_ports_changed);
         if let Some(unchanged) = base.filter(|previous| previous.source.ptr_eq(source)) {
@@ -66,9 +66,9 @@ impl Net {
         let mut next = base.map(|previous| Self::clone(previous)).unwrap_or_default();
         let mut ports = next.unclaimed.clone();
         if base.is_none() && topology.has_hosts {
-            for (address, node) in hosts::addresses(site.hosts.keys()) {
+            for (address, node) in hosts::addresses(cluster.hosts.keys()) {
                 let (id, record) = hosts::port(topology.vni, address, node);
-                let port = next.add_port((id, &record), previous, topology, site);
+                let port = next.add_port((id, &record), previous, topology, cluster);
                 ports.insert(id, Arc::new(port));
             }
         }
@@ -78,7 +78,7 @@ impl Net {
                 next.remove_port(id, ports.remove(&id));
             }
             if let Some(record) = new.filter(|_| !topology.is_system_port(id)) {
-                let port = next.add_port((id, record), previous, topology, site);
+                let port = next.add_port((id, record), previous, topology, cluster);
                 let previous_port = previous.and_then(|previous| previous.network.ports.get(&id));
                 let unchanged_port = previous_port.filter(|previous_port| ***previous_port == port).cloned();
                 ports.insert(id, unchanged_port.unwrap_or_else(|| Arc::new(port)));
@@ -108,9 +108,9 @@ impl Net {
         (id, record): (Uuid, &PortRecord),
         previous: Option<&Arc<Self>>,
         topology: &Topology,
-        site: &Site,
+        cluster: &ClusterView,
     ) -> Port {
-        let plug = LocalPort::new(id, record, &site.name, topology);
+        let plug = LocalPort::new(id, record, &cluster.name, topology);
         if record.is_guarded {
             let members = self.sets.entry(record.groups.clone()).or_default();
             members.total += 1;
@@ -135,8 +135,8 @@ impl Net {
             machine: record
                 .binding
                 .as_ref()
-                .and_then(|binding| site.address_of(&binding.machine))
-                .or_else(|| record.alias.map(|_| site.address)),
+                .and_then(|binding| cluster.address_of(&binding.machine))
+                .or_else(|| record.alias.map(|_| cluster.address)),
         }
     }
 

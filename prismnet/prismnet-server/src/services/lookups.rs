@@ -29,7 +29,7 @@ pub(super) struct DnsService {
     service_context: ServiceContext,
     resolvers: Resolvers,
     /// The address of FlashDNS.
-    zones: Option<SocketAddr>,
+    flashdns: Option<SocketAddr>,
     in_flight: photon_runtime::Budget<u32>,
 }
 
@@ -37,9 +37,9 @@ impl DnsService {
     pub(super) fn new(
         service_context: ServiceContext,
         resolvers: Resolvers,
-        zones: Option<SocketAddr>,
+        flashdns: Option<SocketAddr>,
     ) -> Self {
-        Self { service_context, resolvers, zones, in_flight: Default::default() }
+        Self { service_context, resolvers, flashdns, in_flight: Default::default() }
     }
 
     /// Serves UDP queries. Forwarded queries run in their own tasks so that they do not block others.
@@ -105,7 +105,7 @@ impl DnsService {
         let guest_permit = self.in_flight.try_acquire(interface, GUEST_IN_FLIGHT_MAX);
         let reply = match guest_permit.zip(self.service_context.ledger.acquire(project, Budget::Dns)) {
             Some(_permits) => {
-                super::zones::resolve(self.zones, project, &self.resolvers, query, allow_tcp).await
+                super::zones::resolve(self.flashdns, project, &self.resolvers, query, allow_tcp).await
             }
             None => None,
         };

@@ -22,7 +22,7 @@ use crate::{
         owners,
         records::{GroupRecord, NetworkRecord, PortRecord},
     },
-    plan::{Plan, Site, Topology},
+    plan::{ClusterView, Plan, Topology},
     status::NodeStatuses,
 };
 
@@ -96,8 +96,8 @@ impl TenantView {
 
     /// Builds the fabric after all records have been added. `nodes` holds the status of the live nodes.
     pub(crate) fn complete(self, nodes: NodeStatuses) -> Self {
-        let dummy_site = Site::new(String::new(), Ipv4Addr::UNSPECIFIED.into());
-        let plan = Plan::new(dummy_site).next(&self.desired);
+        let empty_cluster = ClusterView::new(String::new(), Ipv4Addr::UNSPECIFIED.into());
+        let plan = Plan::new(empty_cluster).next(&self.desired);
         Self { topologies: plan.topologies().clone(), fabric: plan.fabric, nodes, ..self }
     }
 

@@ -1,4 +1,4 @@
-//! `/address-groups`
+//! Neutron's `/address-groups` endpoints.
 
 use axum::{
     body::Bytes,

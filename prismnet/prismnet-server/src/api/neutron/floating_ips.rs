@@ -1,4 +1,4 @@
-//! `/floatingips`
+//! Neutron's `/floatingips` endpoints.
 
 use axum::http::StatusCode;
 use prismnet_proto::v1::{

@@ -1,4 +1,4 @@
-//! `/security-groups`
+//! Neutron's `/security-groups` endpoints.
 
 use std::collections::BTreeMap;
 

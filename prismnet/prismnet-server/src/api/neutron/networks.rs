@@ -1,4 +1,4 @@
-//! `/networks`
+//! Neutron's `/networks` endpoints.
 
 use axum::http::StatusCode;
 use prismnet_proto::v1::{

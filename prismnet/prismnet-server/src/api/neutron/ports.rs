@@ -1,4 +1,4 @@
-//! `/ports`
+//! Neutron's `/ports` endpoints.
 
 use axum::http::StatusCode;
 use metadata_store::Version;

@@ -1,4 +1,4 @@
-//! `/routers`
+//! Neutron's `/routers` endpoints.
 
 mod interfaces;
 

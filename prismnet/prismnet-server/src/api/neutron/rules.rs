@@ -1,4 +1,4 @@
-//! `/security-group-rules`
+//! Neutron's `/security-group-rules` endpoints.
 
 use axum::http::StatusCode;
 use prismnet_proto::v1::{

@@ -1,4 +1,4 @@
-//! `/subnets`
+//! Neutron's `/subnets` endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -37,8 +37,9 @@ async fn delete_racing_with_creates_leaves_no_orphans() {
         let groups = ["/prismnet/groups/", "/prismnet/rules/", "/prismnet/names/groups/"];
         let (groups, mut remaining): (Vec<String>, Vec<String>) =
             remaining.into_iter().partition(|key| groups.iter().any(|prefix| key.starts_with(prefix)));
-        let homes: Vec<String> = groups.iter().filter_map(|key| keys::id_of(key)).map(keys::home).collect();
-        remaining.retain(|key| !homes.contains(key));
+        let owner_keys: Vec<String> =
+            groups.iter().filter_map(|key| keys::id_of(key)).map(keys::owner).collect();
+        remaining.retain(|key| !owner_keys.contains(key));
         assert_eq!(remaining, [keys::project("shop")], "{round}");
     }
 }

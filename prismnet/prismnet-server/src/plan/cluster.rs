@@ -9,7 +9,7 @@ use prismnet_fabric::{blocks, rows::Block};
 
 /// This node's view of the cluster's nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Site {
+pub(crate) struct ClusterView {
     /// This node's name.
     pub(super) name: String,
     /// This node's tunnel endpoint.
@@ -20,7 +20,7 @@ pub(crate) struct Site {
     pub(super) blocks: BTreeMap<u32, Block>,
 }
 
-impl Site {
+impl ClusterView {
     pub(crate) fn new(name: String, address: IpAddr) -> Self {
         Self { name, address, hosts: BTreeMap::new(), blocks: BTreeMap::new() }
     }
