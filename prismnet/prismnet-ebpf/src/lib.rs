@@ -15,6 +15,7 @@
 //! - A test run changes no flow, counter or flow log record.
 #![forbid(unsafe_code)]
 
+mod deprecated;
 mod error;
 mod hooks;
 mod inspect;

@@ -18,6 +18,8 @@ use rand::{RngExt as _, rngs::StdRng};
 use uuid::Uuid;
 
 pub use self::packets::{packet, reply};
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{MACHINES, here};
 use crate::{
     Device, Direction, Fabric, Family, Float, Group, Hop, LocalState, Mac, Network, Port, Remote, Rule, Vni,
 };

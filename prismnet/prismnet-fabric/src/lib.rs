@@ -11,6 +11,7 @@ mod addresses;
 mod blocks;
 mod compile;
 mod control_traffic;
+mod deprecated;
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;
 mod flows;

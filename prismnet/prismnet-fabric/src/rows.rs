@@ -14,6 +14,7 @@ use std::{
 use ipnet::IpNet;
 use uuid::Uuid;
 
+pub use crate::deprecated::Way;
 use crate::{Direction, Family, Mac, Vni};
 
 /// Identifies a set of security groups. 0 means that port security is off.
