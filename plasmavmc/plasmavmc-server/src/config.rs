@@ -236,7 +236,7 @@ impl NodeConfig {
             return Err(ConfigError::invalid("node.first_user", self.first_user.to_string(), accepted));
         }
         if !data_dir.is_absolute() {
-            let accepted = "an absolute path: each guest runs in a folder of its own";
+            let accepted = "an absolute path, because each guest runs in its own directory";
             return Err(ConfigError::invalid("data_dir", format!("{data_dir:?}"), accepted));
         }
         Ok(())
@@ -262,7 +262,9 @@ impl ImagesConfig {
             ("images.secret_key", !self.secret_key.expose().is_empty()),
         ];
         match is_set.into_iter().find(|(_, is_set)| !is_set) {
-            Some((key, _)) => Err(ConfigError::invalid(key, "nothing", "what the object storage has given")),
+            Some((key, _)) => {
+                Err(ConfigError::invalid(key, "nothing", "the value issued by the object storage"))
+            }
             None => Ok(()),
         }
     }

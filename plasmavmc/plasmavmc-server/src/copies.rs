@@ -79,9 +79,10 @@ impl Copies {
             self.files.dispose(writer.volume).await?;
             self.files.volumes.mark_replica(writer.volume, version.0)?;
         }
-        let disk = self.prepare_file(writer, size_bytes).await.map_err(|error| {
-            Status::unavailable(format!("the copy cannot be made ready: {}", chain(&error)))
-        })?;
+        let disk = self
+            .prepare_file(writer, size_bytes)
+            .await
+            .map_err(|error| Status::unavailable(format!("cannot prepare the copy: {}", chain(&error))))?;
         Ok(self.hypervisor.export(&disk, &writer.key).await?)
     }
 
@@ -127,7 +128,7 @@ impl Copies {
         if (&owner.machine, owner.epoch, record.instance) != (node, *epoch, Some(*instance))
             || record.machine.as_ref() != Some(node)
         {
-            let message = format!("volume {volume} belongs to another node than {node} by now");
+            let message = format!("volume {volume} no longer belongs to node {node}");
             return Err(Status::failed_precondition(message));
         }
         if record.twin.as_deref() != Some(&**local_node) {

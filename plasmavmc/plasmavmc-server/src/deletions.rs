@@ -36,7 +36,7 @@ pub(crate) async fn finish(
         // Delete the ports first, because only the instance record lists them.
         networks.delete_ports(&project, &record.nics).await?;
         editor.edit(&project, author, &PurgeInstance { id }).await?;
-        tracing::info!(instance = %id, machine = node, "an instance has gone without its machine, which is away");
+        tracing::info!(instance = %id, machine = node, "deleted an instance whose node is down");
     }
     Ok(())
 }

@@ -91,7 +91,9 @@ pub(crate) enum EditError {
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
-    #[error("client_token: {token:?} came with another request before; each request needs one of its own")]
+    #[error(
+        "client_token: {token:?} was already used for a different request; use a new token for each request"
+    )]
     ClientTokenReused { token: String },
     #[error("the {} is in use by {by} {user}{}", kind.display_name(), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: &'static str, user: String },

@@ -305,7 +305,7 @@ impl HypervisorInner {
 
 async fn select_accelerator(configured: Accelerate) -> Result<Accelerator, StartError> {
     if configured == Accelerate::Tcg {
-        return Ok(Accelerator::emulated("the configuration says so"));
+        return Ok(Accelerator::emulated("set in the configuration"));
     }
     match spawn_blocking(Accelerator::probe_kvm).await? {
         Ok(kvm) => Ok(kvm),

@@ -108,7 +108,7 @@ pub(crate) enum ImageError {
     #[error("the image cannot be checked")]
     Tool(#[from] ToolError),
     /// A download failed. The error is shared by all callers that waited for it.
-    #[error("the image is not here")]
+    #[error("the image could not be fetched")]
     Fetch(#[source] Arc<ImageError>),
 }
 
@@ -149,7 +149,7 @@ impl Images {
             Some(config) => {
                 files::create_private_dir(&cache_dir).map_err(|error| {
                     let found = format!("{}: {error}", data_dir.display());
-                    ConfigError::invalid("data_dir", found, "a folder to write to")
+                    ConfigError::invalid("data_dir", found, "a writable directory")
                 })?;
                 Some(Arc::new(Storage::new(config)?))
             }

@@ -58,7 +58,7 @@ impl Networks {
             // A status with a source is a transport error, not a response from PrismNET.
             Some(_) => {
                 let reason = self.tls.explain(&status);
-                Status::unavailable(format!("PrismNET does not answer at {}: {reason}", self.api))
+                Status::unavailable(format!("PrismNET is unreachable at {}: {reason}", self.api))
             }
             None => Status::new(status.code(), status.message()),
         })

@@ -38,7 +38,9 @@ impl InstanceStatus {
         let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms }) = guest else {
             let reason = match (is_node_up, record.is_going) {
                 (true, _) => format!("waiting for node {node} to begin"),
-                (false, false) => format!("node {node} is down; it begins when it is back"),
+                (false, false) => {
+                    format!("node {node} is down; it will prepare the instance when it is back")
+                }
                 (false, true) => blocked_deletion_reason(node),
             };
             let state = if record.is_going { State::Deleting } else { State::Preparing };

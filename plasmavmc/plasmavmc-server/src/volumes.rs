@@ -63,7 +63,7 @@ pub(crate) enum VolumeError {
     #[error("the volume has no snapshot {0}")]
     NoSnapshot(Uuid),
     /// The volume's backing image is missing.
-    #[error("the image that the volume was made of is not on this node any more")]
+    #[error("the volume's backing image is no longer on this node")]
     NoImage,
 }
 

@@ -62,7 +62,7 @@ impl copies_server::Copies for Api {
         Caller::admit_peer(&request)?;
         let request = request.into_inner();
         if request.key.len() != KEY_BYTES {
-            return Err(Status::invalid_argument(format!("key: it has to have {KEY_BYTES} bytes")));
+            return Err(Status::invalid_argument(format!("key: must be {KEY_BYTES} bytes long")));
         }
         let writer = Writer {
             volume: parse_id("volume_id", &request.volume_id)?,
@@ -91,5 +91,5 @@ impl copies_server::Copies for Api {
 }
 
 fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
-    text.parse().map_err(|_no_id| Status::invalid_argument(format!("{field}: {text:?} is no id")))
+    text.parse().map_err(|_no_id| Status::invalid_argument(format!("{field}: {text:?} is not a valid ID")))
 }

@@ -39,7 +39,7 @@ impl Guests for Api {
     ) -> Result<Response<DescribeGuestResponse>, Status> {
         authorize(principal(&request)?, Action::Read, &Resource::Guests)?;
         let port = &request.get_ref().port_id;
-        let invalid_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is no id"));
+        let invalid_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is not a valid ID"));
         let port: Uuid = port.parse().map_err(invalid_id)?;
         // A process without a node runs no guests.
         let Some(reconciler) = &self.reconciler else {

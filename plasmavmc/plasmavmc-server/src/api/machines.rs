@@ -117,6 +117,6 @@ impl Api {
 
 fn volume_id(text: &str) -> Result<Uuid, Status> {
     text.parse().map_err(|_malformed| {
-        Status::invalid_argument("id: accepted is the id of a volume; see: photon vm orphan list")
+        Status::invalid_argument("id: expected a volume ID; see: photon vm orphan list")
     })
 }

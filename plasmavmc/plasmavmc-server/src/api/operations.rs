@@ -198,7 +198,7 @@ impl Operations for Api {
         };
         let outcome = tracker.operation.outcome(Some(&order), (&record, &status), unix_ms());
         if outcome != Outcome::Running {
-            return Err(cannot_cancel("it has ended"));
+            return Err(cannot_cancel("it has already finished"));
         }
         let author = caller.author();
         let (record, version) = match order.cancel_action(status.state).map_err(cannot_cancel)? {

@@ -49,7 +49,7 @@ impl Files {
             close.await?;
             if applies_to_file {
                 self.dispose(volume).await?;
-                tracing::info!(%volume, "the files of a volume are deleted");
+                tracing::info!(%volume, "deleted a volume's files");
             }
         }
         let key = keys::deletion(&self.node, volume);

@@ -112,7 +112,7 @@ impl Copies {
                 return Ok(volumes.commit(staged).await?);
             }
         }
-        Err(Status::aborted("the volume did not arrive whole, or was changed meanwhile"))
+        Err(Status::aborted("the volume transfer was incomplete, or the volume changed during it"))
     }
 
     /// Returns the volume's record, if this node is its replica target and the replica is not yet active.

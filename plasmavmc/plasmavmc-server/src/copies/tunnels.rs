@@ -39,14 +39,15 @@ impl Tunnels {
         let request = OpenCopyRequest { key: key.to_vec(), ..request };
         let mut client = CopiesClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
         let response = timeout(REQUEST_TIMEOUT, client.open_copy(request)).await;
-        let timed_out = |_elapsed| Status::unavailable(format!("node {node} does not open its copy"));
+        let timed_out = |_elapsed| Status::unavailable(format!("node {node} timed out opening its copy"));
         let OpenCopyResponse { address, port } = response.map_err(timed_out)??.into_inner();
-        let port = u16::try_from(port).map_err(|_error| Status::internal(format!("{port} is no port")))?;
+        let port =
+            u16::try_from(port).map_err(|_error| Status::internal(format!("{port} is not a valid port")))?;
         // URIs enclose IPv6 addresses in brackets.
         let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
         let host = if address.is_empty() { host } else { &address };
         let connection = connect(host, port).await.map_err(|error| {
-            let reason = format!("node {node} is not reached at {host}, port {port}: {error}");
+            let reason = format!("cannot connect to node {node} at {host}, port {port}: {error}");
             Status::unavailable(reason)
         })?;
         Ok(MirrorTarget { connection: connection.into(), key: hex(&key) })
@@ -70,9 +71,8 @@ impl Tunnels {
 
     async fn endpoint(&self, node: &str) -> Result<Endpoint, Status> {
         let hosts = self.hosts.all().await.map_err(EditError::from)?;
-        let unavailable =
-            |reason: String| Status::unavailable(format!("node {node} cannot be asked: {reason}"));
-        let host = hosts.get(node).ok_or_else(|| unavailable("nobody knows it".to_owned()))?;
+        let unavailable = |reason: String| Status::unavailable(format!("cannot reach node {node}: {reason}"));
+        let host = hosts.get(node).ok_or_else(|| unavailable("it is not registered".to_owned()))?;
         let endpoint =
             self.tls.endpoint(&host.record.api).map_err(|error| unavailable(chain(&error).to_string()))?;
         Ok(endpoint.connect_timeout(CONNECT_TIMEOUT))

@@ -69,12 +69,9 @@ impl Transaction<'_, '_> {
             return Err(EditError::Moving);
         }
         if disks.is_empty() {
-            return Err(InvalidField::new(
-                "instance",
-                "one without a disk",
-                "one that has something to keep",
-            )
-            .into());
+            return Err(
+                InvalidField::new("instance", "one without a disk", "one with at least one disk").into()
+            );
         }
         if self.snapshots_of(instance).await?.len() >= SNAPSHOTS_MAX {
             let found = format!("one with {SNAPSHOTS_MAX} snapshots");

@@ -217,9 +217,9 @@ fn classify_exit(status: ExitStatus, stderr_tail: &str) -> GuestExit {
         // QEMU explains every other failure.
         (Some(1), _) if last_error.is_none() => GuestExit::Failed("its kernel has panicked".to_owned()),
         (_, Some(SIGKILL)) => GuestExit::Killed,
-        _ => GuestExit::Failed(
-            last_error.map_or_else(|| format!("QEMU has ended with {status}"), str::to_owned),
-        ),
+        _ => {
+            GuestExit::Failed(last_error.map_or_else(|| format!("QEMU exited with {status}"), str::to_owned))
+        }
     }
 }
 
@@ -269,7 +269,7 @@ mod tests {
             (0, "qemu: terminating on signal 15 from pid 1 (/sbin/init)\n", GuestExit::Killed),
             (9, "", GuestExit::Killed),
             (1 << 8, "qemu: warning: slow\nqemu: no such kernel\n\n", failed("qemu: no such kernel")),
-            (6, "", failed("QEMU has ended with signal: 6 (SIGABRT)")),
+            (6, "", failed("QEMU exited with signal: 6 (SIGABRT)")),
         ] {
             assert_eq!(
                 classify_exit(ExitStatus::from_raw(status), stderr_tail),

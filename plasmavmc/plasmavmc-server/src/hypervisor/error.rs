@@ -15,7 +15,7 @@ pub(crate) enum HypervisorError {
     Start(String),
     #[error("the guest is already running")]
     AlreadyRunning,
-    #[error("the guest has ended")]
+    #[error("the guest has exited")]
     Exited,
     #[error("QEMU has not answered for {} s", .0.as_secs())]
     MonitorTimeout(Duration),
@@ -25,7 +25,7 @@ pub(crate) enum HypervisorError {
     #[error("QEMU sent an invalid message")]
     InvalidMessage(#[from] serde_json::Error),
     /// The guest's directory was modified externally.
-    #[error("another guest runs in the folder of {0}")]
+    #[error("another guest runs in the directory of {0}")]
     WrongGuest(Uuid),
     /// The guest was started by a newer version, before a downgrade.
     #[error(
@@ -34,7 +34,7 @@ pub(crate) enum HypervisorError {
     IncompatibleVersion,
     #[error("{} cannot be opened", .0.display())]
     File(PathBuf, #[source] io::Error),
-    #[error("the guest's folder cannot be used")]
+    #[error("the guest's directory cannot be used")]
     Io(#[from] io::Error),
     /// Contains QEMU's error message.
     #[error("the copy of a disk at another node failed: {0}")]

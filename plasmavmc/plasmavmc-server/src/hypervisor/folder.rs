@@ -216,7 +216,7 @@ impl GuestDir {
         };
         let Some(lock) = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))? else { return Ok(None) };
         let foreign_namespace =
-            || io::Error::other("a process of another container lives in the guest's folder");
+            || io::Error::other("the guest's directory is locked by a process in another container");
         lock.pid.map(Some).ok_or_else(foreign_namespace)
     }
 

@@ -88,7 +88,7 @@ impl BenchmarkVcpu {
         Errno::result(unsafe { libc::ioctl(self.vcpu.as_raw_fd(), GET_REGISTERS, registers.as_mut_ptr()) })?;
         match registers[RCX] {
             0 => Ok(()),
-            _ => Err(io::Error::other("a processor has stopped before it should")),
+            _ => Err(io::Error::other("the test vCPU stopped early")),
         }
     }
 }

@@ -37,7 +37,7 @@ fn shm_lease_path(data_dir: &Path) -> io::Result<PathBuf> {
     let metadata = fs::symlink_metadata(dir)?;
     let data_metadata = fs::metadata(data_dir)?;
     if !metadata.is_dir() || metadata.uid() != 0 || metadata.mode() & 0o077 != 0 {
-        return Err(io::Error::other("another user owns this folder"));
+        return Err(io::Error::other("another user owns this directory"));
     }
     // Use the inode, so that every path to the data directory yields the same file.
     Ok(dir.join(format!("{}-{}", data_metadata.dev(), data_metadata.ino())))

@@ -60,7 +60,7 @@ impl Limits {
         for (what, files, value) in limits {
             let mut files = groups.iter().flat_map(|group| files.iter().map(move |file| group.join(file)));
             if !files.any(|file| file.exists() && fs::write(file, value.to_string()).is_ok()) {
-                tracing::info!(instance = %guest, what, "nothing but the machine limits these of a guest, as it has no control group for that");
+                tracing::info!(instance = %guest, what, "a guest runs without this limit, because no cgroup controller is available");
             }
         }
     }
@@ -88,7 +88,7 @@ fn join_cgroup(parent: &Path, guest: Uuid, pid: u32) -> Option<PathBuf> {
         fs::write(group.join("cgroup.procs"), pid.to_string())
     });
     joined
-        .inspect_err(|error| tracing::info!(instance = %guest, group = %group.display(), %error, "a guest has no control group there"))
+        .inspect_err(|error| tracing::info!(instance = %guest, group = %group.display(), %error, "cannot move a guest into its cgroup"))
         .ok()
         .map(|()| group)
 }

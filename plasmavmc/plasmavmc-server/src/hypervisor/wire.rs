@@ -83,7 +83,7 @@ impl LineSocket {
             }
             searched = self.buffer.len();
             if searched > self.line_bytes_max {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a line has no end"));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "line too long"));
             }
             self.buffer.reserve(READ_BYTES);
             if self.stream.read_buf(&mut self.buffer).await? == 0 {

@@ -45,7 +45,7 @@ pub(crate) enum InvalidImage {
     #[error("the image has the SHA-256 {found}, and {named} was named; fetch it again")]
     DigestMismatch { found: String, named: String },
     /// The declared checksum is malformed.
-    #[error("{0:?} is no SHA-256, which has 64 hexadecimal digits")]
+    #[error("{0:?} is not a SHA-256 digest, which has 64 hexadecimal digits")]
     InvalidDigest(String),
     #[error("the image is cut short: it has {found} bytes, and its tables name {needed}; fetch it again")]
     Truncated { found: u64, needed: u64 },

@@ -92,7 +92,7 @@ async fn next_piece(
     match timeout(IDLE_TIMEOUT, pieces.next()).await {
         Ok(piece) => piece.transpose().map_err(ImageError::UploadInterrupted),
         Err(_elapsed) => {
-            let message = format!("nothing was sent for {} s", IDLE_TIMEOUT.as_secs());
+            let message = format!("no data received for {} s", IDLE_TIMEOUT.as_secs());
             Err(ImageError::UploadInterrupted(Status::deadline_exceeded(message)))
         }
     }

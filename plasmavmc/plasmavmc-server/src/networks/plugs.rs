@@ -64,7 +64,7 @@ impl Networks {
             interval = (interval * 2).min(POLL_INTERVAL_RANGE.1);
         }
         Err(Status::unavailable(format!(
-            "port {port} does not work at node {node}: {}",
+            "port {port} is not working on node {node}: {}",
             self.diagnose_port(project, port, node).await
         )))
     }
@@ -80,7 +80,7 @@ impl Networks {
             port_status.findings.into_iter().find(|finding| finding.machines.iter().any(|name| name == node));
         match local_finding.filter(|finding| !finding.is_well) {
             Some(finding) => finding.message,
-            None => "PrismNET has not made its device here; is its process the one of this node?".to_owned(),
+            None => "PrismNET has not created the port's device; check that the PrismNET process belongs to this node".to_owned(),
         }
     }
 }

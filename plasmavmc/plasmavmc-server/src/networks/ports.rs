@@ -130,7 +130,7 @@ impl Networks {
         let port = self.map_response(self.ports().get_port(request).await)?;
         if !port.device_id.is_empty() && port.device_id != instance {
             let Port { device_owner, device_id, .. } = &port;
-            let message = format!("port {id_or_name} belongs to {device_owner} {device_id} already");
+            let message = format!("port {id_or_name} already belongs to {device_owner} {device_id}");
             return Err(Status::failed_precondition(message));
         }
         if let Some(binding) = &port.binding {
@@ -193,7 +193,7 @@ impl Networks {
                 "interfaces: the project has several networks; choose one for the instance",
             )),
             (None, _) => Err(Status::not_found(
-                "the project has no network; create one, or say that the instance has no interface",
+                "the project has no network; create one, or create the instance without an interface",
             )),
         }
     }

@@ -120,5 +120,5 @@ async fn unreachable_prismnet_error_includes_url() {
     let networks = Networks { channel, api, tls: ClientTls::default() };
     let error = networks.create_ports("shop", Uuid::now_v7(), "web", &[]).await.unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
-    assert!(error.message().starts_with("PrismNET does not answer at http://"), "{error:?}");
+    assert!(error.message().starts_with("PrismNET is unreachable at http://"), "{error:?}");
 }

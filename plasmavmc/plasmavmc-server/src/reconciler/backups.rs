@@ -70,7 +70,7 @@ impl Reconciler {
         cleanup_result.map_err(|status| {
             Status::new(
                 status.code(),
-                format!("backup {id} is complete, but older data stays: {}", status.message()),
+                format!("backup {id} is complete, but pruning older data failed: {}", status.message()),
             )
         })?;
         Ok(id)

@@ -152,8 +152,8 @@ impl ReplicationState {
         let is_replicated = record.disks.iter().all(|disk| self.is_in_sync(instance, disk.volume));
         match &self.last_failure {
             _ if !record.recovers || is_replicated => String::new(),
-            Some((reason, _)) => format!("no other node could start it, as its disks have no copy: {reason}"),
-            None => "its disks are being copied to another node, which could start it then".to_owned(),
+            Some((reason, _)) => format!("cannot fail over because its disks have no replica: {reason}"),
+            None => "its disks are being copied to another node to enable failover".to_owned(),
         }
     }
 }

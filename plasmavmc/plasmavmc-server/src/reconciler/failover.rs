@@ -116,7 +116,7 @@ impl FailoverController {
                 // On success, the resulting watch event starts the recovery.
                 && let Err(error) = self.services.take_lease(&node, version).await
             {
-                tracing::debug!(machine = node, error = %chain(&error), "the lease of a silent machine is not taken yet");
+                tracing::debug!(machine = node, error = %chain(&error), "could not take over the lease of an unresponsive node yet");
             }
         }
     }
@@ -139,7 +139,7 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
                 tracing::warn!(
                     machine = failed_node,
                     why = reason,
-                    "an instance of a lost node is not started elsewhere yet"
+                    "could not restart an instance of a failed node yet"
                 );
                 last_reason = reason;
             }
@@ -181,7 +181,7 @@ impl NodeServices {
             let change = RecoverInstance { id, lost_node: failed_node, owner: &self.node };
             match self.editor.edit(&project, &self.author, &change).await {
                 Ok((Recovery::MovedTo(node), _)) => {
-                    tracing::info!(instance = %id, lost = failed_node, machine = node, "an instance of a lost machine is started elsewhere");
+                    tracing::info!(instance = %id, lost = failed_node, machine = node, "restarting an instance of a failed node on another node");
                 }
                 Ok((Recovery::NotMoved, _)) => {}
                 Ok((Recovery::NotLeaseOwner, _)) => return Ok(true),

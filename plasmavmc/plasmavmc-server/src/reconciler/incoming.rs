@@ -37,7 +37,7 @@ impl Reconciler {
             && !self.plan().instances.contains_key(&id);
         let claim = services.claims.try_claim(id).filter(|_| is_absent);
         let claim = claim.ok_or_else(|| {
-            Status::unavailable("an earlier stay of the instance is still being cleaned up")
+            Status::unavailable("the instance's previous run on this node is still being cleaned up")
         })?;
         let record: InstanceRecord = services.editor.find(Kind::Instance, id).await?.record;
         if record.destination.as_ref() != Some(&services.node) || record.generation != header.generation {

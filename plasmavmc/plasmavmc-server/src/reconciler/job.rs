@@ -248,7 +248,7 @@ impl<'a> Job<'a> {
             Err(error) => Err(error),
         };
         if let Err(error) = press_result {
-            tracing::debug!(instance = %self.id, error = %chain(&error), "a guest cannot be asked to switch itself off");
+            tracing::debug!(instance = %self.id, error = %chain(&error), "cannot press the guest's power button");
         }
         Ok(StepOutput::Done)
     }

@@ -110,7 +110,7 @@ impl NodeServices {
             Ok::<_, Failure>(self.editor.edit("", &self.author, &change).await?.0)
         };
         release.await.unwrap_or_else(|failure| {
-            tracing::debug!(why = %failure.reason, "the lease of this machine stays for a moment");
+            tracing::debug!(why = %failure.reason, "could not release this node's lease yet");
             false
         })
     }

@@ -15,8 +15,7 @@ use crate::{
 /// The status message while an image is being downloaded to the node.
 pub(super) const FETCHING: &str = "its image is being fetched";
 /// The status message of an instance that booted instead of resuming from its template.
-pub(super) const BOOTED_WITHOUT_TEMPLATE: &str =
-    "it has booted, as its node did not have its template yet; the next one there will resume from it";
+pub(super) const BOOTED_WITHOUT_TEMPLATE: &str = "it was booted because its node did not have the template yet; the next instance on that node will resume from it";
 const IO_ERROR: &str =
     "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
 const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
@@ -125,7 +124,7 @@ fn wait_reason(record: &InstanceRecord, observed: &ObservedState, now: Instant) 
         return format!("its disks are being copied to node {node}");
     }
     if observed.run.is_none() && record.power != Power::Off && record.recovers && !observed.holds_lease {
-        return "it waits until the metadata store lets this node run it".to_owned();
+        return "it is waiting for this node to acquire its lease in the metadata store".to_owned();
     }
     let crash = observed.crash.as_ref();
     crash.map_or_else(String::new, |crash| format!("it is about to be started again: {}", crash.reason))

@@ -186,7 +186,7 @@ impl Sweeper {
         let instances =
             list_ids(self.services.editor.store(), &keys::collection_prefix(Kind::Instance, None)).await?;
         for port in candidates.iter().filter(|port| !instances.contains(&port.instance)) {
-            tracing::info!(instance = %port.instance, "a port goes, as its instance has never come to be");
+            tracing::info!(instance = %port.instance, "deleting an orphaned port whose instance was never created");
             self.services.networks.delete_orphan(port).await?;
         }
         Ok(())

@@ -65,7 +65,7 @@ impl Reconciler {
                 Err(Status::failed_precondition(&snapshot.error))
             }
             _ => Err(Status::aborted(
-                "no snapshot of the instance was taken; `photon vm show` says what it is doing",
+                "no snapshot of the instance was taken; check its state with `photon vm show`",
             )),
         }
     }

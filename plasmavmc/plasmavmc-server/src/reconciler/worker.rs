@@ -125,7 +125,7 @@ impl Worker {
         let (Some(run), Some(guest)) = (&self.observed.run, &self.guest) else { return };
         let Some(ending) = guest.wait_for_exit().now_or_never() else { return };
         self.observed.history.is_clean = guest.exited_in_sync().await;
-        tracing::info!(instance = %self.id, ?ending, "a guest has ended");
+        tracing::info!(instance = %self.id, ?ending, "a guest has exited");
         let record = self.instance.as_ref().map(|instance| instance.record());
         let desired = record.map_or((0, run.restarts), |record| (record.generation, record.restarts));
         let now = Instant::now();
@@ -164,7 +164,7 @@ impl Worker {
             }
             (Ok(_), _) => return false,
             (Err(error), _) => {
-                tracing::debug!(instance = %self.id, error = %chain(&error), "nobody can say what is wanted of it");
+                tracing::debug!(instance = %self.id, error = %chain(&error), "cannot determine the instance's desired state");
                 return false;
             }
         }
@@ -213,7 +213,7 @@ impl Worker {
             && has_powered_itself_off(record, &self.observed)
             && let Err(error) = self.services.record_power_off(&instance).await
         {
-            tracing::debug!(instance = %self.id, error = %chain(&error), "its record does not say yet that it is off");
+            tracing::debug!(instance = %self.id, error = %chain(&error), "could not record that the guest has powered off");
         }
         if self.run_replication_step(&instance).await {
             return;

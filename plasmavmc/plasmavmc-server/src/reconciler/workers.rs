@@ -76,7 +76,7 @@ impl Workers {
         }
         adoptions.close();
         if timeout(ADOPTION_TIMEOUT, adoptions.wait()).await.is_err() {
-            tracing::warn!("some guests do not answer yet; they are found later");
+            tracing::warn!("some guests are not responding yet, and will be adopted later");
         }
         workers
     }

@@ -38,7 +38,7 @@ pub(super) fn normalize_public_key(text: &str) -> Result<String, InvalidField> {
         InvalidField::new(
             "public_key",
             found,
-            "a public key of SSH, such as what is in ~/.ssh/id_ed25519.pub",
+            "an SSH public key, such as the content of ~/.ssh/id_ed25519.pub",
         )
     };
     let mut parts = key.split_whitespace();

@@ -75,7 +75,7 @@ impl Observation {
         let guest = self.guests.entity::<GuestRecord>(&keys::guest(&record.machine, id));
         let guest = guest.unwrap_or_else(|error| {
             // The node runs a newer release than this process.
-            tracing::debug!(error = %chain(&error), "what a machine says of an instance is passed over");
+            tracing::debug!(error = %chain(&error), "ignoring an instance status that cannot be decoded");
             None
         });
         InstanceStatus::new(record, guest, self.is_node_up(&record.machine))

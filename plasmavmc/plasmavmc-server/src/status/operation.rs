@@ -92,14 +92,12 @@ impl RequestedChange {
         match (self.change.as_str(), state) {
             ("create", _) => Ok(CancelAction::Delete),
             ("stop", State::Running | State::Stopping) => Ok(CancelAction::KeepRunning),
-            ("stop", _) => Err("the guest does not run any more; start the instance instead"),
-            ("restart", _) => {
-                Err("the guest was asked to switch itself off already, and is started again then")
-            }
+            ("stop", _) => Err("the guest is no longer running; start the instance instead"),
+            ("restart", _) => Err("the guest is already shutting down, and will then be started again"),
             ("move", _) => Ok(CancelAction::CancelMove),
             ("delete", _) => Err("a deletion cannot be undone"),
             ("restore", _) => Err("partly restored disks are unusable; restore another snapshot instead"),
-            _ => Err("it takes a moment only; change the instance back instead"),
+            _ => Err("the change completes too quickly to be cancelled; change the instance back instead"),
         }
     }
 }

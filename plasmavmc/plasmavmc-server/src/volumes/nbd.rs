@@ -85,7 +85,7 @@ impl NbdDisk {
         }
         let output = timeout(START_TIMEOUT, server.wait_with_output()).await??;
         Err(io::Error::other(
-            first_error_line(&String::from_utf8_lossy(&output.stderr)).unwrap_or("qemu-nbd has ended"),
+            first_error_line(&String::from_utf8_lossy(&output.stderr)).unwrap_or("qemu-nbd exited"),
         ))
     }
 

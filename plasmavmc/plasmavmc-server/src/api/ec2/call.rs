@@ -64,7 +64,7 @@ impl Call {
         Caller::admit(&self.request(()), action)?;
         match is_dry_run {
             true => {
-                let message = "The request would have been carried out, but DryRun is set";
+                let message = "The request would have succeeded, but DryRun is set";
                 Err(Fault::new(Code::DryRunOperation, message))
             }
             false => Ok(()),
@@ -101,12 +101,11 @@ async fn authenticate(ec2: &Ec2, parts: &Parts, body: &[u8]) -> Result<Arc<Princ
     };
     let claim = authenticate_whole(&request, body, &ec2.0.endpoint, OffsetDateTime::now_utc());
     let Some(claim) = claim.map_err(|error| auth_fault(&error))? else {
-        let message =
-            "The request is not signed; sign it by an access key, which photon storage key create makes";
+        let message = "The request is not signed; create an access key with photon storage key create, and sign with it";
         return Err(Fault::new(Code::AuthFailure, message));
     };
     if claim.session_token().is_some() {
-        return Err(Fault::new(Code::AuthFailure, "There are no temporary credentials here"));
+        return Err(Fault::new(Code::AuthFailure, "Temporary credentials are not supported"));
     }
     let signer = ec2.0.signing_keys.find(claim.access_key(), claim.scope()).await?;
     claim.verify(&signer.key).map_err(|error| auth_fault(&error))?;

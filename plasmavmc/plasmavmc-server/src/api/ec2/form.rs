@@ -28,7 +28,10 @@ impl Form {
                 continue;
             }
             if form.values.insert(name.to_owned(), value.to_owned()).is_some() {
-                return Err(Fault::new(Code::InvalidParameterCombination, format!("{name} is there twice")));
+                return Err(Fault::new(
+                    Code::InvalidParameterCombination,
+                    format!("{name} is specified twice"),
+                ));
             }
         }
         Ok(form)

@@ -99,7 +99,7 @@ impl Filters {
         values: impl Fn(&T, &str) -> Option<Vec<String>>,
     ) -> Result<Vec<T>, Fault> {
         if let Some((name, _)) = self.0.iter().find(|(name, _)| values(example, name).is_none()) {
-            let message = format!("The filter {name:?} is invalid: there is no such filter here");
+            let message = format!("The filter {name:?} is invalid: it is not supported");
             return Err(Fault::new(Code::InvalidParameterValue, message));
         }
         items.retain(|item| {

@@ -112,7 +112,7 @@ impl History {
             Ok(_live) => return,
             Err(error) => {
                 // The record was written by a newer version.
-                tracing::debug!(error = %chain(&error), "an instance is passed over");
+                tracing::debug!(error = %chain(&error), "skipping an undecodable instance record");
                 return;
             }
         };

@@ -203,7 +203,7 @@ async fn find_previously_created(call: &Call, request: &CreateVolumeRequest) -> 
         true => Ok(existing),
         false => {
             let message =
-                "The client token came with another request before; each request needs one of its own";
+                "The client token was already used for a different request; use a new token for each request";
             Err(Fault::new(Code::IdempotentParameterMismatch, message))
         }
     }

@@ -102,7 +102,7 @@ pub(super) async fn regions(mut call: Call) -> Result<Xml, Fault> {
     call.validate_and_authorize(Action::Read)?;
     let region = &call.ec2.0.endpoint.region;
     if let Some(other) = names.iter().find(|name| *name != region) {
-        let message = format!("There is no region {other:?}; there is {region:?} alone");
+        let message = format!("There is no region {other:?}; the only region is {region:?}");
         return Err(Fault::new(Code::InvalidParameterValue, message));
     }
     let region_xml = Xml::default()

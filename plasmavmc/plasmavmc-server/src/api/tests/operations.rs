@@ -32,7 +32,7 @@ async fn cancelled_stop_keeps_guest_running() {
     let (code, message) = unwrap_status(server.cancel(eve, &creation.id).await);
     assert_eq!(
         (code, message.as_str()),
-        (Code::FailedPrecondition, "the operation is not cancelled: it has ended")
+        (Code::FailedPrecondition, "the operation is not cancelled: it has already finished")
     );
 
     let stop = server.set_power(eve, "web", false).await;

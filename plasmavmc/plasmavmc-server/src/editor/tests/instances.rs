@@ -92,7 +92,7 @@ async fn retried_launch_is_idempotent() {
     let before = cloud.records().await;
     assert!(!launch(&editor_a, "shop", &request).await.unwrap().is_new);
     let error = launch_error(&editor_a, "shop", &CreateInstanceRequest { cpus: 2, ..request.clone() }).await;
-    assert!(error.starts_with(r#"client_token: "7/ü" came with another request"#), "{error}");
+    assert!(error.starts_with(r#"client_token: "7/ü" was already used for a different request"#), "{error}");
     assert_eq!(cloud.records().await, before);
     destroy(&editor_a, "shop", first.instance).await;
     launch_ok(&editor_a, "shop", &request).await;

@@ -35,7 +35,7 @@ impl Qcow2 {
             return Err(InvalidImage::ExternalData);
         }
         if features & CORRUPT != 0 {
-            return Err(InvalidImage::Damaged("its header says so".to_owned()));
+            return Err(InvalidImage::Damaged("its header marks it as corrupt".to_owned()));
         }
         if features & !SUPPORTED_FEATURES != 0 {
             return Err(InvalidImage::Features(features & !SUPPORTED_FEATURES));
@@ -76,7 +76,7 @@ fn check_tables(head: &[u8], file_bytes: u64) -> Result<(), InvalidImage> {
         return damaged("its clusters have an invalid size");
     }
     if snapshots > SNAPSHOTS_MAX {
-        return damaged("it has more snapshots than there can be");
+        return damaged("it has too many snapshots");
     }
     let l1_bytes = u64::from(read_u32_be(head, 36)) * 8;
     let refcount_bytes = u64::from(read_u32_be(head, 56)) << cluster_bits;

@@ -50,7 +50,7 @@ fn rejects_unsafe_qcow2_headers() {
         // A backing file name at an invalid offset still counts.
         (&[(8, &[0xff; 8])], InvalidImage::BackingFile(String::new())),
         (&[(79, &[4])], InvalidImage::ExternalData),
-        (&[(79, &[2])], damaged("its header says so")),
+        (&[(79, &[2])], damaged("its header marks it as corrupt")),
         (&[(72, &[0x80])], InvalidImage::Features(1 << 63)),
         (&[(35, &[1])], InvalidImage::Encrypted),
         (&[(36, &[0x7f])], invalid_size()),
@@ -58,7 +58,7 @@ fn rejects_unsafe_qcow2_headers() {
         (&[(40, &[0x7f])], out_of_bounds()),
         (&[(48, &[0xff; 8])], out_of_bounds()),
         (&[(63, &[1]), (64, &[1])], out_of_bounds()),
-        (&[(60, &[1])], damaged("it has more snapshots than there can be")),
+        (&[(60, &[1])], damaged("it has too many snapshots")),
         (&[(23, &[31])], damaged("its clusters have an invalid size")),
         (&[(24, &[1])], InvalidImage::TooLarge((1 << 56) + (1 << 20))),
         (&[(7, &[9])], damaged("it is not qcow2 version 2 or 3")),

@@ -18,7 +18,7 @@ const HAS_PARENT: u32 = 1 << 1;
 
 /// Rejects a disk that depends on a parent.
 pub(in crate::images) fn check(file: &File) -> io::Result<Result<(), InvalidImage>> {
-    let damaged = || Err(InvalidImage::Damaged("it does not say what kind of VHDX it is".to_owned()));
+    let damaged = || Err(InvalidImage::Damaged("its VHDX file parameters are missing".to_owned()));
     let regions = read_range(file, REGION_TABLE_OFFSET, TABLE_BYTES)?;
     let Some(region) = entry(&regions, 16, METADATA) else { return Ok(damaged()) };
     let region_offset = u64::from_le_bytes(read_array(region, 16));

@@ -113,7 +113,7 @@ impl Job<'_> {
         let volume = self.instance()?.volumes.get(&id);
         let Some(replica_node) = volume.and_then(|volume| volume.twin.as_deref()) else { return Ok(()) };
         if let Err(status) = self.services.tunnels.close(replica_node, id.to_string()).await {
-            tracing::info!(volume = %id, machine = replica_node, why = status.message(), "the copy of a volume stays open for a while");
+            tracing::info!(volume = %id, machine = replica_node, why = status.message(), "could not close a volume's replica");
         }
         Ok(())
     }

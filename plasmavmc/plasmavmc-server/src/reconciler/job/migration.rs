@@ -73,7 +73,7 @@ impl Job<'_> {
         };
         let result = tokio::select! {
             result = self.copy_memory(id) => result,
-            () = guest.wait_for_mirror_failure() => Err(Failure::permanent("the destination has stopped taking the guest's writes")),
+            () = guest.wait_for_mirror_failure() => Err(Failure::permanent("the destination has stopped accepting the guest's writes")),
             () = superseded => Err(state_changed()),
             () = self.services.shutdown.cancelled() => Err(state_changed()),
             () = self.services.host_shutdown.changed() => Err(state_changed()),
@@ -103,7 +103,7 @@ impl Job<'_> {
             guest.pause().await?;
         }
         let mut socket = guest.start_migration().await?;
-        let stalled = || Failure::permanent("the destination has stopped answering");
+        let stalled = || Failure::permanent("the destination has stopped responding");
         let send = async move {
             loop {
                 let mut memory = Vec::with_capacity(CHUNK_BYTES);
@@ -140,7 +140,7 @@ impl Job<'_> {
         {
             if passes > PASSES_MAX {
                 return Err(Failure::permanent(
-                    "the guest changes its memory faster than that is copied; move it with --mode paused",
+                    "the guest changes its memory faster than it can be copied; move it with --mode paused",
                 ));
             }
             self.services.reports.progress(

@@ -31,13 +31,13 @@ impl Job<'_> {
             Some(volume_node) if volume_node == node => {
                 volumes.undelete(id)?;
                 if volumes.is_lost(id)? {
-                    let reason = "should be here, and is not; the file system that has it may not be mounted. After a restore, see `photon vm orphan list`";
+                    let reason = "is missing; its file system may not be mounted. After a restore, see `photon vm orphan list`";
                     return Err(Failure::permanent(format!("the data of volume {id} {reason}")));
                 }
             }
             Some(other) => {
                 let reason =
-                    format!("the data of volume {id} is at node {other}, and the instance at {node}");
+                    format!("the data of volume {id} is on node {other}, but the instance is on {node}");
                 return Err(Failure::permanent(reason));
             }
             None => {

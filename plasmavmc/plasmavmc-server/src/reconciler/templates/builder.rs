@@ -141,7 +141,7 @@ impl TemplateBuilder {
         match result {
             Ok(()) => self.report_state(id, TemplateState::Ready, String::new()).await,
             Err(Failure { reason: why, .. }) => {
-                tracing::warn!(template = %id, %why, "a template could not be made");
+                tracing::warn!(template = %id, %why, "could not build a template");
                 self.report_state(id, TemplateState::Failed, why).await;
             }
         }
@@ -167,7 +167,7 @@ impl TemplateBuilder {
         let boot = kernel.map_or(Boot::Disk, |kernel| Boot::Kernel { kernel, initrd, arguments });
         let spec = guest_spec(source, Some((boot, disk)));
         self.templates().state().booting.insert(id, spec.id);
-        tracing::info!(template = %id, guest = %spec.id, "a template boots");
+        tracing::info!(template = %id, guest = %spec.id, "booting a template");
         let mut plans = self.plans.clone();
         let deleted = async move { drop(plans.wait_for(|plan| !plan.templates.contains_key(&id)).await) };
         services.hypervisor.build_template(&spec, &template.ready_text, &staging_dir, deleted).await?;

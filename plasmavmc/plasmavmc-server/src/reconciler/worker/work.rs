@@ -132,7 +132,7 @@ impl Worker {
         match ending {
             None => observed.nics.extend(spec.nics.iter().map(|nic| (nic.port, nic.clone()))),
             Some(ending) if observed.history.runs => {
-                tracing::info!(instance = %self.id, ?ending, "a guest has ended while nobody looked");
+                tracing::info!(instance = %self.id, ?ending, "a guest exited while it was not being monitored");
                 // Attribute the exit to the last applied generation, not to the currently desired one.
                 observed.on_guest_exit(ending, (observed.history.generation, spec.restarts), now);
                 self.services.metrics.record_exit(observed, now);
@@ -189,7 +189,7 @@ impl Worker {
         match guest.mirror_states().await {
             Ok(mirrors) => observed.replication.set_mirrors(mirrors),
             Err(error) => {
-                tracing::debug!(instance = %id, error = %chain(&error), "nobody can say how the copies of its disks are doing");
+                tracing::debug!(instance = %id, error = %chain(&error), "cannot query the state of the disk mirrors");
             }
         }
         if let Ok(activity) = guest.activity().await {
@@ -210,7 +210,7 @@ impl Worker {
             match outcome {
                 Ok(output) => self.apply_output(step, output).await,
                 Err(Failure { reason: why, .. }) => {
-                    tracing::info!(instance = %self.id, ?step, %why, "a disk has no copy at another machine yet");
+                    tracing::info!(instance = %self.id, ?step, %why, "a disk has no replica on another node yet");
                     self.observed.replication.fail(why, Instant::now());
                 }
             }
