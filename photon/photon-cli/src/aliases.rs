@@ -26,7 +26,7 @@ pub(crate) fn add(group: Command) -> Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
+    use clap::{CommandFactory as _, FromArgMatches as _};
 
     use super::*;
     use crate::cli::Cli;
@@ -49,5 +49,44 @@ mod tests {
             assert!(parses(command_line), "{command_line}");
         }
         assert!(!parses("net address-group rm office"));
+    }
+
+    #[test]
+    fn earlier_names_parse_like_the_documented_ones() {
+        let parse = |command_line: &str| {
+            let args = ["photon"].into_iter().chain(command_line.split(' '));
+            let matches = add(Cli::command()).try_get_matches_from(args).unwrap();
+            format!("{:?}", Cli::from_arg_matches(&matches).unwrap())
+        };
+        for documented in [
+            "lb node list",
+            "lb address-pool update office --node a --node b",
+            "net node remove a",
+            "net plug web --namespace web --node a",
+            "vm node drain a",
+            "vm list --node a",
+            "vm launch debian --node a",
+            "vm group create web --place node",
+            "vm stop web --timeout 5m",
+            "vm move web a --timeout 5m",
+            "vm exec --timeout 5m web true",
+        ] {
+            let earlier = documented.replace("node", "machine").replace("--timeout", "--patience");
+            assert_eq!(parse(&earlier), parse(documented));
+        }
+    }
+
+    #[test]
+    fn help_omits_earlier_names() {
+        fn visit(command: &mut Command) {
+            let help = command.render_long_help().to_string().to_lowercase();
+            let unwrapped = help.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(!unwrapped.replace("virtual machine", "").contains("machine"), "{help}");
+            assert!(!help.contains("patience"), "{help}");
+            command.get_subcommands_mut().for_each(visit);
+        }
+        let mut photon = Cli::command();
+        photon.build();
+        visit(&mut photon);
     }
 }

@@ -15,10 +15,10 @@ mod https;
 mod issue;
 mod listener;
 mod logs;
-mod machine;
 mod member;
 mod member_stats;
 mod names;
+mod node;
 mod parse;
 mod policy;
 mod pool;
@@ -64,7 +64,7 @@ const ADDRESS_POOL_EXAMPLES: &str = "Examples:
   photon lb address-pool create office --range 10.0.0.200-10.0.0.220 --interface eth0
   photon lb address-pool create public --range 192.0.2.0/28 --announce bgp
   photon lb address-pool list
-  photon lb address-pool update office --machine host-1 --machine host-2
+  photon lb address-pool update office --node host-1 --node host-2
   photon lb address-pool delete office";
 
 const LISTENER_EXAMPLES: &str = "Examples:
@@ -100,8 +100,8 @@ const POLICY_EXAMPLES: &str = "Examples:
   photon lb policy list web";
 
 const NODE_EXAMPLES: &str = "Examples:
-  photon lb machine list
-  photon lb machine remove host-3";
+  photon lb node list
+  photon lb node remove host-3";
 
 const MEMBER_EXAMPLES: &str = "Examples:
   photon lb member add web 10.0.0.7:8080
@@ -172,8 +172,8 @@ enum Command {
     #[command(subcommand, after_help = ADDRESS_POOL_EXAMPLES)]
     AddressPool(address_pool::AddressPoolCommand),
     /// List load balancer nodes, or remove a lost one.
-    #[command(subcommand, after_help = NODE_EXAMPLES)]
-    Machine(machine::NodeCommand),
+    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    Node(node::NodeCommand),
 }
 
 /// The client, project and output format shared by all subcommands.
@@ -199,7 +199,7 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Command::Member(command) => member::run(command, &session).await,
         Command::Certificate(command) => certificate::run(command, &session).await,
         Command::AddressPool(command) => address_pool::run(command, &session).await,
-        Command::Machine(command) => machine::run(command, &session).await,
+        Command::Node(command) => node::run(command, &session).await,
     }
 }
 

@@ -14,8 +14,8 @@ mod floating_ip;
 mod flows;
 mod graph;
 mod group;
-mod machine;
 mod network;
+mod node;
 mod parse;
 mod plug;
 mod port;
@@ -65,7 +65,7 @@ const PORT_EXAMPLES: &str = "Examples:
 
 const PLUG_EXAMPLES: &str = "Examples:
   photon net plug web-1 --namespace web
-  photon net plug web-1 --namespace web --interface eth1 --machine host-1
+  photon net plug web-1 --namespace web --interface eth1 --node host-1
   photon net plug web-2 --tap tap0 --user 1000
   photon net plug --new shop --namespace web";
 
@@ -101,8 +101,8 @@ const FLOATING_IP_EXAMPLES: &str = "Examples:
   photon net floating-ip release 192.0.2.10";
 
 const NODE_EXAMPLES: &str = "Examples:
-  photon net machine list
-  photon net machine remove host-3";
+  photon net node list
+  photon net node remove host-3";
 
 const WHY_EXAMPLES: &str = "Examples:
   photon net why web-1 db-1 5432
@@ -199,8 +199,8 @@ enum Command {
     #[command(subcommand, after_help = encryption::EXAMPLES)]
     Encryption(encryption::Command),
     /// List network nodes, or remove a lost one.
-    #[command(subcommand, after_help = NODE_EXAMPLES)]
-    Machine(machine::NodeCommand),
+    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    Node(node::NodeCommand),
 }
 
 /// The client, project and output format shared by all subcommands.
@@ -232,7 +232,7 @@ pub(crate) async fn run(net: Net, context: Option<&str>, output: Output, timeout
         Command::Router(command) => router::run(command, &session).await,
         Command::FloatingIp(command) => floating_ip::run(command, &session).await,
         Command::Encryption(command) => encryption::run(command, &session).await,
-        Command::Machine(command) => machine::run(command, &session).await,
+        Command::Node(command) => node::run(command, &session).await,
     }
 }
 

@@ -103,7 +103,7 @@ impl<S: VersionedService> Session<S> {
             let names = lagging.borrow().join(", ");
             Err(NotApplied(format!(
                 "the change is made, but after {seconds} s these nodes have not applied it: {names}. `photon status` \
-                 shows which processes are down. To forget a node that is gone for good: photon {} machine remove NAME",
+                 shows which processes are down. To forget a node that is gone for good: photon {} node remove NAME",
                 S::TRANSLATION.subcommand
             ))
             .into())

@@ -13,8 +13,8 @@ mod hardware;
 mod instance;
 mod key;
 mod launch;
-pub(crate) mod machine;
 mod moves;
+pub(crate) mod node;
 mod operation;
 mod orphan;
 pub(crate) mod parse;
@@ -112,11 +112,11 @@ const GROUP_EXAMPLES: &str = "Examples:
   photon vm group delete web";
 
 const NODE_EXAMPLES: &str = "Examples:
-  photon vm machine list
-  photon vm machine cordon host-3
-  photon vm machine drain host-3
-  photon vm machine uncordon host-3
-  photon vm machine remove host-3";
+  photon vm node list
+  photon vm node cordon host-3
+  photon vm node drain host-3
+  photon vm node uncordon host-3
+  photon vm node remove host-3";
 
 /// Subcommands for instances.
 #[derive(Debug, Args)]
@@ -135,8 +135,8 @@ enum VmCommand {
     /// List instances.
     List {
         /// Filter by node.
-        #[arg(long, value_name = "MACHINE", default_value = "", hide_default_value = true)]
-        machine: String,
+        #[arg(long, alias = "machine", value_name = "NODE", default_value = "", hide_default_value = true)]
+        node: String,
     },
     /// Show an instance's configuration and status, including why it is not running.
     Show {
@@ -200,8 +200,8 @@ enum VmCommand {
     #[command(subcommand, after_help = GROUP_EXAMPLES)]
     Group(group::GroupCommand),
     /// List, cordon, drain, uncordon and remove compute nodes. Operators only.
-    #[command(subcommand, after_help = NODE_EXAMPLES)]
-    Machine(machine::NodeCommand),
+    #[command(subcommand, alias = "machine", after_help = NODE_EXAMPLES)]
+    Node(node::NodeCommand),
     /// Manage orphans: volumes with no record on their node, e.g. after a restore. Operators only.
     #[command(subcommand)]
     Orphan(orphan::OrphanCommand),
@@ -225,7 +225,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
             let client = FiberLb::connect(context, timeout_s)?;
             forward::run(args, &service::Session { client, project: session.project, output }).await
         }
-        VmCommand::List { machine: node } => instance::list(&node, &session).await,
+        VmCommand::List { node } => instance::list(&node, &session).await,
         VmCommand::Show { instance } => instance::show(&instance, &session).await,
         VmCommand::Power(command) => power::run(command, &session).await,
         VmCommand::Move(args) => moves::run(args, &session).await,
@@ -250,7 +250,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Key(command) => key::run(command, &session).await,
         VmCommand::Group(command) => group::run(command, &session).await,
         VmCommand::Orphan(command) => orphan::run(command, &session).await,
-        VmCommand::Machine(command) => machine::run(command, &session).await,
+        VmCommand::Node(command) => node::run(command, &session).await,
     }
 }
 

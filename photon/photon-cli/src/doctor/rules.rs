@@ -197,7 +197,7 @@ pub(super) fn check_overlay(responses: &[ProbeOverlayResponse]) -> impl Iterator
             .map(|sender| sender.node.as_str())
             .collect();
         let fix =
-            "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net machine list; \
+            "let UDP port 4789 (node.vxlan_port) through; compare the addresses in: photon net node list; \
              with encryption: photon net encryption show";
         (!silent.is_empty()).then(|| {
             finding(true, "overlay", &receiver.node, format!("it gets no VXLAN from {}", silent.join(", ")), fix)

@@ -86,8 +86,8 @@ impl From<Announce> for AddressAnnouncement {
 struct NodeArgs {
     /// Node that may hold the addresses. Repeat in failover order. Default: all current nodes; with bgp,
     /// future nodes too.
-    #[arg(long = "machine", value_name = "NAME")]
-    machines: Vec<String>,
+    #[arg(long = "node", alias = "machine", value_name = "NAME")]
+    nodes: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -114,7 +114,7 @@ impl From<AddressPool> for AddressPoolRow {
 
 impl Row for AddressPoolRow {
     const COLUMNS: &'static [&'static str] =
-        &["ADDRESS POOL", "FIRST", "LAST", "ANNOUNCED BY", "INTERFACE", "MACHINES"];
+        &["ADDRESS POOL", "FIRST", "LAST", "ANNOUNCED BY", "INTERFACE", "NODES"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -140,7 +140,7 @@ pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Resul
                 first_address: first.to_string(),
                 last_address: last.to_string(),
                 interface,
-                machines: nodes.machines,
+                machines: nodes.nodes,
                 announcement: AddressAnnouncement::from(announce).into(),
             };
             let response = pools.create_address_pool(session.request(request)).await;
@@ -156,7 +156,7 @@ pub(super) async fn run(command: AddressPoolCommand, session: &Session) -> Resul
                 .rows(&address_pools.into_iter().map(AddressPoolRow::from).collect::<Vec<_>>())?)
         }
         AddressPoolCommand::Update(Update { pool, nodes, wait }) => {
-            let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.machines };
+            let request = UpdateAddressPoolRequest { name: pool.clone(), machines: nodes.nodes };
             let response = pools.update_address_pool(session.request(request)).await;
             let address_pool = check_response(response, || format!("address pool {pool} was not changed"))?;
             show(address_pool, &wait, session).await

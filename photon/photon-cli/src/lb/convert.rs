@@ -84,7 +84,7 @@ const FIELDS: [(&str, &str); 67] = [
     ("first_address", "--range"),
     ("last_address", "--range"),
     ("interface", "--interface"),
-    ("machines", "--machine"),
+    ("machines", "--node"),
     ("protocol_port", "port"),
     ("address", "member"),
 ];
@@ -99,7 +99,7 @@ const LIST_HINTS: [(&str, &str); 9] = [
     ("there is no member", "photon lb member list POOL"),
     ("there is no certificate", "photon lb certificate list"),
     ("there is no address pool", "photon lb address-pool list"),
-    ("there is no node", "photon lb machine list"),
+    ("there is no node", "photon lb node list"),
 ];
 
 impl Service for FiberLb {

@@ -78,7 +78,7 @@ struct StatusRow {
 }
 
 impl Row for StatusRow {
-    const COLUMNS: &'static [&'static str] = &["PORT OR MEMBER", "POOL", "TRAFFIC", "WHY", "MACHINES"];
+    const COLUMNS: &'static [&'static str] = &["PORT OR MEMBER", "POOL", "TRAFFIC", "WHY", "NODES"];
 
     fn cells(&self) -> Vec<String> {
         vec![

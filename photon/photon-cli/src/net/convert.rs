@@ -50,7 +50,7 @@ const FIELDS: [(&str, &str); 40] = [
     ("port_security_enabled", "--port-security"),
     ("dns_name", "--dns-name"),
     // Fields of a port binding.
-    ("machine", "--machine"),
+    ("machine", "--node"),
     ("path", "--namespace"),
     ("interface", "--interface"),
     ("device", "--tap"),
@@ -73,7 +73,7 @@ const LIST_HINTS: [(&str, &str); 10] = [
     ("there is no address group", "photon net address-group list"),
     ("there is no router", "photon net router list"),
     ("there is no floating IP", "photon net floating-ip list"),
-    ("there is no node", "photon net machine list"),
+    ("there is no node", "photon net node list"),
     // Fallback for networks, and for resource kinds added by newer servers.
     ("", "photon net list"),
 ];

@@ -40,8 +40,8 @@ pub(super) struct Plug {
     #[arg(long, value_name = "UID", conflicts_with = "namespace")]
     user: Option<u32>,
     /// Node with the namespace or device. Default: the node in the context.
-    #[arg(long, value_name = "NAME")]
-    machine: Option<String>,
+    #[arg(long, alias = "machine", value_name = "NAME")]
+    node: Option<String>,
     #[command(flatten)]
     wait: Wait,
 }
@@ -75,7 +75,7 @@ pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
         tap,
         interface,
         user,
-        machine: node,
+        node,
         wait,
     } = args;
     let place = match namespace {
@@ -131,7 +131,7 @@ mod tests {
     fn plug_requires_one_port_and_one_target() {
         let parse = |line: &str| TestCli::try_parse_from(["plug"].into_iter().chain(line.split(' ')));
         for line in [
-            "web-1 --namespace web --interface eth1 --machine host-1",
+            "web-1 --namespace web --interface eth1 --node host-1",
             "web-1 --tap tap0 --user 1000",
             "--new shop --namespace web --group web",
         ] {

@@ -57,7 +57,7 @@ struct StatusRow {
 }
 
 impl Row for StatusRow {
-    const COLUMNS: &'static [&'static str] = &["PORT", "ADDRESSES", "WORKS", "WHY", "MACHINES"];
+    const COLUMNS: &'static [&'static str] = &["PORT", "ADDRESSES", "WORKS", "WHY", "NODES"];
 
     fn cells(&self) -> Vec<String> {
         vec![

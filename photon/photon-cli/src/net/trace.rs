@@ -41,7 +41,7 @@ struct StepRow {
 }
 
 impl Row for StepRow {
-    const COLUMNS: &'static [&'static str] = &["MACHINE", "PASSES", "STEP", "RULE"];
+    const COLUMNS: &'static [&'static str] = &["NODE", "PASSES", "STEP", "RULE"];
 
     fn cells(&self) -> Vec<String> {
         let passes = if self.passes { "yes" } else { "no" };

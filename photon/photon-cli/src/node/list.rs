@@ -87,6 +87,6 @@ async fn list_nodes(context: &Context, timeout_s: u64) -> Result<Vec<Machine>> {
 }
 
 async fn cordoned_node_names(context: &Context, timeout_s: u64) -> Result<BTreeSet<String>> {
-    let nodes = vm::machine::list_nodes(&maintenance::session(context, timeout_s)?).await?;
+    let nodes = vm::node::list_nodes(&maintenance::session(context, timeout_s)?).await?;
     Ok(nodes.into_iter().filter(|node| node.is_cordoned).map(|node| node.name).collect())
 }

@@ -12,7 +12,7 @@ use crate::{
     output::Output,
     vm::{
         Session,
-        machine::{self, NodeCommand},
+        node::{self, NodeCommand},
     },
 };
 
@@ -51,10 +51,10 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
 pub(super) async fn move_instances(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     let session = session(target.context, target.timeout_s)?;
     let name = target.node.name.clone();
-    if machine::list_nodes(&session).await?.iter().all(|node| node.name != name) {
+    if node::list_nodes(&session).await?.iter().all(|node| node.name != name) {
         return Ok(());
     }
     let command =
-        if cancel { NodeCommand::Uncordon { machine: name } } else { NodeCommand::Drain { machine: name } };
-    machine::run(command, &session).await
+        if cancel { NodeCommand::Uncordon { node: name } } else { NodeCommand::Drain { node: name } };
+    node::run(command, &session).await
 }

@@ -28,8 +28,8 @@ pub(super) struct Exec {
     /// Instance name or ID.
     instance: String,
     /// Command timeout, up to 1h.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
+    timeout: Duration,
     /// How long to wait for the guest agent, which starts at boot.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "60s")]
     wait: Duration,
@@ -38,7 +38,7 @@ pub(super) struct Exec {
     stdin: bool,
     /// Command and arguments.
     #[arg(required = true, trailing_var_arg = true, value_name = "PROGRAM")]
-    words: Vec<String>,
+    argv: Vec<String>,
 }
 
 /// A program's exit code and output, with the API's field names.
@@ -59,7 +59,7 @@ impl From<RunProgramResponse> for ExecOutput {
 
 /// Runs a program and prints its output. Fails with [`GuestExit`] if its exit code is not 0.
 pub(super) async fn run(args: Exec, session: &Session) -> Result<()> {
-    let Exec { instance, patience: timeout, wait, stdin: has_input, words: argv } = args;
+    let Exec { instance, timeout, wait, stdin: has_input, argv } = args;
     let mut input = Vec::new();
     if has_input {
         stdin().lock().read_to_end(&mut input).context("stdin cannot be read")?;
@@ -139,7 +139,7 @@ mod tests {
             ["web -- ls -l --stdin /", "web ls -l --stdin /", "web --wait 5m -- ls -l --stdin /"]
         {
             let cli = TestCli::try_parse_from(["exec"].into_iter().chain(command_line.split(' ')));
-            let Exec { instance, words: program, stdin, .. } = cli.unwrap().exec;
+            let Exec { instance, argv: program, stdin, .. } = cli.unwrap().exec;
             assert_eq!(
                 (instance.as_str(), program.join(" ").as_str()),
                 ("web", "ls -l --stdin /"),

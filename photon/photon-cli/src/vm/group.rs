@@ -34,7 +34,7 @@ pub(super) struct Create {
     #[arg(long, value_enum, default_value_t = Rule::Apart)]
     rule: Rule,
     /// Failure domain that the rule applies to.
-    #[arg(long, value_enum, default_value_t = FailureDomain::Machine)]
+    #[arg(long, value_enum, default_value_t = FailureDomain::Node)]
     place: FailureDomain,
     /// Make the rule best-effort. Otherwise, creating an instance fails if the rule cannot be met.
     #[arg(long)]
@@ -52,7 +52,8 @@ enum Rule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum FailureDomain {
     /// A node.
-    Machine,
+    #[value(alias = "machine")]
+    Node,
     /// All nodes of a zone.
     Zone,
 }
@@ -94,10 +95,12 @@ impl Row for GroupRow {
 
     fn cells(&self) -> Vec<String> {
         let soft = if self.is_soft { ", if possible" } else { "" };
+        // The API calls a node a machine.
+        let place = if self.place == "MACHINE" { "node" } else { self.place };
         vec![
             name_or_id(&self.name, &self.id),
             format!("{}{soft}", self.rule.to_ascii_lowercase()),
-            self.place.to_ascii_lowercase(),
+            place.to_ascii_lowercase(),
             self.instances.clone(),
         ]
     }
@@ -112,7 +115,7 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
                 Rule::Together => GroupRule::Together,
             };
             let place = match place {
-                FailureDomain::Machine => GroupPlace::Machine,
+                FailureDomain::Node => GroupPlace::Machine,
                 FailureDomain::Zone => GroupPlace::Zone,
             };
             let request = CreateGroupRequest {

@@ -118,8 +118,8 @@ struct PlacementOptions {
     #[arg(long, value_name = "GROUP", default_value = "", hide_default_value = true)]
     group: String,
     /// Node to run on. Default: one with capacity.
-    #[arg(long, value_name = "MACHINE", default_value = "", hide_default_value = true)]
-    machine: String,
+    #[arg(long, alias = "machine", value_name = "NODE", default_value = "", hide_default_value = true)]
+    node: String,
     /// Zone to run in.
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     zone: String,
@@ -177,7 +177,7 @@ impl Options {
             public_key: String::new(),
             user_data,
             stays_off: self.off,
-            machine: self.placement.machine,
+            machine: self.placement.node,
             zone: self.placement.zone,
             group: self.placement.group,
             tags: parse::tags(self.tags),

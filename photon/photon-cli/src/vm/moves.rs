@@ -1,4 +1,4 @@
-//! `photon vm move` and `photon vm machine drain`: migrate instances to other nodes.
+//! `photon vm move` and `photon vm node drain`: migrate instances to other nodes.
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
@@ -19,16 +19,16 @@ use crate::outcome::report;
 pub(super) struct Move {
     #[command(flatten)]
     shutdown: ShutdownArgs,
-    /// Destination node, as shown by `photon vm machine list`. Default: one with capacity. Naming the current
+    /// Destination node, as shown by `photon vm node list`. Default: one with capacity. Naming the current
     /// node keeps the instance there.
     #[arg(default_value = "", hide_default_value = true)]
-    machine: String,
+    node: String,
     /// Migration mode. Default: live if both nodes support it; restart otherwise, or with --now or
-    /// --patience.
+    /// --timeout.
     #[arg(long, value_enum, ignore_case = true)]
     mode: Option<Mode>,
     /// Cancel a migration in progress. The instance stays on its node.
-    #[arg(long, conflicts_with_all = ["machine", "mode"])]
+    #[arg(long, conflicts_with_all = ["node", "mode"])]
     cancel: bool,
 }
 
@@ -43,12 +43,12 @@ enum Mode {
 }
 
 /// Migrates an instance and waits for the migration to finish.
-pub(super) async fn run(Move { shutdown, machine, mode, cancel }: Move, session: &Session) -> Result<()> {
+pub(super) async fn run(Move { shutdown, node, mode, cancel }: Move, session: &Session) -> Result<()> {
     let TargetArgs { instance: name_or_id, wait } = &shutdown.target;
     let request = MoveInstanceRequest {
         project: session.project(),
         instance: name_or_id.clone(),
-        machine: if cancel { instance::find(name_or_id, session).await?.machine } else { machine },
+        machine: if cancel { instance::find(name_or_id, session).await?.machine } else { node },
         mode: mode.map_or(0, |mode| mode as i32),
         patience_s: shutdown.shutdown_timeout_s(),
     };

@@ -17,7 +17,7 @@ use super::{
 
 const STOP_EXAMPLES: &str = "Examples:
   photon vm stop web
-  photon vm stop web --patience 5m
+  photon vm stop web --timeout 5m
   photon vm stop web --now";
 
 /// The instance to act on.
@@ -38,8 +38,8 @@ pub(super) struct ShutdownArgs {
     #[arg(long)]
     now: bool,
     /// Graceful shutdown timeout before a forced power-off. Default: 60s.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "now")]
-    patience: Option<Duration>,
+    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, conflicts_with = "now")]
+    timeout: Option<Duration>,
 }
 
 /// Power subcommands.
@@ -61,7 +61,7 @@ pub(super) enum PowerCommand {
 impl ShutdownArgs {
     /// Returns the graceful shutdown timeout in seconds, or `None` for the server's default.
     pub(super) fn shutdown_timeout_s(&self) -> Option<u32> {
-        let seconds = self.patience.map(|timeout| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX));
+        let seconds = self.timeout.map(|timeout| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX));
         if self.now { Some(0) } else { seconds }
     }
 }
@@ -138,10 +138,10 @@ mod tests {
         for (args, expected) in [
             ("web", Ok(None)),
             ("web --now", Ok(Some(0))),
-            ("web --patience 90s", Ok(Some(90))),
-            ("web --patience 2m", Ok(Some(120))),
-            ("web --now --patience 90s", Err(())),
-            ("web --patience 90", Err(())),
+            ("web --timeout 90s", Ok(Some(90))),
+            ("web --timeout 2m", Ok(Some(120))),
+            ("web --now --timeout 90s", Err(())),
+            ("web --timeout 90", Err(())),
         ] {
             assert_eq!(parse_timeout_s(args), expected, "{args}");
         }

@@ -216,7 +216,7 @@ async fn wait_until_settled(id: &str, session: &Session) -> Result<Option<Snapsh
     result.unwrap_or_else(|_elapsed| {
         let seconds = WAIT_TIMEOUT.as_secs();
         Err(NotApplied(format!(
-            "the instance's node has not finished after {seconds} s; see photon vm machine list"
+            "the instance's node has not finished after {seconds} s; see photon vm node list"
         ))
         .into())
     })

@@ -70,7 +70,7 @@ pub(super) enum VolumeCommand {
         /// Volume name or ID.
         volume: String,
         /// Destination node. Default: one with capacity.
-        machine: Option<String>,
+        node: Option<String>,
     },
     /// Delete a detached volume and its data. Asks for confirmation on a terminal.
     Delete {
@@ -129,8 +129,8 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
         VolumeCommand::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
         VolumeCommand::Detach { volume, wait } => detach(&volume, &wait, session).await,
         VolumeCommand::Export { volume, file } => transfer::export(volume, &file, session).await,
-        VolumeCommand::Move { volume, machine } => {
-            transfer::move_volume(&volume, machine.unwrap_or_default(), session).await?;
+        VolumeCommand::Move { volume, node } => {
+            transfer::move_volume(&volume, node.unwrap_or_default(), session).await?;
             print(find(&volume, session).await?, session).await
         }
         VolumeCommand::Delete { volume, yes, expected } => {

@@ -44,9 +44,9 @@ fn invalid_size_network_and_duration_are_rejected() {
         "#]],
     );
     assert_usage_error(
-        "vm stop web --patience 90",
+        "vm stop web --timeout 90",
         expect![[r#"
-            error: invalid value '90' for '--patience <TIME>': expected a number of seconds, minutes, hours or days, such as 30s, 10m, 2h or 7d
+            error: invalid value '90' for '--timeout <TIME>': expected a number of seconds, minutes, hours or days, such as 30s, 10m, 2h or 7d
 
             For more information, try '--help'.
         "#]],
@@ -59,11 +59,11 @@ fn missing_plasmavmc_endpoint_suggests_context_update() {
         "vm list",
         "vm launch debian",
         "vm launch debian web --cpus 2 --memory 2G --disk 20G --network shop,address=10.0.0.5 --port web --key ada",
-        "vm launch volume:data rescue --no-network --machine host-1 --zone a --group web --tag team=shop --off",
+        "vm launch volume:data rescue --no-network --node host-1 --zone a --group web --tag team=shop --off",
         "vm show web",
         "vm start web --no-wait",
         "vm stop web --now",
-        "vm restart web --patience 90s",
+        "vm restart web --timeout 90s",
         "vm pause web",
         "vm resume web",
         "vm resize web --cpus 4 --memory 4G --disk 40G",
@@ -80,8 +80,8 @@ fn missing_plasmavmc_endpoint_suggests_context_update() {
         "vm group create web --rule apart --place zone --soft",
         "vm move web",
         "vm move web host-2 --now",
-        "vm machine cordon host-1",
-        "vm machine drain host-1",
+        "vm node cordon host-1",
+        "vm node drain host-1",
         "image import disk.qcow2 --public",
         "image import vmlinuz --initrd initrd.img --kernel-arguments console=ttyS0",
         "image list",

@@ -147,14 +147,14 @@ impl InstanceRow {
         let hint = match self.state {
             "OFF" => convert::TRANSLATION.command(project, &["start", &self.display_name()]),
             "FAILED" => convert::TRANSLATION.command(project, &["log", &self.display_name()]),
-            "UNKNOWN" => "photon vm machine list".to_owned(),
+            "UNKNOWN" => "photon vm node list".to_owned(),
             _ => String::new(),
         };
         let leading = [
             ("state", state),
             ("why", self.reason.clone()),
             ("next", hint),
-            ("machine", self.machine.clone()),
+            ("node", self.machine.clone()),
             ("goes to", self.destination.clone()),
             ("processors", self.cpus.to_string()),
             ("memory", self.memory()),
@@ -191,7 +191,7 @@ impl InterfaceRow {
 
 impl Row for InstanceRow {
     const COLUMNS: &'static [&'static str] =
-        &["INSTANCE", "STATE", "ADDRESSES", "CPUS", "MEMORY", "IMAGE", "MACHINE", "WHY"];
+        &["INSTANCE", "STATE", "ADDRESSES", "CPUS", "MEMORY", "IMAGE", "NODE", "WHY"];
 
     fn cells(&self) -> Vec<String> {
         let addresses = self.interfaces.iter().flat_map(|interface| &interface.addresses);
@@ -271,7 +271,7 @@ mod tests {
             state | failed since 2026-12-18 02:50:38 (UTC)
             why | the image is gone
             next | photon vm log web --project shop
-            machine | host-1
+            node | host-1
             processors | 2
             memory | 2 GiB
             image | debian

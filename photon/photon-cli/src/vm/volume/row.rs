@@ -67,7 +67,7 @@ impl VolumeRow {
             ("size", format_size(self.size_bytes)),
             ("instance", self.instance.clone()),
             ("in guests", guest_path.unwrap_or_default()),
-            ("machine", self.machine.clone()),
+            ("node", self.machine.clone()),
             ("copy at", self.copies.join(", ")),
             ("image", self.image.clone()),
             ("tags", tags(&self.tags)),
@@ -79,7 +79,7 @@ impl VolumeRow {
 }
 
 impl Row for VolumeRow {
-    const COLUMNS: &'static [&'static str] = &["VOLUME", "SIZE", "INSTANCE", "MACHINE", "IMAGE"];
+    const COLUMNS: &'static [&'static str] = &["VOLUME", "SIZE", "INSTANCE", "NODE", "IMAGE"];
 
     fn cells(&self) -> Vec<String> {
         vec![

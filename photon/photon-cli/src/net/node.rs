@@ -1,4 +1,4 @@
-//! `photon net machine`: operator commands for the nodes that run PrismNET.
+//! `photon net node`: operator commands for the nodes that run PrismNET.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -16,8 +16,8 @@ pub(super) enum NodeCommand {
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Node name, as shown by `photon net machine list`.
-        machine: String,
+        /// Node name, as shown by `photon net node list`.
+        node: String,
     },
 }
 
@@ -50,7 +50,7 @@ impl From<Machine> for NodeRow {
 
 impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
-        &["MACHINE", "ADDRESS", "VERSION", "PORTS", "FAILED PORTS", "DROPPED PACKETS"];
+        &["NODE", "ADDRESS", "VERSION", "PORTS", "FAILED PORTS", "DROPPED PACKETS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -64,7 +64,7 @@ impl Row for NodeRow {
     }
 }
 
-/// Runs a `photon net machine` subcommand.
+/// Runs a `photon net node` subcommand.
 pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
     match command {
@@ -74,7 +74,7 @@ pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        NodeCommand::Remove { machine: node } => {
+        NodeCommand::Remove { node } => {
             let request = session.request(RemoveMachineRequest { name: node.clone() });
             let response = client.remove_machine(request).await;
             check_response(response, || format!("node {node} was not removed"))?;

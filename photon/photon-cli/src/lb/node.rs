@@ -1,4 +1,4 @@
-//! `photon lb machine`: operator commands for the nodes that serve load balancers.
+//! `photon lb node`: operator commands for the nodes that serve load balancers.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -16,8 +16,8 @@ pub(super) enum NodeCommand {
     List,
     /// Remove a permanently lost node, so that changes no longer wait for it.
     Remove {
-        /// Node name, as shown by `photon lb machine list`.
-        machine: String,
+        /// Node name, as shown by `photon lb node list`.
+        node: String,
     },
 }
 
@@ -61,7 +61,7 @@ impl From<Machine> for NodeRow {
 
 impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
-        &["MACHINE", "VERSION", "FAILED LISTENERS", "FAILED MEMBERS", "ADDRESSES", "ROUTERS"];
+        &["NODE", "VERSION", "FAILED LISTENERS", "FAILED MEMBERS", "ADDRESSES", "ROUTERS"];
 
     fn cells(&self) -> Vec<String> {
         let routers = self.routers.iter().map(|router| format!("{} {}", router.address, router.message));
@@ -76,7 +76,7 @@ impl Row for NodeRow {
     }
 }
 
-/// Runs a `photon lb machine` subcommand.
+/// Runs a `photon lb node` subcommand.
 pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
     match command {
@@ -85,7 +85,7 @@ pub(super) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             let nodes = check_response(response, || "could not list the nodes".to_owned())?.machines;
             Ok(session.output.rows(&nodes.into_iter().map(NodeRow::from).collect::<Vec<_>>())?)
         }
-        NodeCommand::Remove { machine: node } => {
+        NodeCommand::Remove { node } => {
             let request = session.request(RemoveMachineRequest { name: node.clone() });
             let response = client.remove_machine(request).await;
             check_response(response, || format!("node {node} was not removed"))?;

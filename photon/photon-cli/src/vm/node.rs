@@ -1,4 +1,4 @@
-//! `photon vm machine`: operator commands for the nodes that host instances.
+//! `photon vm node`: operator commands for the nodes that host instances.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -22,23 +22,23 @@ pub(crate) enum NodeCommand {
     List,
     /// Stop scheduling new instances on a node. Existing instances stay.
     Cordon {
-        /// Node name, as shown by `photon vm machine list`.
-        machine: String,
+        /// Node name, as shown by `photon vm node list`.
+        node: String,
     },
     /// Cordon a node and move all its instances and detached volumes to other nodes.
     Drain {
         /// Node name.
-        machine: String,
+        node: String,
     },
     /// Resume scheduling instances on a node.
     Uncordon {
         /// Node name.
-        machine: String,
+        node: String,
     },
     /// Remove a permanently lost node. It must have no instances.
     Remove {
         /// Node name.
-        machine: String,
+        node: String,
     },
 }
 
@@ -100,7 +100,7 @@ impl NodeRow {
 
 impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
-        &["MACHINE", "ZONE", "STATE", "INSTANCES", "CPUS", "MEMORY", "DISK", "ACCELERATOR", "BECAUSE"];
+        &["NODE", "ZONE", "STATE", "INSTANCES", "CPUS", "MEMORY", "DISK", "ACCELERATOR", "BECAUSE"];
 
     fn cells(&self) -> Vec<String> {
         let reserved = &self.reserved;
@@ -135,24 +135,22 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
-        NodeCommand::Cordon { machine } => cordon(machine, false, session).await,
-        NodeCommand::Drain { machine } => {
-            cordon(machine.clone(), false, session).await?;
-            moves::drain(&machine, session).await
+        NodeCommand::Cordon { node } => cordon(node, false, session).await,
+        NodeCommand::Drain { node } => {
+            cordon(node.clone(), false, session).await?;
+            moves::drain(&node, session).await
         }
-        NodeCommand::Uncordon { machine } => cordon(machine, true, session).await,
-        NodeCommand::Remove { machine } => {
-            let request = session.request(RemoveMachineRequest { machine: machine.clone() });
-            check_response(client.remove_machine(request).await, || {
-                format!("node {machine} was not removed")
-            })?;
-            for stranded in volume::list_detached_on(&machine, session).await.unwrap_or_default() {
+        NodeCommand::Uncordon { node } => cordon(node, true, session).await,
+        NodeCommand::Remove { node } => {
+            let request = session.request(RemoveMachineRequest { machine: node.clone() });
+            check_response(client.remove_machine(request).await, || format!("node {node} was not removed"))?;
+            for stranded in volume::list_detached_on(&node, session).await.unwrap_or_default() {
                 remark(&format!(
-                    "warning: the data of volume {} is still on {machine}",
+                    "warning: the data of volume {} is still on {node}",
                     name_or_id(&stranded.name, &stranded.id)
                 ));
             }
-            Ok(report(&format!("removed {machine}"))?)
+            Ok(report(&format!("removed {node}"))?)
         }
     }
 }
