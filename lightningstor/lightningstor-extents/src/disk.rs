@@ -98,7 +98,7 @@ impl Drop for Inner {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that writes blocks had panicked");
+            tracing::error!("the writer thread panicked");
         }
     }
 }

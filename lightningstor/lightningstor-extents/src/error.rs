@@ -48,7 +48,7 @@ pub enum WriteError {
     },
     /// This or an earlier write or sync failed, so the outcome is unknown. The disk is read-only until the
     /// process restarts.
-    #[error("the disk cannot be written any more")]
+    #[error("the disk is no longer writable")]
     Failed(#[source] Arc<io::Error>),
     /// The disk was closed.
     #[error("the disk was closed")]

@@ -128,7 +128,7 @@ impl Extent {
         }
         let is_intact = u32_at(20) == crc32fast::hash(&file_header[..20]);
         if !is_intact && let Some(extent) = extent.recover_nonce().map_err(io_error)? {
-            tracing::warn!(extent = number, "the beginning of an extent is damaged; its records are not");
+            tracing::warn!(extent = number, "an extent's header is damaged, but its records are intact");
             return Ok(Some(extent));
         }
         if is_intact && file_header.starts_with(&MAGIC) && u32_at(4) != FORMAT {

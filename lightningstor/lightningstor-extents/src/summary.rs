@@ -106,7 +106,7 @@ fn read_tombstones(extent: &Extent, at: u32, header: &Header) -> Vec<BlockId> {
         // The deletion was never acknowledged.
         Err(_) if extent.is_torn(at, header) => Vec::new(),
         Err(error) => {
-            tracing::error!(%error, extent = extent.number, at, "it is not known which blocks were deleted");
+            tracing::error!(%error, extent = extent.number, at, "cannot read a deletion record");
             Vec::new()
         }
     }

@@ -79,7 +79,7 @@ pub(crate) struct UncommittedData {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError<E> {
     /// The client failed, or its data did not match what it declared.
-    #[error("the data did not arrive")]
+    #[error("could not receive the data")]
     Sender(#[source] E),
     /// Writing a block failed.
     #[error(transparent)]

@@ -250,7 +250,7 @@ fn sample_disk(disk: &LocalDisk, view: &View) -> Option<DiskSample> {
     let usage = match disk.disk().usage() {
         Ok(usage) => usage,
         Err(error) => {
-            tracing::warn!(disk = %disk.id(), error = %chain(&error), "the disk does not say what it holds");
+            tracing::warn!(disk = %disk.id(), error = %chain(&error), "cannot read the disk's usage");
             return None;
         }
     };

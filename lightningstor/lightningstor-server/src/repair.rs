@@ -65,7 +65,7 @@ enum RepairError {
     Block(#[from] BlockError),
     #[error("could not store a block")]
     Write(#[source] DiskError),
-    #[error("the placement cannot be changed")]
+    #[error("could not update the placement")]
     Store(#[from] StoreError),
 }
 

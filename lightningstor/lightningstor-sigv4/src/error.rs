@@ -12,7 +12,7 @@ pub enum AuthError {
     /// The request uses more than one signing method. The signatures could name different users, and they
     /// cover different parts of the request.
     #[error(
-        "signed in more than one way; keep the Authorization header, the parameters of the link, or the form's fields"
+        "signed in more than one way; keep the Authorization header, the presigned URL's parameters, or the form's fields"
     )]
     TwoWays,
     /// An unsupported algorithm: Signature Version 2, Version 4A, or an unknown one.
@@ -59,7 +59,7 @@ pub enum AuthError {
         names: Vec<String>,
     },
     /// A signed header is missing from the request.
-    #[error("{name} is signed, but did not arrive")]
+    #[error("{name} is signed, but missing from the request")]
     Missing {
         /// The name as listed in `SignedHeaders`.
         name: String,
@@ -79,14 +79,14 @@ pub enum AuthError {
     },
     /// `x-amz-content-sha256` is missing or invalid.
     #[error(
-        "x-amz-content-sha256 is {found:?}; it must be a SHA-256, UNSIGNED-PAYLOAD or one of S3's STREAMING- words"
+        "x-amz-content-sha256 is {found:?}; it must be a SHA-256, UNSIGNED-PAYLOAD or one of S3's STREAMING- values"
     )]
     ContentSha256 {
         /// The header's value, or empty if it is missing.
         found: String,
     },
     /// A chunked payload has no valid `x-amz-decoded-content-length`.
-    #[error("x-amz-decoded-content-length must say how many bytes the chunks hold")]
+    #[error("x-amz-decoded-content-length must give the total size of the chunk data")]
     DecodedLength,
     /// `x-amz-trailer` does not fit the payload mode, or is not a list of distinct checksum names.
     #[error("x-amz-trailer is {found:?}; it must list only the payload's trailing checksums")]
@@ -95,7 +95,7 @@ pub enum AuthError {
         found: String,
     },
     /// A form was posted to a URL with a query.
-    #[error("a form is posted to its bucket without a query")]
+    #[error("a form must be posted to its bucket without a query")]
     FormQuery,
     /// A form's fields exceed [`FORM_BYTES_MAX`](crate::FORM_BYTES_MAX).
     #[error("the fields before the file hold {found} bytes; at most {} are allowed", crate::FORM_BYTES_MAX)]

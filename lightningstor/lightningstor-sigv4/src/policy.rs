@@ -30,7 +30,7 @@ pub enum PolicyError {
     },
     /// A condition is malformed or has an unknown operator.
     #[error(
-        "{found} is no condition; write {{\"field\": \"value\"}}, [\"eq\", \"$field\", \"value\"], \
+        "{found} is not a valid condition; write {{\"field\": \"value\"}}, [\"eq\", \"$field\", \"value\"], \
          [\"starts-with\", \"$field\", \"value\"] or [\"content-length-range\", min, max]"
     )]
     Condition {

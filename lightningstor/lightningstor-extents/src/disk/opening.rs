@@ -63,7 +63,7 @@ pub(super) fn load_index(dir: &Path) -> Result<Index, OpenError> {
         match Extent::open(dir, number)? {
             Some(extent) => read_extent(&mut index, dir, &extent).map_err(io_error)?,
             None if extent::is_zeroed_from(&path, 0).map_err(io_error)? => {
-                tracing::warn!(file = %path.display(), "an extent has nothing but zeros, and is removed");
+                tracing::warn!(file = %path.display(), "removing an extent that contains only zeros");
                 fs::remove_file(&path).map_err(io_error)?;
             }
             None => {

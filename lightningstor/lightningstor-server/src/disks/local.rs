@@ -134,7 +134,7 @@ impl LocalDisk {
             return Ok(data);
         }
         if self.readers.is_stalled() {
-            return Err(DiskError::Failed("it hangs".to_owned()));
+            return Err(DiskError::Failed("reads are stalled".to_owned()));
         }
         self.read_uncached(block, range).await
     }

@@ -19,7 +19,7 @@ pub(super) enum FormError {
     NotUtf8,
     #[error("the form ends before its last boundary")]
     Truncated,
-    #[error("the form did not arrive")]
+    #[error("could not read the form")]
     Transport(#[source] Arc<dyn std::error::Error + Send + Sync>),
     /// Usually caused by a file field that is not named `file`.
     #[error("the form exceeds {FIELDS_MAX} fields or {FORM_BYTES_MAX} bytes before the file")]
