@@ -30,7 +30,7 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64) -
     let context = context::load(context)?;
     let timeout = Duration::from_secs(timeout_s);
     let (processes, node_findings) =
-        tokio::join!(status::survey(&context, timeout_s), inspect_all(&context, timeout));
+        tokio::join!(status::probe_cloud(&context, timeout_s), inspect_all(&context, timeout));
     let processes = processes?;
     let mut findings: Vec<_> =
         Quorum::from_rows(&processes, &context).and_then(rules::check_quorum).into_iter().collect();

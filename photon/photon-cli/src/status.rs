@@ -122,7 +122,7 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
     let deadline = Instant::now() + wait;
     let mut last_reported = String::new();
     let rows = loop {
-        let rows = survey(&context, timeout_s).await?;
+        let rows = probe_cloud(&context, timeout_s).await?;
         let pending = format_unready(&rows);
         if pending.is_empty() || Instant::now() >= deadline {
             break rows;
@@ -149,7 +149,7 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
 }
 
 /// Probes every process of a context once.
-pub(crate) async fn survey(context: &context::Context, timeout_s: u64) -> Result<Vec<ProcessRow>> {
+pub(crate) async fn probe_cloud(context: &context::Context, timeout_s: u64) -> Result<Vec<ProcessRow>> {
     let credentials = Credentials::read(context)?;
     let roster = failover::roster(context);
     let databases = failover::with_node_endpoints(

@@ -14,7 +14,7 @@ use super::{
     stores::{Store, Stores, describe, namespace_of},
 };
 
-const HOLDERS: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
+const SERVICE_PREFIXES: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
 
 /// A row of `photon backup list`.
 #[derive(Debug, Serialize)]
@@ -37,7 +37,7 @@ impl Row for BackupRow {
 
 /// Opens a service's store and moves misplaced holds into it. Earlier releases wrote holds to FlareDB
 /// regardless of the backend, where they protected nothing and blocked migration.
-async fn open_holder(stores: &Stores<'_>, prefix: &str) -> Result<Arc<dyn MetadataStore>> {
+async fn open_service_store(stores: &Stores<'_>, prefix: &str) -> Result<Arc<dyn MetadataStore>> {
     let service = namespace_of(prefix)?;
     let store = stores.open(prefix).await?;
     if *stores.store_for(service) == Store::Flaredb {
@@ -72,11 +72,14 @@ impl Holds {
     }
 
     pub(crate) async fn from_stores(stores: &Stores<'_>) -> Result<Self> {
-        Ok(Self([open_holder(stores, HOLDERS[0]).await?, open_holder(stores, HOLDERS[1]).await?]))
+        Ok(Self([
+            open_service_store(stores, SERVICE_PREFIXES[0]).await?,
+            open_service_store(stores, SERVICE_PREFIXES[1]).await?,
+        ]))
     }
 
     fn per_service(&self) -> impl Iterator<Item = BackupHolds<'_>> {
-        self.0.iter().zip(HOLDERS).map(|(store, prefix)| BackupHolds::new(store.as_ref(), prefix))
+        self.0.iter().zip(SERVICE_PREFIXES).map(|(store, prefix)| BackupHolds::new(store.as_ref(), prefix))
     }
 
     /// Lists all backups, oldest first.
@@ -90,7 +93,7 @@ impl Holds {
         let row = |((created_unix_ms, name, location), intact)| BackupRow {
             name,
             created_unix_ms,
-            complete: intact == HOLDERS.len(),
+            complete: intact == SERVICE_PREFIXES.len(),
             location,
         };
         Ok(intact.into_iter().map(row).collect())

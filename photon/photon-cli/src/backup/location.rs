@@ -19,7 +19,7 @@ use crate::{
     failure::Misuse,
     storage::{
         self, Progress,
-        upload::{Piece, part_bytes, ranges, upload_multipart},
+        upload::{PartSource, part_bytes, ranges, upload_multipart},
     },
 };
 
@@ -134,7 +134,7 @@ impl Location {
             Self::Remote { s3, bucket, key } => {
                 let bytes = fs::metadata(path)?.len();
                 let pieces = stream::iter(
-                    ranges(bytes, part_bytes(bytes)).map(|range| Ok(Piece::File { path, range })),
+                    ranges(bytes, part_bytes(bytes)).map(|range| Ok(PartSource::File { path, range })),
                 );
                 let progress = Progress::new(Some(bytes));
                 Ok(progress

@@ -17,7 +17,7 @@ use tonic::Code;
 
 use super::{
     NotApplied, Session,
-    change::{Change, Naming, State, Wait, WriteOptions},
+    change::{Change, NameArgs, State, Wait, WriteOptions},
     check::CheckArgs,
     check_response,
     clients::{WebOptions, persistence},
@@ -117,7 +117,7 @@ pub(super) struct Delete {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    terms: WriteOptions,
+    write_options: WriteOptions,
 }
 
 /// A row of `photon lb list`: a load balancer and its listener ports.
@@ -259,7 +259,7 @@ pub(super) async fn list(session: &Session) -> Result<()> {
 
 /// Updates a load balancer and waits until the nodes have applied the change.
 pub(super) async fn update(Update { balancer, dns_name, change }: Update, session: &Session) -> Result<()> {
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let admin_state_up = state.map(State::admin_state_up);
     let spec =
         LoadBalancerSpec { name, description, admin_state_up, dns_name, ..LoadBalancerSpec::default() };
@@ -267,25 +267,25 @@ pub(super) async fn update(Update { balancer, dns_name, change }: Update, sessio
         project: session.project(),
         load_balancer: balancer.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.load_balancers().update_load_balancer(session.request(request)).await;
     let updated_balancer = check_response(response, || format!("load balancer {balancer} was not changed"))?;
-    session.wait_until_applied(updated_balancer.version, &terms.wait).await?;
+    session.wait_until_applied(updated_balancer.version, &write_options.wait).await?;
     let id = updated_balancer.id.clone();
     session.output.row(&BalancerRow::from(updated_balancer))?;
-    session.ensure_nodes_support(&id, &terms.wait).await
+    session.ensure_nodes_support(&id, &write_options.wait).await
 }
 
 /// Deletes a load balancer after confirmation, and waits until no node serves it.
 pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
-    let Delete { balancer, cascade, yes, terms } = delete;
+    let Delete { balancer, cascade, yes, write_options } = delete;
     let scope = if cascade { " with its listeners, pools and members" } else { "" };
     confirm(&format!("This deletes load balancer {balancer}{scope}."), yes, NonInteractive::Done)?;
     let request = DeleteLoadBalancerRequest {
         project: session.project(),
         load_balancer: balancer.clone(),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
         cascade,
     };
     let response = session.client.load_balancers().delete_load_balancer(session.request(request)).await;
@@ -297,7 +297,7 @@ pub(super) async fn delete(delete: Delete, session: &Session) -> Result<()> {
         }
         false => format!("load balancer {balancer} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {balancer}"))?)
 }
 

@@ -48,7 +48,7 @@ pub(super) enum CertificateCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Update {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
-    terms: WriteOptions,
+    write_options: WriteOptions,
 }
 
 /// Alternatives to a certificate file.
@@ -195,8 +195,8 @@ pub(super) async fn run(command: CertificateCommand, session: &Session) -> Resul
             Ok(session.output.row(&CertificateRow::from(certificate))?)
         }
         CertificateCommand::Update(args) => update(args, session).await,
-        CertificateCommand::Delete { certificate, yes, terms } => {
-            delete(&certificate, yes, &terms, session).await
+        CertificateCommand::Delete { certificate, yes, write_options } => {
+            delete(&certificate, yes, &write_options, session).await
         }
     }
 }
@@ -241,22 +241,22 @@ async fn list(session: &Session) -> Result<()> {
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { named: name_or_id, certificate, key, source, name, description, terms } = args;
+    let Update { named: name_or_id, certificate, key, source, name, description, write_options } = args;
     let files = source.read(certificate.as_deref(), key.as_deref())?;
-    let wait_for_acme = files.acme.is_some() && !terms.wait.no_wait;
+    let wait_for_acme = files.acme.is_some() && !write_options.wait.no_wait;
     let request = UpdateCertificateRequest {
         project: session.project(),
         certificate: name_or_id.clone(),
         spec: Some(CertificateSpec { name, description, ..files }),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.certificates().update_certificate(session.request(request)).await;
     let certificate = check_response(response, || format!("certificate {name_or_id} was not changed"))?;
-    session.wait_until_applied(certificate.version, &terms.wait).await?;
+    session.wait_until_applied(certificate.version, &write_options.wait).await?;
     show(certificate, wait_for_acme, session).await
 }
 
-async fn delete(name_or_id: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+async fn delete(name_or_id: &str, yes: bool, write_options: &WriteOptions, session: &Session) -> Result<()> {
     confirm(
         &format!("This deletes certificate {name_or_id} with its private key."),
         yes,
@@ -264,7 +264,8 @@ async fn delete(name_or_id: &str, yes: bool, terms: &WriteOptions, session: &Ses
     )?;
     let project = session.project();
     let certificate = name_or_id.to_owned();
-    let request = DeleteCertificateRequest { project, certificate, expected_version: terms.if_version };
+    let request =
+        DeleteCertificateRequest { project, certificate, expected_version: write_options.if_version };
     let response = session.client.certificates().delete_certificate(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
@@ -276,6 +277,6 @@ async fn delete(name_or_id: &str, yes: bool, terms: &WriteOptions, session: &Ses
         }
         false => format!("certificate {name_or_id} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {name_or_id}"))?)
 }

@@ -12,7 +12,7 @@ use photon_runtime::operator::{NonInteractive, confirm};
 
 use super::{
     Session,
-    change::{Change, Naming, State, Wait, WriteOptions},
+    change::{Change, NameArgs, State, Wait, WriteOptions},
     check_response,
     clients::{ClientOptions, WebOptions},
     collect_pages,
@@ -48,7 +48,7 @@ pub(super) enum ListenerCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -159,14 +159,14 @@ pub(super) async fn run(command: ListenerCommand, session: &Session) -> Result<(
             Ok(session.output.rows(&rows(listeners, &balancer, session).await?)?)
         }
         ListenerCommand::Update(args) => update(args, session).await,
-        ListenerCommand::Delete { listener, yes, terms } => {
+        ListenerCommand::Delete { listener, yes, write_options } => {
             confirm(&format!("This deletes listener {listener}."), yes, NonInteractive::Done)?;
             let project = session.project();
-            let expected_version = terms.if_version;
+            let expected_version = write_options.if_version;
             let request = DeleteListenerRequest { project, listener: listener.clone(), expected_version };
             let response = session.client.listeners().delete_listener(session.request(request)).await;
             let response = check_response(response, || format!("listener {listener} was not deleted"))?;
-            session.wait_until_applied(response.version, &terms.wait).await?;
+            session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("deleted {listener}"))?)
         }
     }
@@ -231,7 +231,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
 }
 
 async fn update(Update { listener, settings, change }: Update, session: &Session) -> Result<()> {
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     settings.web.ensure_supported(session).await?;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = ListenerSpec { name, description, admin_state_up, ..settings.spec()? };
@@ -239,16 +239,16 @@ async fn update(Update { listener, settings, change }: Update, session: &Session
         project: session.project(),
         listener: listener.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.listeners().update_listener(session.request(request)).await;
     let listener = check_response(response, || format!("listener {listener} was not changed"))?;
-    session.wait_until_applied(listener.version, &terms.wait).await?;
+    session.wait_until_applied(listener.version, &write_options.wait).await?;
     let balancer = listener.load_balancer_id.clone();
     let id = listener.id.clone();
     show(listener, session).await?;
-    if state == Some(State::On) && !terms.wait.no_wait {
+    if state == Some(State::On) && !write_options.wait.no_wait {
         session.ensure_listener_served(&balancer, &id).await?;
     }
-    session.ensure_nodes_support(&balancer, &terms.wait).await
+    session.ensure_nodes_support(&balancer, &write_options.wait).await
 }

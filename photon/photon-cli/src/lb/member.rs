@@ -101,7 +101,7 @@ pub(super) struct Update {
     #[arg(long, value_enum)]
     state: Option<State>,
     #[command(flatten)]
-    terms: WriteOptions,
+    write_options: WriteOptions,
 }
 
 /// Selects members of a pool.
@@ -132,16 +132,22 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
             Ok(session.output.rows(&rows)?)
         }
         MemberCommand::Update(args) => {
-            let Update { pool, member, weight, backup, check_at, tls_server_name, state, terms } = args;
+            let Update { pool, member, weight, backup, check_at, tls_server_name, state, write_options } =
+                args;
             let admin_state_up = state.map(State::admin_state_up);
             let spec =
                 MemberSpec { weight, backup, admin_state_up, tls_server_name, ..MemberSpec::default() };
-            let member =
-                update(&pool, &member, with_monitor_address(spec, check_at), terms.if_version, session)
-                    .await?;
-            session.wait_until_applied(member.version, &terms.wait).await?;
+            let member = update(
+                &pool,
+                &member,
+                with_monitor_address(spec, check_at),
+                write_options.if_version,
+                session,
+            )
+            .await?;
+            session.wait_until_applied(member.version, &write_options.wait).await?;
             session.output.row(&MemberRow::from(member))?;
-            ensure_nodes_support(&pool, &terms.wait, session).await
+            ensure_nodes_support(&pool, &write_options.wait, session).await
         }
         MemberCommand::Stats { pool } => member_stats::run(&pool, session).await,
         MemberCommand::Drain { selection, until_idle, idle_timeout_s } => {

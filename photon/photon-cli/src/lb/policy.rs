@@ -15,7 +15,7 @@ use tonic::Code;
 use self::row::PolicyRow;
 use super::{
     Session,
-    change::{Change, Naming, State, Wait, WriteOptions},
+    change::{Change, NameArgs, State, Wait, WriteOptions},
     check_response,
     condition::condition,
     listener, name_or_id,
@@ -55,7 +55,7 @@ pub(super) enum PolicyCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -162,7 +162,7 @@ pub(super) async fn run(command: PolicyCommand, session: &Session) -> Result<()>
             show(check_response(response, || format!("policy {policy} cannot be shown"))?, session).await
         }
         PolicyCommand::Update(args) => update(args, session).await,
-        PolicyCommand::Delete { listener, policy, yes, terms } => {
+        PolicyCommand::Delete { listener, policy, yes, write_options } => {
             confirm(
                 &format!("This deletes policy {policy} of listener {listener}."),
                 yes,
@@ -170,11 +170,11 @@ pub(super) async fn run(command: PolicyCommand, session: &Session) -> Result<()>
             )?;
             let project = session.project();
             let listener = resolve_listener(&listener, false, session).await?.id;
-            let expected_version = terms.if_version;
+            let expected_version = write_options.if_version;
             let request = DeletePolicyRequest { project, listener, policy: policy.clone(), expected_version };
             let response = session.client.policies().delete_policy(session.request(request)).await;
             let response = check_response(response, || format!("policy {policy} was not deleted"))?;
-            session.wait_until_applied(response.version, &terms.wait).await?;
+            session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("deleted {policy}"))?)
         }
     }
@@ -261,7 +261,7 @@ async fn list(name_or_id: &str, session: &Session) -> Result<()> {
 
 async fn update(args: Update, session: &Session) -> Result<()> {
     let Update { listener, policy, settings, change } = args;
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = PolicySpec { name, description, admin_state_up, ..settings.spec() };
     let listener = resolve_listener(&listener, false, session).await?;
@@ -270,13 +270,13 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         listener: listener.id,
         policy: policy.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.policies().update_policy(session.request(request)).await;
     let policy = check_response(response, || format!("policy {policy} was not changed"))?;
-    session.wait_until_applied(policy.version, &terms.wait).await?;
+    session.wait_until_applied(policy.version, &write_options.wait).await?;
     show(policy, session).await?;
-    session.ensure_nodes_support(&listener.load_balancer_id, &terms.wait).await
+    session.ensure_nodes_support(&listener.load_balancer_id, &write_options.wait).await
 }
 
 async fn show(policy: Policy, session: &Session) -> Result<()> {

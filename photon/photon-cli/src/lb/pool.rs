@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{
     Session,
-    change::{Change, Naming, State, Wait, WriteOptions},
+    change::{Change, NameArgs, State, Wait, WriteOptions},
     check::CheckArgs,
     check_response,
     clients::persistence,
@@ -44,7 +44,7 @@ pub(super) enum PoolCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -145,7 +145,7 @@ pub(super) async fn run(command: PoolCommand, session: &Session) -> Result<()> {
             Ok(session.output.rows(&pools.map(PoolRow::from).collect::<Vec<_>>())?)
         }
         PoolCommand::Update(args) => update(args, session).await,
-        PoolCommand::Delete { pool, yes, terms } => delete(&pool, yes, &terms, session).await,
+        PoolCommand::Delete { pool, yes, write_options } => delete(&pool, yes, &write_options, session).await,
     }
 }
 
@@ -197,7 +197,7 @@ pub(super) async fn list_all(session: &Session, balancer: &str) -> Result<Vec<Po
 
 async fn update(args: Update, session: &Session) -> Result<()> {
     let Update { pool, algorithm, persistence, check, proxy_protocol, tls, change } = args;
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let spec = PoolSpec {
         name,
         description,
@@ -216,20 +216,20 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         project: session.project(),
         pool: pool.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.pools().update_pool(session.request(request)).await;
     let pool = check_response(response, || format!("pool {pool} was not changed"))?;
-    session.wait_until_applied(pool.version, &terms.wait).await?;
+    session.wait_until_applied(pool.version, &write_options.wait).await?;
     let balancer = pool.load_balancer_id.clone();
     session.output.row(&PoolRow::from(pool))?;
-    session.ensure_nodes_support(&balancer, &terms.wait).await
+    session.ensure_nodes_support(&balancer, &write_options.wait).await
 }
 
-async fn delete(pool: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+async fn delete(pool: &str, yes: bool, write_options: &WriteOptions, session: &Session) -> Result<()> {
     confirm(&format!("This deletes pool {pool} with its members."), yes, NonInteractive::Done)?;
     let project = session.project();
-    let expected_version = terms.if_version;
+    let expected_version = write_options.if_version;
     let request = DeletePoolRequest { project, pool: pool.to_owned(), expected_version };
     let response = session.client.pools().delete_pool(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| {
@@ -242,6 +242,6 @@ async fn delete(pool: &str, yes: bool, terms: &WriteOptions, session: &Session) 
         }
         false => format!("pool {pool} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {pool}"))?)
 }

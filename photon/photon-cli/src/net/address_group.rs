@@ -48,7 +48,7 @@ pub(super) enum AddressGroupCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -151,16 +151,16 @@ pub(super) async fn run(command: AddressGroupCommand, session: &Session) -> Resu
             let spec = AddressGroupSpec { removed_addresses: addresses, ..AddressGroupSpec::default() };
             update(&group, spec, &wait, session).await
         }
-        AddressGroupCommand::Delete { group, yes, terms } => {
+        AddressGroupCommand::Delete { group, yes, write_options } => {
             confirm(&format!("This deletes address group {group}."), yes, NonInteractive::Done)?;
             let project = session.project();
-            let expected_version = terms.if_version;
+            let expected_version = write_options.if_version;
             let request =
                 DeleteAddressGroupRequest { project, address_group: group.clone(), expected_version };
             let response =
                 session.client.address_groups().delete_address_group(session.request(request)).await;
             let response = check_response(response, || format!("address group {group} was not deleted"))?;
-            session.wait_until_applied(response.version, &terms.wait).await?;
+            session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("deleted {group}"))?)
         }
     }

@@ -53,7 +53,7 @@ pub(super) enum FloatingIpCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -163,14 +163,14 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
             let response = update(&address, spec, session).await;
             show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
         }
-        FloatingIpCommand::Release { address, yes, terms } => {
+        FloatingIpCommand::Release { address, yes, write_options } => {
             confirm(&format!("This releases {address}, and others may get it."), yes, NonInteractive::Done)?;
             let project = session.project();
-            let expected_version = terms.if_version;
+            let expected_version = write_options.if_version;
             let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };
             let response = floating_ips.delete_floating_ip(session.request(request)).await;
             let response = check_response(response, || format!("{address} was not released"))?;
-            session.wait_until_applied(response.version, &terms.wait).await?;
+            session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("released {address}"))?)
         }
     }

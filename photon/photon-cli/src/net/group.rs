@@ -16,7 +16,7 @@ use tonic::{Code, Response, Status};
 
 use super::{
     Session, address_group,
-    change::{Naming, Wait, WriteOptions},
+    change::{NameArgs, Wait, WriteOptions},
     check_response, collect_pages, name_or_id,
     names::Names,
     partial_success_note,
@@ -41,9 +41,9 @@ pub(super) enum GroupCommand {
         /// Group name or ID.
         group: String,
         #[command(flatten)]
-        naming: Naming,
+        naming: NameArgs,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
     /// Delete a security group and its rules. It must not be used by a port or referenced by a rule. Asks for
     /// confirmation on a terminal.
@@ -54,7 +54,7 @@ pub(super) enum GroupCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
     /// Add ingress or egress rules to a security group.
     Allow(Allow),
@@ -169,8 +169,12 @@ pub(super) async fn run(command: GroupCommand, session: &Session) -> Result<()> 
             show(check_response(response, || format!("security group {group} cannot be shown"))?, session)
                 .await
         }
-        GroupCommand::Update { group, naming, terms } => update(&group, naming, &terms, session).await,
-        GroupCommand::Delete { group, yes, terms } => delete(&group, yes, &terms, session).await,
+        GroupCommand::Update { group, naming, write_options } => {
+            update(&group, naming, &write_options, session).await
+        }
+        GroupCommand::Delete { group, yes, write_options } => {
+            delete(&group, yes, &write_options, session).await
+        }
         GroupCommand::Allow(args) => allow(args, session).await,
         GroupCommand::Disallow { rules, wait } => disallow(&rules, &wait, session).await,
     }
@@ -240,26 +244,31 @@ async fn rows(rules: Vec<Rule>, session: &Session) -> Result<Vec<RuleRow>> {
     Ok(rules.into_iter().map(|rule| RuleRow::new(rule, &groups, &addresses)).collect())
 }
 
-async fn update(group: &str, naming: Naming, terms: &WriteOptions, session: &Session) -> Result<()> {
-    let Naming { name, description } = naming;
+async fn update(
+    group: &str,
+    naming: NameArgs,
+    write_options: &WriteOptions,
+    session: &Session,
+) -> Result<()> {
+    let NameArgs { name, description } = naming;
     let request = UpdateSecurityGroupRequest {
         project: session.project(),
         security_group: group.to_owned(),
         spec: Some(SecurityGroupSpec { name, description, ..SecurityGroupSpec::default() }),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.security_groups().update_security_group(session.request(request)).await;
     let updated_group = check_response(response, || format!("security group {group} was not changed"))?;
-    session.wait_until_applied(updated_group.version, &terms.wait).await?;
+    session.wait_until_applied(updated_group.version, &write_options.wait).await?;
     Ok(session.output.row(&GroupRow::from(updated_group))?)
 }
 
-async fn delete(group: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+async fn delete(group: &str, yes: bool, write_options: &WriteOptions, session: &Session) -> Result<()> {
     confirm(&format!("This deletes security group {group} with its rules."), yes, NonInteractive::Done)?;
     let request = DeleteSecurityGroupRequest {
         project: session.project(),
         security_group: group.to_owned(),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.security_groups().delete_security_group(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| {
@@ -272,7 +281,7 @@ async fn delete(group: &str, yes: bool, terms: &WriteOptions, session: &Session)
         }
         false => format!("security group {group} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {group}"))?)
 }
 

@@ -17,7 +17,7 @@ use tonic::Code;
 
 use super::{
     Session, addresses,
-    change::{Change, Naming, State, Wait, WriteOptions, state},
+    change::{Change, NameArgs, State, Wait, WriteOptions, state},
     check_response, collect_pages, name_or_id,
     names::Names,
     parse, subnet,
@@ -112,7 +112,7 @@ pub(super) struct Delete {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    terms: WriteOptions,
+    write_options: WriteOptions,
 }
 
 /// Output row for a network, with the API's field names.
@@ -282,7 +282,7 @@ pub(super) async fn list(session: &Session) -> Result<()> {
 /// Updates a network.
 pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
     let Update { network, external, shared, port_security, settings, change } = args;
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let spec = NetworkSpec {
         name,
         description,
@@ -301,21 +301,21 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         project: session.project(),
         network: network.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.networks().update_network(session.request(request)).await;
     let updated_network = check_response(response, || format!("network {network} was not changed"))?;
-    session.wait_until_applied(updated_network.version, &terms.wait).await?;
+    session.wait_until_applied(updated_network.version, &write_options.wait).await?;
     show(updated_network, session).await
 }
 
 /// Deletes a network after confirmation, and waits until all nodes have removed it.
-pub(super) async fn delete(Delete { network, yes, terms }: Delete, session: &Session) -> Result<()> {
+pub(super) async fn delete(Delete { network, yes, write_options }: Delete, session: &Session) -> Result<()> {
     confirm(&format!("This deletes network {network} with its subnets."), yes, NonInteractive::Done)?;
     let request = DeleteNetworkRequest {
         project: session.project(),
         network: network.clone(),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.networks().delete_network(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
@@ -326,7 +326,7 @@ pub(super) async fn delete(Delete { network, yes, terms }: Delete, session: &Ses
         }
         false => format!("network {network} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {network}"))?)
 }
 

@@ -14,7 +14,7 @@ use tonic::Code;
 use self::row::PortRow;
 use super::{
     Session,
-    change::{Change, Naming, State, Wait, WriteOptions},
+    change::{Change, NameArgs, State, Wait, WriteOptions},
     check_response, collect_pages, group,
     names::Names,
     network, parse, show,
@@ -47,7 +47,7 @@ pub(super) enum PortCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -167,14 +167,14 @@ pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
         }
         PortCommand::Show { port } => show::port(&port, session).await,
         PortCommand::Update(args) => update(args, session).await,
-        PortCommand::Delete { port, yes, terms } => {
+        PortCommand::Delete { port, yes, write_options } => {
             confirm(&format!("This deletes port {port}."), yes, NonInteractive::Done)?;
             let project = session.project();
-            let expected_version = terms.if_version;
+            let expected_version = write_options.if_version;
             let request = DeletePortRequest { project, port: port.clone(), expected_version };
             let response = session.client.ports().delete_port(session.request(request)).await;
             let response = check_response(response, || format!("port {port} was not deleted"))?;
-            session.wait_until_applied(response.version, &terms.wait).await?;
+            session.wait_until_applied(response.version, &write_options.wait).await?;
             Ok(report(&format!("deleted {port}"))?)
         }
     }
@@ -209,7 +209,7 @@ pub(super) async fn create(
 
 async fn update(args: Update, session: &Session) -> Result<()> {
     let Update { port, port_security, settings, change } = args;
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let spec = PortSpec {
         name,
         description,
@@ -221,11 +221,11 @@ async fn update(args: Update, session: &Session) -> Result<()> {
         project: session.project(),
         port: port.clone(),
         spec: Some(spec),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.ports().update_port(session.request(request)).await;
     let updated_port = check_response(response, || format!("port {port} was not changed"))?;
-    session.wait_until_applied(updated_port.version, &terms.wait).await?;
+    session.wait_until_applied(updated_port.version, &write_options.wait).await?;
     print(updated_port, session).await
 }
 

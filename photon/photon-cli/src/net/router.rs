@@ -15,7 +15,7 @@ use tonic::Code;
 
 use super::{
     Session,
-    change::{Change, Naming, State, Wait, WriteOptions, state},
+    change::{Change, NameArgs, State, Wait, WriteOptions, state},
     check_response, collect_pages, name_or_id,
     names::Names,
     network,
@@ -68,7 +68,7 @@ pub(super) enum RouterCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -257,7 +257,9 @@ pub(super) async fn run(command: RouterCommand, session: &Session) -> Result<()>
             wait_and_print(check_response(response, error_context)?, &wait, session).await
         }
         RouterCommand::Update(args) => update(args, session).await,
-        RouterCommand::Delete { router, yes, terms } => delete(&router, yes, &terms, session).await,
+        RouterCommand::Delete { router, yes, write_options } => {
+            delete(&router, yes, &write_options, session).await
+        }
     }
 }
 
@@ -301,23 +303,23 @@ async fn create(args: Create, session: &Session) -> Result<()> {
 }
 
 async fn update(Update { router, snat, settings, change }: Update, session: &Session) -> Result<()> {
-    let Change { naming: Naming { name, description }, state, terms } = change;
+    let Change { naming: NameArgs { name, description }, state, write_options } = change;
     let admin_state_up = state.map(State::admin_state_up);
     let request = UpdateRouterRequest {
         project: session.project(),
         router: router.clone(),
         spec: Some(RouterSpec { name, description, admin_state_up, snat, ..settings.spec() }),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.routers().update_router(session.request(request)).await;
     let updated_router = check_response(response, || format!("router {router} was not changed"))?;
-    wait_and_print(updated_router, &terms.wait, session).await
+    wait_and_print(updated_router, &write_options.wait, session).await
 }
 
-async fn delete(router: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+async fn delete(router: &str, yes: bool, write_options: &WriteOptions, session: &Session) -> Result<()> {
     confirm(&format!("This deletes router {router}."), yes, NonInteractive::Done)?;
     let project = session.project();
-    let expected_version = terms.if_version;
+    let expected_version = write_options.if_version;
     let request = DeleteRouterRequest { project, router: router.to_owned(), expected_version };
     let response = session.client.routers().delete_router(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
@@ -328,7 +330,7 @@ async fn delete(router: &str, yes: bool, terms: &WriteOptions, session: &Session
         }
         false => format!("router {router} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {router}"))?)
 }
 

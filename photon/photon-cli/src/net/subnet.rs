@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::{
     Session,
-    change::{Naming, Wait, WriteOptions},
+    change::{NameArgs, Wait, WriteOptions},
     check_response, collect_pages, name_or_id,
     names::Names,
     network,
@@ -45,7 +45,7 @@ pub(super) enum SubnetCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        terms: WriteOptions,
+        write_options: WriteOptions,
     },
 }
 
@@ -80,9 +80,9 @@ pub(super) struct Update {
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
-    naming: Naming,
+    naming: NameArgs,
     #[command(flatten)]
-    terms: WriteOptions,
+    write_options: WriteOptions,
 }
 
 /// Settings of a subnet.
@@ -239,7 +239,9 @@ pub(super) async fn run(command: SubnetCommand, session: &Session) -> Result<()>
             Ok(session.output.rows(&rows)?)
         }
         SubnetCommand::Update(args) => update(args, session).await,
-        SubnetCommand::Delete { subnet, yes, terms } => delete(&subnet, yes, &terms, session).await,
+        SubnetCommand::Delete { subnet, yes, write_options } => {
+            delete(&subnet, yes, &write_options, session).await
+        }
     }
 }
 
@@ -283,17 +285,17 @@ async fn create(args: Create, session: &Session) -> Result<()> {
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { subnet, dhcp, settings, naming, terms } = args;
-    let Naming { name, description } = naming;
+    let Update { subnet, dhcp, settings, naming, write_options } = args;
+    let NameArgs { name, description } = naming;
     let request = UpdateSubnetRequest {
         project: session.project(),
         subnet: subnet.clone(),
         spec: Some(SubnetSpec { name, description, dhcp, ..settings.spec() }),
-        expected_version: terms.if_version,
+        expected_version: write_options.if_version,
     };
     let response = session.client.subnets().update_subnet(session.request(request)).await;
     let updated_subnet = check_response(response, || format!("subnet {subnet} was not changed"))?;
-    session.wait_until_applied(updated_subnet.version, &terms.wait).await?;
+    session.wait_until_applied(updated_subnet.version, &write_options.wait).await?;
     show(updated_subnet, session).await
 }
 
@@ -303,10 +305,10 @@ async fn show(subnet: Subnet, session: &Session) -> Result<()> {
     Ok(session.output.row(&SubnetRow::new(subnet, &networks))?)
 }
 
-async fn delete(subnet: &str, yes: bool, terms: &WriteOptions, session: &Session) -> Result<()> {
+async fn delete(subnet: &str, yes: bool, write_options: &WriteOptions, session: &Session) -> Result<()> {
     confirm(&format!("This deletes subnet {subnet}."), yes, NonInteractive::Done)?;
     let project = session.project();
-    let expected_version = terms.if_version;
+    let expected_version = write_options.if_version;
     let request = DeleteSubnetRequest { project, subnet: subnet.to_owned(), expected_version };
     let response = session.client.subnets().delete_subnet(session.request(request)).await;
     let is_used = response.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition);
@@ -317,7 +319,7 @@ async fn delete(subnet: &str, yes: bool, terms: &WriteOptions, session: &Session
         }
         false => format!("subnet {subnet} was not deleted"),
     })?;
-    session.wait_until_applied(response.version, &terms.wait).await?;
+    session.wait_until_applied(response.version, &write_options.wait).await?;
     Ok(report(&format!("deleted {subnet}"))?)
 }
 

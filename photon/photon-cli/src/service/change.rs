@@ -6,17 +6,17 @@ use clap::{Args, ValueEnum};
 #[derive(Debug, Args)]
 pub(crate) struct Change {
     #[command(flatten)]
-    pub(crate) naming: Naming,
+    pub(crate) naming: NameArgs,
     /// Enable or disable the resource.
     #[arg(long, value_enum)]
     pub(crate) state: Option<State>,
     #[command(flatten)]
-    pub(crate) terms: WriteOptions,
+    pub(crate) write_options: WriteOptions,
 }
 
 /// Options that change a resource's name and description.
 #[derive(Debug, Args)]
-pub(crate) struct Naming {
+pub(crate) struct NameArgs {
     /// New name.
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,

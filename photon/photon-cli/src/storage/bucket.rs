@@ -13,7 +13,7 @@ use super::{
     clear::{Versions, clear},
     format_timestamp,
     local_cloud::{Cloud, with_s3},
-    spellings::BothSpellings,
+    spellings::DualCaseFields,
 };
 use crate::{connect::LightningStor, outcome::report};
 
@@ -80,7 +80,7 @@ pub(super) async fn run(
             let listing = async { cloud.s3.buckets().await.context("the buckets cannot be listed") };
             let row = |Bucket { name, created }| BucketRow { name, creation_date: created };
             let buckets = cloud.run_with_cleanup(listing).await?;
-            let rows: Vec<_> = buckets.into_iter().map(row).map(BothSpellings).collect();
+            let rows: Vec<_> = buckets.into_iter().map(row).map(DualCaseFields).collect();
             Ok(output.rows(&rows)?)
         }
         BucketCommand::Create { bucket } => {

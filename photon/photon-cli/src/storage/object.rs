@@ -24,7 +24,7 @@ use super::{
     clear::{Versions, clear},
     format_timestamp,
     local_cloud::{Cloud, with_s3},
-    spellings::BothSpellings,
+    spellings::DualCaseFields,
 };
 use crate::{connect::LightningStor, outcome::report};
 
@@ -132,11 +132,11 @@ pub(super) async fn run(
     }
 }
 
-async fn list(s3: &S3, bucket: &str, prefix: &str) -> Result<Vec<BothSpellings<ObjectRow>>, S3Error> {
+async fn list(s3: &S3, bucket: &str, prefix: &str) -> Result<Vec<DualCaseFields<ObjectRow>>, S3Error> {
     let mut pages = Pages::new(s3, bucket, prefix, false);
     let mut rows = Vec::new();
     while let Some(page) = pages.next().await? {
-        rows.extend(page.into_iter().map(ObjectRow::from).map(BothSpellings));
+        rows.extend(page.into_iter().map(ObjectRow::from).map(DualCaseFields));
     }
     Ok(rows)
 }

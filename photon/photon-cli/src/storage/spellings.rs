@@ -6,9 +6,9 @@ use serde::{Serialize, Serializer, ser::Error as _};
 
 /// A row with fields in PascalCase.
 #[derive(Debug)]
-pub(super) struct BothSpellings<R>(pub(super) R);
+pub(super) struct DualCaseFields<R>(pub(super) R);
 
-impl<R: Serialize> Serialize for BothSpellings<R> {
+impl<R: Serialize> Serialize for DualCaseFields<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let row = serde_json::to_value(&self.0).map_err(S::Error::custom)?;
         let fields = row.as_object().into_iter().flatten();
@@ -17,7 +17,7 @@ impl<R: Serialize> Serialize for BothSpellings<R> {
     }
 }
 
-impl<R: Row> Row for BothSpellings<R> {
+impl<R: Row> Row for DualCaseFields<R> {
     const COLUMNS: &'static [&'static str] = R::COLUMNS;
 
     fn cells(&self) -> Vec<String> {

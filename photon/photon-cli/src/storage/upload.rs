@@ -22,7 +22,7 @@ use super::progress::Progress;
 const READ_BYTES: usize = 256 << 10;
 
 /// Upload content that can be reopened for each retry.
-pub(crate) enum Piece<'a> {
+pub(crate) enum PartSource<'a> {
     /// A part of a file, or all of it.
     File { path: &'a Path, range: Range<u64> },
     /// A range of a remote object, conditional on its ETag.
@@ -31,7 +31,7 @@ pub(crate) enum Piece<'a> {
     Buffered(Bytes),
 }
 
-impl Content for Piece<'_> {
+impl Content for PartSource<'_> {
     fn bytes(&self) -> u64 {
         match self {
             Self::File { range, .. } | Self::Object { range, .. } => range.end - range.start,
@@ -71,7 +71,7 @@ pub(super) async fn upload_single(
     s3: &S3,
     at: ObjectRef<'_>,
     headers: &HeaderMap,
-    piece: &Piece<'_>,
+    piece: &PartSource<'_>,
     progress: &Progress,
 ) -> Result<(), S3Error> {
     with_retries(async || {
@@ -86,7 +86,7 @@ pub(crate) async fn upload_multipart(
     s3: &S3,
     at: ObjectRef<'_>,
     headers: HeaderMap,
-    pieces: impl Stream<Item = io::Result<Piece<'_>>> + Send,
+    pieces: impl Stream<Item = io::Result<PartSource<'_>>> + Send,
     progress: &Progress,
 ) -> Result<(), S3Error> {
     multipart::upload(s3, at, headers, pieces, &progress.meter()).await
@@ -103,7 +103,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         std::fs::write(&path, "0123456789").unwrap();
-        let piece = Piece::File { path: &path, range: 3..7 };
+        let piece = PartSource::File { path: &path, range: 3..7 };
         for _ in 0..2 {
             let chunks: Vec<Bytes> = piece.open().await.unwrap().try_collect().await.unwrap();
             assert_eq!((chunks.concat(), piece.bytes()), (b"3456".to_vec(), 4));

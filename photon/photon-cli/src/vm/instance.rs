@@ -16,7 +16,7 @@ use plasmavmc_proto::v1::{
 use self::row::InstanceRow;
 use super::{
     Session,
-    change::Naming,
+    change::NameArgs,
     check_response, collect_pages, details, group,
     hardware::{Devices, Platform},
     names::Names,
@@ -32,7 +32,7 @@ pub(super) struct Update {
     /// Instance name or ID.
     instance: String,
     #[command(flatten)]
-    naming: Naming,
+    naming: NameArgs,
     /// Whether to restart the instance on another node if its node fails. Applies from the next start.
     #[arg(long, value_name = "true|false")]
     recovers: Option<bool>,
@@ -103,7 +103,7 @@ pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> 
 
 /// Updates an instance's name, description, tags, recovery setting or hardware.
 pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { instance, naming: Naming { name, description }, recovers, tags, expected, devices } = args;
+    let Update { instance, naming: NameArgs { name, description }, recovers, tags, expected, devices } = args;
     let request = UpdateInstanceRequest {
         project: session.project(),
         instance: instance.clone(),

@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::storage::{
     progress::Progress,
-    upload::{Piece, part_bytes, ranges},
+    upload::{PartSource, part_bytes, ranges},
 };
 
 const PART_CONCURRENCY: usize = 4;
@@ -107,7 +107,8 @@ impl<'a> Object<'a> {
         while offset < range.end {
             let rest = offset..range.end;
             let attempt_start = offset;
-            let rest = Piece::Object { from: self.s3, at: self.at, etag: self.etag.as_deref(), range: rest };
+            let rest =
+                PartSource::Object { from: self.s3, at: self.at, etag: self.etag.as_deref(), range: rest };
             let mut data = with_retries(async || rest.open().await).await?;
             let stream_error = loop {
                 match data.try_next().await {

@@ -22,7 +22,7 @@ use crate::{
     storage::{
         local_cloud::Cloud,
         progress::Progress,
-        upload::{PART_BYTES, Piece, part_bytes, ranges, upload_multipart, upload_single},
+        upload::{PART_BYTES, PartSource, part_bytes, ranges, upload_multipart, upload_single},
         with_s3_hint,
     },
 };
@@ -86,10 +86,10 @@ async fn store(s3: &S3, bucket: &str, source: &Source, progress: &Progress) -> R
     let headers = kinds::headers(key);
     let result = match *bytes {
         Some(bytes) if bytes <= PART_BYTES => {
-            upload_single(s3, at, &headers, &Piece::File { path, range: 0..bytes }, progress).await
+            upload_single(s3, at, &headers, &PartSource::File { path, range: 0..bytes }, progress).await
         }
         Some(bytes) => {
-            let pieces = ranges(bytes, part_bytes(bytes)).map(|range| Ok(Piece::File { path, range }));
+            let pieces = ranges(bytes, part_bytes(bytes)).map(|range| Ok(PartSource::File { path, range }));
             upload_multipart(s3, at, headers, stream::iter(pieces), progress).await
         }
         None => {
@@ -118,17 +118,21 @@ async fn store_pipe(
 ) -> Result<(), S3Error> {
     let first = read_up_to(&mut file, PART_BYTES).await.map_err(S3Error::Unread)?;
     if (first.len() as u64) < PART_BYTES {
-        return upload_single(s3, at, headers, &Piece::Buffered(first), progress).await;
+        return upload_single(s3, at, headers, &PartSource::Buffered(first), progress).await;
     }
     let rest = stream::try_unfold((file, 1), next_part);
-    let pieces = stream::iter([Ok(Piece::Buffered(first))]).chain(rest);
+    let pieces = stream::iter([Ok(PartSource::Buffered(first))]).chain(rest);
     upload_multipart(s3, at, headers.clone(), pieces, progress).await
 }
 
 /// Reads the next part. The unfold state is the file and the number of parts read so far.
-async fn next_part((mut file, part_count): (File, u64)) -> io::Result<Option<(Piece<'static>, (File, u64))>> {
+async fn next_part(
+    (mut file, part_count): (File, u64),
+) -> io::Result<Option<(PartSource<'static>, (File, u64))>> {
     let data = read_up_to(&mut file, PART_BYTES * (1 + part_count / PARTS_PER_SIZE_STEP)).await?;
-    Ok(Some(data).filter(|data| !data.is_empty()).map(|data| (Piece::Buffered(data), (file, part_count + 1))))
+    Ok(Some(data)
+        .filter(|data| !data.is_empty())
+        .map(|data| (PartSource::Buffered(data), (file, part_count + 1))))
 }
 
 /// Reads `bytes` bytes, or fewer at EOF.
