@@ -102,7 +102,7 @@ pub enum EditError {
         /// The zone's name.
         zone: String,
     },
-    /// An import took so long that its rows were collected.
+    /// An import took so long that its staged rows were garbage collected.
     #[error("zone {zone}: the import timed out; nothing was changed")]
     ImportExpired {
         /// The zone's name.

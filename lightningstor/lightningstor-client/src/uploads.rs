@@ -115,7 +115,7 @@ impl S3 {
     ///
     /// If the server is unreachable, the upload remains until a lifecycle rule aborts it.
     pub async fn abandon(&self, upload: &Upload) -> Result<(), S3Error> {
-        lock(&self.active_uploads).retain(|begun| begun != upload);
+        lock(&self.active_uploads).retain(|active| active != upload);
         self.send_with_retry(&upload.request_spec(Method::DELETE), "").await.map(drop)
     }
 

@@ -16,11 +16,11 @@ proptest! {
         let expected = crc_fast::crc64_nvme(data);
         prop_assert_eq!(checksum(data), expected);
         let mut crc = Crc64::default();
-                let mut rest = data;
-                for bytes in chunk_sizes {
-                    let (chunk, tail) = rest.split_at(bytes.min(rest.len()));
-                    crc.update(chunk);
-                    rest = tail;
+        let mut rest = data;
+        for bytes in chunk_sizes {
+            let (chunk, tail) = rest.split_at(bytes.min(rest.len()));
+            crc.update(chunk);
+            rest = tail;
         }
         crc.update(rest);
         prop_assert_eq!(crc.finish(), expected);

@@ -202,7 +202,7 @@ mod tests {
             let sealed = key(1).seal(64, &data).unwrap();
             prop_assert_eq!(sealed.len(), sealed_bytes(bytes));
             let one = from.index(bytes);
-                        let two = to.index(bytes);
+            let two = to.index(bytes);
             let part = one.min(two)..one.max(two) + 1;
             let (first, stored) = ciphertext_range(&part, bytes);
             let plaintext = key(1).open(64 + first as u64, &sealed[stored]).unwrap();

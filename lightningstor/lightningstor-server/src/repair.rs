@@ -134,12 +134,20 @@ impl Repair {
                 () = stop.cancelled() => return,
                 () = self.until_recoding(last_full_pass + backoff) => {
                     pending = all_groups();
-                                        backoff = (backoff * 2).min(FULL_PASS_INTERVAL);
-                                        last_full_pass = Instant::now();
+                    backoff = (backoff * 2).min(FULL_PASS_INTERVAL);
+                    last_full_pass = Instant::now();
                 }
                 queued_work = self.disk.repair_queue().next() => pending = queued_work,
-                changed = views.wait_for(differs) => if changed.is_err() { return } else { backoff = RECODING_BACKOFF_MIN },
-                () = sleep_until(last_full_pass + FULL_PASS_INTERVAL) => (pending, last_full_pass) = (all_groups(), Instant::now()),
+                changed = views.wait_for(differs) => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    backoff = RECODING_BACKOFF_MIN;
+                }
+                () = sleep_until(last_full_pass + FULL_PASS_INTERVAL) => {
+                    pending = all_groups();
+                    last_full_pass = Instant::now();
+                }
                 () = sleep(TRIM_INTERVAL) => {}
             }
         }

@@ -32,7 +32,7 @@ use crate::{
     objects::{ObjectError, Objects},
 };
 
-/// Replicated buckets in a cloud. Each has a worker that polls its queue.
+/// The maximum number of replicated buckets in a cloud. Each has a worker that polls its queue.
 pub(crate) const REPLICATIONS_MAX: usize = 100;
 
 /// A bucket's replication state. It is active while the bucket's record references it.

@@ -61,10 +61,10 @@ impl Usage {
     pub(crate) const MIN: Self = Self { objects: i64::MIN, bytes: i64::MIN };
 
     /// The usage of an object version, which is zero for a delete marker.
-    pub(crate) fn for_version(listed: &HeadSummary) -> Self {
-        match listed.is_marker {
+    pub(crate) fn for_version(summary: &HeadSummary) -> Self {
+        match summary.is_marker {
             true => Self::default(),
-            false => Self { objects: 1, bytes: i64::try_from(listed.bytes).unwrap_or(i64::MAX) },
+            false => Self { objects: 1, bytes: i64::try_from(summary.bytes).unwrap_or(i64::MAX) },
         }
     }
 

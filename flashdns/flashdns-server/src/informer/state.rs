@@ -260,10 +260,10 @@ impl State {
         self.zones.insert(key.to_owned(), ZoneState::compile(zone, version, rows.into_values().collect()));
     }
 
-    fn unreadable_zone(&mut self, key: &str, why: &str) {
-        tracing::warn!(key, why, "could not read the zone; serving its previous version");
+    fn unreadable_zone(&mut self, key: &str, reason: &str) {
+        tracing::warn!(key, reason, "could not read the zone; serving its previous version");
         if let Some(zone) = self.zones.get_mut(key) {
-            zone.fail(format!("the zone's record cannot be read: {why}"));
+            zone.fail(format!("the zone's record cannot be read: {reason}"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! When the default budgets apply in an upgraded cloud.
+//! Decides when the default budgets apply in an upgraded cloud.
 //!
 //! They wait for the feature gate. Its opening is stored, because the gate of a restarted process stays
 //! closed while any node is down. Past concurrency is unknown, so a project with a bucket from version 0.2
@@ -53,7 +53,7 @@ impl Budgets {
         limits
     }
 
-    /// Keeps the state current, since a restore can bring back older records.
+    /// Starts a task that periodically reloads the activation state, since a restore can bring back older records.
     pub(crate) fn start_activation(self: Arc<Self>, context: &Context) {
         let notice = context.health.notice("budgets");
         let shutdown = context.tasks.shutdown();
@@ -83,7 +83,8 @@ impl Budgets {
         }
     }
 
-    /// Returns the command that limits the first project with unlimited requests.
+    /// Reloads the activation state, and stores it once the gate is open. If a project has unlimited
+    /// requests, returns the command that sets its limit.
     pub(crate) async fn refresh_activation(&self) -> Result<Option<String>, StoreError> {
         let is_stored = self.store.get(keys::BUDGETS_ACTIVE, Version::ABSENT).await?.is_some();
         lock(&self.activation).is_stored = is_stored;

@@ -173,15 +173,15 @@ tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying
     }
 
     async fn expire_versions(&self, bucket: &Bucket) -> Result<(), ObjectError> {
-        let mut history = VersionQuery { limit: PAGE_SIZE, ..VersionQuery::default() };
+        let mut query = VersionQuery { limit: PAGE_SIZE, ..VersionQuery::default() };
         let mut versions = VersionWindow::default();
         loop {
-            let page = self.objects.list_versions(bucket, &history).await?;
+            let page = self.objects.list_versions(bucket, &query).await?;
             for (key, summary, _) in page.versions {
                 self.process_versions(bucket, versions.add(key, summary)).await?;
             }
-            history.start_after = page.last;
-            if history.start_after.is_none() {
+            query.start_after = page.last;
+            if query.start_after.is_none() {
                 return self.process_versions(bucket, versions.flush()).await;
             }
         }

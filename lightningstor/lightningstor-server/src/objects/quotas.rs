@@ -19,8 +19,8 @@ const ROWS_MAX: usize = 900;
 impl Objects {
     /// Returns a bucket's usage and quota.
     pub(crate) async fn usage(&self, bucket: &Bucket) -> Result<(Usage, Option<Quota>), ObjectError> {
-        let ledger = BucketUsage::read(&self.store, bucket.record.id).await?;
-        Ok((ledger.used(), ledger.quota()))
+        let bucket_usage = BucketUsage::read(&self.store, bucket.record.id).await?;
+        Ok((bucket_usage.used(), bucket_usage.quota()))
     }
 
     /// Sets or removes a bucket's quota. It also applies to writes that are already in flight.
@@ -77,8 +77,8 @@ impl Objects {
         };
         change += Usage { objects: 1, bytes: i64::try_from(bytes).unwrap_or(i64::MAX) };
         self.commits.project_quotas.check(&bucket.record, change).await?;
-        let ledger = BucketUsage::read(&self.store, bucket.record.id).await?;
-        let result = ledger.check(bucket.record.id, &change);
+        let bucket_usage = BucketUsage::read(&self.store, bucket.record.id).await?;
+        let result = bucket_usage.check(bucket.record.id, &change);
         result.map_err(|full| ObjectError::QuotaExceeded(bucket.name.clone(), full))
     }
 

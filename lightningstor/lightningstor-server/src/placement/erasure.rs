@@ -181,9 +181,9 @@ mod tests {
             bytes in 1_usize..20_000, from: prop::sample::Index, to: prop::sample::Index, which in 0_usize..3, lost in 0_u8..6,
         ) {
             let code = ErasureCode::ALL[which];
-                        let block = block(bytes);
-                        let from = from.index(bytes + 1);
-                        let to = to.index(bytes + 1);
+            let block = block(bytes);
+            let from = from.index(bytes + 1);
+            let to = to.index(bytes + 1);
             let shards = code.encode(&block).unwrap();
             let mut read = BytesMut::new();
             for (shard, part) in code.shard_ranges(bytes, from..to.max(from)) {

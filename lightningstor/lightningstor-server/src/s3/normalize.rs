@@ -152,8 +152,8 @@ fn invalid_request(message: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidRequest, message)
 }
 
-/// A date in the one format that the codec reads. Clients also send HTTP's obsolete formats, one-digit days
-/// and numeric zones.
+/// Converts a date to the only format that the codec parses. Clients also send HTTP's obsolete formats,
+/// one-digit days and numeric zones.
 fn http_date(value: &HeaderValue) -> Option<HeaderValue> {
     let text = value.to_str().ok()?;
     let lenient = || {

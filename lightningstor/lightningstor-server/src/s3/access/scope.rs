@@ -29,7 +29,7 @@ pub(super) fn check_bucket_operation(request_info: &RequestInfo<'_>, operation: 
     })
 }
 
-/// An application's key must not undo the locks that protect against its theft.
+/// Denies actions that lift Object Lock protection, so that a stolen scoped key cannot delete locked data.
 pub(super) fn check_action(request_info: &RequestInfo<'_>, action: &str) -> S3Result {
     let lifts_hold = action == "s3:PutObjectLegalHold"
         && request_info.lock.as_ref().is_some_and(|lock| lock.legal_hold.as_deref() == Some("OFF"));

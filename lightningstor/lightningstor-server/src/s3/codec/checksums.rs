@@ -74,10 +74,11 @@ impl Checksums {
 
 /// An object's checksum algorithm and type, as listings report them.
 pub(super) fn checksum_algorithm_and_type(
-    listed: &HeadSummary,
+    summary: &HeadSummary,
 ) -> (Option<Vec<ChecksumAlgorithm>>, Option<ChecksumType>) {
-    let kind = Some(listed.checksum()).filter(|kind| *kind != ChecksumKind::None);
-    let checksum_type = if listed.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
+    let kind = Some(summary.checksum()).filter(|kind| *kind != ChecksumKind::None);
+    let checksum_type =
+        if summary.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
     let algorithms = kind.map(|kind| vec![ChecksumAlgorithm::from_static(kind.name())]);
     (algorithms, kind.map(|_| ChecksumType::from_static(checksum_type)))
 }

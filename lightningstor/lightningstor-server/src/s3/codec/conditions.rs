@@ -20,14 +20,14 @@ pub(super) struct Conditions<'a> {
 impl Conditions<'_> {
     /// Evaluates the preconditions in the order of RFC 9110 §13.2.2. HTTP dates have a resolution of one
     /// second.
-    pub(super) fn check(&self, listed: &HeadSummary) -> S3Result {
+    pub(super) fn check(&self, summary: &HeadSummary) -> S3Result {
         let matches_etag = |condition: &ETagCondition| match condition {
             ETagCondition::Any => true,
-            ETagCondition::ETag(expected) => listed.has_etag(expected.value()),
+            ETagCondition::ETag(expected) => summary.has_etag(expected.value()),
         };
         let failed = match (self.if_match, self.unmodified_since) {
             (Some(expected), _) => !matches_etag(expected),
-            (None, Some(since)) => last_modified(listed) > *since,
+            (None, Some(since)) => last_modified(summary) > *since,
             (None, None) => false,
         };
         if failed {
@@ -35,7 +35,7 @@ impl Conditions<'_> {
         }
         let is_unchanged = match (self.if_none_match, self.modified_since) {
             (Some(cached), _) => matches_etag(cached),
-            (None, Some(since)) => last_modified(listed) <= *since,
+            (None, Some(since)) => last_modified(summary) <= *since,
             (None, None) => false,
         };
         if !is_unchanged {
@@ -49,8 +49,8 @@ impl Conditions<'_> {
 
 /// Whether `If-Range` is absent or matches the object (RFC 9110 §13.1.5). If not, the whole object is sent
 /// instead of the range.
-pub(super) fn if_range_matches(request_headers: &HeaderMap, listed: &HeadSummary) -> bool {
+pub(super) fn if_range_matches(request_headers: &HeaderMap, summary: &HeadSummary) -> bool {
     let Some(validator) = request_headers.get(IF_RANGE) else { return true };
-    let etag = ETag::Strong(listed.etag()).to_http_header().ok();
-    etag.as_ref() == Some(validator) || last_modified_header(listed).as_ref() == Some(validator)
+    let etag = ETag::Strong(summary.etag()).to_http_header().ok();
+    etag.as_ref() == Some(validator) || last_modified_header(summary).as_ref() == Some(validator)
 }

@@ -74,7 +74,10 @@ async fn source_head<T>(
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
         }
         Err(error) => {
-            return Err(codec.access.mask_missing_key(&RequestInfo::from_request(request), from, error).await);
+            return Err(codec
+                .access
+                .mask_missing_key(&RequestInfo::from_request(request), from, error)
+                .await);
         }
     };
     codec.access.reauthorize(request, from, ("GetObject", key, version), &head).await?;
@@ -251,9 +254,9 @@ pub(super) async fn copy_object(
             let sealer = objects.sealer(sealed.as_ref(), encryption::customer_key(&request)?.as_ref())?;
             let received = copy_data(objects, &head, whole, Some(checksum), (source_key, sealer)).await?;
             let digest = received.digests.stored.value.clone();
-            let listed = objects.put(to, &input.key, received, new_details, &condition).await?;
+            let summary = objects.put(to, &input.key, received, new_details, &condition).await?;
             let details = Details { checksum: digest.into(), ..Details::default() };
-            Head { summary: listed, details, inline: Bytes::new() }
+            Head { summary: summary, details, inline: Bytes::new() }
         }
     };
     let mut result = CopyObjectResult {
@@ -290,10 +293,10 @@ pub(super) async fn upload_part_copy(
     let sealed = upload.record.sealed.clone();
     let sealer = objects.sealer(sealed.as_ref(), encryption::customer_key(&request)?.as_ref())?;
     let received = copy_data(objects, &head, range, Some(upload.checksum_kind()), (key, sealer)).await?;
-    let listed = objects.put_part(to, upload, number, &received).await?;
+    let summary = objects.put_part(to, upload, number, &received).await?;
     let mut result = CopyPartResult {
-        e_tag: Some(ETag::Strong(listed.etag())),
-        last_modified: Some(timestamp(listed.modified_unix_ms)),
+        e_tag: Some(ETag::Strong(summary.etag())),
+        last_modified: Some(timestamp(summary.modified_unix_ms)),
         ..CopyPartResult::default()
     };
     let digest = &received.digests.stored;

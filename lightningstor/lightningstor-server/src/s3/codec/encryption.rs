@@ -52,7 +52,7 @@ pub(super) fn source_customer_key<T>(request: &S3Request<T>) -> S3Result<Option<
 }
 
 fn parse_customer_key<T>(request: &S3Request<T>, names: &CustomerKeyHeaders) -> S3Result<Option<ObjectKey>> {
-    let must = |requirement: &str| {
+    let requirement_error = |requirement: &str| {
         let message = format!(
             "Requests specifying Server Side Encryption with Customer provided keys must {requirement}"
         );
@@ -64,22 +64,23 @@ fn parse_customer_key<T>(request: &S3Request<T>, names: &CustomerKeyHeaders) -> 
         return Ok(None);
     }
     if !RequestInfo::from_request(request).is_secure_transport() {
-        let mut error = must("be made over a secure connection.");
+        let mut error = requirement_error("be made over a secure connection.");
         error.set_code(S3ErrorCode::InvalidRequest);
         return Err(error);
     }
     let [algorithm, key, md5] = values;
-    if algorithm.ok_or_else(|| must("provide a valid encryption algorithm."))? != AES.as_bytes() {
+    if algorithm.ok_or_else(|| requirement_error("provide a valid encryption algorithm."))? != AES.as_bytes()
+    {
         let code = S3ErrorCode::Custom("InvalidEncryptionAlgorithmError".into());
         let mut error = S3Error::with_message(code, "The encryption request you specified is not valid");
         error.set_status_code(http::StatusCode::BAD_REQUEST);
         return Err(error);
     }
     let secret = key.and_then(|key| STANDARD.decode(key).ok()).and_then(|key| <[u8; 32]>::try_from(key).ok());
-    let secret = secret.ok_or_else(|| must("provide an appropriate secret key."))?;
+    let secret = secret.ok_or_else(|| requirement_error("provide an appropriate secret key."))?;
     let mut hash = Md5::default();
     update(&mut [Piece { of: &mut hash, data: &secret }]);
-    let md5 = md5.ok_or_else(|| must("provide the client calculated MD5 of the secret key."))?;
+    let md5 = md5.ok_or_else(|| requirement_error("provide the client calculated MD5 of the secret key."))?;
     if STANDARD.decode(md5).ok().as_deref() != Some(&hash.finish()) {
         let message = "The calculated MD5 hash of the key did not match the hash that was provided.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, message));

@@ -41,17 +41,17 @@ impl Encoding {
     }
 }
 
-fn object_to_dto((key, listed): (String, HeadSummary), encoding: Encoding, owner: Option<&Owner>) -> Object {
-    let (checksum_algorithm, checksum_type) = checksum_algorithm_and_type(&listed);
+fn object_to_dto((key, summary): (String, HeadSummary), encoding: Encoding, owner: Option<&Owner>) -> Object {
+    let (checksum_algorithm, checksum_type) = checksum_algorithm_and_type(&summary);
     Object {
         checksum_algorithm,
         checksum_type,
         owner: owner.cloned(),
         key: Some(encoding.encode(key)),
-        size: Some(saturating_i64(listed.bytes)),
-        e_tag: Some(ETag::Strong(listed.etag())),
-        last_modified: Some(timestamp(listed.modified_unix_ms)),
-        storage_class: Some(ObjectStorageClass::from_static(listed.storage_class())),
+        size: Some(saturating_i64(summary.bytes)),
+        e_tag: Some(ETag::Strong(summary.etag())),
+        last_modified: Some(timestamp(summary.modified_unix_ms)),
+        storage_class: Some(ObjectStorageClass::from_static(summary.storage_class())),
         ..Object::default()
     }
 }
@@ -92,7 +92,7 @@ pub(super) async fn list_objects(
     let last = last_key.max(page.prefixes.last().cloned());
     let next_marker = last.filter(|_| is_truncated && listing.delimiter.is_some());
     let owner = acls::owner(&bucket.record.project);
-    let contents = page.objects.into_iter().map(|listed| object_to_dto(listed, encoding, Some(&owner)));
+    let contents = page.objects.into_iter().map(|summary| object_to_dto(summary, encoding, Some(&owner)));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsOutput {
         name: Some(input.bucket),
@@ -131,7 +131,7 @@ pub(super) async fn list_objects_v2(
     let page = list_page(&codec.objects, &bucket, &listing).await?;
     let key_count = page.objects.len() + page.prefixes.len();
     let owner = (input.fetch_owner == Some(true)).then(|| acls::owner(&bucket.record.project));
-    let contents = page.objects.into_iter().map(|listed| object_to_dto(listed, encoding, owner.as_ref()));
+    let contents = page.objects.into_iter().map(|summary| object_to_dto(summary, encoding, owner.as_ref()));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsV2Output {
         name: Some(input.bucket),

@@ -46,14 +46,14 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("binary/octet
 pub(super) fn expiration(
     rules: &[Rule],
     key: &str,
-    listed: &HeadSummary,
+    summary: &HeadSummary,
     tags: impl FnOnce() -> Tags,
 ) -> Option<String> {
     if rules.is_empty() {
         return None;
     }
-    let bytes = listed.bytes;
-    let modified_unix_ms = listed.modified_unix_ms;
+    let bytes = summary.bytes;
+    let modified_unix_ms = summary.modified_unix_ms;
     let item = VersionInfo { key: key.to_owned(), bytes, modified_unix_ms, ..VersionInfo::default() };
     let (rule, expiry_ms) = lifecycle::earliest_expiration(rules, &item, &tags())?;
     let date = http_date(&timestamp(expiry_ms))?;

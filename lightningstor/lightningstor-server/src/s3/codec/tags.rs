@@ -69,8 +69,8 @@ pub(super) async fn put_object_tagging(
         .access
         .authorize_action(&context, &bucket, AccessRequest { action, key: Some(key), version })
         .await?;
-    let listed = codec.objects.set_tags(&bucket, key, versions::parse_id(version)?, &tags).await?;
-    Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::response_id(&bucket, &listed) }))
+    let summary = codec.objects.set_tags(&bucket, key, versions::parse_id(version)?, &tags).await?;
+    Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::response_id(&bucket, &summary) }))
 }
 
 pub(super) async fn delete_object_tagging(
@@ -79,8 +79,8 @@ pub(super) async fn delete_object_tagging(
 ) -> OperationResult<DeleteObjectTaggingOutput> {
     let bucket = authorized_bucket(&request)?;
     let version = versions::parse_id(request.input.version_id.as_deref())?;
-    let listed = codec.objects.set_tags(&bucket, &request.input.key, version, &Tags::new()).await?;
-    Ok(S3Response::new(DeleteObjectTaggingOutput { version_id: versions::response_id(&bucket, &listed) }))
+    let summary = codec.objects.set_tags(&bucket, &request.input.key, version, &Tags::new()).await?;
+    Ok(S3Response::new(DeleteObjectTaggingOutput { version_id: versions::response_id(&bucket, &summary) }))
 }
 
 pub(super) async fn get_bucket_tagging(

@@ -25,12 +25,12 @@ fn system_time(unix_ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(LAST_UNIX_MS))
 }
 
-pub(super) fn last_modified(listed: &HeadSummary) -> Timestamp {
-    timestamp(listed.modified_unix_ms)
+pub(super) fn last_modified(summary: &HeadSummary) -> Timestamp {
+    timestamp(summary.modified_unix_ms)
 }
 
-pub(super) fn last_modified_header(listed: &HeadSummary) -> Option<HeaderValue> {
-    HeaderValue::try_from(fmt_http_date(system_time(listed.modified_unix_ms))).ok()
+pub(super) fn last_modified_header(summary: &HeadSummary) -> Option<HeaderValue> {
+    HeaderValue::try_from(fmt_http_date(system_time(summary.modified_unix_ms))).ok()
 }
 
 /// Formats a timestamp as an HTTP date.
@@ -50,9 +50,9 @@ mod tests {
             (1_369_353_600_999, "Fri, 24 May 2013 00:00:00 GMT"),
             (u64::MAX, "Fri, 31 Dec 9999 23:59:59 GMT"),
         ] {
-            let listed = HeadSummary { modified_unix_ms, ..HeadSummary::default() };
-            assert_eq!(last_modified_header(&listed).unwrap(), text);
-            assert_eq!(http_date(&last_modified(&listed)).unwrap(), text);
+            let summary = HeadSummary { modified_unix_ms, ..HeadSummary::default() };
+            assert_eq!(last_modified_header(&summary).unwrap(), text);
+            assert_eq!(http_date(&last_modified(&summary)).unwrap(), text);
         }
     }
 }

@@ -125,8 +125,8 @@ pub(super) async fn upload_part(
     let sealer = codec.objects.sealer(sealed.as_ref(), encryption::customer_key(&request)?.as_ref())?;
     let data =
         incoming.receive(&codec.objects, &outcome(&request), stored_kind, requested_kind, sealer).await?;
-    let listed = codec.objects.put_part(&bucket, upload, number, &data).await?;
-    let e_tag = Some(ETag::Strong(listed.etag()));
+    let summary = codec.objects.put_part(&bucket, upload, number, &data).await?;
+    let e_tag = Some(ETag::Strong(summary.etag()));
     let mut output = UploadPartOutput { e_tag, ..UploadPartOutput::default() };
     let checksum = &data.digests.client;
     Checksums::new(checksum.kind, &checksum.value).set_on_upload_part(&mut output);

@@ -45,13 +45,13 @@ pub(super) fn parse_id(text: Option<&str>) -> S3Result<Option<VersionId>> {
 }
 
 /// The version ID for a response, or `None` if versioning was never enabled on the bucket.
-pub(super) fn response_id(bucket: &Bucket, listed: &HeadSummary) -> Option<String> {
-    bucket.record.versioning.map(|_| listed.version().to_string())
+pub(super) fn response_id(bucket: &Bucket, summary: &HeadSummary) -> Option<String> {
+    bucket.record.versioning.map(|_| summary.version().to_string())
 }
 
 /// The version ID for the response to a write.
-pub(super) fn write_response_id(listed: &HeadSummary) -> Option<String> {
-    (listed.sequence > 0).then(|| listed.version().to_string())
+pub(super) fn write_response_id(summary: &HeadSummary) -> Option<String> {
+    (summary.sequence > 0).then(|| summary.version().to_string())
 }
 
 /// Loads the head of the requested version. For a delete marker, returns an error with the delete marker
@@ -173,20 +173,20 @@ impl DeleteOutcome {
 /// Serializes one entry of a version listing: a version or a delete marker.
 fn write_entry(
     writer: &mut Writer<'_>,
-    (key, listed, is_latest): (String, HeadSummary, bool),
+    (key, summary, is_latest): (String, HeadSummary, bool),
     encoding: Encoding,
     owner: &Owner,
 ) -> SerResult {
     let key = Some(encoding.encode(key));
-    let version_id = Some(listed.version().to_string());
-    let last_modified = Some(timestamp(listed.modified_unix_ms));
+    let version_id = Some(summary.version().to_string());
+    let last_modified = Some(timestamp(summary.modified_unix_ms));
     let owner = Some(owner.clone());
     let is_latest = Some(is_latest);
-    if listed.is_marker {
+    if summary.is_marker {
         let marker = DeleteMarkerEntry { key, version_id, last_modified, owner, is_latest };
         return writer.content("DeleteMarker", &marker);
     }
-    let (checksum_algorithm, checksum_type) = checksum_algorithm_and_type(&listed);
+    let (checksum_algorithm, checksum_type) = checksum_algorithm_and_type(&summary);
     let version = ObjectVersion {
         checksum_algorithm,
         checksum_type,
@@ -195,9 +195,9 @@ fn write_entry(
         last_modified,
         owner,
         is_latest,
-        size: Some(saturating_i64(listed.bytes)),
-        e_tag: Some(ETag::Strong(listed.etag())),
-        storage_class: Some(ObjectVersionStorageClass::from_static(listed.storage_class())),
+        size: Some(saturating_i64(summary.bytes)),
+        e_tag: Some(ETag::Strong(summary.etag())),
+        storage_class: Some(ObjectVersionStorageClass::from_static(summary.storage_class())),
         ..ObjectVersion::default()
     };
     writer.content("Version", &version)
@@ -220,21 +220,21 @@ pub(super) async fn list_object_versions(
     }
     let version =
         version.map(|text| text.parse()).transpose().map_err(|_unreadable| ObjectError::InvalidVersion)?;
-    let history = VersionQuery {
+    let query = VersionQuery {
         prefix: input.prefix.clone().unwrap_or_default(),
         delimiter: non_empty(input.delimiter.clone()),
         start_after: non_empty(input.key_marker.clone()).map(|key| (key, version)),
         limit: page_size("max-keys", input.max_keys)?,
     };
-    let page = match history.limit {
+    let page = match query.limit {
         0 => VersionPage::default(),
-        _ => codec.objects.list_versions(&bucket, &history).await?,
+        _ => codec.objects.list_versions(&bucket, &query).await?,
     };
     let VersionPage { versions, prefixes, last } = page;
     let (next_key, next_version) = last.unzip();
     let output = ListObjectVersionsOutput {
         name: Some(input.bucket),
-        prefix: Some(encoding.encode(history.prefix)),
+        prefix: Some(encoding.encode(query.prefix)),
         key_marker: Some(encoding.encode(input.key_marker.unwrap_or_default())),
         version_id_marker: input.version_id_marker,
         max_keys: Some(input.max_keys.unwrap_or(PAGE_MAX)),
@@ -242,7 +242,7 @@ pub(super) async fn list_object_versions(
         next_key_marker: next_key.map(|key| encoding.encode(key)),
         next_version_id_marker: next_version.flatten().map(|version| version.to_string()),
         common_prefixes: common_prefixes(prefixes, encoding),
-        delimiter: history.delimiter.map(|delimiter| encoding.encode(delimiter)),
+        delimiter: query.delimiter.map(|delimiter| encoding.encode(delimiter)),
         encoding_type: input.encoding_type,
         ..ListObjectVersionsOutput::default()
     };

@@ -55,12 +55,12 @@ pub(super) async fn put_object(
     let data = incoming.receive(objects, &outcome(&request), None, None, sealer).await?;
     let checksum = data.digests.client.clone();
     let record = Arc::clone(&bucket.record);
-    let listed = codec.objects.put(bucket, &input.key, data, details, &condition).await?;
+    let summary = codec.objects.put(bucket, &input.key, data, details, &condition).await?;
     let tags = || headers::tags(&request.headers);
     let mut output = PutObjectOutput {
-        e_tag: Some(ETag::Strong(listed.etag())),
-        expiration: reads::expiration(&record.lifecycle, &input.key, &listed, tags),
-        version_id: versions::write_response_id(&listed),
+        e_tag: Some(ETag::Strong(summary.etag())),
+        expiration: reads::expiration(&record.lifecycle, &input.key, &summary, tags),
+        version_id: versions::write_response_id(&summary),
         ..PutObjectOutput::default()
     };
     Checksums::new(checksum.kind, &checksum.value).set_on_put(&mut output);
