@@ -138,7 +138,8 @@ impl Steps {
         let result = entry_point.test_run(options).map_err(|error| Error::Program(Box::new(error)))?;
         frame_out.truncate(usize::try_from(result.data_size_out).unwrap_or(FRAME_BYTES_MAX));
         let raw_steps = self.0.get(&0, 0).map_err(|error| table_error("steps", error))?;
-        let disposition = parse_disposition(&context_out).ok_or(Error::Missing("word about the packet"))?;
+        let disposition =
+            parse_disposition(&context_out).ok_or(Error::Missing("disposition for the packet"))?;
         Ok(TestRun { steps: parse_steps(&raw_steps), fate: disposition, frame: frame_out })
     }
 }

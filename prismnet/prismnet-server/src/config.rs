@@ -159,7 +159,7 @@ impl NodeConfig {
         if let Some(resolver) =
             self.resolvers.iter().find(|resolver| resolver.is_unspecified() || resolver.is_multicast())
         {
-            let accepted = "addresses of DNS resolvers, which are asked at port 53";
+            let accepted = "addresses of DNS resolvers that listen on port 53";
             return Err(ConfigError::invalid("node.resolvers", resolver.to_string(), accepted));
         }
         let is_url = |url: &&String| url.starts_with("https://") || url.starts_with("http://");

@@ -119,7 +119,7 @@ fn in_use_hint(kind: Kind, by: &str) -> &'static str {
     match (kind, by) {
         (Kind::Port, "router") => "; disconnect the subnet from it, or remove its external network, instead",
         (Kind::Port, "floating IP") => "; change or delete that instead",
-        (Kind::Port, "machine") => "; unplug it first",
+        (Kind::Port, "node") => "; unplug it first",
         (Kind::Subnet, "route") => "; remove that from the router first",
         (Kind::Subnet, "a router's port") => "; disconnect the subnet from the router first",
         (Kind::Router, "floating IP") => "; release or disassociate that first",

@@ -15,7 +15,7 @@ const MESSAGE_CHARS_MAX: usize = 300;
 /// The maximum number of distinct failure messages, chosen so that they fit in one record together with the
 /// IDs of all of a node's ports.
 const MESSAGES_MAX: usize = 200;
-const OVERFLOW_MESSAGE: &str = "it has failed, like many other ports there; the node's log says why";
+const OVERFLOW_MESSAGE: &str = "the port failed, like many others on its node; see the node's log";
 
 /// Publishes the node's status.
 #[derive(Debug)]

@@ -167,7 +167,7 @@ impl SharedState {
 
     async fn serve_dns_connection(self, stream: TcpStream, interface: u32, guest: Arc<Guest>) {
         if let Err(error) = self.dns.serve_tcp(stream, interface, &guest).await {
-            tracing::debug!(%error, "a guest's connection has ended early");
+            tracing::debug!(%error, "a guest's DNS connection closed early");
         }
     }
 }

@@ -66,7 +66,11 @@ impl Invalid {
 
 /// Quotes a string for an error message. A long string is replaced by its length.
 pub(crate) fn quoted(text: &str) -> String {
-    if text.len() > TEXT_BYTES_MAX { format!("a text of {} bytes", text.len()) } else { format!("{text:?}") }
+    if text.len() > TEXT_BYTES_MAX {
+        format!("a string of {} bytes", text.len())
+    } else {
+        format!("{text:?}")
+    }
 }
 
 /// Identifies a resource in an error message: by its quoted name, or by its ID if it has no name.

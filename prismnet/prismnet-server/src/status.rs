@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-const NODE_DOWN: &str = "it is plugged in on this node, which is down";
+const NODE_DOWN: &str = "attached to this node, which is down";
 const NODE_LAGGING: &str = "this node has not applied the latest change yet";
 
 /// The status reports of all nodes, by node name.
@@ -110,10 +110,8 @@ impl<'a> PortStatusInput<'a> {
             (None, None) => {
                 (PortHealth::Healthy, "routers, floating IPs and load balancers are on all nodes")
             }
-            (None, Some(attached_node)) if attached_node == name => {
-                (PortHealth::Healthy, "it is plugged in there")
-            }
-            (None, Some(_)) => (PortHealth::Healthy, "the node sends it packets"),
+            (None, Some(attached_node)) if attached_node == name => (PortHealth::Healthy, "attached"),
+            (None, Some(_)) => (PortHealth::Healthy, "reachable from this node"),
         }
     }
 
@@ -122,9 +120,9 @@ impl<'a> PortStatusInput<'a> {
         if !self.is_network_enabled {
             Some("its network is disabled")
         } else if !self.is_enabled {
-            Some("it is disabled")
+            Some("the port is disabled")
         } else if self.node.is_none() && !self.is_distributed {
-            Some("it is not plugged in")
+            Some("the port is not attached")
         } else {
             None
         }
@@ -214,8 +212,8 @@ mod tests {
         let findings = subject.findings(&nodes);
         let expected = [
             (false, NODE_LAGGING, "c".to_owned()),
-            (true, "it is plugged in there", "b".to_owned()),
-            (true, "the node sends it packets", "a d".to_owned()),
+            (true, "attached", "b".to_owned()),
+            (true, "reachable from this node", "a d".to_owned()),
         ];
         assert_eq!(summarize(&findings), expected);
         assert_eq!(subject.health(&nodes), PortHealth::Pending);
@@ -243,8 +241,8 @@ mod tests {
             PortStatusInput::new(&port, &network).findings(&nodes).remove(0).message
         };
         assert_eq!(message(|_, _| {}), NODE_LAGGING);
-        assert_eq!(message(|_, port| port.binding = None), "it is not plugged in");
-        assert_eq!(message(|_, port| port.is_enabled = false), "it is disabled");
+        assert_eq!(message(|_, port| port.binding = None), "the port is not attached");
+        assert_eq!(message(|_, port| port.is_enabled = false), "the port is disabled");
         assert_eq!(message(|network, _| network.is_enabled = false), "its network is disabled");
     }
 

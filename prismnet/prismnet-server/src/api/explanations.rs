@@ -32,7 +32,7 @@ impl Api {
         (field, value): (&str, &str),
     ) -> Result<QueryEndpoint, Status> {
         if value.is_empty() {
-            let accepted = "a port's name, id or address, or an address outside";
+            let accepted = "a port's name, id or address, or an external address";
             return Err(EditError::from(Invalid::new(field, "nothing", accepted)).into());
         }
         if value.parse::<IpAddr>().is_ok() {

@@ -67,11 +67,7 @@ impl Api {
                 }
                 Err(error) => {
                     let node = name.as_str();
-                    tracing::debug!(
-                        error = error.as_str(),
-                        machine = node,
-                        "a machine does not say which flows it has had"
-                    );
+                    tracing::debug!(error = error.as_str(), machine = node, "cannot query a node's flow log");
                     // Keep this node's position, so that the next request retries from it.
                     let position = request.positions.get(node).cloned();
                     merged.positions.extend(position.map(|position| (name.clone(), position)));

@@ -26,7 +26,7 @@ use crate::{
 /// Decodes a record of rules, taking the group's ID from its key.
 fn decode_rules(entry: &Record) -> Result<Vec<Rule>, StoreError> {
     let Some(keys::RecordKey::Rules(group, _)) = keys::parse_record_key(&entry.key) else {
-        return Err(StoreError::corrupt(&entry.key, "it is not the key of rules"));
+        return Err(StoreError::corrupt(&entry.key, "not a key of security group rules"));
     };
     let page: RulesRecord = entry.decode()?;
     let project = keys::project_of(&entry.key);

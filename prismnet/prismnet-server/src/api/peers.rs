@@ -92,7 +92,7 @@ impl StatusClient {
         let result = timeout(2 * PEER_TIMEOUT, self.client.hear_machine(request)).await.ok()?;
         let response = result.inspect_err(|status| {
             let error = status.message();
-            tracing::debug!(error, machine = node, "a machine does not say how far it is; its record will");
+            tracing::debug!(error, machine = node, "cannot poll a node's status; waiting for its record");
         });
         decode(&keys::node_status(node), &response.ok()?.into_inner().record).ok()
     }

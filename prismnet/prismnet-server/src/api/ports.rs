@@ -37,7 +37,7 @@ impl Api {
         if self.local_node.as_ref() != Some(&record.machine)
             && !self.nodes.all().await?.contains_key(&record.machine)
         {
-            let accepted = "a node that runs PrismNET; see photon net machine list";
+            let accepted = "a node that runs PrismNET; see photon net node list";
             return Err(Invalid::new("machine", quoted(&record.machine), accepted).into());
         }
         Ok(record)
@@ -133,8 +133,9 @@ impl Ports for Api {
     async fn plug_port(&self, request: Request<PlugPortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let PlugPortRequest { project, port, binding } = request.into_inner();
-        let missing =
-            || EditError::from(Invalid::new("binding", "nothing", "where the port is to be plugged in"));
+        let missing = || {
+            EditError::from(Invalid::new("binding", "nothing", "the node and device to attach the port to"))
+        };
         let binding = self.validate_binding(&binding.ok_or_else(missing)?).await?;
         self.set_binding(&caller, (&project, &port), Some(binding)).await
     }

@@ -43,7 +43,7 @@ impl Api {
             return response.map_err(|cause| peer_error(&node, &cause));
         }
         let data_plane =
-            self.data_plane.as_ref().ok_or_else(|| Status::unavailable("the machine has no networks"))?;
+            self.data_plane.as_ref().ok_or_else(|| Status::unavailable("the node has no data path"))?;
         let run = data_plane.tracer.run(origin, frame).await.map_err(trace_error_status)?;
         let NodeTrace { steps, reason, next } = view.describe_test_run((&node, origin), &run, query.traffic);
         let arrives = next.is_none() && steps.last().is_some_and(|last| last.passes);
@@ -76,7 +76,7 @@ impl Api {
         token: Option<Token>,
     ) -> Result<TraceResponse, String> {
         let nodes = self.nodes.living().await.map_err(|error| chain(&error).to_string())?;
-        let record = nodes.get(node).ok_or("it is not there")?;
+        let record = nodes.get(node).ok_or("the node is down")?;
         let mut peer =
             self.peers.connect_lazy(&record.api, token).map_err(|error| chain(&error).to_string())?;
         let request = TraceRequest { machine: node.to_owned(), ..request };

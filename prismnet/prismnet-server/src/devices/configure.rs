@@ -210,7 +210,7 @@ impl Devices {
         let link = create::adopt(&mut self.netlink, name, spec.mtu, self.link_group).map_err(create_error)?;
         // Persist a TAP device only once it is in our link group, so that no unmarked device can leak.
         tap.map_or(Ok(()), Tap::persist).map_err(create_error)?;
-        tracing::info!(interface = name, "there is a new interface");
+        tracing::info!(interface = name, "created an interface");
         let index = link.index;
         self.links.put(link);
         if let (Purpose::Services, Some(namespace)) = (spec.purpose, &specs.service_namespace) {

@@ -58,7 +58,7 @@ impl DeletionQueue {
                 }
             }
         };
-        self.worker = Some(thread::Builder::new().name("graves".to_owned()).spawn(work)?);
+        self.worker = Some(thread::Builder::new().name("link-deletion".to_owned()).spawn(work)?);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 /// The reason that a port or another interface could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DeviceError {
-    #[error("there is no network namespace {0}; the port is plugged in when it exists")]
+    #[error("there is no network namespace {0}; the port will be attached once it exists")]
     NoNamespace(String),
     #[error("{0} is not a network namespace")]
     NotNamespace(String),
@@ -15,7 +15,7 @@ pub(crate) enum DeviceError {
     EnterNamespace(String, #[source] io::Error),
     /// The name is taken in the guest's namespace.
     #[error(
-        "the network namespace has another interface that is called {0}; rename or delete that, or plug the port in under another name"
+        "the network namespace has another interface that is called {0}; rename or delete that, or attach the port under another name"
     )]
     NameInUse(String),
     /// The name is taken on the host.
@@ -24,7 +24,7 @@ pub(crate) enum DeviceError {
     )]
     ForeignInterface(String),
     /// Two ports request the same device name.
-    #[error("another port is plugged in as {0} here; give one of them another device")]
+    #[error("another port is attached as {0} here; give one of them another device")]
     DuplicateDevice(String),
     #[error("cannot create the interface {0}; that needs CAP_NET_ADMIN, and {1} in the kernel")]
     Create(String, &'static str, #[source] io::Error),
@@ -37,13 +37,13 @@ pub(crate) enum DeviceError {
     #[error("could not set up NAT, which needs the package nftables")]
     Nat(#[source] io::Error),
     /// Attaching the program failed. If the interface were up, its packets would reach the host's stack.
-    #[error("the interface stays closed")]
+    #[error("the interface stays down")]
     NoProgram(#[source] prismnet_ebpf::Error),
     #[error("the interface {0} cannot be changed")]
     Configure(String, #[source] io::Error),
-    #[error("the interface {0} cannot have the address {1}")]
+    #[error("cannot configure the interface {0} with the address {1}")]
     Address(String, IpNet, #[source] io::Error),
-    #[error("the interface {0} cannot have a route to {1}")]
+    #[error("cannot configure the interface {0} with a route to {1}")]
     Route(String, IpNet, #[source] io::Error),
     #[error(
         "the node has no interface {0}, which is configured for the physical network {1}; see node.physical in its configuration"

@@ -64,7 +64,7 @@ impl Nat {
         // iptables, no such policy applies.
         for direction in ["-i", "-o"] {
             if let Err(error) = iptables("-C", direction).or_else(|_missing| iptables("-A", direction)) {
-                tracing::debug!(%error, "iptables has no rule for NAT");
+                tracing::debug!(%error, "could not add the iptables rule for NAT");
             }
         }
         self.last_check = Some((link, Instant::now()));

@@ -208,7 +208,7 @@ impl Transaction<'_, '_> {
             false => Err(Invalid::new(
                 "nat",
                 true,
-                "false, until an operator types: photon net defaults --networks true",
+                "false, until an operator runs: photon net defaults --networks true",
             )
             .into()),
         }

@@ -143,7 +143,7 @@ impl Transaction<'_, '_> {
         let (version, before): (Version, PortRecord) = self.object(Kind::Port, id).await?;
         ensure_unmanaged(&before)?;
         if let Some(binding) = &before.binding {
-            return Err(EditError::in_use(Kind::Port, "machine", &binding.machine));
+            return Err(EditError::in_use(Kind::Port, "node", &binding.machine));
         }
         self.ensure_unused(Kind::Port, id).await?;
         if !matches!(before.addresses[..], [fixed_ip] if fixed_ip.subnet == subnet.id) {

@@ -100,7 +100,7 @@ impl Change for UpdateNetwork<'_> {
             if let Some(subnet) = subnets.find(|subnet| !spec::mtu_supports(record.mtu, subnet.record.cidr)) {
                 let mtu = spec::IPV6_MTU_MIN;
                 let cidr = subnet.record.cidr;
-                let accepted = format!("{mtu} and more, as the network has the subnet {cidr}");
+                let accepted = format!("at least {mtu}, because the network has the subnet {cidr}");
                 return Err(Invalid::new("mtu", record.mtu, accepted).into());
             }
         }

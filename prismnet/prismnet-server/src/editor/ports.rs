@@ -194,7 +194,7 @@ impl Change for PlugPort {
             return Ok(before);
         }
         if let (Some(current), Some(_requested)) = (&before.binding, &self.binding) {
-            return Err(EditError::in_use(Kind::Port, "machine", &current.machine));
+            return Err(EditError::in_use(Kind::Port, "node", &current.machine));
         }
         let stamp = transaction.restamp(&before.stamp);
         let record = PortRecord { binding: self.binding.clone(), stamp, ..before };

@@ -105,7 +105,7 @@ impl Transaction<'_, '_> {
         if !spec::mtu_supports(mtu, record.cidr) {
             let mtu_min = spec::IPV6_MTU_MIN;
             let accepted =
-                format!("a subnet of IPv4, as the network's mtu is {mtu}, and IPv6 needs {mtu_min}");
+                format!("an IPv4 subnet, because the network's mtu is {mtu}, and IPv6 needs {mtu_min}");
             return Err(Invalid::new("cidr", record.cidr, accepted).into());
         }
         let id = Uuid::now_v7();

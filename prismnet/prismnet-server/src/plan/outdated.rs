@@ -70,7 +70,7 @@ fn mark_outdated(
         let ports = net.plugs.keys().filter_map(|id| Some((*id, net.network.ports.get(id)?)));
         for (id, _) in ports.filter(|(id, port)| is_affected(*id, port)) {
             outdated.entry(id).or_insert_with(|| {
-                format!("this node runs an older version and cannot read {resource} as it is now, so that stays as it was")
+                format!("this node runs an older version and cannot read the latest change to {resource}, so the previous configuration remains in effect")
             });
         }
     }

@@ -233,6 +233,6 @@ fn port_with_newer_schema_is_reported_outdated() {
         cloud.desired.put(&keys::object(Kind::Port, "shop", id), newer);
     }
     let outdated = &cloud.replan().outdated;
-    assert!(outdated[&port].ends_with("so that stays as it was"), "{outdated:?}");
+    assert!(outdated[&port].ends_with("so the previous configuration remains in effect"), "{outdated:?}");
     assert!(outdated[&unknown].ends_with("cannot read the port"), "{outdated:?}");
 }

@@ -87,11 +87,11 @@ pub(super) fn log_changes(previous: &BTreeMap<Uuid, String>, current: &BTreeMap<
     }
     for (why, ports) in new_failures {
         let port = ports.first().map(Uuid::to_string);
-        tracing::warn!(port, ports = ports.len(), why, "ports do not work here");
+        tracing::warn!(port, ports = ports.len(), why, "ports failed on this node");
     }
     let recovered = previous.keys().filter(|id| !current.contains_key(*id)).count();
     if recovered > 0 {
-        tracing::info!(ports = recovered, "ports that did not work here do so now, or are gone");
+        tracing::info!(ports = recovered, "failed ports have recovered or were removed");
     }
 }
 

@@ -35,9 +35,9 @@ pub(super) struct TraceJob {
 /// The reason why a packet could not be traced.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TraceError {
-    #[error("port {0} does not work on this node; `photon net port show {0}` says why")]
+    #[error("port {0} does not work on this node; see `photon net port show {0}`")]
     NoPort(Uuid),
-    #[error("the eBPF data path is not running on this node; its log says why")]
+    #[error("the eBPF data path is not running on this node; see its log")]
     NoProgram,
     #[error("the kernel could not run the test packet")]
     Kernel(#[from] prismnet_ebpf::Error),

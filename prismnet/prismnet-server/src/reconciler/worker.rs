@@ -334,10 +334,10 @@ impl Worker {
             return;
         }
         if let Some(Err(error)) = self.devices.map(Devices::remove) {
-            tracing::warn!(error = %chain(&error), "some interfaces stay");
+            tracing::warn!(error = %chain(&error), "could not remove some interfaces");
         }
         if let Some(Err(error)) = self.kernel.map(Kernel::remove) {
-            tracing::warn!(error = %chain(&error), "the eBPF program stays loaded");
+            tracing::warn!(error = %chain(&error), "could not unload the eBPF program");
         }
         // Removal may fail, because other nodes can have pins in the same parent directory.
         for dir in self.pin_dir.ancestors().take(2) {

@@ -76,7 +76,7 @@ impl ServiceContext {
         match socket.send_to(&reply.bytes, to).await {
             Ok(_) => self.count(reply.kind),
             // The guest will retry.
-            Err(error) => tracing::debug!(%error, kind = reply.kind, "a guest gets no answer"),
+            Err(error) => tracing::debug!(%error, kind = reply.kind, "could not send a response to a guest"),
         }
     }
 }

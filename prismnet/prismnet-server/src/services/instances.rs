@@ -90,7 +90,7 @@ impl Instances {
 
     async fn fetch(&self, mut client: GuestsClient<Channel>, port: Uuid) -> InstanceLookup {
         let request = DescribeGuestRequest { port_id: port.to_string() };
-        let timeout_error = |_elapsed| Err(Status::deadline_exceeded("it takes too long"));
+        let timeout_error = |_elapsed| Err(Status::deadline_exceeded("the request timed out"));
         match timeout(LOOKUP_TIMEOUT, client.describe_guest(request)).await.unwrap_or_else(timeout_error) {
             Ok(response) => {
                 self.is_failing.store(false, Ordering::Relaxed);

@@ -97,7 +97,7 @@ fn page_response(pages: &Pages, lookup: &InstanceLookup, path: &str) -> Response
         return unavailable;
     }
     let Some(text) = content.or_else(|| list_dir(pages, path).map(Bytes::from)) else {
-        return response(StatusCode::NOT_FOUND, "there is no such page\n");
+        return response(StatusCode::NOT_FOUND, "not found\n");
     };
     let mut page = response(StatusCode::OK, text);
     if path.ends_with(".json") {

@@ -47,8 +47,8 @@ impl Resolvers {
                     return Some(reply.into_octets());
                 }
                 Ok(Ok(reply)) => error_reply = Some(reply.into_octets()),
-                Ok(Err(error)) => tracing::debug!(%resolver, %error, "a resolver cannot be asked"),
-                Err(_elapsed) => tracing::debug!(%resolver, "a resolver does not answer"),
+                Ok(Err(error)) => tracing::debug!(%resolver, %error, "could not query a resolver"),
+                Err(_elapsed) => tracing::debug!(%resolver, "a resolver timed out"),
             }
         }
         error_reply

@@ -25,6 +25,6 @@ pub(super) async fn relay(mut guest: TcpStream, s3: SocketAddr) {
     }
     .await;
     if let Err(error) = result {
-        tracing::debug!(%error, "a guest's connection to S3 has ended early");
+        tracing::debug!(%error, "a guest's S3 connection closed early");
     }
 }

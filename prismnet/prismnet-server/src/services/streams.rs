@@ -68,7 +68,7 @@ where
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "connections of guests cannot be accepted at the moment");
+                tracing::warn!(%error, "cannot accept guests' connections at the moment");
                 sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
@@ -106,6 +106,6 @@ pub(super) async fn serve_metadata(
     // Simple clients close their sending side after the request and still expect the response.
     http.half_close(true);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a guest's connection has ended early");
+        tracing::debug!(%error, "a guest's metadata connection closed early");
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, I
     let is_guarded = spec.port_security_enabled.unwrap_or(current.is_guarded);
     let owner = validate_text("device_owner", spec.device_owner.as_deref(), current.device_owner.clone())?;
     if owner != current.device_owner && owners::ALL.contains(&owner.as_str()) {
-        let accepted = "anything else: routers and floating IPs make such ports for themselves";
+        let accepted = "another value; this one is reserved for the ports of routers and floating IPs";
         return Err(Invalid::new("device_owner", quoted(&owner), accepted));
     }
     Ok(PortRecord {
@@ -92,14 +92,10 @@ fn validate_mac(requested: Option<&str>, current: Mac, is_attached: bool) -> Res
     let requested =
         text.parse::<Mac>().map_err(|error| Invalid::new("mac_address", quoted(text), error.to_string()))?;
     if requested != current && is_attached {
-        return Err(Invalid::new(
-            "mac_address",
-            requested,
-            format!("{current}, for as long as the port is plugged in"),
-        ));
+        return Err(Invalid::new("mac_address", requested, format!("{current}, while the port is attached")));
     }
     if requested.is_group() || requested == Mac([0; 6]) || requested == Mac::NETWORK {
-        let accepted = "the MAC address of one interface, other than the network's own";
+        let accepted = "a unicast MAC address other than the network's own";
         return Err(Invalid::new("mac_address", requested, accepted));
     }
     Ok(requested)
@@ -197,10 +193,7 @@ mod tests {
         let binding = BindingRecord { machine: "host-1".to_owned(), plug };
         let attached = PortRecord { binding: Some(binding), ..default_port() };
         assert_eq!(port(&with("0a504e000007"), attached.clone()).unwrap(), attached);
-        assert!(
-            error_message(&with("52:54:00:12:34:56"), attached)
-                .ends_with("for as long as the port is plugged in")
-        );
+        assert!(error_message(&with("52:54:00:12:34:56"), attached).ends_with("while the port is attached"));
     }
 
     #[test]

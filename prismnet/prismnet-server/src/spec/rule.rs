@@ -33,7 +33,7 @@ pub(crate) fn parse_remote(spec: &RuleSpec) -> Result<RemoteRef<'_>, Invalid> {
         ("", "", group) => Ok(RemoteRef::AddressGroup(group)),
         _ => {
             let accepted = "one of remote_ip_prefix, remote_group and remote_address_group";
-            Err(Invalid::new("remote_ip_prefix", "another one beside it", accepted))
+            Err(Invalid::new("remote_ip_prefix", "a combination of remote fields", accepted))
         }
     }
 }

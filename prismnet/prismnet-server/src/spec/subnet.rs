@@ -117,7 +117,7 @@ fn parse_cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
     }
     let prefix_len_min = if cidr.addr().is_ipv4() { PREFIX_LEN_MIN.0 } else { PREFIX_LEN_MIN.1 };
     if cidr.prefix_len() < prefix_len_min {
-        return Err(Invalid::new(field, cidr, format!("a smaller network, from /{prefix_len_min} on")));
+        return Err(Invalid::new(field, cidr, format!("a prefix length of at least /{prefix_len_min}")));
     }
     let mut reserved = RESERVED.iter().filter_map(|reserved| reserved.parse::<IpNet>().ok());
     match reserved.find(|reserved| ipam::overlap(*reserved, cidr)) {
@@ -141,7 +141,7 @@ fn parse_ipv6_mode(
         Err(_unknown) => return Err(Invalid::new("ipv6_mode", requested, "STATEFUL, STATELESS or SLAAC")),
     };
     if cidr.addr().is_ipv4() {
-        return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), "nothing for a subnet of IPv4"));
+        return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), "nothing for an IPv4 subnet"));
     }
     if mode != Ipv6Mode::Stateful && cidr.prefix_len() != SLAAC_PREFIX_LEN {
         let accepted = "STATEFUL, unless the subnet is a /64, from which guests derive their own addresses";

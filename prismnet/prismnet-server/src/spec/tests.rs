@@ -11,7 +11,9 @@ fn error_message<T: fmt::Debug>(result: Result<T, Invalid>) -> String {
 #[test]
 fn error_names_field_value_and_accepted_values() {
     let with_name = |name: String| SecurityGroupSpec { name: Some(name), ..SecurityGroupSpec::default() };
-    assert!(error_message(group(&with_name("x".repeat(300)), None)).starts_with("name: a text of 300 bytes"));
+    assert!(
+        error_message(group(&with_name("x".repeat(300)), None)).starts_with("name: a string of 300 bytes")
+    );
     let error = error_message(group(&with_name("a\nb".to_owned()), None));
     assert_eq!(
         error,

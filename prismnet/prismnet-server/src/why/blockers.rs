@@ -52,7 +52,7 @@ impl TenantView {
             None if port.alias.is_some() => None,
             None => {
                 let remedy = ["plug", &name, "--namespace", "NAMESPACE"];
-                Some(Blocker::new(format!("port {name} is not plugged in"), &remedy))
+                Some(Blocker::new(format!("port {name} is not attached"), &remedy))
             }
         }
     }
@@ -67,7 +67,7 @@ impl TenantView {
         // Other nodes cannot send packets to a node that has not published its tunnel endpoint.
         let node_status = self.nodes.get(node).filter(|_| self.desired.hosts.contains_key(node));
         let reason = match node_status {
-            None => format!("port {name} is plugged in on {node}, and that node is down"),
+            None => format!("port {name} is attached to {node}, and that node is down"),
             Some(record) => {
                 let failure = record.failures.iter().find(|failure| failure.ports.contains(&id))?;
                 format!("port {name} does not work on {node}: {}", failure.message)
@@ -90,11 +90,11 @@ impl TenantView {
         groups.sort_unstable();
         let Some(first) = groups.first() else {
             let remedy = ["port", "update", &name, "--group", "GROUP"];
-            let verb = if is_egress { "sends" } else { "gets" };
-            let reason = format!("port {name} is in no security group, and {verb} nothing but answers");
+            let verb = if is_egress { "send" } else { "receive" };
+            let reason = format!("port {name} is in no security group, so it can {verb} only replies");
             return Blocker::new(reason, &remedy);
         };
-        let (direction, option) = if is_egress { ("out", "--to") } else { ("in", "--from") };
+        let option = if is_egress { "--to" } else { "--from" };
         let group_names = match groups.len() {
             1 => format!("security group {first}"),
             _ => format!("security groups {}", groups.join(", ")),
@@ -102,7 +102,7 @@ impl TenantView {
         let preposition = if is_egress { "to" } else { "from" };
         let traffic_arg = traffic.to_cli_arg(peer.is_ipv6());
         let peer = if super::hosts::is_host(peer) { "hosts".to_owned() } else { peer.to_string() };
-        let reason = format!("no rule of {group_names} lets {direction} {traffic} {preposition} {peer}");
+        let reason = format!("no rule of {group_names} allows {traffic} {preposition} {peer}");
         Blocker::new(reason, &["group", "allow", first, &traffic_arg, option, &peer])
     }
 

@@ -75,7 +75,7 @@ impl TenantView {
                 }
                 true => {
                     let reason = format!(
-                        "network {source_network} has another route to {} than by router {name}",
+                        "network {source_network} has a route to {} that bypasses router {name}",
                         to.1
                     );
                     Blocker::new(reason, &["router", "show", &name])
@@ -122,7 +122,7 @@ impl TenantView {
             return Some(Blocker::new(reason, &[]));
         }
         if is_link_local(to) {
-            return Some(Blocker::new(format!("no packet gets to addresses like {to}"), &[]));
+            return Some(Blocker::new(format!("link-local addresses such as {to} are not reachable"), &[]));
         }
         let is_in_sender_network =
             |subnet: &Arc<SubnetRecord>| subnet.network == port.network && subnet.cidr.contains(&to);
@@ -136,7 +136,8 @@ impl TenantView {
         Some(match hop {
             Hop::Network(next) => self.unassigned_address_blocker(self.network(*next)?.0, to),
             Hop::Port(next) => {
-                let reason = format!("the route to {prefix} leads to {next}, and no port that works has it");
+                let reason =
+                    format!("the route to {prefix} has next hop {next}, but no active port has that address");
                 Blocker::new(reason, &["port", "list"])
             }
             Hop::Outside { network, .. } => match self.is_gateway(*network, to) {
@@ -173,10 +174,7 @@ impl TenantView {
     fn unassigned_address_blocker(&self, id: Uuid, address: IpAddr) -> Blocker {
         let vni = self.desired.networks.get(&id).map(|network| network.vni);
         if vni.is_some_and(|vni| self.is_gateway(vni, address)) {
-            return Blocker::new(
-                format!("{address} is a router's, which answers pings and nothing else"),
-                &[],
-            );
+            return Blocker::new(format!("{address} belongs to a router, which answers only pings"), &[]);
         }
         let name = self.network_name(id);
         let remedy = ["port", "list", name.as_str()];
@@ -191,7 +189,7 @@ impl TenantView {
             .subnet_of(port, probe.from)
             .map_or_else(|| "SUBNET".to_owned(), |subnet_ref| subnet_ref.display_name());
         let Some((id, router)) = self.routers(port.network).next() else {
-            let reason = format!("no router leads from network {network} to {}", probe.to);
+            let reason = format!("no router connects network {network} to {}", probe.to);
             let remedy = ["router", "create", "NAME", "--subnet", &subnet, "--external", &external];
             return Blocker::new(reason, &remedy);
         };
@@ -203,12 +201,13 @@ impl TenantView {
         match &router.outside {
             None => {
                 let remedy = ["router", "update", &name, "--external", &external];
-                Blocker::new(format!("router {name} does not lead outside"), &remedy)
+                Blocker::new(format!("router {name} has no external gateway"), &remedy)
             }
             Some(outside) => {
                 let external = self.network_name(outside.network);
                 let family = if probe.to.is_ipv6() { "IPv6" } else { "IPv4" };
-                let reason = format!("router {name} leads to network {external}, which has no {family}");
+                let reason =
+                    format!("router {name} has its gateway in network {external}, which has no {family}");
                 Blocker::new(reason, &["subnet", "create", &external, "CIDR"])
             }
         }
@@ -229,7 +228,7 @@ impl TenantView {
         let record = self.desired.networks.get(&network).filter(|network| network.physical.is_none())?;
         let name = name_or_id(&record.name, network);
         let reason =
-            format!("external network {name} leads nowhere, since it was created without --physical");
+            format!("external network {name} has no uplink, because it was created without --physical");
         Some(Blocker::new(reason, &[]))
     }
 }

@@ -37,7 +37,7 @@ impl QueryLabels {
         match report {
             PacketReport::Reached => format!("{from} reaches {to} with {traffic}"),
             PacketReport::OneWay(Blocker { reason: cause, .. }) => {
-                format!("{from} reaches {to} with {traffic}, but answers do not come back: {cause}")
+                format!("{from} reaches {to} with {traffic}, but replies do not return: {cause}")
             }
             PacketReport::Stopped(Blocker { reason: cause, .. }) => {
                 format!("{from} does not reach {to} with {traffic}: {cause}")
@@ -83,7 +83,7 @@ impl TenantView {
                     Some(blocker) => PacketReport::Stopped(blocker),
                     None if self.node_address(probe.sender) == Some(probe.to) => PacketReport::Reached,
                     None => PacketReport::Beyond(format!(
-                        "outside, where it comes from {from}; the rest is not known here"
+                        "which is external and sees it from {from}; the path outside the cloud is not checked"
                     )),
                 }
             }
@@ -99,7 +99,9 @@ impl TenantView {
     /// Explains why a packet is not routed to the intended port.
     fn misrouted_blocker(&self, probe: &Probe, target_port: Uuid) -> Blocker {
         let routing_blocker = self.routing_blocker((probe.sender, probe.from), (target_port, probe.to));
-        routing_blocker.unwrap_or_else(|| Blocker::new(format!("packets to {} go elsewhere", probe.to), &[]))
+        routing_blocker.unwrap_or_else(|| {
+            Blocker::new(format!("packets to {} are routed to another destination", probe.to), &[])
+        })
     }
 
     fn drop_blocker(&self, probe: &Probe, reason: Reason) -> Blocker {
@@ -107,7 +109,7 @@ impl TenantView {
         match (reason, probe.receiver()) {
             (Reason::RefusedOut, _) => denied(probe.sender, true, probe.to),
             (Reason::RefusedIn, _) if super::hosts::is_host(probe.to) => {
-                Blocker::new(format!("a node gets only answers at {}", probe.to), &[])
+                Blocker::new(format!("a node accepts only replies at {}", probe.to), &[])
             }
             (Reason::RefusedIn, Some(receiver)) => denied(receiver, false, probe.delivered_addresses.0),
             _ => {
@@ -120,8 +122,9 @@ impl TenantView {
                     })
                 });
                 let blocker = blocker.or_else(|| self.unknown_destination_blocker(probe));
-                blocker
-                    .unwrap_or_else(|| Blocker::new(format!("it is dropped ({})", reason_label(reason)), &[]))
+                blocker.unwrap_or_else(|| {
+                    Blocker::new(format!("the packet is dropped ({})", reason_label(reason)), &[])
+                })
             }
         }
     }
@@ -147,7 +150,8 @@ impl TenantView {
             _ => {
                 let routing_blocker =
                     self.routing_blocker((responder, reply_source), (probe.sender, probe.from));
-                let cause = || format!("port {} has no way back to {seen_source}", self.port_name(responder));
+                let cause =
+                    || format!("port {} has no route back to {seen_source}", self.port_name(responder));
                 Some(routing_blocker.unwrap_or_else(|| Blocker::new(cause(), &[])))
             }
         }
@@ -194,10 +198,10 @@ impl TenantView {
             Verdict::Delivered { .. } | Verdict::Outside { .. } | Verdict::Dropped(Reason::RefusedIn)
         );
         if passed_egress {
-            steps.extend(self.allow_step(probe.sender, egress, "out"));
+            steps.extend(self.allow_step(probe.sender, egress, "egress"));
         }
         if let Verdict::Delivered { to, .. } = verdict {
-            steps.extend(self.allow_step(to, ingress, "in"));
+            steps.extend(self.allow_step(to, ingress, "ingress"));
         }
         steps
     }
@@ -208,7 +212,7 @@ impl TenantView {
         let name = self.port_name(id);
         if !port.is_guarded {
             return Some(passing_step(
-                format!("port {name} has no port security, and lets everything {direction}"),
+                format!("port {name} has no port security, so all {direction} is allowed"),
                 None,
             ));
         }
@@ -217,7 +221,7 @@ impl TenantView {
         let (group, _) =
             groups.find(|(_, records)| records.values().any(|page| page.rules.contains_key(&id)))?;
         let group = self.groups.get(group).cloned().unwrap_or_else(|| group.to_string());
-        Some(passing_step(format!("security group {group} of port {name} lets it {direction}"), rule))
+        Some(passing_step(format!("security group {group} of port {name} allows {direction}"), rule))
     }
 }
 

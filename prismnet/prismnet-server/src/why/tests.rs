@@ -184,7 +184,7 @@ fn diagnosis_names_deciding_rules() {
     assert!(rules.len() == 2 && reached.steps.iter().all(|step| step.passes), "{reached:?}");
 
     let denied = fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(fixture.web_2), 22);
-    let reason = "no rule of security group web lets in tcp:22 from 10.0.1.5";
+    let reason = "no rule of security group web allows tcp:22 from 10.0.1.5";
     assert_stopped(&denied, reason, "group allow web tcp:22 --from 10.0.1.5");
     assert_eq!(denied.reason, "refused_in");
     // Naming the ports by address gives the same result.
@@ -219,7 +219,7 @@ fn trace_reports_one_stage_per_node() {
     let forwarded = test_run(&[Decision::Sender, Decision::Receiver], Disposition::Carried);
     let stage = view.describe_test_run(("host-1", PacketOrigin::Sent(fixture.web_1)), &forwarded, traffic);
     assert_eq!(stage.next, Some(TunnelHop { node: owned("host-2"), from: ip("192.0.2.1"), vni: 1 }));
-    assert_eq!(stage.steps.last().unwrap().message, "host-1 sends it to host-2");
+    assert_eq!(stage.steps.last().unwrap().message, "host-1 tunnels the packet to host-2");
     let denied = test_run(&[Decision::Receiver], Disposition::Dropped(Reason::RefusedIn));
     let stage = view.describe_test_run(
         ("host-2", PacketOrigin::Received(ip("192.0.2.1"), 1)),
@@ -228,7 +228,7 @@ fn trace_reports_one_stage_per_node() {
     );
     let last = stage.steps.last().unwrap();
     assert_eq!((stage.reason, last.passes), ("refused_in", false));
-    assert_eq!(last.message, "no rule of security group web lets in tcp:22 from 10.0.1.5");
+    assert_eq!(last.message, "no rule of security group web allows tcp:22 from 10.0.1.5");
 }
 
 #[test]
@@ -266,9 +266,9 @@ fn inactive_port_is_reported_as_blocker() {
     let disabled = fixture.put_port(PROJECT, PortRecord { is_enabled: false, ..attached("off", "host-1") });
     let lost = fixture.put_port(PROJECT, attached("lost", "host-9"));
     for (port, reason, remedy) in [
-        (idle, "port idle is not plugged in", "plug idle --namespace NAMESPACE"),
+        (idle, "port idle is not attached", "plug idle --namespace NAMESPACE"),
         (disabled, "port off is disabled", "port update off --state on"),
-        (lost, "port lost is plugged in on host-9, and that node is down", "port show lost"),
+        (lost, "port lost is attached to host-9, and that node is down", "port show lost"),
     ] {
         assert_stopped(
             &fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(port), 80),
@@ -313,7 +313,7 @@ fn egress_needs_router_and_ingress_needs_floating_ip() {
     let internet = QueryEndpoint::Address(ip("198.51.100.7"));
     let diagnose_outbound =
         |fixture: &Fixture| fixture.diagnose(QueryEndpoint::Port(fixture.web_1), internet, 443);
-    let reason = "no router leads from network shop to 198.51.100.7";
+    let reason = "no router connects network shop to 198.51.100.7";
     assert_stopped(
         &diagnose_outbound(&fixture),
         reason,
@@ -348,7 +348,7 @@ fn egress_needs_router_and_ingress_needs_floating_ip() {
     fixture.put(keys::object(Kind::FloatingIp, PROJECT, Uuid::now_v7()), &floating_ip);
     for to in [web, QueryEndpoint::Address(address)] {
         assert_eq!(diagnose_inbound(&fixture, to, 80).outcome, Outcome::Reached);
-        let reason = "no rule of security group web lets in tcp:22 from 198.51.100.7";
+        let reason = "no rule of security group web allows tcp:22 from 198.51.100.7";
         assert_stopped(
             &diagnose_inbound(&fixture, to, 22),
             reason,
@@ -366,6 +366,6 @@ fn blocked_reply_is_reported_as_one_way() {
     let diagnosis =
         fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Address(ip("172.16.0.9")), 80);
     assert_eq!(diagnosis.outcome, Outcome::OneWay, "{diagnosis:?}");
-    assert!(diagnosis.message.ends_with("answers do not come back: port db-1 may not send from 172.16.0.9"));
+    assert!(diagnosis.message.ends_with("replies do not return: port db-1 may not send from 172.16.0.9"));
     assert_eq!(diagnosis.remedy.join(" "), "port update db-1 --allow-address 172.16.0.9");
 }

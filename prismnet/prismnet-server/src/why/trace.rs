@@ -79,7 +79,7 @@ impl TenantView {
             )
         })?;
         let binding = port.binding.as_ref();
-        let binding = binding.ok_or_else(|| Invalid::new("from", name, "a port that is plugged in"))?;
+        let binding = binding.ok_or_else(|| Invalid::new("from", name, "an attached port"))?;
         Ok(TracePacket {
             node: binding.machine.clone(),
             port: id,
@@ -107,7 +107,10 @@ impl TenantView {
             steps.extend(match step.decision {
                 Decision::Sender => sender.map(|id| {
                     passing_step(
-                        format!("port {} sends {traffic} from {from}, as it may", self.port_name(id)),
+                        format!(
+                            "port {} sends {traffic} from {from}: source address allowed",
+                            self.port_name(id)
+                        ),
                         None,
                     )
                 }),
@@ -115,10 +118,10 @@ impl TenantView {
                     Some(passing_step(self.describe_arrival(step.network, (from, to), receiver), None))
                 }
                 Decision::KnownFlow => {
-                    Some(passing_step("it belongs to an established flow".to_owned(), None))
+                    Some(passing_step("the packet belongs to an established flow".to_owned(), None))
                 }
-                Decision::LetOut => sender.and_then(|id| self.allow_step(id, rule, "out")),
-                Decision::LetIn => receiver.and_then(|(id, _)| self.allow_step(id, rule, "in")),
+                Decision::LetOut => sender.and_then(|id| self.allow_step(id, rule, "egress")),
+                Decision::LetIn => receiver.and_then(|(id, _)| self.allow_step(id, rule, "ingress")),
             });
         }
         let endpoints = arrival.map(|step| step.ends);
@@ -143,15 +146,19 @@ impl TenantView {
                     }
                     _ => None,
                 };
-                (false, explanation.unwrap_or_else(|| format!("{node} drops it ({})", reason_label(reason))))
+                (
+                    false,
+                    explanation
+                        .unwrap_or_else(|| format!("{node} drops the packet ({})", reason_label(reason))),
+                )
             }
-            Disposition::Ignored => (false, "it is ignored".to_owned()),
-            Disposition::Answered => (true, "the network itself answers".to_owned()),
-            Disposition::Served => (true, "the network's services get it".to_owned()),
-            Disposition::Released => (true, "it leaves the cloud".to_owned()),
+            Disposition::Ignored => (false, "the packet is ignored".to_owned()),
+            Disposition::Answered => (true, "answered by the virtual network".to_owned()),
+            Disposition::Served => (true, "delivered to the guest services".to_owned()),
+            Disposition::Released => (true, "the packet leaves the cloud".to_owned()),
             Disposition::Delivered(_) => {
                 let name = receiver.map(|(id, _)| self.port_name(id)).unwrap_or_default();
-                (true, format!("port {name} gets it"))
+                (true, format!("delivered to port {name}"))
             }
             Disposition::Carried => {
                 let binding = receiver.and_then(|(_, port)| port.binding.as_ref());
@@ -162,7 +169,7 @@ impl TenantView {
                     vni: step.network,
                 });
                 let to = next.as_ref().map_or("a node that has no such port", |next| next.node.as_str());
-                (next.is_some(), format!("{node} sends it to {to}"))
+                (next.is_some(), format!("{node} tunnels the packet to {to}"))
             }
         };
         steps.push(Step { passes, message, rule: None });
@@ -183,9 +190,12 @@ impl TenantView {
         let network = self.network(vni).map(|(id, _)| self.network_name(id)).unwrap_or_default();
         match receiver {
             Some((id, _)) => {
-                format!("{to} is port {} in network {network}, which gets it from {from}", self.port_name(id))
+                format!(
+                    "{to} is port {} in network {network}, which sees the source address {from}",
+                    self.port_name(id)
+                )
             }
-            None => format!("network {network} has a route to {to}, where it comes from {from}"),
+            None => format!("network {network} has a route to {to}, with the source address {from}"),
         }
     }
 

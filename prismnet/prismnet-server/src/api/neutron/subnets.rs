@@ -39,7 +39,7 @@ fn parse_spec(mut fields: Fields) -> Result<SubnetSpec, Fault> {
         return Err(Fault::invalid_value(
             "ip_version",
             &version.to_string(),
-            &format!("The subnet's is {cidr_version}."),
+            &format!("The CIDR has IP version {cidr_version}."),
         ));
     }
     let spec = SubnetSpec {

@@ -31,7 +31,7 @@ async fn why_covers_only_callers_own_ports() {
         let response = explanations.why(with_token(token, why_request(from, to))).await.unwrap().into_inner();
         assert_eq!(response.outcome(), v1::Outcome::Stopped);
         // The test has no node to attach the port to.
-        assert!(response.message.ends_with("port web-1 is not plugged in"), "{response:?}");
+        assert!(response.message.ends_with("port web-1 is not attached"), "{response:?}");
         assert_eq!(response.remedy, ["plug", "web-1", "--namespace", "NAMESPACE"]);
     }
     for port in &ports {

@@ -223,7 +223,7 @@ async fn bound_port_must_be_unbound_before_moving() {
     let before = cloud.records().await;
     assert_eq!(edit(&editor, "shop", &bind_to("host-1")).await.unwrap(), plugged);
     let error = edit_error(&editor, "shop", &bind_to("host-2")).await;
-    assert_eq!(error, "the port is in use by machine host-1; unplug it first");
+    assert_eq!(error, "the port is in use by node host-1; unplug it first");
     assert_eq!(cloud.records().await, before);
     edit(&editor, "shop", &PlugPort { id, binding: None }).await.unwrap();
     edit(&editor, "shop", &bind_to("host-2")).await.unwrap();
