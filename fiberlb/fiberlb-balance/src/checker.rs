@@ -26,7 +26,7 @@ const TICKS_PER_INTERVAL: u32 = 100;
 /// the time since an arbitrary epoch.
 ///
 /// Changes reach the workers at the next [`step`](Self::step), so call that whenever
-/// [`has_news`](Self::has_news) is true.
+/// [`has_changes`](Self::has_changes) is true.
 #[derive(Debug)]
 pub struct Checker<T> {
     pool: Arc<Pool<T>>,

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use crate::{
     maglev::Table,
     member::{Member, State},
-    roster::{Roster, candidates_by_tier},
+    roster::{EligibleMembers, candidates_by_tier},
     rules::{Algorithm, Rules},
 };
 
@@ -22,7 +22,7 @@ pub struct Pool<T> {
     pub(crate) slots: Box<[MemberSlot<T>]>,
     /// The Maglev tables for source address hashing: primary members first, then backups.
     pub(crate) tables: [Table; 2],
-    pub(crate) roster: ArcSwap<Roster>,
+    pub(crate) roster: ArcSwap<EligibleMembers>,
 }
 
 /// A member together with its configuration in a pool.
@@ -68,7 +68,7 @@ impl<T> Pool<T> {
             }
             _ => Default::default(),
         };
-        let roster = ArcSwap::from_pointee(Roster::new(&slots, &rules));
+        let roster = ArcSwap::from_pointee(EligibleMembers::new(&slots, &rules));
         Self { rules, slots: slots.into(), tables, roster }
     }
 
@@ -98,6 +98,6 @@ impl<T> Pool<T> {
 
     /// Publishes the members' current states to the workers.
     pub(crate) fn publish(&self) {
-        self.roster.store(Arc::new(Roster::new(&self.slots, &self.rules)));
+        self.roster.store(Arc::new(EligibleMembers::new(&self.slots, &self.rules)));
     }
 }

@@ -10,14 +10,14 @@ use crate::{
 
 /// The members that are currently eligible for requests.
 #[derive(Debug)]
-pub(crate) struct Roster {
+pub(crate) struct EligibleMembers {
     /// The primary members, then the backups, which are used when no primary can be selected.
     pub(crate) wheels: [Wheel; 2],
     /// For each position in the pool, whether the member is on a wheel.
     pub(crate) is_eligible: Box<[bool]>,
 }
 
-impl Roster {
+impl EligibleMembers {
     pub(crate) fn new<T>(slots: &[MemberSlot<T>], rules: &Rules) -> Self {
         // Read once: the checker may be changing them.
         let states: Vec<State> = slots.iter().map(MemberSlot::state).collect();

@@ -9,7 +9,7 @@ use crate::{
     member::Member,
     pool::Pool,
     random::{GOLDEN, Random, hash},
-    roster::Roster,
+    roster::EligibleMembers,
     rules::Algorithm,
     wheel::{Cursor, Wheel},
 };
@@ -35,7 +35,7 @@ pub struct SelectionState {
 /// The inputs of one selection.
 struct Selector<'a, T> {
     pool: &'a Pool<T>,
-    roster: &'a Roster,
+    roster: &'a EligibleMembers,
     client: SocketAddr,
     tried: &'a [u128],
 }

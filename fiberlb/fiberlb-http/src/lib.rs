@@ -24,7 +24,8 @@
 //! slices.push(&received[..body_bytes]);
 //! let mut member = Vec::new();
 //! member.write_vectored(&slices)?;
-//! assert!(member.starts_with(b"PUT /a HTTP/1.1\r\nHost: example.com\r\nContent-Length: 2\r\nX-Forwarded-For: 192.0.2.7\r\n"));
+//! let head = b"PUT /a HTTP/1.1\r\nHost: example.com\r\nContent-Length: 2\r\nX-Forwarded-For: 192.0.2.7\r\n";
+//! assert!(member.starts_with(head));
 //! // Until the body is complete, pass further input to `take` and forward it.
 //! assert!(body.is_complete());
 //!

@@ -196,7 +196,7 @@ impl<'a> ResponseHead<'a> {
 /// Omits the headers, which may contain cookies.
 impl fmt::Debug for ResponseHead<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Answer")
+        f.debug_struct("ResponseHead")
             .field("status", &self.status)
             .field("framing", &self.framing)
             .field("keeps_member", &self.keeps_member)

@@ -238,16 +238,12 @@ impl OrderProcessor {
     async fn order(&self, due: &DueOrder) -> Result<Version, EditError> {
         let DueOrder { project, certificate, recorded_unix_ms: noted_unix_ms } = due;
         let certificate = *certificate;
-        let looked_at_unix_ms = *noted_unix_ms;
+        let observed_due_unix_ms = *noted_unix_ms;
         let listeners = self.editor.challenge_listeners(project).await?;
         let claim = Uuid::now_v7();
         let is_answered = !listeners.is_empty();
-        let request = ClaimOrder {
-            certificate,
-            claim,
-            observed_due_unix_ms: looked_at_unix_ms,
-            can_serve_challenge: is_answered,
-        };
+        let request =
+            ClaimOrder { certificate, claim, observed_due_unix_ms, can_serve_challenge: is_answered };
         let (claimed, version) = self.editor.edit_order(project, &request).await?;
         let Some(acme) = claimed.and_then(|record| record.acme) else { return Ok(version) };
         let ca = &self.ca;

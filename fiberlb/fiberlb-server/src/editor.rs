@@ -73,7 +73,7 @@ use crate::{
 
 /// Identifies a member by its pool and address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MemberSlot {
+pub(crate) struct MemberKey {
     pub(crate) pool: Uuid,
     pub(crate) address: SocketAddr,
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{
     metadata::{ServiceStore, keys, records::NodeRecord},
     stats,
-    workers::Sums,
+    workers::TrafficTotals,
 };
 
 /// The cached state of the load balancer nodes. Clones share the caches.
@@ -46,7 +46,7 @@ impl NodeCache {
     pub(crate) async fn traffic_totals(
         &self,
         listeners: &BTreeSet<Uuid>,
-    ) -> Result<BTreeMap<Uuid, Sums>, StoreError> {
+    ) -> Result<BTreeMap<Uuid, TrafficTotals>, StoreError> {
         until_known(&self.stats).await?;
         Ok(stats::sums(&self.stats.snapshot(), &self.living().await?, listeners))
     }

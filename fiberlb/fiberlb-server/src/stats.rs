@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::{exporter::spawn_exporter, exports::Exports, reporter::spawn_reporter};
-use crate::{metadata::keys, status::NodeRecords, workers::Sums};
+use crate::{metadata::keys, status::NodeRecords, workers::TrafficTotals};
 
 /// The number of records per node. Sharding by listener means that only changed records are rewritten, and
 /// allows tens of thousands of listeners.
@@ -33,7 +33,7 @@ const SHARDS: u8 = 16;
 /// One node's counters for one shard of the listeners. The field names are part of the stored format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct StatsRecord {
-    listeners: BTreeMap<Uuid, Sums>,
+    listeners: BTreeMap<Uuid, TrafficTotals>,
 }
 
 impl Entity for StatsRecord {
@@ -47,7 +47,7 @@ fn shard_of(listener: Uuid) -> u8 {
     listener.as_bytes()[15] % SHARDS
 }
 
-impl Sums {
+impl TrafficTotals {
     fn zip_with(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
             connections_open: combine(self.connections_open, other.connections_open),
@@ -88,8 +88,9 @@ pub(crate) fn sums(
     records: &Snapshot,
     live_nodes: &NodeRecords,
     listeners: &BTreeSet<Uuid>,
-) -> BTreeMap<Uuid, Sums> {
-    let mut sums: BTreeMap<Uuid, Sums> = listeners.iter().map(|id| (*id, Sums::default())).collect();
+) -> BTreeMap<Uuid, TrafficTotals> {
+    let mut sums: BTreeMap<Uuid, TrafficTotals> =
+        listeners.iter().map(|id| (*id, TrafficTotals::default())).collect();
     for shard in listeners.iter().copied().map(shard_of).collect::<BTreeSet<_>>() {
         let prefix = keys::stats(shard, "");
         for entry in records.under(&prefix) {
@@ -106,11 +107,15 @@ pub(crate) fn sums(
     sums
 }
 
-fn add_record(sums: &mut BTreeMap<Uuid, Sums>, StatsRecord { listeners }: StatsRecord, is_live: bool) {
+fn add_record(
+    sums: &mut BTreeMap<Uuid, TrafficTotals>,
+    StatsRecord { listeners }: StatsRecord,
+    is_live: bool,
+) {
     for (id, counts) in listeners {
         if let Some(sum) = sums.get_mut(&id) {
             let connections_open = if is_live { counts.connections_open } else { 0 };
-            *sum = sum.plus(Sums { connections_open, ..counts });
+            *sum = sum.plus(TrafficTotals { connections_open, ..counts });
         }
     }
 }
@@ -123,8 +128,12 @@ mod tests {
 
     #[test]
     fn stored_format_is_stable() {
-        let sums =
-            Sums { connections_open: 1, connections: 2, answers: [0, 3, 0, 0, 0, 0], ..Sums::default() };
+        let sums = TrafficTotals {
+            connections_open: 1,
+            connections: 2,
+            answers: [0, 3, 0, 0, 0, 0],
+            ..TrafficTotals::default()
+        };
         let record = StatsRecord { listeners: [(Uuid::nil(), sums)].into() };
         let encoded = metadata_store::encode(&record).unwrap();
         assert_eq!(
@@ -138,21 +147,25 @@ mod tests {
     fn dead_nodes_contribute_totals_but_no_open_connections() {
         let one = Uuid::now_v7();
         let other = Uuid::now_v7();
-        let counts = Sums { connections_open: 2, connections: 5, ..Sums::default() };
+        let counts = TrafficTotals { connections_open: 2, connections: 5, ..TrafficTotals::default() };
         let record = || StatsRecord { listeners: [(one, counts), (other, counts)].into() };
-        let mut sums = BTreeMap::from([(one, Sums::default())]);
+        let mut sums = BTreeMap::from([(one, TrafficTotals::default())]);
         add_record(&mut sums, record(), true);
         add_record(&mut sums, record(), false);
-        assert_eq!(sums, [(one, Sums { connections_open: 2, connections: 10, ..Sums::default() })].into());
+        assert_eq!(
+            sums,
+            [(one, TrafficTotals { connections_open: 2, connections: 10, ..TrafficTotals::default() })]
+                .into()
+        );
     }
 
     #[test]
     fn delta_detects_counter_reset() {
-        let sums = |connections, received_bytes, connections_open| Sums {
+        let sums = |connections, received_bytes, connections_open| TrafficTotals {
             connections,
             received_bytes,
             connections_open,
-            ..Sums::default()
+            ..TrafficTotals::default()
         };
         assert_eq!(sums(5, 100, 1).delta_since(sums(3, 60, 4)), sums(2, 40, 1));
         assert_eq!(sums(5, 10, 1).delta_since(sums(3, 60, 4)), sums(5, 10, 1));

@@ -28,7 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::scoreboard::{Scoreboard, Sums};
+pub(crate) use self::scoreboard::{Scoreboard, TrafficTotals};
 use self::{
     datagrams::UdpSockets,
     sockets::TcpSockets,

@@ -34,9 +34,11 @@ pub(crate) type MaglevTable = [u16; PLACES];
 /// In order: flows, closed connections, bytes received, bytes sent, packets received, packets sent.
 pub(crate) type Counters = [u64; 6];
 
+// Flags of services and members, as in `bpf/layout.h`.
 const BY_ADDRESS: u8 = 1;
 const IS_DIRECT: u8 = 2;
 const ADOPTS: u8 = 4;
+/// The member accepts new flows.
 const TAKES: u8 = 1;
 const IS_DOWN: u8 = 2;
 

@@ -10,7 +10,7 @@ use crate::{
         keys::Kind,
         records::{BalancerRecord, ListenerRecord},
     },
-    workers::Sums,
+    workers::TrafficTotals,
 };
 
 impl Api {
@@ -31,7 +31,7 @@ impl Api {
     }
 }
 
-fn listener_stats(traffic: Sums, listener: Stored<ListenerRecord>) -> ListenerStats {
+fn listener_stats(traffic: TrafficTotals, listener: Stored<ListenerRecord>) -> ListenerStats {
     ListenerStats {
         listener: Some(wire::listener(listener)),
         active_connections: traffic.connections_open,

@@ -158,7 +158,7 @@ impl Traffic for TrafficApi {
     }
 }
 
-/// Sums one member's counters from at least one node.
+/// TrafficTotals one member's counters from at least one node.
 fn total(nodes: &[&MemberCounters]) -> MemberStats {
     let sum = |counter: fn(&MemberCounters) -> u64| nodes.iter().copied().map(counter).sum::<u64>();
     let bucket = |index: usize| nodes.iter().filter_map(|node| node.latency_counts.get(index)).sum();

@@ -9,7 +9,7 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
-    editor::{MemberSlot, Stored},
+    editor::{MemberKey, Stored},
     metadata::{
         handling::{HeaderRuleRecord, PassthroughHeaders, PersistenceRecord, RewriteRecord},
         keys::Kind,
@@ -220,8 +220,8 @@ fn monitor(record: MonitorRecord) -> v1::HealthMonitor {
     }
 }
 
-pub(super) fn member(project: &str, slot: &MemberSlot, version: Version, record: MemberRecord) -> v1::Member {
-    let MemberSlot { pool, address } = slot;
+pub(super) fn member(project: &str, slot: &MemberKey, version: Version, record: MemberRecord) -> v1::Member {
+    let MemberKey { pool, address } = slot;
     v1::Member {
         id: record.id.to_string(),
         project_id: project.to_owned(),
@@ -261,7 +261,7 @@ pub(super) fn member_from_entry(
     pool: Uuid,
     (address, version, record): (SocketAddr, Version, MemberRecord),
 ) -> v1::Member {
-    member(project, &MemberSlot { pool, address }, version, record)
+    member(project, &MemberKey { pool, address }, version, record)
 }
 
 pub(super) fn findings(findings: Vec<Finding>) -> Vec<v1::Finding> {

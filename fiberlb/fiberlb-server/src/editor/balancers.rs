@@ -40,14 +40,14 @@ impl Change for CreateBalancer<'_> {
             Some(balancer) => balancer,
             None => {
                 let id = Uuid::now_v7();
-                let record = spec::balancer(self.spec, None, transaction.permissions)?;
+                let record = spec::balancer(self.spec, None, transaction.privileges)?;
                 let address = transaction.reserve_address(id, record.address, self.spec).await?;
                 (id, BalancerRecord { address, ..record })
             }
         };
         record.stamp = transaction.stamp();
         record.dns_name =
-            transaction.cloud.dns.check(self.spec.dns_name(), transaction.permissions.is_operator).await?;
+            transaction.cloud.dns.check(self.spec.dns_name(), transaction.privileges.is_operator).await?;
         if !record.dns_name.is_empty() {
             transaction.name_users.push((Kind::Balancer, id));
         }
@@ -114,10 +114,10 @@ impl Change for UpdateBalancer<'_> {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, previous): (_, BalancerRecord) =
             transaction.object_at_version(Kind::Balancer, self.id, self.expected).await?;
-        let record = spec::balancer(self.spec, Some(previous.clone()), transaction.permissions)?;
+        let record = spec::balancer(self.spec, Some(previous.clone()), transaction.privileges)?;
         let mut record = BalancerRecord { stamp: transaction.restamp(&previous.stamp), ..record };
         if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != previous.dns_name) {
-            record.dns_name = transaction.cloud.dns.check(name, transaction.permissions.is_operator).await?;
+            record.dns_name = transaction.cloud.dns.check(name, transaction.privileges.is_operator).await?;
             transaction.name_users.push((Kind::Balancer, self.id));
         }
         transaction.rename(Kind::Balancer, self.id, &previous.name, &record.name).await?;

@@ -112,7 +112,7 @@ impl Transaction<'_, '_> {
             (Some(limit), _) => {
                 ensure_within(addresses.len() as u64, limit, "pool addresses", "--lb-addresses")
             }
-            (None, Some((_, pool))) if !self.permissions.is_operator => {
+            (None, Some((_, pool))) if !self.privileges.is_operator => {
                 let count = addresses.range(pool.first..=pool.last).count() as u64;
                 let half = u64::try_from(pool.span() / 2 + 1).unwrap_or(u64::MAX);
                 ensure_within(count, self.default_limit(half), "addresses from this pool", "--lb-addresses")

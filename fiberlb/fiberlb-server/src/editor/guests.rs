@@ -63,7 +63,7 @@ impl Transaction<'_, '_> {
         }
         let is_implied = !(has_subnet || has_port || has_instance);
         if is_implied {
-            spec::member(&spec, None, self.permissions)?;
+            spec::member(&spec, None, self.privileges)?;
             spec.subnet = self.implied_subnet(pool, &spec).await?.unwrap_or_default();
         }
         if !is_implied || !spec.subnet.is_empty() {
@@ -83,11 +83,11 @@ impl Transaction<'_, '_> {
                 return Err(EditError::Service(code, format!("PrismNET: {}", resolution.error)));
             }
         }
-        let (address, record) = spec::member(&spec, None, self.permissions)?;
+        let (address, record) = spec::member(&spec, None, self.privileges)?;
         if guest.is_none() {
             self.ensure_reachable("address", address.ip()).await?;
         }
-        let record = MemberRecord { guest, is_restricted: !self.permissions.is_operator, ..record };
+        let record = MemberRecord { guest, is_restricted: !self.privileges.is_operator, ..record };
         self.ensure_monitor_allowed(&spec, &record).await?;
         Ok((address, record))
     }

@@ -82,7 +82,7 @@ impl Transaction<'_, '_> {
                 )
                 .into());
             }
-            hosts.push(HostRecord { name, port, is_restricted: !self.permissions.is_operator });
+            hosts.push(HostRecord { name, port, is_restricted: !self.privileges.is_operator });
         }
         Ok(())
     }
@@ -163,9 +163,9 @@ impl Transaction<'_, '_> {
             protocol_port: Some(address.port().into()),
             ..MemberSpec::default()
         };
-        let is_operator = mem::replace(&mut self.permissions.is_operator, !sync.host.is_restricted);
+        let is_operator = mem::replace(&mut self.privileges.is_operator, !sync.host.is_restricted);
         let resolved = Box::pin(self.resolve_member(sync.pool, &spec)).await;
-        self.permissions.is_operator = is_operator;
+        self.privileges.is_operator = is_operator;
         let (_, member) = resolved?;
         self.ensure_no_loop(record.balancer, sync.pool, address, &member).await?;
         Ok(MemberRecord { host: spec.name, ..member })

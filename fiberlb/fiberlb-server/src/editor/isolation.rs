@@ -42,7 +42,7 @@ impl Transaction<'_, '_> {
 
     /// Checks that the author may send traffic to an address that is outside PrismNET's subnets.
     pub(super) async fn ensure_reachable(&mut self, field: &str, address: IpAddr) -> Result<(), EditError> {
-        if self.permissions.is_operator {
+        if self.privileges.is_operator {
             return Ok(());
         }
         let pools: AddressPools = self.current(keys::ADDRESS_POOLS).await?.unwrap_or_default();
@@ -116,9 +116,9 @@ impl Transaction<'_, '_> {
     ) -> Result<(), EditError> {
         let target = member.check_address(address);
         let is_redirected = target != previous.check_address(address) && target != address;
-        if is_redirected && !self.permissions.is_operator && !member.is_restricted && member.guest.is_none() {
+        if is_redirected && !self.privileges.is_operator && !member.is_restricted && member.guest.is_none() {
             for ip in BTreeSet::from([address.ip(), target.ip()]) {
-                self.permissions.parse_member_address("monitor_address", &ip.to_string())?;
+                self.privileges.parse_member_address("monitor_address", &ip.to_string())?;
                 self.ensure_reachable("monitor_address", ip).await?;
             }
             member.is_restricted = true;

@@ -35,7 +35,7 @@ impl Change for CreateListener<'_> {
             .records
             .require_unchanged(keys::object(Kind::Balancer, transaction.project, self.balancer), version);
         if let Some(pool) = self.pool {
-            let protocol = spec::listener(self.spec, None, transaction.permissions)?.protocol;
+            let protocol = spec::listener(self.spec, None, transaction.privileges)?.protocol;
             require_pool(transaction, self.balancer, "default_pool", pool, protocol).await?;
         }
         let frontend = Frontend { balancer: self.balancer, address: balancer.address, pool: self.pool };
@@ -97,7 +97,7 @@ impl Change for UpdateListener<'_> {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, previous): (_, ListenerRecord) =
             transaction.object_at_version(Kind::Listener, self.id, self.expected).await?;
-        let record = spec::listener(self.spec, Some(previous.clone()), transaction.permissions)?;
+        let record = spec::listener(self.spec, Some(previous.clone()), transaction.privileges)?;
         let pool = if self.spec.default_pool.is_some() { self.pool } else { previous.pool };
         let certificates = transaction.resolve_listener_certificates(self.spec, &record).await?;
         transaction

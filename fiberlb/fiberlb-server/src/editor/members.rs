@@ -7,7 +7,7 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, MemberSlot,
+    Change, EditError, MemberKey,
     transaction::{Transaction, check_version},
 };
 use crate::{
@@ -48,7 +48,7 @@ impl Change for CreateMember<'_> {
 /// Changes a member.
 #[derive(Debug)]
 pub(crate) struct UpdateMember<'a> {
-    pub(crate) slot: MemberSlot,
+    pub(crate) slot: MemberKey,
     pub(crate) spec: &'a MemberSpec,
     pub(crate) expected: Version,
 }
@@ -60,7 +60,7 @@ impl Change for UpdateMember<'_> {
         let (version, previous) = read_member(transaction, &self.slot, self.expected).await?;
         let stamp = transaction.restamp(&previous.stamp);
         let (address, mut record) =
-            spec::member(self.spec, Some((self.slot.address, previous.clone())), transaction.permissions)?;
+            spec::member(self.spec, Some((self.slot.address, previous.clone())), transaction.privileges)?;
         transaction.restrict_monitor(address, &previous, &mut record).await?;
         transaction.ensure_monitor_allowed(self.spec, &record).await?;
         let record = MemberRecord { stamp, ..record };
@@ -73,7 +73,7 @@ impl Change for UpdateMember<'_> {
 /// Deletes a member.
 #[derive(Debug)]
 pub(crate) struct DeleteMember {
-    pub(crate) slot: MemberSlot,
+    pub(crate) slot: MemberKey,
     pub(crate) expected: Version,
 }
 
@@ -103,7 +103,7 @@ impl Change for DeleteMember {
 /// Reads a member and checks that it has the expected version.
 async fn read_member(
     transaction: &mut Transaction<'_, '_>,
-    slot: &MemberSlot,
+    slot: &MemberKey,
     expected: Version,
 ) -> Result<(Version, MemberRecord), EditError> {
     let stored =

@@ -157,7 +157,7 @@ impl Transaction<'_, '_> {
     /// zones.
     async fn ensure_zones_editable(&self, hosts: &[String]) -> Result<(), Status> {
         for host in hosts {
-            if !self.permissions.is_operator {
+            if !self.privileges.is_operator {
                 self.cloud.dns.check_dns01(self.project, host).await?;
             }
             self.cloud.set_acme_challenge(host, "", false).await?;
@@ -196,7 +196,7 @@ impl Transaction<'_, '_> {
         let hosts = spec::hosts(&requested.dns_names)?;
         let previous = record.acme.clone().unwrap_or_default();
         let mut acme = previous.requested(hosts, unix_ms());
-        acme.is_restricted = acme.uses_dns() && !self.permissions.is_operator;
+        acme.is_restricted = acme.uses_dns() && !self.privileges.is_operator;
         self.name_users.push((Kind::Certificate, id));
         self.orders.push(acme.hosts.clone());
         Box::pin(self.charge_order()).await?;

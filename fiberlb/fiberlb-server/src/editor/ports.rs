@@ -51,7 +51,7 @@ impl Transaction<'_, '_> {
             let listener = (holder.project == self.project).then_some(holder.listener);
             return Err(EditError::PortTaken { port, address, listener });
         } else if listener.protocol == ListenerProtocol::Udp {
-            if port == VXLAN_PORT && !self.permissions.is_operator {
+            if port == VXLAN_PORT && !self.privileges.is_operator {
                 return Err(
                     Invalid::new("protocol_port", port, "a port that the nodes' tunnels do not use").into()
                 );

@@ -6,7 +6,7 @@ use metadata_store::{Entity, MetadataStore as _, Page, Record, Scan, StoreError,
 use photon_records::{NameRecord, read};
 use uuid::Uuid;
 
-use super::{EditError, Editor, MemberSlot, Stored};
+use super::{EditError, Editor, MemberKey, Stored};
 use crate::{
     metadata::{
         ServiceStore,
@@ -84,12 +84,12 @@ impl Editor {
         project: &str,
         pool: Uuid,
         id_or_address: &str,
-    ) -> Result<(MemberSlot, Version, MemberRecord), EditError> {
+    ) -> Result<(MemberKey, Version, MemberRecord), EditError> {
         let missing = || EditError::NotFound { kind: Kind::Member, named: id_or_address.to_owned() };
         if let Ok(address) = id_or_address.parse::<SocketAddr>() {
             let stored = read(self.store(), &keys::member(project, pool, address)).await?;
             let (version, record) = stored.ok_or_else(missing)?;
-            return Ok((MemberSlot { pool, address }, version, record));
+            return Ok((MemberKey { pool, address }, version, record));
         }
         let Ok(id) = id_or_address.parse::<Uuid>() else {
             let accepted = "an id, or an address and port, such as 10.0.0.5:8080";
@@ -98,7 +98,7 @@ impl Editor {
         let members = self.members(project, pool).await?;
         let stored = members.into_iter().find(|(_, _, record)| record.id == id).ok_or_else(missing)?;
         let (address, version, record) = stored;
-        Ok((MemberSlot { pool, address }, version, record))
+        Ok((MemberKey { pool, address }, version, record))
     }
 
     /// Reads all of a project's resources of one kind.

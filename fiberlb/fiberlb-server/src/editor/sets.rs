@@ -131,7 +131,7 @@ impl ReplaceMembers<'_> {
     ) -> Result<BTreeMap<SocketAddr, usize>, EditError> {
         let mut desired = BTreeMap::new();
         for (index, spec) in self.specs.iter().enumerate() {
-            let parsed = spec::member(spec, None, transaction.permissions);
+            let parsed = spec::member(spec, None, transaction.privileges);
             let (address, _) = parsed.map_err(|invalid| invalid.in_list("members", index))?;
             if desired.insert(address, index).is_some() {
                 return Err(EditError::MemberExists { address });
@@ -177,7 +177,7 @@ impl ReplaceMembers<'_> {
             transaction.records.require_unchanged(key, listed_version);
             return Ok(());
         };
-        let (_, mut record) = spec::member(spec, Some((address, current.clone())), transaction.permissions)?;
+        let (_, mut record) = spec::member(spec, Some((address, current.clone())), transaction.privileges)?;
         if record == current {
             return Ok(());
         }

@@ -47,7 +47,7 @@ pub(crate) struct Transaction<'a, 's> {
     author: &'a Author,
     /// True for changes made through Octavia's API.
     pub(super) allows_duplicate_names: bool,
-    pub(super) permissions: Privileges<'a>,
+    pub(super) privileges: Privileges<'a>,
     pub(super) vault: &'a Vault,
     pub(super) is_acme_enabled: bool,
     pub(super) cloud: &'a Cloud,
@@ -87,7 +87,7 @@ impl<'a, 's> Transaction<'a, 's> {
             project,
             author,
             allows_duplicate_names: editor.allows_duplicate_names,
-            permissions: Privileges {
+            privileges: Privileges {
                 is_operator: author.is_operator,
                 reserved_ports: &editor.reserved_ports,
             },
@@ -192,7 +192,7 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<(Uuid, ListenerRecord), EditError> {
         let Frontend { balancer, address, pool } = frontend;
         self.usage.ensure_not_deleting(Kind::Balancer, balancer)?;
-        let record = spec::listener(spec, None, self.permissions)?;
+        let record = spec::listener(spec, None, self.privileges)?;
         let certificates = self.resolve_listener_certificates(spec, &record).await?;
         let mut record = ListenerRecord { balancer, pool, certificates, stamp: self.stamp(), ..record };
         record.handling.policies = self.build_policies(balancer, &spec.policies).await?;

@@ -46,7 +46,7 @@ impl Transaction<'_, '_> {
         };
         let Some(subnet) = subnet else { return Ok(None) };
         // A project may choose any address in its subnet.
-        let record = spec::balancer(spec, None, spec::Privileges { is_operator: true, ..self.permissions })?;
+        let record = spec::balancer(spec, None, spec::Privileges { is_operator: true, ..self.privileges })?;
         let id = *self.vip.get_or_init(Uuid::now_v7);
         for _ in 0..ATTEMPTS_MAX {
             let alias = random_alias();

@@ -7,7 +7,7 @@ use fiberlb_http::Request;
 use super::{Handling, HeadEdits, rewrite::is_same_header};
 
 const FORWARDED_NAME_PREFIX: &str = "X-Forwarded-";
-const FOR: &str = "X-Forwarded-For";
+const FORWARDED_FOR: &str = "X-Forwarded-For";
 const PREFIX: &str = "X-Forwarded-Prefix";
 const REAL_IP: &str = "X-Real-IP";
 /// Other headers from which frameworks take the client's address.
@@ -40,7 +40,9 @@ impl Handling {
     pub(crate) fn client(&self, peer: SocketAddr, request: &Request<'_>) -> SocketAddr {
         let mut client = peer;
         if self.is_trusted(peer.ip()) {
-            let hops = values(request, FOR).into_iter().flat_map(|value| value.split(|byte| *byte == b','));
+            let hops = values(request, FORWARDED_FOR)
+                .into_iter()
+                .flat_map(|value| value.split(|byte| *byte == b','));
             for hop in hops.rev().map_while(parse_hop) {
                 client = hop;
                 if !self.is_trusted(hop.ip()) {
@@ -67,18 +69,19 @@ impl HeadEdits<'_> {
             for (name, value) in request.headers() {
                 // The proxy may have let a client's `X_Forwarded_Host` through.
                 let is_canonical = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-                let is_rebuilt = [FOR, PREFIX, REAL_IP].iter().any(|other| name.eq_ignore_ascii_case(other));
+                let is_rebuilt =
+                    [FORWARDED_FOR, PREFIX, REAL_IP].iter().any(|other| name.eq_ignore_ascii_case(other));
                 if is_forwarding_header(name.as_bytes()) && is_canonical && !is_rebuilt && !value.is_empty() {
                     emit(name, value);
                 }
             }
-            let mut hops = inherited(FOR);
+            let mut hops = inherited(FORWARDED_FOR);
             hops.push(peer.as_bytes());
-            emit(FOR, &hops.join(&b", "[..]));
+            emit(FORWARDED_FOR, &hops.join(&b", "[..]));
             let client = self.handling.client(self.peer, request).ip().to_canonical();
             emit(REAL_IP, client.to_string().as_bytes());
         } else {
-            emit(FOR, peer.as_bytes());
+            emit(FORWARDED_FOR, peer.as_bytes());
             emit(REAL_IP, peer.as_bytes());
         }
         let mut port = itoa::Buffer::new();

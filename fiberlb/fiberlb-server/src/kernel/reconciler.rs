@@ -192,8 +192,8 @@ impl KernelReconciler {
         let required = interfaces_to_attach(&self.interfaces, &self.services, &members, &self.next_hops);
         // With no services left, stay attached so that the remaining connections continue.
         if !services.is_empty() && required != self.attached {
-            let form = kernel.attach(&required)?;
-            tracing::info!(?form, interfaces = required.len(), "packets are balanced in the kernel");
+            let mode = kernel.attach(&required)?;
+            tracing::info!(form = ?mode, interfaces = required.len(), "packets are balanced in the kernel");
             self.attached = required;
         }
         self.verdicts.set(kernel.verdicts()?);
@@ -211,11 +211,11 @@ impl KernelReconciler {
 
     /// Reports the listeners that fall back to the userspace path, with the reasons.
     fn report_fallbacks(&mut self, fallbacks: BTreeMap<Uuid, String>) {
-        for (id, why) in &fallbacks {
-            if self.reported.get(id) != Some(why) {
-                tracing::warn!(listener = %id, why, "packets of a listener are not balanced in the kernel");
+        for (id, reason) in &fallbacks {
+            if self.reported.get(id) != Some(reason) {
+                tracing::warn!(listener = %id, why = reason, "packets of a listener are not balanced in the kernel");
             }
-            let message = format!("listening, but not on the kernel data path: {why}");
+            let message = format!("listening, but not on the kernel data path: {reason}");
             self.reports.set_listener_status(*id, Some((true, message)));
         }
         for id in self.reported.keys().filter(|id| !fallbacks.contains_key(id)) {

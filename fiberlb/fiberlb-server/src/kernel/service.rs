@@ -24,7 +24,7 @@ pub(super) fn service(
     };
     let members: Vec<Target> = pool.members.members().map(|(member, _)| member.target.clone()).collect();
     let is_direct = path == KernelPath::Direct;
-    let obstacles = [
+    let exclusions = [
         (listen_address.ip().is_unspecified(), "the load balancer has no address of its own"),
         (
             prismnet_proto::hosts::alias_interface(listen_address.ip()).is_some()
@@ -46,7 +46,7 @@ pub(super) fn service(
             "direct server return requires members on the listener's port",
         ),
     ];
-    if let Some((_, reason)) = obstacles.into_iter().find(|(applies, _)| *applies) {
+    if let Some((_, reason)) = exclusions.into_iter().find(|(applies, _)| *applies) {
         return Err(reason);
     }
     Ok(Service {

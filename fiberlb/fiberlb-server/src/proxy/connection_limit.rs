@@ -41,7 +41,7 @@ impl ConnectionLimit {
     }
 
     /// Waits for a permit. `capacity` returns the limit (0 is unlimited), and is called again after
-    /// [`look`](Self::look).
+    /// [`wake_waiters`](Self::wake_waiters).
     pub(crate) async fn acquire(self: &Arc<Self>, capacity: impl Fn() -> u32) -> ConnectionPermit {
         loop {
             let mut changed = pin!(self.changed.notified());

@@ -1,9 +1,9 @@
 //! HTTP/2 on either side of the proxy.
 //!
 //! The rest of the proxy sees each stream as an HTTP/1.1 connection that carries one request:
-//! [`ClientStream`] for clients and [`Sent`](upstream::Sent) for members. Member selection, retries, timeouts
-//! and metrics are therefore implemented once for both protocols. The translation costs one copy of the body
-//! and a second parse of each head.
+//! [`ClientStream`] for clients and [`MemberStream`](upstream::MemberStream) for members. Member selection,
+//! retries, timeouts and metrics are therefore implemented once for both protocols. The translation costs one
+//! copy of the body and a second parse of each head.
 //!
 //! # Invariants
 //! - An HTTP/2 request is serialized as HTTP/1.1 and then parsed like any other. Both protocols get the same

@@ -23,7 +23,7 @@ pub(crate) fn member(
     current: Option<(SocketAddr, MemberRecord)>,
     privileges: Privileges<'_>,
 ) -> Result<(SocketAddr, MemberRecord), Invalid> {
-    let port = spec.protocol_port.map(|found| port("protocol_port", found)).transpose()?;
+    let port = spec.protocol_port.map(|number| port("protocol_port", number)).transpose()?;
     let (endpoint, current) = match current {
         Some((endpoint, current)) => {
             let requested = spec.address.as_deref().map(|text| parse_unicast("address", text)).transpose()?;
@@ -54,7 +54,7 @@ pub(crate) fn member(
         monitor_address: monitor_address.transpose()?.unwrap_or(current.monitor_address),
         monitor_port: match spec.monitor_port {
             Some(0) => None,
-            Some(found) => Some(super::port("monitor_port", found)?),
+            Some(number) => Some(super::port("monitor_port", number)?),
             None => current.monitor_port,
         },
         tls_server_name: server_name(spec.tls_server_name.as_deref(), current.tls_server_name)?,

@@ -8,25 +8,25 @@ use std::{
 use uuid::Uuid;
 
 use super::{StatsRecord, shard_of};
-use crate::workers::Sums;
+use crate::workers::TrafficTotals;
 
 /// The maximum number of listeners per record, which keeps it below the store's size limit.
 const LISTENERS_MAX: usize = 2_000;
 
 /// Counters by listener ID.
-pub(super) type ListenerSums = BTreeMap<Uuid, Sums>;
+pub(super) type ListenerTotals = BTreeMap<Uuid, TrafficTotals>;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// The latest sample of the counters.
-    last_sample: ListenerSums,
+    last_sample: ListenerTotals,
     /// The deltas that have not been written to the records yet.
-    pending: ListenerSums,
+    pending: ListenerTotals,
 }
 
 impl Ledger {
     /// Records a new sample of the counters.
-    pub(super) fn observe(&mut self, sample: ListenerSums) {
+    pub(super) fn observe(&mut self, sample: ListenerTotals) {
         let previous_sample = mem::replace(&mut self.last_sample, sample);
         for (id, sums) in &self.last_sample {
             let previous = previous_sample.get(id).copied().unwrap_or_default();
@@ -44,7 +44,7 @@ impl Ledger {
 
     /// Schedules a write that sets the listener's open connections to 0.
     pub(super) fn clear_open_connections(&mut self, listener: Uuid) {
-        add(&mut self.pending, listener, Sums::default());
+        add(&mut self.pending, listener, TrafficTotals::default());
     }
 
     pub(super) fn has_pending(&self) -> bool {
@@ -57,19 +57,19 @@ impl Ledger {
     }
 
     /// Takes the pending deltas in order to write them.
-    pub(super) fn take(&mut self) -> ListenerSums {
+    pub(super) fn take(&mut self) -> ListenerTotals {
         mem::take(&mut self.pending)
     }
 
     /// Puts back deltas that could not be written, merging them with newer ones.
-    pub(super) fn restore(&mut self, deltas: ListenerSums) {
+    pub(super) fn restore(&mut self, deltas: ListenerTotals) {
         for (id, newer) in mem::replace(&mut self.pending, deltas) {
             add(&mut self.pending, id, newer);
         }
     }
 }
 
-fn add(deltas: &mut ListenerSums, listener: Uuid, delta: Sums) {
+fn add(deltas: &mut ListenerTotals, listener: Uuid, delta: TrafficTotals) {
     let sums = deltas.entry(listener).or_default();
     *sums = sums.with_delta(delta);
 }
@@ -77,7 +77,7 @@ fn add(deltas: &mut ListenerSums, listener: Uuid, delta: Sums) {
 impl StatsRecord {
     /// Adds the deltas of the listeners in `shard`. A process that has been taken over leaves the number of
     /// open connections to its successor.
-    pub(super) fn add(&mut self, shard: u8, deltas: &ListenerSums, is_current_process: bool) {
+    pub(super) fn add(&mut self, shard: u8, deltas: &ListenerTotals, is_current_process: bool) {
         for (id, delta) in deltas.iter().filter(|(id, _)| shard_of(**id) == shard) {
             if self.listeners.len() >= LISTENERS_MAX && !self.listeners.contains_key(id) {
                 continue;
@@ -85,7 +85,7 @@ impl StatsRecord {
             let sums = self.listeners.entry(*id).or_default();
             let connections_open =
                 if is_current_process { delta.connections_open } else { sums.connections_open };
-            *sums = sums.with_delta(Sums { connections_open, ..*delta });
+            *sums = sums.with_delta(TrafficTotals { connections_open, ..*delta });
         }
     }
 }
@@ -94,8 +94,8 @@ impl StatsRecord {
 mod tests {
     use super::*;
 
-    fn counts(id: Uuid, connections: u64, connections_open: u64) -> ListenerSums {
-        [(id, Sums { connections, connections_open, ..Sums::default() })].into()
+    fn counts(id: Uuid, connections: u64, connections_open: u64) -> ListenerTotals {
+        [(id, TrafficTotals { connections, connections_open, ..TrafficTotals::default() })].into()
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
         assert!(!ledger.has_pending());
         // The listener is disabled with an open connection, and enabled again.
         ledger.observe(counts(id, 6, 1));
-        ledger.observe(ListenerSums::new());
+        ledger.observe(ListenerTotals::new());
         ledger.observe(counts(id, 2, 2));
         assert_eq!(ledger.take(), counts(id, 3, 2));
     }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(record.listeners, counts(id, 5, 1));
         record.add((shard_of(id) + 1) % super::super::SHARDS, &counts(id, 1, 0), true);
         assert_eq!(record.listeners, counts(id, 5, 1));
-        let others = (1..=3_000).map(|number| (Uuid::from_u128(number << 8), Sums::default()));
+        let others = (1..=3_000).map(|number| (Uuid::from_u128(number << 8), TrafficTotals::default()));
         record.add(0, &others.collect(), true);
         assert!(record.listeners.len() <= LISTENERS_MAX);
     }

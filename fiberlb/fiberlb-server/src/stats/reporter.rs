@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     SHARDS, StatsRecord,
-    ledger::{Ledger, ListenerSums},
+    ledger::{Ledger, ListenerTotals},
 };
 use crate::{
     metadata::{ServiceStore, keys},
@@ -45,7 +45,7 @@ struct PendingCommit {
     /// The records as they will be after the commit, except for their versions.
     shards: BTreeMap<u8, StoredShard>,
     /// The deltas that the commit adds.
-    deltas: ListenerSums,
+    deltas: ListenerTotals,
 }
 
 #[derive(Debug)]

@@ -39,7 +39,7 @@ type Listeners = BTreeMap<Uuid, ListenerState>;
 /// The traffic totals of a listener. The field names are part of the stored format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Sums {
+pub(crate) struct TrafficTotals {
     /// A gauge. All other fields are monotonic counters.
     pub(crate) connections_open: u64,
     pub(crate) connections: u64,
@@ -81,7 +81,7 @@ impl Scoreboard {
     }
 
     /// The totals of each listener since this process started serving it.
-    pub(crate) fn sums(&self) -> BTreeMap<Uuid, Sums> {
+    pub(crate) fn sums(&self) -> BTreeMap<Uuid, TrafficTotals> {
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner);
         listeners.iter().map(|(id, state)| (*id, state.sums())).collect()
     }
@@ -106,8 +106,8 @@ impl ListenerState {
         self.counters.values().map(|counters| value(counters)).sum()
     }
 
-    fn sums(&self) -> Sums {
-        Sums {
+    fn sums(&self) -> TrafficTotals {
+        TrafficTotals {
             connections_open: self.connection_limit.in_use().into(),
             connections: self.sum(|counters| counters.connections.get()),
             requests: self.sum(|counters| counters.requests.get()),

@@ -13,13 +13,13 @@ use crate::{
     metadata::records::ListenerRecord,
     proxy::STATUS_CLASSES,
     status::{NodeRecords, PoolTree, Tree},
-    workers::Sums,
+    workers::TrafficTotals,
 };
 
 /// Name without `octavia_`, type, and help.
 type Family = (&'static str, &'static str, &'static str);
 /// A metric family, and the function that reads its value from traffic counters.
-type TrafficMetric = (Family, fn(&Sums) -> u64);
+type TrafficMetric = (Family, fn(&TrafficTotals) -> u64);
 
 const BALANCER_METRICS: [TrafficMetric; 3] = [
     (("loadbalancer_current_connections", "gauge", "Number of active sessions."), |sums| {
@@ -72,10 +72,10 @@ impl Page {
 }
 
 /// Renders the metrics of a load balancer. `traffic` has the counters of each listener.
-pub(crate) fn render(tree: &Tree, nodes: &NodeRecords, traffic: &BTreeMap<Uuid, Sums>) -> String {
+pub(crate) fn render(tree: &Tree, nodes: &NodeRecords, traffic: &BTreeMap<Uuid, TrafficTotals>) -> String {
     let statuses = ResourceStatus::new(tree, nodes);
     let mut page = Page::default();
-    let total = traffic.values().copied().fold(Sums::default(), Sums::plus);
+    let total = traffic.values().copied().fold(TrafficTotals::default(), TrafficTotals::plus);
     for (family, value) in BALANCER_METRICS {
         page.add(family, once((String::new(), value(&total))));
     }
@@ -84,7 +84,7 @@ pub(crate) fn render(tree: &Tree, nodes: &NodeRecords, traffic: &BTreeMap<Uuid, 
     page.0
 }
 
-fn add_listeners(page: &mut Page, statuses: ResourceStatus<'_>, traffic: &BTreeMap<Uuid, Sums>) {
+fn add_listeners(page: &mut Page, statuses: ResourceStatus<'_>, traffic: &BTreeMap<Uuid, TrafficTotals>) {
     let label_and_sums = |listener: &Stored<ListenerRecord>| {
         let sums = traffic.get(&listener.id).copied().unwrap_or_default();
         (format!("listener=\"{}\"", listener.id), sums)
@@ -175,7 +175,12 @@ mod tests {
         let members = vec![("10.0.0.5:80".parse().unwrap(), Version::ABSENT, member)];
         let tree = Tree { balancer, listeners, pools: vec![PoolTree { pool, members }] };
         let nodes = [("host-1".to_owned(), NodeRecord::default())].into();
-        let sums = Sums { connections: 5, requests: 7, answers: [0, 6, 0, 0, 1, 0], ..Sums::default() };
+        let sums = TrafficTotals {
+            connections: 5,
+            requests: 7,
+            answers: [0, 6, 0, 0, 1, 0],
+            ..TrafficTotals::default()
+        };
         let text = render(&tree, &nodes, &[(Uuid::from_u128(3), sums)].into());
         let listener = "listener=\"00000000-0000-0000-0000-000000000003\"";
         let pool = "pool=\"00000000-0000-0000-0000-000000000002\"";

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     metadata::{keys::Kind, records::ListenerRecord},
-    workers::Sums,
+    workers::TrafficTotals,
 };
 
 pub(super) async fn balancer(
@@ -45,7 +45,7 @@ impl Octavia {
     /// Builds a response with the total traffic of `listeners`.
     async fn stats_response(&self, listeners: &BTreeSet<Uuid>) -> Result<Answer, Fault> {
         let traffic = self.api.nodes.traffic_totals(listeners).await?;
-        let sum = traffic.into_values().fold(Sums::default(), Sums::plus);
+        let sum = traffic.into_values().fold(TrafficTotals::default(), TrafficTotals::plus);
         let stats = json!({
             "active_connections": sum.connections_open,
             "total_connections": sum.connections,

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     certificates::examples,
-    editor::{Author, CreateBalancer, CreatePool, DeleteBalancer, MemberSlot, SetBudgets, UpdateMember},
+    editor::{Author, CreateBalancer, CreatePool, DeleteBalancer, MemberKey, SetBudgets, UpdateMember},
     metadata::{
         NAMESPACE, ServiceStore,
         addresses::{AddressPool, Announcement},
@@ -169,7 +169,7 @@ async fn editor_cannot_redirect_checks_of_an_operators_member() {
     let ((pool, _), _) =
         editor.edit("a", &author(true), &CreatePool { balancer, spec: &spec }).await.unwrap();
     let update = UpdateMember {
-        slot: MemberSlot { pool, address: "127.0.0.1:8080".parse().unwrap() },
+        slot: MemberKey { pool, address: "127.0.0.1:8080".parse().unwrap() },
         spec: &MemberSpec { monitor_port: Some(22), ..MemberSpec::default() },
         expected: Version::ABSENT,
     };

@@ -31,7 +31,7 @@ pub(super) struct Relay<'a> {
     is_eof: bool,
     /// All data and the EOF have been forwarded.
     is_done: bool,
-    /// Bytes received since the last [`take_count`](Self::take_count).
+    /// Bytes received since the last [`take_progress`](Self::take_progress).
     received_bytes: u64,
     /// Data was read or written in the same period.
     has_progressed: bool,

@@ -168,7 +168,7 @@ impl Site {
         self.apply();
     }
 
-    /// Like [`serve`](Self::serve), but also changes the pool's record.
+    /// Like [`set_members`](Self::set_members), but also changes the pool's record.
     pub(super) fn configure_pool(&mut self, members: &[&Member], configure: impl FnOnce(&mut PoolRecord)) {
         configure(&mut self.pool.1);
         self.set_members(members);

@@ -17,7 +17,7 @@ use std::{
 
 use h2::Reason;
 
-use super::raw::{Connection, DATA, END_STREAM, Frame, GET, GOAWAY, HEADERS, RST_STREAM, WHOLE, frame};
+use super::raw::{Connection, DATA, END_FLAGS, END_STREAM, Frame, GET, GOAWAY, HEADERS, RST_STREAM, frame};
 use crate::workers::tests::site::{Member, Site};
 
 /// The RFC section, a description, the frames to send, and the expected reaction.
@@ -90,7 +90,7 @@ impl Reaction {
     /// Reads frames until they confirm or contradict this reaction.
     fn verify(self, connection: &mut Connection) -> Result<(), String> {
         if matches!(self, Self::Ignored) {
-            connection.send(&frame(HEADERS, WHOLE, LAST_STREAM, GET));
+            connection.send(&frame(HEADERS, END_FLAGS, LAST_STREAM, GET));
         }
         loop {
             let frame = connection.next()?.ok_or("the connection closed without GOAWAY")?;

@@ -2,7 +2,7 @@
 
 use h2::Reason;
 
-use super::raw::{CONTINUATION, Connection, GET, GOAWAY, HEADERS, PING, SETTINGS, WHOLE, cancel, frame};
+use super::raw::{CONTINUATION, Connection, END_FLAGS, GET, GOAWAY, HEADERS, PING, SETTINGS, cancel, frame};
 use crate::workers::tests::site::{Member, Site};
 
 /// Sends `frames` on a new connection, and returns the error code of the resulting GOAWAY.
@@ -17,7 +17,7 @@ fn flooding_client_is_disconnected_and_others_are_served() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
     let streams = (0..1_000).map(|number| number * 2 + 1);
-    let resets = streams.flat_map(|stream| [frame(HEADERS, WHOLE, stream, GET), cancel(stream)].concat());
+    let resets = streams.flat_map(|stream| [frame(HEADERS, END_FLAGS, stream, GET), cancel(stream)].concat());
     // A 4,000-byte header added to the dynamic table and referenced 12,000 times: 48 MB in one frame.
     let bomb = [GET, b"\x40\x01a\x7f\xa1\x1e", &[b'a'; 4_000], &[0xbe; 12_000]].concat();
     // An unterminated header block that announces a 1 GiB name.
@@ -31,7 +31,7 @@ fn flooding_client_is_disconnected_and_others_are_served() {
             "empty CONTINUATION",
             [frame(HEADERS, 0, 1, GET), frame(CONTINUATION, 0, 1, b"").repeat(3_000)].concat(),
         ),
-        ("HPACK bomb", frame(HEADERS, WHOLE, 1, &bomb)),
+        ("HPACK bomb", frame(HEADERS, END_FLAGS, 1, &bomb)),
     ];
     for (attack, frames) in floods {
         assert_eq!(flood(&site, &frames), Some(Reason::ENHANCE_YOUR_CALM), "{attack}");

@@ -27,7 +27,7 @@ pub(super) const END_STREAM: u8 = 1;
 pub(super) const END_HEADERS: u8 = 4;
 pub(super) const PADDED: u8 = 8;
 /// The flags of a HEADERS frame that is a complete request.
-pub(super) const WHOLE: u8 = END_STREAM | END_HEADERS;
+pub(super) const END_FLAGS: u8 = END_STREAM | END_HEADERS;
 
 // Settings (§6.5.2).
 pub(super) const HEADER_TABLE_SIZE: u16 = 1;

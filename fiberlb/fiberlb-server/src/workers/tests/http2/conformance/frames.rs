@@ -4,9 +4,9 @@ use h2::Reason;
 
 use super::{Reaction, run_cases};
 use crate::workers::tests::http2::raw::{
-    ACK, CONTINUATION, DATA, ENABLE_PUSH, END_HEADERS, END_STREAM, GET, GOAWAY, HEADERS, INITIAL_WINDOW_SIZE,
-    MAX_FRAME_SIZE, PADDED, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, SETTINGS, WHOLE, WINDOW_UPDATE, cancel,
-    frame, request, setting, window_update,
+    ACK, CONTINUATION, DATA, ENABLE_PUSH, END_FLAGS, END_HEADERS, END_STREAM, GET, GOAWAY, HEADERS,
+    INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, PADDED, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, SETTINGS,
+    WINDOW_UPDATE, cancel, frame, request, setting, window_update,
 };
 
 const PROTOCOL: Reaction = Reaction::ConnectionError(Reason::PROTOCOL_ERROR);
@@ -33,12 +33,12 @@ fn frame_sizes_are_enforced_and_unknown_fields_ignored() {
     run_cases(vec![
         ("4.1", "an unknown type", vec![frame(UNKNOWN, 0, 0, b"abc")], Reaction::Ignored),
         ("4.1", "an unknown type on a stream", vec![post(), frame(UNKNOWN, 0, 1, b"a"), data(1)], Reaction::Served),
-        ("4.1", "unknown flags", vec![frame(HEADERS, WHOLE | 0xd2, 1, GET)], Reaction::Served),
-        ("4.1", "the reserved bit", vec![frame(HEADERS, WHOLE, RESERVED_BIT | 1, GET)], Reaction::Served),
+        ("4.1", "unknown flags", vec![frame(HEADERS, END_FLAGS | 0xd2, 1, GET)], Reaction::Served),
+        ("4.1", "the reserved bit", vec![frame(HEADERS, END_FLAGS, RESERVED_BIT | 1, GET)], Reaction::Served),
         ("4.2", "DATA of the maximum size", vec![post(), data(BYTES_MAX)], Reaction::Served),
         ("4.2", "oversized DATA", vec![post(), data(BYTES_MAX + 1)], Reaction::StreamError(Reason::FRAME_SIZE_ERROR)),
-        ("4.2", "oversized HEADERS", vec![frame(HEADERS, WHOLE, 1, &long_head)], SIZE),
-        ("4.2", "headers too short for their priority", vec![frame(HEADERS, WHOLE | HAS_PRIORITY, 1, b"ab")], SIZE),
+        ("4.2", "oversized HEADERS", vec![frame(HEADERS, END_FLAGS, 1, &long_head)], SIZE),
+        ("4.2", "headers too short for their priority", vec![frame(HEADERS, END_FLAGS | HAS_PRIORITY, 1, b"ab")], SIZE),
         ("4.2", "truncated GOAWAY", vec![frame(GOAWAY, 0, 0, &[0; 7])], SIZE),
         ("7", "an unknown error code", vec![post(), frame(RST_STREAM, 0, 1, &[0, 0, 0, 0xff])], Reaction::Ignored),
     ]);
@@ -52,11 +52,11 @@ fn header_blocks_must_be_contiguous_and_decodable() {
     let middle = || frame(CONTINUATION, 0, 1, b"");
     let last = || frame(CONTINUATION, END_HEADERS, 1, rest);
     let between = |other| vec![start(), other, last()];
-    let head = |parts: &[&[u8]]| vec![frame(HEADERS, WHOLE, 1, &parts.concat())];
+    let head = |parts: &[&[u8]]| vec![frame(HEADERS, END_FLAGS, 1, &parts.concat())];
     run_cases(vec![
         ("6.10", "a block in three frames", between(middle()), Reaction::Served),
         ("4.3", "PRIORITY inside a block", between(frame(PRIORITY, 0, 1, &[0; 5])), PROTOCOL),
-        ("4.3", "another request inside a block", between(frame(HEADERS, WHOLE, 3, GET)), PROTOCOL),
+        ("4.3", "another request inside a block", between(frame(HEADERS, END_FLAGS, 3, GET)), PROTOCOL),
         ("5.5", "an unknown type inside a block", between(frame(UNKNOWN, 0, 1, b"")), PROTOCOL),
         ("6.2", "DATA inside a block", between(frame(DATA, 0, 1, b"a")), PROTOCOL),
         ("6.10", "PING after CONTINUATION", vec![start(), middle(), frame(PING, 0, 0, &[0; 8])], PROTOCOL),
@@ -84,10 +84,10 @@ fn stream_frames_are_validated() {
         ("6.1", "DATA on stream 0", vec![frame(DATA, END_STREAM, 0, b"a")], PROTOCOL),
         ("6.1", "DATA with padding", vec![post(), padded(DATA, END_STREAM, 2, b"a\0\0")], Reaction::Served),
         ("6.1", "DATA with excess padding", vec![post(), padded(DATA, END_STREAM, 4, b"a\0\0")], PROTOCOL),
-        ("6.2", "HEADERS on stream 0", vec![frame(HEADERS, WHOLE, 0, GET)], PROTOCOL),
-        ("6.2", "HEADERS with padding", vec![padded(HEADERS, WHOLE, 2, &[GET, b"\0\0"].concat())], Reaction::Served),
-        ("6.2", "HEADERS with excess padding", vec![padded(HEADERS, WHOLE, 7, GET)], PROTOCOL),
-        ("6.2", "HEADERS with a priority", vec![frame(HEADERS, WHOLE | HAS_PRIORITY, 1, &with_priority)], Reaction::Served),
+        ("6.2", "HEADERS on stream 0", vec![frame(HEADERS, END_FLAGS, 0, GET)], PROTOCOL),
+        ("6.2", "HEADERS with padding", vec![padded(HEADERS, END_FLAGS, 2, &[GET, b"\0\0"].concat())], Reaction::Served),
+        ("6.2", "HEADERS with excess padding", vec![padded(HEADERS, END_FLAGS, 7, GET)], PROTOCOL),
+        ("6.2", "HEADERS with a priority", vec![frame(HEADERS, END_FLAGS | HAS_PRIORITY, 1, &with_priority)], Reaction::Served),
         ("6.3", "PRIORITY on stream 0", vec![frame(PRIORITY, 0, 0, &[0, 0, 0, 1, 0])], PROTOCOL),
         ("6.3", "truncated PRIORITY", vec![post(), frame(PRIORITY, 0, 1, &[0; 4])], Reaction::StreamError(Reason::FRAME_SIZE_ERROR)),
         ("6.4", "RST_STREAM on stream 0", vec![cancel(0)], PROTOCOL),

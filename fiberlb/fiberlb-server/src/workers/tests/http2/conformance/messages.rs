@@ -5,7 +5,7 @@ use super::{
     run_cases,
 };
 use crate::workers::tests::http2::raw::{
-    DATA, END_HEADERS, END_STREAM, HEADERS, WHOLE, block, frame, request,
+    DATA, END_FLAGS, END_HEADERS, END_STREAM, HEADERS, block, frame, request,
 };
 
 const METHOD: (&str, &str) = (":method", "GET");
@@ -15,7 +15,7 @@ const AUTHORITY: (&str, &str) = (":authority", "a");
 
 /// A request that has these headers and no others.
 fn only(headers: &[(&str, &str)]) -> Vec<Vec<u8>> {
-    vec![frame(HEADERS, WHOLE, 1, &block(headers))]
+    vec![frame(HEADERS, END_FLAGS, 1, &block(headers))]
 }
 
 /// A valid request plus one header.
@@ -31,12 +31,12 @@ fn content_length_and_trailers_are_validated() {
     let data = |flags| frame(DATA, flags, 1, b"ab");
     let trailer = |flags, header| vec![post(&[]), data(0), frame(HEADERS, flags, 1, &block(&[header]))];
     run_cases(vec![
-        ("8.1", "trailers", trailer(WHOLE, ("a", "b")), Served),
+        ("8.1", "trailers", trailer(END_FLAGS, ("a", "b")), Served),
         ("8.1", "trailers that do not end the stream", trailer(END_HEADERS, ("a", "b")), Malformed),
-        ("8.1", "a pseudo-header among trailers", trailer(WHOLE, METHOD), Malformed),
-        ("8.1", "a pseudo-header after a fixed-length body", vec![sized("2"), data(0), frame(HEADERS, WHOLE, 1, b"\x82")], Malformed),
-        ("8.2.2", "a hop-by-hop header among trailers", trailer(WHOLE, ("connection", "close")), Malformed),
-        ("8.2.1", "a trailer that begins with a space", trailer(WHOLE, ("a", " b")), Malformed),
+        ("8.1", "a pseudo-header among trailers", trailer(END_FLAGS, METHOD), Malformed),
+        ("8.1", "a pseudo-header after a fixed-length body", vec![sized("2"), data(0), frame(HEADERS, END_FLAGS, 1, b"\x82")], Malformed),
+        ("8.2.2", "a hop-by-hop header among trailers", trailer(END_FLAGS, ("connection", "close")), Malformed),
+        ("8.2.1", "a trailer that begins with a space", trailer(END_FLAGS, ("a", " b")), Malformed),
         ("8.1.1", "body matches content-length", vec![sized("4"), data(0), data(END_STREAM)], Served),
         ("8.1.1", "body too long", vec![sized("1"), data(END_STREAM)], Malformed),
         ("8.1.1", "body too short", vec![sized("5"), data(0), data(END_STREAM)], Malformed),

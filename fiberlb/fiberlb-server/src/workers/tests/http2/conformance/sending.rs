@@ -6,8 +6,8 @@ use super::{LARGE_BYTES, site};
 use crate::workers::tests::http2::{
     Client, FullResponse,
     raw::{
-        ACK, Connection, DATA, ENABLE_PUSH, Frame, GET, HEADER_TABLE_SIZE, HEADERS, INITIAL_WINDOW_SIZE,
-        PING, PREFACE, SETTINGS, WHOLE, frame, request, setting, window_update,
+        ACK, Connection, DATA, ENABLE_PUSH, END_FLAGS, Frame, GET, HEADER_TABLE_SIZE, HEADERS,
+        INITIAL_WINDOW_SIZE, PING, PREFACE, SETTINGS, frame, request, setting, window_update,
     },
     run,
 };
@@ -33,7 +33,7 @@ fn assert_releases(connection: &mut Connection, frames: &[Vec<u8>], bytes: usize
 }
 
 fn large_request() -> Vec<u8> {
-    frame(HEADERS, WHOLE, 1, &request("GET", "/large", &[]))
+    frame(HEADERS, END_FLAGS, 1, &request("GET", "/large", &[]))
 }
 
 /// §3.4, §6.5.2 and §6.5.3.
@@ -53,7 +53,7 @@ fn settings_come_first_and_each_is_acknowledged() {
 fn invalid_preface_closes_connection() {
     let site = site();
     for preface in
-        [b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n".to_vec(), [PREFACE, &frame(HEADERS, WHOLE, 1, GET)].concat()]
+        [b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n".to_vec(), [PREFACE, &frame(HEADERS, END_FLAGS, 1, GET)].concat()]
     {
         let mut connection = Connection::without_preface(&site);
         connection.send(&preface);
@@ -79,7 +79,7 @@ fn ping_is_acknowledged_but_ping_ack_is_not() {
 fn header_table_size_setting_is_applied() {
     let site = site();
     let mut connection = Connection::open(&site);
-    connection.send(&[setting(HEADER_TABLE_SIZE, 0), frame(HEADERS, WHOLE, 1, GET)].concat());
+    connection.send(&[setting(HEADER_TABLE_SIZE, 0), frame(HEADERS, END_FLAGS, 1, GET)].concat());
     let head = connection.read_until(|frame| frame.kind == HEADERS).pop().unwrap();
     assert_eq!(head.data[0], 0x20, "the block must start with a table size update to 0");
 }
