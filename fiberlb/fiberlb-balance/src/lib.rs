@@ -62,6 +62,7 @@
 #![forbid(unsafe_code)]
 
 mod checker;
+mod deprecated;
 mod health;
 mod maglev;
 mod member;
@@ -83,6 +84,5 @@ pub use crate::{
     selection::SelectionState,
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::SelectionState as Turn;
+#[expect(deprecated, reason = "re-exports the released names")]
+pub use crate::deprecated::{Seat, Turn, Work};

@@ -51,6 +51,7 @@
 //! (RFC 4271 §6.8).
 #![forbid(unsafe_code)]
 
+mod deprecated;
 mod error;
 mod family;
 mod message;
@@ -66,6 +67,4 @@ pub use crate::{
     session::{Handover, Session, Speaker},
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::{MissingCapability as Gap, SessionEnd as End};
+pub use crate::deprecated::{End, Gap};

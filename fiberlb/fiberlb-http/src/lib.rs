@@ -61,6 +61,7 @@
 #![forbid(unsafe_code)]
 
 mod body;
+mod deprecated;
 mod fault;
 mod forwarded;
 mod head;
@@ -85,6 +86,5 @@ pub use crate::{
     slices::Slices,
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::{RequestSummary as Asked, ResponseHead as Answer, Slices as Pieces};
+#[expect(deprecated, reason = "re-exports the released names")]
+pub use crate::deprecated::{Answer, Asked, Pieces, Refusal};

@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod attach;
+mod deprecated;
 mod error;
 mod hop;
 mod interface;
@@ -34,3 +35,6 @@ pub use self::{
     kernel::{Kernel, ServiceCounters, ServiceMember},
     layout::{MEMBERS_MAX, SERVICES_MAX, Service, Transport, VERDICTS},
 };
+
+#[expect(deprecated, reason = "re-exports the released names")]
+pub use crate::deprecated::{Counted, Form, Seat};
