@@ -123,7 +123,7 @@ pub(crate) fn start(
     context.metrics.register(|registry| metrics.register(registry));
     let stopping = context.tasks.shutdown();
     let cache = Arc::clone(&certificates);
-    context.tasks.spawn("certificates of CAs", async move {
+    context.tasks.spawn("ACME orders", async move {
         stopping.run_until_cancelled(metrics.watch(cache)).await;
     });
     let Some(config) = config else { return Ok(editor) };

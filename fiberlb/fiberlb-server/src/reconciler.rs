@@ -55,10 +55,10 @@ impl Reconciler {
         self.editor.cloud.dns.spawn(context, move || publisher.clone().dns_names());
         let reconciler = self.clone();
         let hosts_shutdown = shutdown.clone();
-        context.tasks.spawn("members by host name", async move {
+        context.tasks.spawn("host name member sync", async move {
             hosts_shutdown.run_until_cancelled(reconciler.sync_hosts()).await;
         });
-        context.tasks.spawn("members in networks", async move {
+        context.tasks.spawn("network member sync", async move {
             while self.editor.cloud.has_networks()
                 && shutdown.run_until_cancelled(self.sync_members()).await.is_some()
             {}

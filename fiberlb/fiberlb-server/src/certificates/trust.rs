@@ -46,16 +46,16 @@ pub(crate) fn updated_trust_record(
         return reject("only one kind of file");
     }
     if !record.sealed_key.is_empty() {
-        return reject("nothing, as this is a certificate with its private key");
+        return reject("no value, as this is a certificate with its private key");
     }
     if field == CA {
         if !record.crl.is_empty() {
-            return reject("nothing, as this is a list of revoked certificates");
+            return reject("no value, as this is a list of revoked certificates");
         }
         return Ok(Some(CertificateRecord { chain: parse_ca_certificates(file)?, ..record.clone() }));
     }
     if !record.chain.is_empty() {
-        return reject("nothing, as this is a CA");
+        return reject("no value, as this is a CA");
     }
     let crl = parse_crls(CRL, file)?;
     let crl = crl.ok_or_else(|| Invalid::new(CRL, "something else", "CRLs in PEM or DER"))?;

@@ -153,7 +153,7 @@ impl Transaction<'_, '_> {
         if listener.protocol != ListenerProtocol::TerminatedHttps {
             let unexpected = name_or_id.map(|name_or_id| (DEFAULT_FIELD, name_or_id));
             let unexpected = unexpected.or_else(|| Some((SNI_FIELD, sni_names?.first()?.as_str())));
-            let accepted = "nothing, unless the protocol is TERMINATED_HTTPS";
+            let accepted = "no value, unless the protocol is TERMINATED_HTTPS";
             if let Some(field) = spec.tls.as_ref().and_then(spec::first_https_only_field) {
                 return Err(Invalid::new(field, "a value", accepted).into());
             }

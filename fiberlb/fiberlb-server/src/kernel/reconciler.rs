@@ -213,7 +213,7 @@ impl KernelReconciler {
     fn report_fallbacks(&mut self, fallbacks: BTreeMap<Uuid, String>) {
         for (id, reason) in &fallbacks {
             if self.reported.get(id) != Some(reason) {
-                tracing::warn!(listener = %id, why = reason, "packets of a listener are not balanced in the kernel");
+                tracing::warn!(listener = %id, why = reason, "a listener cannot use the kernel data path");
             }
             let message = format!("listening, but not on the kernel data path: {reason}");
             self.reports.set_listener_status(*id, Some((true, message)));

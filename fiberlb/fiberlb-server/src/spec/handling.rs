@@ -166,7 +166,7 @@ pub(super) fn persistence(
         return Ok(Some(PersistenceRecord::AppCookie { cookie }));
     }
     if !spec.cookie_name.is_empty() {
-        let accepted = "nothing, unless the type is APP_COOKIE";
+        let accepted = "no value, unless the type is APP_COOKIE";
         return Err(Invalid::new("cookie_name", quoted(&spec.cookie_name), accepted));
     }
     match kind {

@@ -94,7 +94,7 @@ fn reject_http_fields(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
     ];
     for (field, value) in http_fields {
         if let Some(found) = value {
-            return Err(Invalid::new(field, quoted(found), "nothing, unless the type is HTTP or HTTPS"));
+            return Err(Invalid::new(field, quoted(found), "no value, unless the type is HTTP or HTTPS"));
         }
     }
     Ok(())

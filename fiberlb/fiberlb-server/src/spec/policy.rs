@@ -283,7 +283,7 @@ fn rule_part(requested: &PolicyRule) -> Result<PartRecord, Invalid> {
         return Err(Invalid::new(
             "key",
             quoted(&requested.key),
-            "nothing, unless the type is HEADER, COOKIE or SSL_DN_FIELD",
+            "no value, unless the type is HEADER, COOKIE or SSL_DN_FIELD",
         ));
     }
     let key = requested.key.clone();

@@ -46,7 +46,7 @@ struct Exporter {
 pub(crate) fn spawn_exporter(scoreboard: &Scoreboard, nodes: &NodeCache, context: &Context) {
     let exporter = Exporter { exports: scoreboard.subscribe_exports(), nodes: nodes.clone() };
     let shutdown = context.tasks.shutdown();
-    context.tasks.spawn("metrics of load balancers", async move {
+    context.tasks.spawn("metrics exporter", async move {
         shutdown.run_until_cancelled(exporter.run()).await.unwrap_or(Ok(()))
     });
 }

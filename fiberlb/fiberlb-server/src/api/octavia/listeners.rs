@@ -59,7 +59,7 @@ pub(super) fn ensure_family(cidrs: &[String], address: Option<IpAddr>) -> Result
     };
     match cidrs.iter().find(is_other_family) {
         Some(other) => {
-            let accepted = format!("It has to be of the same IP version as the load balancer's {address}.");
+            let accepted = format!("It must have the same IP version as the load balancer's {address}.");
             Err(Fault::invalid_value("allowed_cidrs", other, &accepted))
         }
         None => Ok(()),

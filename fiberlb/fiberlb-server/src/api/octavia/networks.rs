@@ -148,7 +148,7 @@ impl Octavia {
                 None => spec.address_pool.clone_from(name),
                 Some(address) if address.parse().is_ok_and(|address: IpAddr| pool.contains(address)) => {}
                 Some(address) => {
-                    return Err(Fault::invalid_value("vip_address", address, "It has to be in the subnet."));
+                    return Err(Fault::invalid_value("vip_address", address, "It must be in the subnet."));
                 }
             }
         }

@@ -84,9 +84,8 @@ pub(super) fn reference(address: &str, id: &str) -> String {
 /// another address.
 pub(super) fn parse_reference(field: &str, reference: &str) -> Result<Uuid, Fault> {
     let id = reference.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-    let malformed = |_error| {
-        Fault::invalid_value(field, reference, "It has to end with the id of a secret or container.")
-    };
+    let malformed =
+        |_error| Fault::invalid_value(field, reference, "It must end with the id of a secret or container.");
     Uuid::try_parse(id).map_err(malformed)
 }
 
@@ -194,7 +193,7 @@ fn parse_secret(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
             decode_base64(payload.as_bytes()).ok_or_else(malformed)?
         }
         Some(other) => {
-            return Err(Fault::invalid_value("payload_content_encoding", other, "It has to be base64."));
+            return Err(Fault::invalid_value("payload_content_encoding", other, "It must be base64."));
         }
     };
     if fields.non_empty_text("expiration")?.is_some() {

@@ -83,8 +83,8 @@ pub(super) fn listener(fields: &mut Fields, is_new: bool) -> Result<ListenerSpec
     let limit = fields.number::<i64>("connection_limit", -1)?;
     // Unlimited is -1 in Octavia and 0 in the gRPC API.
     let limit = limit.map(|limit| if limit == -1 { Ok(0) } else { u32::try_from(limit) }).transpose();
-    let limit = limit
-        .map_err(|_negative| Fault::invalid_value("connection_limit", "", "It has to be -1 or more."))?;
+    let limit =
+        limit.map_err(|_negative| Fault::invalid_value("connection_limit", "", "It must be -1 or more."))?;
     let protocol =
         if is_new { Some(fields.required_text("protocol")?) } else { fields.non_empty_text("protocol")? };
     let policies = if is_new { fields.list("l7policies", "l7policy")? } else { Vec::new() };

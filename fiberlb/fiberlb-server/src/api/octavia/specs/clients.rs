@@ -27,7 +27,7 @@ pub(super) fn header_insertion(fields: &mut Fields, is_new: bool) -> Result<Opti
         None | Some(Value::Null) => Value::Object(Default::default()),
         Some(requested) => requested,
     };
-    let accepted = "It has to be an object with \"true\" or \"false\" for each header.";
+    let accepted = "It must be an object with \"true\" or \"false\" for each header.";
     let Value::Object(headers) = &requested else {
         return Err(Fault::invalid_value(FIELD, &requested.to_string(), accepted));
     };
@@ -41,7 +41,7 @@ pub(super) fn header_insertion(fields: &mut Fields, is_new: bool) -> Result<Opti
             return Err(Fault::invalid_value(
                 FIELD,
                 name,
-                &format!("It has to be one of: {}", known_names.join(", ")),
+                &format!("It must be one of: {}", known_names.join(", ")),
             ));
         };
         let is_enabled = match value.to_string().trim_matches('"').to_ascii_lowercase().as_str() {
