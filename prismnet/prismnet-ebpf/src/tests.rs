@@ -1,10 +1,10 @@
 //! Tests that run the eBPF program on single frames.
 
-mod agreement;
+mod differential;
 mod frames;
 mod isolation;
-mod lasting;
-mod machine;
+mod node;
+mod pinning;
 mod records;
 
 use std::{
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use self::{
     frames::frame,
-    machine::{Outcome, TestNode, load},
+    node::{Outcome, TestNode, load},
 };
 
 const GROUP: Uuid = Uuid::from_u128(100);

@@ -22,6 +22,7 @@ mod mac;
 mod network;
 mod packet;
 pub mod persistent_map;
+mod port_ranges;
 mod reason;
 mod replies;
 pub mod reserved;
@@ -29,7 +30,6 @@ mod routing;
 pub mod rows;
 mod rules;
 mod sets;
-mod spans;
 mod verdict;
 
 pub use self::{

@@ -7,9 +7,9 @@ use uuid::Uuid;
 
 use crate::{
     Direction, Family, Remote, Rule,
+    port_ranges::port_prefixes,
     rows::{self, ListNumber, Peer, RuleNumber, Service, SetNumber},
     sets::{IdHasher, set_number},
-    spans::port_prefixes,
 };
 
 /// The index of the empty list, which allows nothing and has no rows.

@@ -12,9 +12,9 @@ mod claims;
 mod cluster;
 mod groups;
 pub(crate) mod hosts;
+mod local_port;
 mod net;
 mod outdated;
-mod plug;
 mod sets;
 mod topology;
 
@@ -32,7 +32,7 @@ use prismnet_fabric::{
 use uuid::Uuid;
 
 pub(crate) use self::{
-    cluster::ClusterView, groups::port_range, net::Net, plug::LocalPort, topology::Topology,
+    cluster::ClusterView, groups::port_range, local_port::LocalPort, net::Net, topology::Topology,
 };
 use self::{groups::Groups, sets::CompiledSets, topology::Topologies};
 use crate::{
@@ -253,6 +253,6 @@ fn reachable_networks(
 }
 
 #[cfg(test)]
-pub(crate) mod examples;
+pub(crate) mod fixtures;
 #[cfg(test)]
 mod tests;

@@ -11,11 +11,11 @@
 mod announcer;
 mod capacity;
 mod drops;
-mod guard;
 mod host;
 mod isolator;
 mod requirements;
 mod sweeper;
+mod table_guard;
 mod tables;
 mod tracer;
 mod worker;

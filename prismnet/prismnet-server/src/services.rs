@@ -1,7 +1,7 @@
 //! Guest services: DHCP, router advertisements, DNS and metadata.
 //!
-//! Each service is a pure function of the guest and its request (`dhcp4`, `dhcp6`, `adverts`, `names`,
-//! `metadata`). They are served on ordinary sockets in a private network namespace ([`ServiceNamespace`]),
+//! Each service is a pure function of the guest and its request (`dhcp4`, `dhcp6`, `advertisements`,
+//! `port_dns`, `metadata`). They are served on ordinary sockets in a private network namespace ([`ServiceNamespace`]),
 //! where the peer address identifies the requesting port. The [`GuestDirectory`], which the reconciler
 //! maintains, maps that port to a guest. The services keep no per-guest state, so a restarted process can
 //! respond immediately.
@@ -11,23 +11,23 @@
 //! reach. Through the services, guests reach nothing on the node except the configured name servers and S3
 //! endpoint. Each guest sees only its own PlasmaVMC metadata.
 
-mod adverts;
+mod advertisements;
 mod context;
 mod datagrams;
 mod dhcp4;
 mod dhcp6;
 mod directory;
+mod dns_server;
 mod hosts;
 mod identity;
 mod instances;
-mod lookups;
 mod metadata;
-mod names;
+mod port_dns;
 mod resolvers;
 mod s3;
 mod slow_path;
 mod sockets;
-mod streams;
+mod tcp;
 mod tokens;
 mod zones;
 
@@ -48,7 +48,7 @@ pub(crate) use self::{
     instances::Instances,
 };
 use self::{
-    lookups::DnsService,
+    dns_server::DnsService,
     metadata::Metadata,
     resolvers::Resolvers,
     sockets::{Sockets, into_tokio_listener, into_tokio_socket},
@@ -131,34 +131,31 @@ impl SharedState {
         let state = self.clone();
         let handler =
             move |stream, interface, guest| state.clone().serve_dns_connection(stream, interface, guest);
-        let accept_loop = streams::accept(
-            into_tokio_listener(sockets.dns_tcp)?,
-            service_context.clone(),
-            streams::DNS,
-            handler,
-        );
+        let accept_loop =
+            tcp::accept(into_tokio_listener(sockets.dns_tcp)?, service_context.clone(), tcp::DNS, handler);
         spawn(tasks, "long names", accept_loop);
         let state = self.clone();
         let handler = move |stream, _interface, guest| {
             let SharedState { service_context, metadata, instances, .. } = state.clone();
-            streams::serve_metadata(stream, guest, metadata, instances, service_context)
+            tcp::serve_metadata(stream, guest, metadata, instances, service_context)
         };
-        let accept_loop = streams::accept(
+        let accept_loop = tcp::accept(
             into_tokio_listener(sockets.metadata)?,
             service_context.clone(),
-            streams::METADATA,
+            tcp::METADATA,
             handler,
         );
         spawn(tasks, "metadata", accept_loop);
         if let Some(s3) = self.s3 {
             let relay = move |stream, _interface, _guest| s3::relay(stream, s3);
             let s3_server =
-                streams::accept(into_tokio_listener(sockets.s3)?, service_context.clone(), s3::LIMITS, relay);
+                tcp::accept(into_tokio_listener(sockets.s3)?, service_context.clone(), s3::LIMITS, relay);
             spawn(tasks, "S3", s3_server);
         }
         if let Some(solicitations) = sockets.solicitations {
             let socket = into_tokio_socket(solicitations)?;
-            let server = datagrams::serve(Arc::clone(&socket), service_context.clone(), adverts::respond);
+            let server =
+                datagrams::serve(Arc::clone(&socket), service_context.clone(), advertisements::respond);
             spawn(tasks, "router solicitations", server);
             spawn(tasks, "router advertisements", datagrams::advertise(socket, service_context.clone()));
         }
@@ -181,4 +178,4 @@ fn spawn(tasks: &Tasks, name: &'static str, work: impl Future<Output = Infallibl
 }
 
 #[cfg(test)]
-mod examples;
+mod fixtures;

@@ -10,14 +10,14 @@
 //! - Unsupported extensions are not listed in `documents`, and their attributes are rejected.
 
 mod address_groups;
+mod agents;
+mod dns;
 mod documents;
 mod fault;
 mod fields;
 mod filters;
 mod floating_ips;
 mod groups;
-mod machines;
-mod names;
 mod networks;
 mod ports;
 mod protocols;
@@ -116,9 +116,9 @@ fn routes_under(base: &str) -> Router<Neutron> {
         .route(&full_path("quotas/{project}/details.json"), get(quotas::details))
         .route(&full_path("extensions"), get(documents::extensions))
         .route(&full_path("extensions/{alias}"), get(documents::show_extension))
-        .route(&full_path("agents"), get(machines::list))
-        .route(&full_path("agents/{id}"), get(machines::show).delete(machines::delete))
-        .route(&full_path("availability_zones"), get(machines::zones))
+        .route(&full_path("agents"), get(agents::list))
+        .route(&full_path("agents/{id}"), get(agents::show).delete(agents::delete))
+        .route(&full_path("availability_zones"), get(agents::zones))
 }
 
 /// Returns a collection's path. Paths use hyphens where JSON keys use underscores.

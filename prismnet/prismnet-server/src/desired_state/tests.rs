@@ -6,7 +6,7 @@ use photon_records::DesiredState as _;
 use super::*;
 use crate::{
     metadata::{keys::Kind, records::RemoteRecord},
-    plan::examples,
+    plan::fixtures,
 };
 
 fn port_key(id: Uuid) -> String {
@@ -15,7 +15,7 @@ fn port_key(id: Uuid) -> String {
 
 #[test]
 fn port_update_shares_unchanged_records() {
-    let mut cloud = examples::Cloud::new();
+    let mut cloud = fixtures::Cloud::new();
     let first = cloud.add_network(1, "10.0.0.0/24");
     let second = cloud.add_network(2, "10.0.0.0/24");
     let ports = [first, first, second].map(|network| cloud.add_port(network, "10.0.0.5", "host-1"));
@@ -46,7 +46,7 @@ fn removing_group_removes_its_rules() {
     let id = Uuid::now_v7();
     let group_key = keys::object(Kind::Group, "shop", group);
     let rule_key = keys::rule_page("shop", group, id);
-    state.put(&rule_key, &encode(&examples::rule_page(examples::rule(RemoteRecord::Anybody))).unwrap());
+    state.put(&rule_key, &encode(&fixtures::rule_page(fixtures::rule(RemoteRecord::Anybody))).unwrap());
     assert_eq!(state.rules[&group].len(), 1);
     state.remove(&group_key);
     state.remove(&rule_key);
@@ -55,7 +55,7 @@ fn removing_group_removes_its_rules() {
 
 #[test]
 fn undecodable_record_keeps_previous_version() {
-    let mut cloud = examples::Cloud::new();
+    let mut cloud = fixtures::Cloud::new();
     let network = cloud.add_network(1, "10.0.0.0/24");
     let port = cloud.add_port(network, "10.0.0.5", "host-1");
     let newer = br#"{"kind":"NetworkPort","schema":99,"record":{}}"#;
@@ -75,7 +75,7 @@ fn undecodable_record_keeps_previous_version() {
 
 #[test]
 fn checkpoint_round_trips_and_rejects_corruption() {
-    let mut cloud = examples::Cloud::new();
+    let mut cloud = fixtures::Cloud::new();
     let network = cloud.add_network(1, "10.0.0.0/24");
     let port = cloud.add_port(network, "10.0.0.5", "host-1");
     cloud.replan();

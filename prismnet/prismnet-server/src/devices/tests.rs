@@ -29,7 +29,7 @@ use crate::{
         keys::{self, Kind},
         records::{BindingRecord, PortRecord},
     },
-    plan::examples::{self, Cloud},
+    plan::fixtures::{self, Cloud},
     services::{self, GuestDirectory, Instances},
 };
 
@@ -80,7 +80,7 @@ impl TestNode {
     /// Binds the port and returns the resulting device state.
     fn plug(&mut self, plug: PlugRecord) -> DeviceState {
         let binding = Some(BindingRecord { machine: "host-1".to_owned(), plug });
-        let port = examples::port(self.network, "10.0.0.5".parse().unwrap(), "host-1");
+        let port = fixtures::port(self.network, "10.0.0.5".parse().unwrap(), "host-1");
         self.cloud.put(&keys::object(Kind::Port, "shop", self.port), &PortRecord { binding, ..port });
         self.cloud.replan();
         self.reconcile()

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::{
         metadata::keys::{self, Kind},
-        plan::examples::{self, Cloud},
+        plan::fixtures::{self, Cloud},
     };
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
         let ids = [("large", 300), ("small", 1)].map(|(project, count)| {
             let id = Uuid::now_v7();
             let rules =
-                (0..count).map(|_| (Uuid::now_v7(), examples::rule(RemoteRecord::AddressGroup(addresses))));
+                (0..count).map(|_| (Uuid::now_v7(), fixtures::rule(RemoteRecord::AddressGroup(addresses))));
             let page = RulesRecord { rules: rules.collect(), ..RulesRecord::default() };
             cloud.put(&keys::object(Kind::Group, project, id), &RulesRecord::default());
             cloud.put(&keys::rule_page(project, id, id), &page);

@@ -17,7 +17,7 @@ use super::{
     claims::{self, Claims},
     cluster::ClusterView,
     hosts,
-    plug::LocalPort,
+    local_port::LocalPort,
     topology::{Topology, default_prefix},
 };
 use crate::{desired_state::Records, metadata::records::PortRecord};

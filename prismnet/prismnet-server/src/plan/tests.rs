@@ -3,7 +3,7 @@
 use photon_records::DesiredState as _;
 use prismnet_fabric::{Float, Remote};
 
-use super::{examples::Cloud, *};
+use super::{fixtures::Cloud, *};
 use crate::metadata::{
     keys::{self, Kind},
     records::{
@@ -50,7 +50,7 @@ fn fixture() -> Fixture {
         translates: true,
     };
     let router = Uuid::now_v7();
-    cloud.put(&keys::object(Kind::Router, "shop", router), &examples::router(&interfaces, Some(outside)));
+    cloud.put(&keys::object(Kind::Router, "shop", router), &fixtures::router(&interfaces, Some(outside)));
     cloud.replan();
     Fixture { cloud, networks, port, router }
 }
@@ -95,7 +95,7 @@ fn static_routes_point_to_next_hop_ports() {
     record.routes = vec![route("172.16.0.0/16", "10.0.2.5")];
     cloud.put(&keys::object(Kind::Router, "shop", router), &record);
     let (network, subnet) = networks[3];
-    let mut record = examples::subnet(network, "10.0.1.0/24");
+    let mut record = fixtures::subnet(network, "10.0.1.0/24");
     record.routes = vec![route("172.17.0.0/16", "10.0.1.5")];
     cloud.put(&keys::object(Kind::Subnet, "shop", subnet), &record);
     let plan = cloud.replan();
@@ -187,9 +187,9 @@ fn new_group_member_does_not_recompile_rules() {
     let other = Uuid::now_v7();
     let network_and_subnet = cloud.add_network(1, "10.0.0.0/24");
     let rules = keys::rule_page("shop", group, Uuid::now_v7());
-    cloud.put(&rules, &examples::rule_page(examples::rule(RemoteRecord::Group(other))));
+    cloud.put(&rules, &fixtures::rule_page(fixtures::rule(RemoteRecord::Group(other))));
     let put = |cloud: &mut Cloud, address: &str, node: &str, groups: &[Uuid]| {
-        let port = examples::port(network_and_subnet, ip(address), node);
+        let port = fixtures::port(network_and_subnet, ip(address), node);
         let port = PortRecord { groups: groups.iter().copied().collect(), ..port };
         cloud.put(&keys::object(Kind::Port, "shop", Uuid::now_v7()), &port);
     };
@@ -213,7 +213,7 @@ fn physical_network_routes_to_lan() {
     let mut cloud = Cloud::new();
     let (network, subnet) = cloud.add_network(1, "192.168.1.0/24");
     let physical = Some(PhysicalRecord { name: "office".to_owned(), vlan: None });
-    let record = NetworkRecord { physical, ..examples::network(1) };
+    let record = NetworkRecord { physical, ..fixtures::network(1) };
     cloud.put(&keys::object(Kind::Network, "shop", network), &record);
     cloud.add_port((network, subnet), "192.168.1.5", "host-1");
     let outside = |next| Hop::Outside { network: 1, from: next };

@@ -104,7 +104,7 @@ mod tests {
             keys::{self, Kind},
             records::{NetworkRecord, PhysicalRecord},
         },
-        plan::examples::{self, Cloud},
+        plan::fixtures::{self, Cloud},
     };
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
         let mut cloud = Cloud::new();
         let (network, subnet) = cloud.add_network(1, "192.168.1.0/24");
         let physical = Some(PhysicalRecord { name: "office".to_owned(), vlan: Some(100) });
-        let record = NetworkRecord { physical, ..examples::network(1) };
+        let record = NetworkRecord { physical, ..fixtures::network(1) };
         cloud.put(&keys::object(Kind::Network, "shop", network), &record);
         let port = cloud.add_port((network, subnet), "192.168.1.5", "host-1");
         let other = cloud.add_network(2, "10.0.0.0/24");

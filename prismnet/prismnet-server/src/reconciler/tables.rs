@@ -155,7 +155,7 @@ impl NetworkRows {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::examples::Cloud;
+    use crate::plan::fixtures::Cloud;
 
     #[test]
     fn only_changed_parts_are_rebuilt() {

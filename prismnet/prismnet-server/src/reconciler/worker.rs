@@ -19,10 +19,10 @@ use super::{
     announcer::Announcer,
     capacity,
     drops::DropCounters,
-    guard::TableGuard,
     isolator::Isolator,
     requirements,
     sweeper::Sweeper,
+    table_guard::TableGuard,
     tables::{self, Tables},
     tracer::{PacketOrigin, TraceError, TraceJob},
 };

@@ -6,7 +6,7 @@ use std::{convert::Infallible, future::pending, net::SocketAddr, sync::Arc, time
 use tokio::{net::UdpSocket, time::interval};
 
 use super::{
-    Reply, adverts,
+    Reply, advertisements,
     context::{ServiceContext, catch_panic},
     directory::{Guest, GuestDirectory},
 };
@@ -40,8 +40,8 @@ pub(super) async fn advertise(socket: Arc<UdpSocket>, mut service_context: Servi
     loop {
         let current = Arc::clone(&service_context.guests.borrow_and_update());
         for (interface, guest, old_guest) in current.changes(&advertised) {
-            let old_advertisement = old_guest.and_then(adverts::advertisement);
-            let advertisement = adverts::advertisement(guest)
+            let old_advertisement = old_guest.and_then(advertisements::advertisement);
+            let advertisement = advertisements::advertisement(guest)
                 .filter(|advertisement| old_advertisement.as_ref() != Some(advertisement));
             if let Some(advertisement) = advertisement {
                 let destination = SocketAddr::from((ServiceNamespace::ipv6_of(interface), 0));

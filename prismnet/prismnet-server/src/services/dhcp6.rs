@@ -167,7 +167,7 @@ mod tests {
     use rand::{SeedableRng as _, rngs::StdRng};
 
     use super::*;
-    use crate::services::examples::{Fixture, corrupt};
+    use crate::services::fixtures::{Fixture, corrupt};
 
     const CLIENT: [u8; 4] = [0, 3, 0, 1];
 

@@ -196,7 +196,7 @@ pub(super) fn as_ipv6(address: IpAddr) -> Option<Ipv6Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::examples::{Fixture, devices};
+    use crate::services::fixtures::{Fixture, devices};
 
     #[test]
     fn changes_lists_only_changed_guests() {

@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, time::Duration};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{io::copy_bidirectional_with_sizes, net::TcpStream};
 
-use super::streams::Limits;
+use super::tcp::Limits;
 use crate::budget::Budget;
 
 /// The host name that guests use.

@@ -16,7 +16,7 @@ use crate::{
             RuleRecord, SubnetRecord, TargetRecord,
         },
     },
-    plan::examples,
+    plan::fixtures,
     reconciler::PacketOrigin,
     status::NodeStatuses,
 };
@@ -64,12 +64,12 @@ fn fixture() -> Fixture {
     fixture.shop = fixture.network(
         PROJECT,
         "10.0.1.0/24",
-        NetworkRecord { name: owned("shop"), ..examples::network(1) },
+        NetworkRecord { name: owned("shop"), ..fixtures::network(1) },
     );
     fixture.db =
-        fixture.network(PROJECT, "10.0.2.0/24", NetworkRecord { name: owned("db"), ..examples::network(2) });
+        fixture.network(PROJECT, "10.0.2.0/24", NetworkRecord { name: owned("db"), ..fixtures::network(2) });
     let physical = Some(PhysicalRecord { name: owned("lan"), vlan: None });
-    let office = NetworkRecord { name: owned("office"), is_external: true, physical, ..examples::network(3) };
+    let office = NetworkRecord { name: owned("office"), is_external: true, physical, ..fixtures::network(3) };
     fixture.office = fixture.network(OTHER_PROJECT, "203.0.113.0/24", office);
     let group = GroupRecord {
         name: owned("web"),
@@ -78,11 +78,11 @@ fn fixture() -> Fixture {
         notes: Default::default(),
     };
     fixture.put(keys::object(Kind::Group, PROJECT, fixture.group), &group);
-    fixture.allow(RuleRecord { is_egress: true, ..examples::rule(RemoteRecord::Anybody) });
+    fixture.allow(RuleRecord { is_egress: true, ..fixtures::rule(RemoteRecord::Anybody) });
     let protocol = Some(6);
     let port = Some(80);
     let http =
-        RuleRecord { protocol, first_port: port, last_port: port, ..examples::rule(RemoteRecord::Anybody) };
+        RuleRecord { protocol, first_port: port, last_port: port, ..fixtures::rule(RemoteRecord::Anybody) };
     fixture.allow(http);
     fixture.web_1 = fixture.port("web-1", fixture.shop, "10.0.1.5");
     fixture.web_2 = fixture.port("web-2", fixture.shop, "10.0.1.6");
@@ -100,19 +100,19 @@ impl Fixture {
     fn network(&mut self, project: &str, cidr: &str, record: NetworkRecord) -> NetworkIds {
         let network = Uuid::now_v7();
         let subnet = Uuid::now_v7();
-        let subnet_record = SubnetRecord { name: record.name.clone(), ..examples::subnet(network, cidr) };
+        let subnet_record = SubnetRecord { name: record.name.clone(), ..fixtures::subnet(network, cidr) };
         self.put(keys::object(Kind::Network, project, network), &record);
         self.put(keys::object(Kind::Subnet, project, subnet), &subnet_record);
         (network, subnet)
     }
 
     fn allow(&mut self, rule: RuleRecord) {
-        self.put(keys::rule_page(PROJECT, self.group, Uuid::now_v7()), &examples::rule_page(rule));
+        self.put(keys::rule_page(PROJECT, self.group, Uuid::now_v7()), &fixtures::rule_page(rule));
     }
 
     fn port(&mut self, name: &str, network_ids: NetworkIds, address: &str) -> Uuid {
         let groups = BTreeSet::from([self.group]);
-        let port = examples::port(network_ids, ip(address), "host-1");
+        let port = fixtures::port(network_ids, ip(address), "host-1");
         self.put_port(PROJECT, PortRecord { name: owned(name), groups, ..port })
     }
 
@@ -124,7 +124,7 @@ impl Fixture {
 
     /// Adds a router interface port.
     fn router_port(&mut self, network_ids: NetworkIds, address: IpAddr) -> Uuid {
-        let port = PortRecord { binding: None, ..examples::port(network_ids, address, "") };
+        let port = PortRecord { binding: None, ..fixtures::port(network_ids, address, "") };
         self.put_port(PROJECT, PortRecord { device_owner: owned("network:router_interface"), ..port })
     }
 
@@ -134,7 +134,7 @@ impl Fixture {
         for ((network, subnet), gateway) in networks {
             interfaces.push((*subnet, self.router_port((*network, *subnet), ip(gateway))));
         }
-        let mut router = RouterRecord { name: owned("edge"), ..examples::router(&interfaces, None) };
+        let mut router = RouterRecord { name: owned("edge"), ..fixtures::router(&interfaces, None) };
         change(&mut router);
         let id = Uuid::now_v7();
         self.put(keys::object(Kind::Router, PROJECT, id), &router);
@@ -198,7 +198,7 @@ fn trace_reports_one_stage_per_node() {
     let mut fixture = fixture();
     fixture.put(keys::host("host-2"), &HostRecord { links: None, address: ip("192.0.2.2") });
     let groups = BTreeSet::from([fixture.group]);
-    let port = examples::port(fixture.shop, ip("10.0.1.7"), "host-2");
+    let port = fixtures::port(fixture.shop, ip("10.0.1.7"), "host-2");
     let remote_port = fixture.put_port(PROJECT, PortRecord { name: owned("far"), groups, ..port });
     let view = fixture.view.clone().complete(NodeStatuses::new());
     let traffic = Traffic::Tcp(80);
@@ -260,7 +260,7 @@ fn inactive_port_is_reported_as_blocker() {
     let network_ids = fixture.shop;
     let attached = |name: &str, node: &str| PortRecord {
         name: owned(name),
-        ..examples::port(network_ids, ip("10.0.1.7"), node)
+        ..fixtures::port(network_ids, ip("10.0.1.7"), node)
     };
     let idle = fixture.put_port(PROJECT, PortRecord { binding: None, ..attached("idle", "host-1") });
     let disabled = fixture.put_port(PROJECT, PortRecord { is_enabled: false, ..attached("off", "host-1") });
@@ -289,7 +289,7 @@ fn inactive_port_is_reported_as_blocker() {
 #[test]
 fn diagnosis_does_not_reveal_other_projects_ports() {
     let mut fixture = fixture();
-    let shared = NetworkRecord { name: owned("tools"), is_shared: true, ..examples::network(4) };
+    let shared = NetworkRecord { name: owned("tools"), is_shared: true, ..fixtures::network(4) };
     let tools = fixture.network(OTHER_PROJECT, "10.4.0.0/24", shared);
     let own_port = fixture.port("guest", tools, "10.4.0.5");
     let diagnose = |fixture: &Fixture| {
@@ -297,11 +297,11 @@ fn diagnosis_does_not_reveal_other_projects_ports() {
     };
     let baseline = diagnose(&fixture);
     assert_eq!(baseline.outcome, Outcome::Beyond, "{baseline:?}");
-    let hidden_port = fixture.put_port(OTHER_PROJECT, examples::port(tools, ip("10.4.0.6"), "host-1"));
+    let hidden_port = fixture.put_port(OTHER_PROJECT, fixtures::port(tools, ip("10.4.0.6"), "host-1"));
     assert_eq!(diagnose(&fixture), baseline);
     fixture.put_port(
         OTHER_PROJECT,
-        PortRecord { binding: None, ..examples::port(tools, ip("10.4.0.6"), "host-1") },
+        PortRecord { binding: None, ..fixtures::port(tools, ip("10.4.0.6"), "host-1") },
     );
     assert_eq!(diagnose(&fixture), baseline);
     assert!(fixture.view.desired.port(hidden_port).is_none());

@@ -10,9 +10,9 @@ use prismnet_proto::v1::{
 use serde_json::{Value, json};
 
 use super::{
+    dns,
     fault::Fault,
     fields::Fields,
-    names,
     resource::{Call, Page, Resource},
     subnets::NetworksById,
     views::{ACTIVE, Common, DOWN, common, note},
@@ -185,7 +185,7 @@ impl Resource for Port {
             PAIRS: self.allowed_addresses.iter().map(pair).collect::<Vec<_>>(),
             "port_security_enabled": self.port_security_enabled,
             "dns_name": self.dns_name,
-            "dns_assignment": names::dns_assignment(self, network),
+            "dns_assignment": dns::dns_assignment(self, network),
             "extra_dhcp_opts": [],
             "qos_policy_id": null,
             "binding:vnic_type": "normal",

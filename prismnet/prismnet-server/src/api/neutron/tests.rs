@@ -1,8 +1,8 @@
 //! Tests of the Neutron API, with requests as its clients send them.
 
-mod flows;
-mod refusals;
-mod several;
+mod collections;
+mod errors;
+mod workflows;
 
 use std::{sync::Arc, time::Duration};
 

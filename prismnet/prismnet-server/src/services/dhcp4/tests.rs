@@ -4,7 +4,7 @@ use dhcproto::Decodable as _;
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use super::*;
-use crate::services::examples::{Fixture, corrupt};
+use crate::services::fixtures::{Fixture, corrupt};
 
 const UNSPECIFIED: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 

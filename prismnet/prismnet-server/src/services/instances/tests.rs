@@ -13,7 +13,7 @@ use tonic::{
 };
 
 use super::*;
-use crate::services::examples::{Fixture, instance};
+use crate::services::fixtures::{Fixture, instance};
 
 #[derive(Debug, Default)]
 struct FakePlasmaVmc {

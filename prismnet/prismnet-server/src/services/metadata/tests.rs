@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::services::examples::{Fixture, instance};
+use crate::services::fixtures::{Fixture, instance};
 
 const NOW: u64 = 1_000_000;
 

@@ -15,7 +15,7 @@ use crate::{
     },
     plan::{
         Plan,
-        examples::{self, Cloud},
+        fixtures::{self, Cloud},
     },
 };
 
@@ -43,7 +43,7 @@ impl Fixture {
 
     /// Replaces a subnet with its default record, modified by `change`.
     pub(super) fn set_subnet(&mut self, index: usize, change: impl FnOnce(&mut SubnetRecord)) {
-        let mut subnet = examples::subnet(self.network, ["10.0.0.0/24", "fd00:1::/64"][index]);
+        let mut subnet = fixtures::subnet(self.network, ["10.0.0.0/24", "fd00:1::/64"][index]);
         change(&mut subnet);
         self.cloud.put(&keys::object(Kind::Subnet, "shop", self.subnets[index]), &subnet);
     }
@@ -51,7 +51,7 @@ impl Fixture {
     /// Replaces the port with its default record, modified by `change`.
     pub(super) fn set_port(&mut self, change: impl FnOnce(&mut PortRecord)) {
         let [ipv4, ipv6] = self.subnets;
-        let mut port = examples::port((self.network, ipv4), "10.0.0.5".parse().unwrap(), "host-1");
+        let mut port = fixtures::port((self.network, ipv4), "10.0.0.5".parse().unwrap(), "host-1");
         port.addresses.push(FixedAddress { subnet: ipv6, address: "fd00:1::5".parse().unwrap() });
         change(&mut port);
         self.cloud.put(&keys::object(Kind::Port, "shop", self.port), &port);

@@ -13,7 +13,7 @@ use super::{
     Reply,
     context::{ServiceContext, catch_panic},
     directory::Guest,
-    names::{self, Resolution},
+    port_dns::{self, Resolution},
     resolvers::{Resolvers, with_length_prefix},
 };
 use crate::budget::Budget;
@@ -91,7 +91,7 @@ impl DnsService {
 
     fn resolve_locally(&self, guest: &Guest, query: &[u8]) -> Option<Resolution> {
         let directory = self.service_context.directory();
-        catch_panic(|| names::resolve(&directory, guest, query))
+        catch_panic(|| port_dns::resolve(&directory, guest, query))
     }
 
     /// Forwards a query. Returns a metric label and the response, which is SERVFAIL if forwarding failed.
@@ -111,7 +111,7 @@ impl DnsService {
         };
         match reply {
             Some(reply) => Some(("name_outside", reply)),
-            None => names::servfail(query).map(|failure| ("name_failed", failure)),
+            None => port_dns::servfail(query).map(|failure| ("name_failed", failure)),
         }
     }
 
@@ -122,7 +122,7 @@ impl DnsService {
         (kind, reply): (&'static str, Vec<u8>),
         peer: SocketAddr,
     ) {
-        if let Some(bytes) = names::truncate_for_udp(query, reply) {
+        if let Some(bytes) = port_dns::truncate_for_udp(query, reply) {
             self.service_context.send(socket, &Reply { kind, bytes }, peer).await;
         }
     }

@@ -77,7 +77,7 @@ fn push_option(bytes: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::examples::Fixture;
+    use crate::services::fixtures::Fixture;
 
     /// Parses an advertisement's options, keyed by type.
     fn options(bytes: &[u8]) -> BTreeMap<u8, &[u8]> {

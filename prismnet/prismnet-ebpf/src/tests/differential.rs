@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     frames::{self, frame},
-    machine::{Outcome, TestNode, load},
+    node::{Outcome, TestNode, load},
 };
 
 const TOPOLOGY_COUNT: u64 = 500;

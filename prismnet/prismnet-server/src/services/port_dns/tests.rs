@@ -18,8 +18,8 @@ use crate::{
         keys::{self, Kind},
         records::{NetworkRecord, PortRecord},
     },
-    plan::examples::{self, Cloud},
-    services::examples::{Fixture, corrupt, guest},
+    plan::fixtures::{self, Cloud},
+    services::fixtures::{Fixture, corrupt, guest},
 };
 
 fn encode_query(name: &str, rtype: Rtype) -> Vec<u8> {
@@ -84,7 +84,7 @@ fn port_name_resolves_until_port_is_deleted() {
 /// Adds a network with a port named `db`.
 fn add_network_with_db(cloud: &mut Cloud, vni: Vni, cidr: &str, address: &str) -> ((Uuid, Uuid), Uuid) {
     let network_and_subnet = cloud.add_network(vni, cidr);
-    let port = examples::port(network_and_subnet, address.parse().unwrap(), "host-1");
+    let port = fixtures::port(network_and_subnet, address.parse().unwrap(), "host-1");
     let id = Uuid::now_v7();
     let port = PortRecord { dns_name: "db".to_owned(), ..port };
     cloud.put(&keys::object(Kind::Port, "shop", id), &port);
@@ -98,13 +98,13 @@ fn names_are_visible_only_across_routers() {
     let (first, port) = add_network_with_db(cloud, 2, "10.2.0.0/24", "10.2.0.5");
     let (second, neighbor) = add_network_with_db(cloud, 3, "10.3.0.0/24", "10.3.0.5");
     let (_, isolated_port) = add_network_with_db(cloud, 4, "10.2.0.0/24", "10.2.0.9");
-    let domain = NetworkRecord { dns_domain: "b.example.".to_owned(), ..examples::network(3) };
+    let domain = NetworkRecord { dns_domain: "b.example.".to_owned(), ..fixtures::network(3) };
     cloud.put(&keys::object(Kind::Network, "shop", second.0), &domain);
     let interfaces = [(first, "10.2.0.1"), (second, "10.3.0.1")];
     let interfaces = interfaces.map(|(network_and_subnet, address)| {
         (network_and_subnet.1, cloud.add_system_port(network_and_subnet, address))
     });
-    cloud.put(&keys::object(Kind::Router, "shop", Uuid::now_v7()), &examples::router(&interfaces, None));
+    cloud.put(&keys::object(Kind::Router, "shop", Uuid::now_v7()), &fixtures::router(&interfaces, None));
     let directory = fixture.directory();
     assert_eq!(lookup(&directory, port, "db.internal", Rtype::A), noerror("10.2.0.5"));
     assert_eq!(lookup(&directory, port, "db.b.example", Rtype::A), noerror("10.3.0.5"));
