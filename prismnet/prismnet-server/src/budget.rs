@@ -1,11 +1,8 @@
 //! Per-project budgets for the resources of a node, and the ledger of their usage.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use parking_lot::Mutex;
 use prometheus_client::{
     collector::Collector,
     encoding::DescriptorEncoder,
@@ -118,17 +115,13 @@ pub(crate) struct Permit {
 }
 
 impl Ledger {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn set_budgets(&self, budgets: Shared<Budgets>) {
-        self.lock().budgets = budgets;
+        self.0.lock().budgets = budgets;
     }
 
     /// Admits a connection or counts a drop.
     pub(crate) fn acquire(&self, project: &Arc<String>, budget: Budget) -> Option<Permit> {
-        let State { budgets, usage, totals } = &mut *self.lock();
+        let State { budgets, usage, totals } = &mut *self.0.lock();
         let key = (Arc::clone(project), budget);
         let usage = usage.entry(key.clone()).or_default();
         let total = totals.entry(budget).or_default();
@@ -150,18 +143,18 @@ impl Ledger {
 
     /// Records usage that the kernel counts.
     pub(crate) fn set(&self, project: &Arc<String>, budget: Budget, usage: Usage) {
-        self.lock().usage.insert((Arc::clone(project), budget), usage);
+        self.0.lock().usage.insert((Arc::clone(project), budget), usage);
     }
 
     /// Forgets the idle entries of projects that have left the node.
     pub(crate) fn prune(&self, is_present: impl Fn(&Arc<String>) -> bool) {
-        self.lock().usage.retain(|(project, _), usage| usage.used > 0 || is_present(project));
+        self.0.lock().usage.retain(|(project, _), usage| usage.used > 0 || is_present(project));
     }
 
     /// Nonzero usage by project and budget name.
     pub(crate) fn report(&self) -> BTreeMap<String, BTreeMap<String, u64>> {
         let mut report: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
-        for ((project, budget), usage) in self.lock().usage.iter().filter(|(_, usage)| usage.used > 0) {
+        for ((project, budget), usage) in self.0.lock().usage.iter().filter(|(_, usage)| usage.used > 0) {
             report.entry(project.to_string()).or_default().insert(budget.name().to_owned(), usage.used);
         }
         report
@@ -170,7 +163,7 @@ impl Ledger {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut state = self.ledger.lock();
+        let mut state = self.ledger.0.lock();
         state.totals.entry(self.key.1).and_modify(|total| *total -= 1);
         if let Some(usage) = state.usage.get_mut(&self.key) {
             usage.used -= 1;
@@ -180,7 +173,7 @@ impl Drop for Permit {
 
 impl Collector for Ledger {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let entries = self.lock().usage.clone();
+        let entries = self.0.lock().usage.clone();
         let rows = entries.iter().map(|((project, budget), usage)| {
             ([("budget", budget.name()), ("project", project.as_str())], usage)
         });

@@ -3,13 +3,10 @@
 //! Status polls authenticate with this process's certificate. Traces and flow log queries forward the
 //! original caller's token, so that each node authorizes that caller itself.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use metadata_store::{Version, decode};
+use parking_lot::Mutex;
 use photon_runtime::{
     ClientTls, Context, Token,
     client::{BearerToken, ClientError},
@@ -60,7 +57,7 @@ impl Peers {
     /// process has no certificate.
     pub(super) fn status_client(&self, api: &str) -> Option<StatusClient> {
         let identity = self.identity.as_ref()?;
-        let mut clients = self.status_clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.status_clients.lock();
         if let Some(client) = clients.get(api) {
             return Some(client.clone());
         }

@@ -1,19 +1,13 @@
 //! TCP connections to guests through the control API, for `photon vm ssh`.
 
-use std::{
-    collections::HashMap,
-    io,
-    net::SocketAddr,
-    num::NonZeroU32,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, io, net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
     future::pending,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use prismnet_proto::v1::{OpenTunnelRequest, OpenTunnelResponse, ResolvedMember};
 use socket2::SockRef;
 use tokio::{
@@ -37,7 +31,7 @@ pub(crate) struct Tunnels(Mutex<HashMap<String, Arc<Semaphore>>>);
 
 impl Tunnels {
     fn admit(&self, project: &str) -> Result<OwnedSemaphorePermit, Status> {
-        let mut semaphores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut semaphores = self.0.lock();
         let entry = semaphores.entry(project.to_owned());
         let semaphore = Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(PER_PROJECT_MAX))));
         semaphore.try_acquire_owned().map_err(|_full| {

@@ -3,14 +3,10 @@
 //! The cache is only a hint, which keeps allocation fast regardless of the number of ports. The commit
 //! decides who owns an address, so a stale or empty cache is safe.
 
-use std::{
-    collections::BTreeSet,
-    mem,
-    net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, mem, net::IpAddr, sync::Arc};
 
 use metadata_store::{Event, Follow, Page, Revision, Update};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -51,15 +47,10 @@ impl AddressCache {
         ranges: &[Range],
         is_reserved: impl Fn(IpAddr) -> bool,
     ) -> Option<IpAddr> {
-        let allocations = lock(&self.0.allocations);
+        let allocations = self.0.allocations.lock();
         let is_taken = |address| is_reserved(address) || allocations.contains(&(subnet, address));
         ipam::find_free(ranges, rand::random(), is_taken)
     }
-}
-
-fn lock(allocations: &Mutex<Allocations>) -> MutexGuard<'_, Allocations> {
-    // Ignore poisoning: a partly applied update is still a valid hint.
-    allocations.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn sync_cache(mut follow: Follow, allocations: Arc<Mutex<Allocations>>) {
@@ -70,11 +61,11 @@ async fn sync_cache(mut follow: Follow, allocations: Arc<Mutex<Allocations>>) {
                 snapshot
                     .extend(records.iter().filter_map(|record| keys::parse_subnet_and_address(&record.key)));
                 if next.is_none() {
-                    *lock(&allocations) = mem::take(&mut snapshot);
+                    *allocations.lock() = mem::take(&mut snapshot);
                 }
             }
             Update::Revision(Revision { events, .. }) => {
-                let mut allocations = lock(&allocations);
+                let mut allocations = allocations.lock();
                 for Event { key, value, .. } in events {
                     let Some(allocation) = keys::parse_subnet_and_address(&key) else { continue };
                     match value {

@@ -8,12 +8,13 @@ pub(super) mod pages;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use photon_runtime::{ClientTls, ConfigError, Context, client::ClientError, errors::chain};
 use plasmavmc_proto::v1::{self, DescribeGuestRequest, guests_client::GuestsClient};
 use tokio::time::{Instant, timeout};
@@ -75,7 +76,7 @@ impl Instances {
             return lookup;
         }
         let lookup = self.fetch(client.clone(), guest.port).await;
-        let mut cache = self.lock_cache();
+        let mut cache = self.cache.lock();
         cache.retain(|_, (cached_at, _)| cached_at.elapsed() < CACHE_TTL);
         cache.insert(guest.port, (Instant::now(), lookup.clone()));
         lookup
@@ -83,7 +84,7 @@ impl Instances {
 
     /// Returns the cached result, unless it has expired.
     fn cached(&self, port: Uuid) -> Option<InstanceLookup> {
-        let cache = self.lock_cache();
+        let cache = self.cache.lock();
         let (cached_at, lookup) = cache.get(&port)?;
         (cached_at.elapsed() < CACHE_TTL).then(|| lookup.clone())
     }
@@ -108,10 +109,6 @@ impl Instances {
                 InstanceLookup::Unavailable
             }
         }
-    }
-
-    fn lock_cache(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, InstanceLookup)>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -12,11 +12,12 @@ use std::{
     io,
     net::IpAddr,
     os::fd::AsRawFd as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use nix::sys::socket::{LinkAddr, MsgFlags, recvfrom, sendto};
+use parking_lot::Mutex;
 use photon_runtime::{StartError, Tasks, errors::chain};
 use tokio::{io::Interest, net::UdpSocket, sync::Notify, task::JoinSet, time::sleep};
 
@@ -162,7 +163,7 @@ impl SlowPath {
         let project =
             self.service_context.directory().guest(interface).map(|guest| Arc::clone(&guest.project));
         let Some((project, address)) = project.zip(address) else { return };
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         let queue = pending.entry(project).or_default();
         if queue.len() < PENDING_MAX && !queue.contains(&(interface, address)) {
             queue.push_back((interface, address));
@@ -184,7 +185,7 @@ impl SlowPath {
                 if let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) = result {
                     tracing::warn!(error = %chain(&error), %address, "could not move a shared address; trying again");
                     sleep(RETRY_PAUSE).await;
-                    let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut pending = self.pending.lock();
                     pending.entry(project).or_default().push_front((interface, address));
                 }
             }
@@ -193,7 +194,7 @@ impl SlowPath {
 
     /// Takes the oldest announcement of each project.
     fn next_round(&self) -> Announcements {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         pending.retain(|_, queue| !queue.is_empty());
         pending.values_mut().filter_map(VecDeque::pop_front).collect()
     }
