@@ -109,17 +109,23 @@ pub(super) async fn release_subnet_addresses(call: &Call<'_>, subnet: &Subnet) -
 /// Returns whether `spec` only repeats the port's current addresses. Router ports are immutable, but clients
 /// may resend their values.
 fn is_noop_update(spec: &PortSpec, port: &Port) -> bool {
-    let PortSpec { fixed_ips, .. } = spec;
-    let is_assigned = |requested: &FixedIpSpec| {
-        let is_match = |fixed: &FixedIp| {
-            let is_address = requested.address.is_empty() || requested.address == fixed.address;
-            requested.subnet == fixed.subnet_id && is_address
-        };
-        port.fixed_ips.iter().any(is_match)
-    };
-    let only_addresses = PortSpec { fixed_ips: fixed_ips.clone(), ..PortSpec::default() };
-    *spec == only_addresses
-        && fixed_ips.as_ref().is_none_or(|requested| requested.fixed_ips.iter().all(is_assigned))
+    let only_addresses = PortSpec { fixed_ips: spec.fixed_ips.clone(), ..PortSpec::default() };
+    if *spec != only_addresses {
+        return false;
+    }
+    let Some(FixedIpSpecs { fixed_ips }) = &spec.fixed_ips else { return true };
+    // Pair each entry with a different current address. Entries without an address match any and go last.
+    let mut entries: Vec<_> = fixed_ips.iter().collect();
+    entries.sort_by_key(|entry| entry.address.is_empty());
+    let mut unmatched: Vec<_> = port.fixed_ips.iter().collect();
+    for entry in entries {
+        let index = unmatched.iter().position(|fixed| {
+            entry.subnet == fixed.subnet_id && (entry.address.is_empty() || entry.address == fixed.address)
+        });
+        let Some(index) = index else { return false };
+        unmatched.swap_remove(index);
+    }
+    unmatched.is_empty()
 }
 
 /// Returns a binding to a TAP device on `node`, or `None` if the name is empty.

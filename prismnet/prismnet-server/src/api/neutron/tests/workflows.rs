@@ -65,6 +65,16 @@ async fn router_gateway_and_floating_ip_lifecycle() {
     let floating = cloud.create("floatingips", "floatingip", body).await;
     assert_eq!((&floating["status"], &floating["router_id"]), (&json!("ACTIVE"), &router["id"]));
     assert_eq!(floating["fixed_ip_address"], web["fixed_ips"][0]["ip_address"]);
+    // Removing or adding an address is a change, so the conflict must be reported.
+    let any_address = json!({ "subnet_id": id(&subnet) });
+    for (target, fixed_ips) in
+        [(&web, json!([])), (&port, json!([])), (&port, json!([any_address, any_address]))]
+    {
+        let port_path = format!("ports/{}", id(target));
+        let update = json!({ "port": { "fixed_ips": fixed_ips } });
+        let (status, response) = cloud.send(&cloud.editor, "PUT", &port_path, update).await;
+        assert_eq!(status, StatusCode::CONFLICT, "{response}");
+    }
     let floating = format!("floatingips/{}", id(&floating));
     let disassociated = cloud.put(&floating, json!({ "floatingip": { "port_id": null } })).await;
     assert_eq!(
