@@ -63,16 +63,16 @@
 
 mod checker;
 mod deprecated;
+mod eligible;
+mod export;
 mod health;
 mod maglev;
 mod member;
 mod pool;
 mod random;
-mod roster;
 mod rules;
 mod selection;
 mod session;
-mod slots;
 pub mod stats;
 mod wheel;
 

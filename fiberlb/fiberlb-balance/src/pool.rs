@@ -5,9 +5,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::{
+    eligible::{EligibleMembers, candidates_by_tier},
     maglev::Table,
     member::{Member, State},
-    roster::{EligibleMembers, candidates_by_tier},
     rules::{Algorithm, Rules},
 };
 

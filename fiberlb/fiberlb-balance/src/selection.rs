@@ -6,10 +6,10 @@ use std::{
 };
 
 use crate::{
+    eligible::EligibleMembers,
     member::Member,
     pool::Pool,
     random::{GOLDEN, Random, hash},
-    roster::EligibleMembers,
     rules::Algorithm,
     wheel::{Cursor, Wheel},
 };

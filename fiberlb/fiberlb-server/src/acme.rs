@@ -58,12 +58,12 @@ use self::{
 use crate::{
     certificates::CertificateInfo,
     editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep, Stored},
-    machines::NodeCache,
     metadata::{
         acme::AcmeRecord,
         keys::{self, Kind},
         records::{CertificateRecord, ListenerRecord},
     },
+    nodes::NodeCache,
 };
 
 const CONCURRENT_ORDERS_MAX: usize = 8;

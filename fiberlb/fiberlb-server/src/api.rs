@@ -4,10 +4,10 @@
 mod addresses;
 mod balancers;
 mod certificates;
-mod failure;
+mod errors;
 mod listeners;
-mod machines;
 mod members;
+mod nodes;
 pub(crate) mod octavia;
 mod policies;
 mod pools;
@@ -26,8 +26,8 @@ use uuid::Uuid;
 
 use crate::{
     editor::{Change, EditError, Editor, Stored},
-    machines::NodeCache,
     metadata::keys::{self, Kind},
+    nodes::NodeCache,
     spec::Invalid,
 };
 

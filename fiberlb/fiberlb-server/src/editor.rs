@@ -5,6 +5,7 @@
 
 mod addresses;
 mod balancers;
+mod batches;
 mod budgets;
 mod certificate_refs;
 mod certificates;
@@ -22,7 +23,6 @@ mod ports;
 mod projects;
 mod read;
 mod secrets;
-mod sets;
 mod transaction;
 mod trees;
 mod vips;
@@ -45,6 +45,7 @@ pub(crate) use photon_projects::tenancy::Author;
 pub(crate) use self::{
     addresses::AddressError,
     balancers::{CreateBalancer, CreatedBalancer, DeleteBalancer, UpdateBalancer},
+    batches::{CreateDefaultPool, DetachPool, ReplaceMembers},
     budgets::SetBudgets,
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
     guests::SyncGuests,
@@ -57,7 +58,6 @@ pub(crate) use self::{
     projects::{CloseProject, LimitProject},
     read::decode_member,
     secrets::{JoinSecrets, StoreSecret},
-    sets::{CreateDefaultPool, DetachPool, ReplaceMembers},
 };
 use crate::{
     certificates::{Vault, VaultError},

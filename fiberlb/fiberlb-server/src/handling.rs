@@ -2,7 +2,7 @@
 //!
 //! Features that a listener does not configure are skipped, and cost nothing per request.
 
-mod entry;
+mod access_control;
 mod forwarding;
 mod head;
 mod identity;
@@ -19,7 +19,7 @@ use fiberlb_http::{Forwarded, Scheme};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    entry::{AccessControl, ClientPermit},
+    access_control::{AccessControl, ClientPermit},
     head::HeadEdits,
     identity::{ANONYMOUS, Identity},
     local_response::LocalResponse,

@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use crate::{
+    client_table::ClientTable,
     cookies::{self, SetCookie},
-    memory::ClientTable,
     metadata::handling::PersistenceRecord,
 };
 

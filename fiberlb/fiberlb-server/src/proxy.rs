@@ -4,9 +4,9 @@
 //! no locks, except to count clients or to look them up by address.
 //!
 //! `dispatch` hands an accepted connection to `tcp` for TCP listeners, and to `client` otherwise. `client`
-//! routes each request to a member using the configuration of its `frontend`. `secure` implements TLS, and
+//! routes each request to a member using the configuration of its `frontend`. `tls_stream` implements TLS;
 //! `http2` presents each HTTP/2 stream as a separate connection. `exchange` runs one request against one
-//! member, and `pipes` relays bytes after a protocol upgrade. `udp` handles datagrams. Message framing and
+//! member, and `tunnel` relays bytes after a protocol upgrade. `udp` handles datagrams. Message framing and
 //! serialization are in `fiberlb-http`, and member selection is in `fiberlb-balance`.
 //!
 //! # Invariants
@@ -30,14 +30,14 @@ mod frontend;
 mod handshakes;
 mod http2;
 mod minimum_rate;
-mod pipes;
 mod retries;
-mod secure;
 mod shared_port;
 mod stream;
 mod tcp;
 mod timer;
+mod tls_stream;
 mod transport;
+mod tunnel;
 pub(crate) mod udp;
 mod upload;
 

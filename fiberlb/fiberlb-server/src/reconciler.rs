@@ -25,8 +25,8 @@ use crate::{
     cloud::membership,
     desired_state::DesiredPool,
     editor::{Author, Editor, SyncGuests, SyncHost},
-    machines::NodeCache,
     metadata::networks::HostRecord,
+    nodes::NodeCache,
     plan::Plan,
     resolver,
 };

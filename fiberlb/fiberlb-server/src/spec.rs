@@ -6,15 +6,15 @@
 
 mod acme;
 mod certificate;
+mod compatibility;
 mod handling;
+mod kernel_path;
 mod member;
 mod monitor;
 mod notes;
-mod packets;
 mod policy;
 mod protocol;
 mod rewrite;
-mod streams;
 mod tls;
 
 use std::{fmt, net::IpAddr, ops::RangeInclusive};
@@ -25,9 +25,9 @@ use uuid::Uuid;
 pub(crate) use self::{
     acme::{hosts, is_host_name},
     certificate::certificate,
+    compatibility::ensure_compatible,
     member::{member, new_member},
     policy::{policy, weights},
-    streams::ensure_compatible,
     tls::{client_tls, first_https_only_field, member_tls},
 };
 use crate::{
@@ -206,8 +206,8 @@ pub(crate) fn listener(
             current.member_data_timeout_ms,
         )?,
         handling: handling::handling(spec, protocol, current.handling)?,
-        proxies: streams::proxy_sources(spec.proxy_protocol_from.as_ref(), protocol, current.proxies)?,
-        kernel_path: packets::kernel_path(spec.kernel_path, protocol, current.kernel_path, privileges)?,
+        proxies: compatibility::proxy_sources(spec.proxy_protocol_from.as_ref(), protocol, current.proxies)?,
+        kernel_path: kernel_path::kernel_path(spec.kernel_path, protocol, current.kernel_path, privileges)?,
         ..current
     })
 }
@@ -247,7 +247,7 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
         description: String::new(),
         is_enabled: true,
         protocol,
-        algorithm: streams::default_algorithm(protocol),
+        algorithm: compatibility::default_algorithm(protocol),
         monitor: None,
         persistence: None,
         proxy: None,
@@ -275,7 +275,7 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
         },
         fail_closed: spec.fail_open.map_or(current.fail_closed, |is_open| !is_open),
         close_on_down: spec.close_on_down.unwrap_or(current.close_on_down),
-        proxy: streams::proxy_version(spec, protocol, current.proxy)?,
+        proxy: compatibility::proxy_version(spec, protocol, current.proxy)?,
         ..current
     })
 }

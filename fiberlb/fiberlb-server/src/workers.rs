@@ -8,12 +8,12 @@
 //! timeout.
 
 mod accept;
-mod datagrams;
 mod errors;
 mod port_probe;
 mod scoreboard;
 mod sockets;
 mod thread;
+mod udp;
 mod worker;
 
 use std::{io, sync::Arc, thread::available_parallelism, time::Duration};
@@ -30,9 +30,9 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::scoreboard::{Scoreboard, TrafficTotals};
 use self::{
-    datagrams::UdpSockets,
     sockets::TcpSockets,
     thread::ThreadExit,
+    udp::UdpSockets,
     worker::{Worker, WorkerCommand},
 };
 use crate::{

@@ -1,7 +1,7 @@
 //! Packet-level tests of the eBPF program, in both XDP and TC mode.
 
+mod fixture;
 mod frames;
-mod site;
 
 use std::{
     mem,
@@ -12,8 +12,8 @@ use std::{
 use fiberlb_balance::{Algorithm, MemberSlot, Pool, Rules};
 
 use self::{
+    fixture::{MEMBER_MAC, Outcome, ROUTER_MAC, Site, for_each_variant},
     frames::{ACK, FIN, Packet, RST, SYN},
-    site::{MEMBER_MAC, Outcome, ROUTER_MAC, Site, for_each_variant},
 };
 
 /// The packet that the member should receive after NAT with source port `port`.

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use fiberlb_balance::{Algorithm, Checker, Monitor, Pool, Rules, State};
 
 use crate::{
-    numbers::XorShift,
     pools::{checker, pool, reused_slots, rules, weighted_slots},
+    random::XorShift,
 };
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,8 +8,8 @@
 mod addresses;
 mod checks;
 mod ejections;
-mod numbers;
 mod pools;
+mod random;
 mod round_robin;
 mod sessions;
 mod states;

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, thread};
 use fiberlb_balance::{Algorithm, MemberSlot, Pool, Rules};
 
 use crate::{
-    numbers::XorShift,
     pools::{ALGORITHMS, client, pool, reused_slots, select_ids, weighted_slots},
+    random::XorShift,
 };
 
 #[test]

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use fiberlb_balance::{Algorithm, Checker, Pool, Rules, State};
 
 use crate::{
-    numbers::XorShift,
     pools::{ALGORITHMS, checker, client, pool, reused_slots, rules, select_ids, weighted_slots},
+    random::XorShift,
 };
 
 fn random_pool(algorithm: Algorithm, rng: &mut XorShift) -> (Arc<Pool<()>>, Checker<()>) {

@@ -2,9 +2,9 @@
 //! boundaries have no effect.
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-mod answers;
 mod random;
 mod requests;
+mod responses;
 
 use std::io::Write as _;
 

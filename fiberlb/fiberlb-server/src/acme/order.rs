@@ -23,8 +23,8 @@ use super::{
 use crate::{
     certificates::{CertificateInfo, Files, Key, Pair},
     editor::{EditError, Editor, OrderStep, RecordOrderStep},
-    machines::NodeCache,
     metadata::acme::{AcmeRecord, OrderRecord},
+    nodes::NodeCache,
 };
 
 /// How long to wait for all nodes to serve the challenges.

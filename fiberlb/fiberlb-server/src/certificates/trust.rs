@@ -173,7 +173,7 @@ mod tests {
         assert!(error_message(&not_a_crl, &empty).starts_with("crl: something else"));
         let der = crl_record.crls_with_extensions().remove(0).to_vec();
         assert_eq!(parse_crls(CRL, &der).unwrap(), Some(crl_record.crl));
-        let without_extensions = include_str!("../tls/verifiers/plain/list.pem");
+        let without_extensions = include_str!("../tls/verifiers/legacy_crl/list.pem");
         assert!(
             parse_crls(CRL, without_extensions.as_bytes()).unwrap().is_some(),
             "a CRL without extensions is accepted"

@@ -1,8 +1,8 @@
 //! Serves one client connection: reads its requests in order and routes each to a member.
 
 mod close;
+mod connection_auth;
 mod hosts;
-mod login;
 mod routing;
 mod streams;
 mod tls;
@@ -27,7 +27,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use self::login::Login;
+use self::connection_auth::ConnectionAuth;
 use self::routing::LocalReply;
 use super::{
     WorkerContext,
@@ -35,9 +35,9 @@ use super::{
     exchange::{Download, Exchange, Outcome, WaitState},
     failure::Failure,
     frontend::{ConnectionGuard, Route},
-    pipes,
     timer::Timer,
     transport::Transport,
+    tunnel,
     upload::Upload,
 };
 use crate::{
@@ -82,7 +82,7 @@ pub(crate) struct Client {
     guard: ConnectionGuard,
     /// The [`Tls::audience`](crate::tls::Tls::audience) for which the client completed its TLS handshake.
     tls_audience: Option<Uuid>,
-    login: Login,
+    login: ConnectionAuth,
     log: Recorder,
     /// Permits of the connection limits. `None` for an HTTP/2 stream, which its connection's permits cover.
     _permits: Option<[ConnectionPermit; 3]>,
@@ -166,7 +166,7 @@ impl Client {
             worker,
             guard,
             tls_audience: None,
-            login: Login::default(),
+            login: ConnectionAuth::default(),
             log: Recorder::default(),
             _permits: Some(permits),
         }
@@ -504,7 +504,7 @@ impl Client {
         if download.is_tunnel {
             // Data that is already buffered goes through the tunnel first.
             upload.discard_forwarded(&mut self.transport.input);
-            pipes::run(&mut self.transport, &mut member_transport, &member, route, &mut self.timer).await;
+            tunnel::run(&mut self.transport, &mut member_transport, &member, route, &mut self.timer).await;
             return Next::Close;
         }
         let is_received = upload.is_received();

@@ -38,8 +38,8 @@ mod queue;
 mod requests;
 mod responses;
 mod trailers;
+mod transport;
 mod upstream;
-mod wire;
 
 use std::{
     fmt,
@@ -54,7 +54,7 @@ use tokio::io::ReadBuf;
 
 pub(super) use self::{
     budget::Budget, connection_pool::Http2Pool, downstream::ClientStream, trailers::TrailerCounts,
-    wire::Http2Transport,
+    transport::Http2Transport,
 };
 
 /// Concurrent streams per connection. Most servers allow about this many, and browsers expect it.

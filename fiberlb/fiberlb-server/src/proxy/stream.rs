@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{http2::StreamAdapter, secure::TlsStream};
+use super::{http2::StreamAdapter, tls_stream::TlsStream};
 
 /// Writes up to this size are copied into one buffer, because the kernel handles that faster than a vectored
 /// write.

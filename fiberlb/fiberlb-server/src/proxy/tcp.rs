@@ -42,7 +42,7 @@ pub(super) async fn serve(
     let result = match connect_with_retries(&client, addresses, &log, route, worker, &mut timer).await {
         Ok((MemberConnection::Tls(mut member), pool_member)) => {
             let mut client = Transport::new(client, &worker.buffers);
-            super::pipes::run(&mut client, &mut member, &pool_member, route, &mut timer).await;
+            super::tunnel::run(&mut client, &mut member, &pool_member, route, &mut timer).await;
             return log.finish(client.total_traffic());
         }
         Ok((MemberConnection::Plain(mut member), pool_member)) => {

@@ -16,8 +16,8 @@ use tokio::{io::AsyncWrite as _, net::TcpStream};
 use super::{
     buffer::{Buffer, BufferPool},
     http2::StreamAdapter,
-    secure::TlsStream,
     stream::Stream,
+    tls_stream::TlsStream,
 };
 
 /// A connection with its input and output buffers.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
-use super::{Invalid, TEXT_BYTES_MAX, in_range, notes::notes, quoted, streams};
+use super::{Invalid, TEXT_BYTES_MAX, compatibility, in_range, notes::notes, quoted};
 use crate::{
     codes::Codes,
     metadata::records::{CheckRecord, MonitorCommon, MonitorRecord, PoolProtocol},
@@ -31,7 +31,7 @@ pub(super) fn monitor(
         timeout_ms: spec.delay_ms.unwrap_or(5_000).min(2_000),
         rise: 2,
         fall: 3,
-        check: streams::default_check(protocol),
+        check: compatibility::default_check(protocol),
         common: MonitorCommon::default(),
     });
     let interval_ms = in_range("delay_ms", spec.delay_ms.unwrap_or(current.interval_ms), INTERVAL_MS)?;

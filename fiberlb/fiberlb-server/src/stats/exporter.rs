@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::exports::{ExportedBalancer, Exports};
-use crate::{api::octavia::metrics, machines::NodeCache, proxy_protocol, workers::Scoreboard};
+use crate::{api::octavia::metrics, nodes::NodeCache, proxy_protocol, workers::Scoreboard};
 
 const PATH: &str = "/metrics";
 /// The maximum number of concurrent connections. Others wait in the backlog.

@@ -203,7 +203,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{machines::NodeCache, metadata::NAMESPACE};
+    use crate::{metadata::NAMESPACE, nodes::NodeCache};
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,6 +1,6 @@
 //! Verifies client and member certificates against the configured CAs and CRLs.
 
-mod plain;
+mod legacy_crl;
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,7 +16,7 @@ use rustls::{
     server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use self::plain::{LegacyCrlVerifier, LegacyCrls};
+use self::legacy_crl::{LegacyCrlVerifier, LegacyCrls};
 use super::TrustStore;
 use crate::{
     certificates::read_chain,

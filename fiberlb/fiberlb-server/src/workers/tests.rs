@@ -1,22 +1,22 @@
 //! Black-box tests of the data plane over real sockets on 127.0.0.1. Each test acts as both client and
 //! member.
 
-mod answers;
 mod changes;
-mod datagrams;
+mod client_auth;
 mod failures;
+mod fixture;
 mod forwarding;
 mod http2;
-mod identities;
 mod interop;
+mod member_tls;
 mod outdated;
 mod proxies;
+mod responses;
 mod resumption;
 mod routing;
-mod secured;
 mod sessions;
 mod sharing;
-mod site;
-mod streams;
+mod tcp;
 mod timeouts;
 mod tls;
+mod udp;

@@ -1,6 +1,6 @@
 //! A worker: a thread with its own sockets, member connections and member selection state.
 
-mod datagrams;
+mod udp;
 
 use std::{
     cell::RefCell,
@@ -21,7 +21,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{accept::accept_loop, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::BoundTcp};
+use super::{accept::accept_loop, scoreboard::Scoreboard, sockets::BoundTcp, udp::BoundUdp};
 use crate::{
     access_log::{LogBuffer, LogQueue},
     plan::{Listener, Plan},

@@ -1,8 +1,8 @@
 //! Tests of the Octavia API, with requests as real clients send them.
 
 mod cookbook;
+mod errors;
 mod policies;
-mod refusals;
 mod secrets;
 
 use std::{sync::Arc, time::Duration};
@@ -26,8 +26,8 @@ use crate::{
     api::Api,
     certificates::examples,
     editor::Editor,
-    machines::NodeCache,
     metadata::{NAMESPACE, ServiceStore},
+    nodes::NodeCache,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);

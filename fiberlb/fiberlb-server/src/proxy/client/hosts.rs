@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use super::{Client, Login};
+use super::{Client, ConnectionAuth};
 use crate::{
     handling::ClientPermit,
     proxy::{Failure, Frontend},
@@ -31,7 +31,7 @@ impl Client {
     /// Moves the connection to `frontend`, applying the same access rules and limits as for a new connection.
     pub(super) fn move_to(&mut self, frontend: &Rc<Frontend>) -> Result<(), Failure> {
         self.guard = frontend.register_connection();
-        self.login = Login::default();
+        self.login = ConnectionAuth::default();
         self._permits = None;
         let route = frontend.route();
         let listener = &route.listener;

@@ -24,7 +24,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Client, HEAD_TIMEOUT, LINGER_TIME, Login, Next};
+use super::{Client, ConnectionAuth, HEAD_TIMEOUT, LINGER_TIME, Next};
 use crate::{
     access_log::Recorder,
     handling::{ClientPermit, Identity},
@@ -199,7 +199,7 @@ impl ConnectionContext {
             worker: Rc::clone(&self.worker),
             guard: self.guard.new_sibling(),
             tls_audience: self.tls_audience,
-            login: Login::default(),
+            login: ConnectionAuth::default(),
             log: Recorder::default(),
             _permits: None,
         }

@@ -1,6 +1,6 @@
 //! Tests of plan changes and shutdown with requests in flight.
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";

@@ -2,7 +2,7 @@
 
 use fiberlb_http::Reply;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::metadata::records::{CheckRecord, MonitorRecord};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";

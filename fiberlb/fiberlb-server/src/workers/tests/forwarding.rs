@@ -1,6 +1,6 @@
 //! Replaced forwarding headers, trusted proxies and normalized paths.
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 
 const CLIENT_HEADERS: &str = "X-Forwarded-For: 203.0.113.1, 192.0.2.7, 10.0.0.1\r\nX-Forwarded-Proto: https\r\n\
     X_Forwarded_Host: x\r\nx-real-ip: 203.0.113.1\r\nForwarded: for=x\r\nX-Forwarded-Prefix: /cdn\r\n";

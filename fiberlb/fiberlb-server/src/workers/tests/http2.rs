@@ -13,8 +13,8 @@ use http::{HeaderMap, Request, StatusCode};
 use tokio::{net::TcpStream, runtime::Builder, task::JoinSet, time::timeout};
 
 use super::{
+    fixture::{Member, Site},
     routing::policy,
-    site::{Member, Site},
 };
 use crate::metadata::handling::ActionRecord;
 

@@ -1,6 +1,6 @@
 //! Tests that non-conforming members and disconnecting clients are handled as in other proxies.
 
-use super::site::{Member, Peer, Site};
+use super::fixture::{Member, Peer, Site};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";

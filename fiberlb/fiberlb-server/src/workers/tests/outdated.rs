@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::reports::NodeStatus;
 
 const NEWER: &str = r#"{"kind":"Listener","schema":99,"record":{}}"#;

@@ -1,6 +1,6 @@
 //! Tests of receiving PROXY headers from proxies and sending them to members.
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::{
     metadata::records::{ListenerProtocol, ListenerRecord},
     proxy_protocol::ProxyVersion,

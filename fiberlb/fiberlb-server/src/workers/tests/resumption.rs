@@ -15,7 +15,7 @@ use rustls::{
 };
 use uuid::Uuid;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::{
     certificates::{
         examples::{ca, signed, trust_record},

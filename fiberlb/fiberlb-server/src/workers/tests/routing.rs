@@ -3,7 +3,7 @@
 use fiberlb_http::Reply;
 use uuid::Uuid;
 
-use super::site::{Member, Peer, Site};
+use super::fixture::{Member, Peer, Site};
 use crate::metadata::{
     handling::{ActionRecord, Comparison, PartRecord, PassthroughHeaders, PolicyRecord, RuleRecord},
     records::Stamp,

@@ -1,6 +1,6 @@
 //! Tests of session persistence.
 
-use super::site::{Member, Peer, Site};
+use super::fixture::{Member, Peer, Site};
 use crate::metadata::handling::PersistenceRecord;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";

@@ -8,7 +8,7 @@ use rustls::{
 };
 
 use super::{
-    site::{Member, Peer, Site},
+    fixture::{Member, Peer, Site},
     tls,
 };
 use crate::{

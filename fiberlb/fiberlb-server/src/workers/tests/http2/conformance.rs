@@ -18,7 +18,7 @@ use std::{
 use h2::Reason;
 
 use super::raw::{Connection, DATA, END_FLAGS, END_STREAM, Frame, GET, GOAWAY, HEADERS, RST_STREAM, frame};
-use crate::workers::tests::site::{Member, Site};
+use crate::workers::tests::fixture::{Member, Site};
 
 /// The RFC section, a description, the frames to send, and the expected reaction.
 type Case = (&'static str, &'static str, Vec<Vec<u8>>, Reaction);

@@ -3,7 +3,7 @@
 use h2::Reason;
 
 use super::raw::{CONTINUATION, Connection, END_FLAGS, GET, GOAWAY, HEADERS, PING, SETTINGS, cancel, frame};
-use crate::workers::tests::site::{Member, Site};
+use crate::workers::tests::fixture::{Member, Site};
 
 /// Sends `frames` on a new connection, and returns the error code of the resulting GOAWAY.
 fn flood(site: &Site, frames: &[u8]) -> Option<Reason> {

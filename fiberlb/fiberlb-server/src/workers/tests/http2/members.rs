@@ -17,7 +17,7 @@ use tokio::{
 use super::{Client, FullResponse, run};
 use crate::{
     metadata::records::PoolProtocol,
-    workers::tests::site::{Member, Site},
+    workers::tests::fixture::{Member, Site},
 };
 
 type AcceptedStream = (Request<RecvStream>, SendResponse<Bytes>);

@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use crate::workers::tests::site::Site;
+use crate::workers::tests::fixture::Site;
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

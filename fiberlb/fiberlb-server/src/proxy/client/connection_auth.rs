@@ -11,7 +11,7 @@ use crate::{plan::Target, proxy::transport::Transport};
 
 /// The connection-based authentication state of one client.
 #[derive(Debug, Default)]
-pub(super) struct Login {
+pub(super) struct ConnectionAuth {
     has_started: Cell<bool>,
     /// The pinned member connection, while it is idle.
     idle: RefCell<Option<Box<PinnedConnection>>>,
@@ -24,7 +24,7 @@ struct PinnedConnection {
     transport: Transport,
 }
 
-impl Login {
+impl ConnectionAuth {
     /// Records whether the request uses connection-based authentication.
     pub(super) fn observe(&self, request: &Request<'_>) {
         let is_credentials = |name: &str| {

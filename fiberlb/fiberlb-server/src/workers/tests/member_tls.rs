@@ -20,7 +20,7 @@ use tokio::{runtime::Builder, sync::oneshot, time::timeout};
 use tokio_rustls::TlsAcceptor;
 use uuid::Uuid;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::{
     certificates::{
         examples::{self, Ca, ca, signed},

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::metadata::records::{ListenerProtocol, ListenerRecord};
 
 fn tcp(listener: &mut ListenerRecord) {

@@ -173,8 +173,8 @@ mod tests {
     };
 
     /// A CRL that revokes `revoked.pem`. All fixtures were generated with Python's `cryptography`.
-    const LEGACY_CRL: &str = include_str!("plain/list.pem");
-    const ROOT: &str = include_str!("plain/root.pem");
+    const LEGACY_CRL: &str = include_str!("legacy_crl/list.pem");
+    const ROOT: &str = include_str!("legacy_crl/root.pem");
 
     fn trusted(chain: &str, crl: &str) -> TrustStore {
         let record =
@@ -190,8 +190,8 @@ mod tests {
 
     #[test]
     fn crl_without_extensions_is_enforced() {
-        let revoked = include_str!("plain/revoked.pem");
-        let valid = include_str!("plain/known.pem");
+        let revoked = include_str!("legacy_crl/revoked.pem");
+        let valid = include_str!("legacy_crl/known.pem");
         let legacy_only = trusted(ROOT, LEGACY_CRL);
         assert_eq!(verify_client(&legacy_only, valid), Ok(()));
         assert_eq!(verify_client(&legacy_only, revoked), Err(CertificateError::Revoked.into()));
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn crl_signed_by_unknown_ca_is_rejected() {
-        let other = include_str!("plain/other-root.pem");
+        let other = include_str!("legacy_crl/other-root.pem");
         assert_eq!(
             LegacyCrls::new(&trusted(other, LEGACY_CRL)).unwrap_err(),
             CertRevocationListError::BadSignature

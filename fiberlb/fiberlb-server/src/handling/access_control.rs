@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{cidr::Cidr, memory::ClientTable, metadata::handling::HandlingRecord};
+use crate::{cidr::Cidr, client_table::ClientTable, metadata::handling::HandlingRecord};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The most clients whose request rate is tracked. Beyond that, the least recently active are evicted.

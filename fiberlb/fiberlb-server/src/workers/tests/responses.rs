@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 

@@ -14,7 +14,7 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::{
     certificates::{
         examples::{ca, crl, signed, trust_record},

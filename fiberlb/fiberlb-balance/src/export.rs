@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::{maglev::Table, member::Member, pool::Pool, roster::candidates_by_tier, rules::Algorithm};
+use crate::{eligible::candidates_by_tier, maglev::Table, member::Member, pool::Pool, rules::Algorithm};
 
 impl<T> Pool<T> {
     /// Returns the 65,537 entries of the Maglev table, as indexes into [`members`](Self::members). Empty if

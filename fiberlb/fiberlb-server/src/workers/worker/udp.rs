@@ -8,7 +8,7 @@ use super::{Worker, update_or_close};
 use crate::{
     plan::Plan,
     proxy::{Frontend, udp},
-    workers::datagrams::BoundUdp,
+    workers::udp::BoundUdp,
 };
 
 impl Worker {

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::site::{Member, Site};
+use super::fixture::{Member, Site};
 use crate::metadata::records::{Algorithm, ListenerProtocol, ListenerRecord};
 
 fn udp(listener: &mut ListenerRecord) {
