@@ -71,7 +71,9 @@ impl KeepAlive {
             self.client.call(options, LeaseKeepAliveRequest { id: self.id }, send_keep_alive).await?;
         let ttl_s = u64::try_from(response.ttl).unwrap_or(0);
         if ttl_s == 0 {
-            return Err(Error::NotFound { message: format!("lease {:x} has ended", self.id) });
+            return Err(Error::NotFound {
+                message: format!("lease {:x} has expired or was revoked", self.id),
+            });
         }
         Ok(Duration::from_secs(ttl_s))
     }
@@ -93,7 +95,7 @@ impl KeepAlive {
                     return error;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, lease = self.id, "a lease could not be renewed yet");
+                    tracing::warn!(%error, lease = self.id, "failed to renew the lease; retrying");
                     sleep(RENEW_RETRY_DELAY).await;
                 }
             }
@@ -109,5 +111,5 @@ async fn send_keep_alive(
     let stream_request = request.map(|request| stream::iter([request]));
     let mut responses = LeaseClient::new(channel).lease_keep_alive(stream_request).await?.into_inner();
     let response = responses.message().await?;
-    response.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without an answer"))
+    response.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without a response"))
 }

@@ -118,7 +118,7 @@ const TOO_LARGE: &str = "etcdserver: request is too large";
 const WRONG_PASSWORD: &str = "etcdserver: authentication failed, invalid user ID or password";
 
 fn invalid(field: &'static str, found: String) -> Error {
-    Error::Invalid { field, found, accepted: "what etcd's v3 API takes".to_owned() }
+    Error::Invalid { field, found, accepted: "input that the etcd v3 API accepts".to_owned() }
 }
 
 #[cfg(test)]

@@ -23,9 +23,9 @@ pub struct Revision {
 pub(crate) enum AssemblyError {
     #[error("an event of revision {found} came after one of revision {after}")]
     OutOfOrder { found: i64, after: i64 },
-    #[error("revision {0} is larger than this client takes")]
+    #[error("revision {0} exceeds the client's size limit")]
     TooLarge(i64),
-    #[error("an event names no record")]
+    #[error("an event has no key-value pair")]
     MissingKeyValue,
 }
 

@@ -199,7 +199,7 @@ impl WatchState {
         // If the queue is full, earlier requests are still unsent. This one counts towards the timeout
         // anyway.
         if let Err(error) = connection.requests.try_send(StreamRequest { request_union: Some(request) }) {
-            tracing::debug!(error = %error, "a watch cannot ask");
+            tracing::debug!(error = %error, "failed to queue a watch progress request");
         }
         Ok(())
     }
@@ -238,7 +238,7 @@ impl WatchState {
             Ok(connection) => self.connection = Some(connection),
             Err(error) if error.is_definite() => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, "a watch cannot reconnect yet");
+                tracing::warn!(%error, "failed to reconnect a watch; retrying");
                 self.failures = self.failures.saturating_add(1);
             }
         }

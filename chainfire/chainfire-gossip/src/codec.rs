@@ -16,7 +16,7 @@ pub(crate) struct Codec;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     /// The packet is full; foca then sends what fits.
-    #[error("no room in the packet")]
+    #[error("the packet is full")]
     Full,
     #[error(transparent)]
     Malformed(#[from] Malformed),

@@ -227,7 +227,7 @@ impl Gossip {
     fn record_swim_error(&self, outcome: Result<(), foca::Error>) {
         if let Err(error) = outcome {
             self.metrics.swim_errors.inc();
-            tracing::debug!(node = %self.own_record.node, %error, "SWIM refused");
+            tracing::debug!(node = %self.own_record.node, %error, "SWIM rejected an input");
         }
     }
 }

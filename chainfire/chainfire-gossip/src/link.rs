@@ -18,18 +18,18 @@ const FORMAT: u8 = 1;
 /// Why a packet was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PacketError {
-    #[error("longer than a packet can be")]
+    #[error("packet too large")]
     Oversized,
     /// The format version is unknown, or no key in the keyring decrypts the packet.
     #[error("not sealed with a key of this ring")]
     Foreign,
-    #[error("seen before")]
+    #[error("replayed packet")]
     Replayed,
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// The packet is from an unknown session and could be a replay. The sender must be challenged with
     /// `offer` and can then resend it.
-    #[error("from a session that has not proven itself")]
+    #[error("packet from an unverified session")]
     Unproven { from: SocketAddr, offer: u64 },
 }
 

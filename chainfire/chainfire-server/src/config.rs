@@ -262,7 +262,7 @@ impl Config {
             return Err(ConfigError::invalid("client.tls", format!("{:?}", client.tls), accepted));
         }
         if client.urls.is_empty() && client.listen.ip().is_unspecified() {
-            let accepted = "the URLs by which clients reach client.listen, which names no address";
+            let accepted = "the URLs that clients use, because client.listen is a wildcard address";
             return Err(ConfigError::invalid("client.urls", "nothing", accepted));
         }
         self.check_requests()

@@ -216,7 +216,7 @@ impl FailureDetector {
             match tokio::time::timeout(timeout, request).await {
                 Ok(Ok(id)) => (probe, id == probe.node.0),
                 Ok(Err(error)) => {
-                    tracing::debug!(url, %error, "a node did not answer");
+                    tracing::debug!(url, %error, "a node did not respond to a probe");
                     (probe, false)
                 }
                 Err(_elapsed) => (probe, false),

@@ -102,13 +102,13 @@ impl Gossip {
         let (node, handle, events) = Node::new(sockets, start, metrics.clone())?;
         context.metrics.register(|registry| metrics.register(registry));
         context.tasks.spawn_critical("gossip", node.run(context.tasks.shutdown()));
-        tracing::info!(name, %address, id = %node_id_for_name(&name), "gossip is spoken here");
+        tracing::info!(name, %address, id = %node_id_for_name(&name), "gossip started");
         let keys = Keys::new(file, handle.clone());
         let gossip =
             Arc::new(Self { name, metadata, handle, keys, transitions: RwLock::default(), started_ms });
         let (event_tx, event_rx) = mpsc::channel(EVENTS_MAX);
         let condition = context.health.condition("gossip");
-        condition.ok_with("it knows no other node yet");
+        condition.ok_with("no other nodes discovered yet");
         context.tasks.spawn("gossip events", Arc::clone(&gossip).forward_events(events, event_tx, condition));
         Ok((gossip, event_rx))
     }
@@ -144,11 +144,11 @@ impl Gossip {
         match event {
             Event::Joined(identity) => tracing::info!(%node, address = %identity.addr, "a node joined"),
             Event::Returned(_) => tracing::info!(%node, name, "a node returned"),
-            Event::FailedHint(_) => tracing::warn!(%node, name, "a node failed, by what is heard"),
+            Event::FailedHint(_) => tracing::warn!(%node, name, "gossip reports that a node failed"),
             Event::Left(_) => tracing::info!(%node, name, "a node left"),
             Event::Suspected(_) => tracing::debug!(%node, name, "a node is suspected"),
             Event::Refuted(_) => tracing::debug!(%node, name, "a node refuted a suspicion"),
-            Event::MetadataChanged(_) => tracing::debug!(%node, name, "a node told about itself"),
+            Event::MetadataChanged(_) => tracing::debug!(%node, name, "a node's metadata changed"),
         }
     }
 
@@ -184,7 +184,7 @@ pub(crate) fn check(config: &GossipConfig) -> Result<(), ConfigError> {
         true => Err(ConfigError::invalid(
             "gossip.key_file",
             "nothing",
-            "a file made by `chainfire gossip keys generate`, the same on all nodes",
+            "a file created by `chainfire gossip keys generate`, the same on all nodes",
         )),
         false => config.check_advertised(),
     }

@@ -245,7 +245,7 @@ async fn begin_term(api: &Api, term: u64, stall_detector: &mut StallDetector) ->
                 api.lease_expiry.begin(term);
                 return true;
             }
-            Err(status) => tracing::debug!(%status, term, "the term has not begun; it is tried again"),
+            Err(status) => tracing::debug!(%status, term, "failed to commit the start of the term; retrying"),
         }
         stall_detector.tick().await;
     }
@@ -320,7 +320,7 @@ async fn checkpoint_leases(leader: &impl Leader, term: u64, cutoff: Duration) ->
     let number = lease_expiry.checkpoint.fetch_add(1, Ordering::Relaxed) + 1;
     let checkpoint = Request::LeaseCheckpoint(LeaseCheckpoint { term, number, leases: leases.clone() });
     if let Err(status) = leader.commit(checkpoint).await {
-        tracing::debug!(%status, "what is left of leases was not said; it is tried again");
+        tracing::debug!(%status, "failed to checkpoint leases; retrying");
         return false;
     }
     lease_expiry.in_term(term, |deadlines, now| deadlines.checkpoints_committed(&leases, now));
@@ -341,7 +341,7 @@ async fn expire_leases(leader: &impl Leader, term: u64, cutoff: Duration) -> boo
     let expire = Request::LeaseExpire(LeaseExpire { term, leases: leases.clone() });
     let expired_ids = match leader.commit(expire).await {
         Ok(Outcome::Expired(expired)) => {
-            tracing::debug!(ids = ?expired.ids, "leases have ended");
+            tracing::debug!(ids = ?expired.ids, "leases expired");
             expired.ids
         }
         Ok(_) => {
@@ -349,7 +349,7 @@ async fn expire_leases(leader: &impl Leader, term: u64, cutoff: Duration) -> boo
             Vec::new()
         }
         Err(status) => {
-            tracing::debug!(%status, "leases were not ended; it is tried again");
+            tracing::debug!(%status, "failed to expire leases; retrying");
             Vec::new()
         }
     };

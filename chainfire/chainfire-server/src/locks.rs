@@ -255,7 +255,7 @@ impl Drop for WaiterGuard {
         let tasks = Arc::clone(&self.api.node).tasks.clone();
         tasks.spawn("abandoned turn", async move {
             if let Err(status) = api.dequeue(caller, &entry).await {
-                tracing::debug!(%status, "a place was not given up; it goes with its lease");
+                tracing::debug!(%status, "failed to remove a lock queue entry; it expires with its lease");
             }
         });
     }

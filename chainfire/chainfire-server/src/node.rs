@@ -220,7 +220,7 @@ impl Node {
         let bytes = command.encoded_len();
         let encode = || command.encode_to_vec().into();
         if let Err(error) = self.hosted.proposals.propose_anywhere(false, bytes, encode).await {
-            tracing::debug!(%error, "the cluster was not told where clients find this node; it is told again");
+            tracing::debug!(%error, "failed to publish this node's client URLs; retrying");
         }
     }
 }

@@ -101,7 +101,7 @@ pub enum RestoreError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The data directory is not empty.
-    #[error("{} is not empty; a snapshot is restored into a new folder", .0.display())]
+    #[error("{} is not empty; restore into a new directory", .0.display())]
     Occupied(PathBuf),
     /// The data directory cannot be listed.
     #[error("cannot inspect {}", path.display())]

@@ -71,9 +71,9 @@ impl Service for ChainFire {
         let port =
             OpenPort::bind("client.listen", client.listen, client.tls, tls_min_version, &context).await?;
         let urls = client.urls_at(port.address());
-        tracing::info!(?urls, "etcd's clients are served here");
+        tracing::info!(?urls, "serving etcd clients");
         let storage = context.health.condition("storage");
-        storage.not_ready("the data folder is being opened");
+        storage.not_ready("opening the data directory");
         let name = member_name(&config)?;
         // Boxed because the future is large, and tests start several servers in one future.
         let open = || Box::pin(Node::open(&config, name.clone(), urls.clone(), &context));

@@ -133,7 +133,9 @@ async fn deregister(current_registration: Option<Registration>) {
     let Some(registration) = current_registration else { return };
     match tokio::time::timeout(DEREGISTER_TIMEOUT, registration.deregister()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(error = %chain(&error), "the registration ends only with its lease"),
-        Err(_elapsed) => tracing::warn!("the registration ends only with its lease"),
+        Ok(Err(error)) => {
+            tracing::warn!(error = %chain(&error), "deregistration failed; the record expires with its lease")
+        }
+        Err(_elapsed) => tracing::warn!("deregistration timed out; the record expires with its lease"),
     }
 }

@@ -72,7 +72,7 @@ impl RegistryConfig {
     pub fn check_reached_at(&self, listen: SocketAddr) -> Result<(), ConfigError> {
         match self.is_on() && self.address.is_empty() && listen.ip().is_unspecified() {
             true => {
-                let accepted = "where callers reach server.listen, which names no address";
+                let accepted = "the address that clients use, because server.listen is a wildcard address";
                 Err(ConfigError::invalid("registry.address", "nothing", accepted))
             }
             false => Ok(()),

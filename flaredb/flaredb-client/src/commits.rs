@@ -70,7 +70,7 @@ impl CommitSender {
     pub async fn send(&self, request: CommitRequest) -> Result<(), Error> {
         check::batch(&request)?;
         let result = self.requests.send(request).await;
-        result.map_err(|_closed| unavailable(String::new(), "the stream has ended".to_owned()))?;
+        result.map_err(|_closed| unavailable(String::new(), "the stream is closed".to_owned()))?;
         self.sent.fetch_add(1, Ordering::Release);
         Ok(())
     }
@@ -161,7 +161,7 @@ pub(crate) fn to_unary_result(outcome: CommitOutcome) -> Result<Response<CommitR
     match outcome.outcome {
         Some(commit_outcome::Outcome::Answer(response)) => Ok(Response::new(response)),
         Some(commit_outcome::Outcome::Failure(failure)) => Err(failure_to_status(failure)),
-        None => Err(Status::unknown("an outcome of no known kind")),
+        None => Err(Status::unknown("unknown commit outcome type")),
     }
 }
 

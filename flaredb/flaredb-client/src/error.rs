@@ -66,7 +66,7 @@ pub enum Error {
     },
     /// The revision is older than the retained history, or newer than it because the cluster was restored.
     /// Read the current state again.
-    #[error("{}; read anew", too_old_message(*requested, *oldest))]
+    #[error("{}; read the current state again", too_old_message(*requested, *oldest))]
     TooOld {
         /// The requested revision.
         requested: u64,

@@ -187,13 +187,15 @@ impl SnapshotDownload {
             Ok(Ok(message)) => message,
             Ok(Err(status)) => return Err(self.status_to_error(&status)),
             Err(_elapsed) => {
-                return Err(self.unavailable_error(format!("no chunk within {} ms", idle_timeout.as_millis())));
+                return Err(
+                    self.unavailable_error(format!("no chunk within {} ms", idle_timeout.as_millis()))
+                );
             }
         };
         match message {
             Some(chunk) if chunk.sequence == self.next_sequence => Ok(chunk),
             Some(chunk) => Err(self.unavailable_error(format!(
-                "chunk {} came instead of {}",
+                "received chunk {}, expected {}",
                 chunk.sequence, self.next_sequence
             ))),
             None => Err(self.unavailable_error(format!(

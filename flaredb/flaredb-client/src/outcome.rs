@@ -55,7 +55,7 @@ fn from_detail(kind: Kind, status: &Status) -> Outcome {
 fn from_code(status: &Status, endpoint: &str) -> Outcome {
     let message = || message_of(status);
     Outcome::Refused(match status.code() {
-        Code::InvalidArgument => Error::invalid("request", message(), "what the API's description says"),
+        Code::InvalidArgument => Error::invalid("request", message(), "see the API reference"),
         Code::NotFound => Error::NotFound { message: message() },
         Code::AlreadyExists => Error::AlreadyExists { message: message() },
         Code::PermissionDenied => Error::Denied { message: message() },

@@ -189,7 +189,7 @@ async fn run_stream(state: Arc<Mutex<StreamState>>, channel: Channel, request: R
             pending.close(&status);
         }
         Err(status) => {
-            tracing::debug!(error = %describe_status(&status), "no stream of writes; each is a call");
+            tracing::debug!(error = %describe_status(&status), "cannot open a commit stream; falling back to unary calls");
             *lock(&state) = StreamState::Backoff(Instant::now() + REOPEN_DELAY);
         }
     }
@@ -267,10 +267,10 @@ impl PendingBatches {
 
 /// The status of a batch that was definitely not applied.
 fn not_accepted() -> Status {
-    Status::unavailable("the stream of writes ended before this one was taken")
+    Status::unavailable("the commit stream closed before this batch was accepted")
 }
 
 /// The status of a batch that may have been applied.
 fn stream_lost(reason: &str) -> Status {
-    Status::unknown(format!("the stream of writes was lost: {reason}"))
+    Status::unknown(format!("the commit stream was lost: {reason}"))
 }

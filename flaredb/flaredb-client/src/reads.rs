@@ -155,7 +155,7 @@ impl RdbClient {
 async fn run_queue(reader: Arc<BatchReader>, mut reads: mpsc::Receiver<QueuedRead>) {
     send_batches(reader, &mut reads).await;
     close_and_drain(reads).await;
-    tracing::debug!("the node does not know calls of many reads; each is a call");
+    tracing::debug!("the node does not implement GetMany; sending reads individually");
     sleep(UNSUPPORTED_BACKOFF).await;
 }
 

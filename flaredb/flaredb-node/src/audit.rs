@@ -105,7 +105,7 @@ impl Auditor {
                     *self.lock_pending() = Some(HashJob { index, snapshot, audit });
                     self.job_ready.notify_one();
                 }
-                Err(error) => tracing::warn!(index, %error, "no view for an audit"),
+                Err(error) => tracing::warn!(index, %error, "cannot take a snapshot for an audit"),
             },
             Ok(Some(Command::AuditVerdict(AuditVerdict { index, hash }))) => {
                 self.update_audit(index, |audit| audit.verdict = Some(hash));
@@ -129,8 +129,8 @@ impl Auditor {
                     self.metrics.audited();
                     self.last_hashed.send_replace(index);
                 }
-                Ok(Err(error)) => tracing::error!(index, %error, "the rows of an audit cannot be read"),
-                Err(error) => tracing::error!(index, %error, "the hashing of an audit ended"),
+                Ok(Err(error)) => tracing::error!(index, %error, "cannot read the rows of an audit"),
+                Err(error) => tracing::error!(index, %error, "the audit hashing task failed"),
             }
         }
     }
@@ -190,7 +190,7 @@ fn divergence_reason(index: u64, audit: &Audit) -> Option<String> {
         let local = short_hex(&local.hash);
         let majority = short_hex(verdict);
         format!(
-            "at log index {index} this replica's rows have the hash {local}…, those of most others {majority}…"
+            "at log index {index} this replica's rows have the hash {local}…, but the majority has {majority}…"
         )
     })
 }

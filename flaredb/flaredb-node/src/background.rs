@@ -111,7 +111,7 @@ async fn shut_down_gracefully(
         && hosted.group.has_followers()
         && let Err(error) = hosted.group.transfer_leader(None).await
     {
-        tracing::info!(region = hosted.id, %error, "leadership was not handed over");
+        tracing::info!(region = hosted.id, %error, "leadership transfer failed");
     }
     shutdown.stopping().cancelled().await;
     free_space.end();

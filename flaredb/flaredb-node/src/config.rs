@@ -86,7 +86,7 @@ impl NodeConfig {
             return Err(invalid_field("node.id", "0", "an id from 1, other than every other node's"));
         }
         if self.data_dir.as_os_str().is_empty() {
-            return Err(invalid_field("node.data_dir", "nothing", "the folder for this node's data"));
+            return Err(invalid_field("node.data_dir", "nothing", "the directory for this node's data"));
         }
         check_endpoint("node.endpoint", &self.endpoint)
     }

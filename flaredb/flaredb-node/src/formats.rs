@@ -45,7 +45,7 @@ where
             Ok(_) => {
                 tracing::info!(region = hosted.id, format = supported_format, "the data has a new format")
             }
-            Err(error) => tracing::debug!(%error, "the format was not raised; the next look will"),
+            Err(error) => tracing::debug!(%error, "the format upgrade failed; retrying at the next interval"),
         }
     }
 }

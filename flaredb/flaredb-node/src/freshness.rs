@@ -18,12 +18,12 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message reported by a node that restarts after it was removed from the cluster.
-pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, and delete its data folder \
+pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, and delete its data directory \
                            or add it anew under another id and with an empty one";
 
 /// The message reported by a node that started with an empty data directory and may have lost state that its
 /// peers rely on.
-const EMPTY_DATA_DIR: &str = "the data folder was empty: this node takes part as soon as it is a member and most of the other members \
+const EMPTY_DATA_DIR: &str = "the data directory was empty: this node takes part as soon as it is a member and most of the other members \
                    are running";
 
 const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node takes part once the other voters have a \
@@ -31,7 +31,7 @@ const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node 
 
 /// Probes the replica's freshness and updates `hub` and `ready`. Never returns.
 pub(crate) async fn monitor(group: Group, hub: Arc<Hub>, ready: Condition) {
-    ready.not_ready("no leader has been heard yet");
+    ready.not_ready("no leader has contacted this node yet");
     let mut tick = interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -108,16 +108,16 @@ pub enum OpenError {
     #[error(transparent)]
     Files(#[from] TooFewFiles),
     /// The data directory could not be claimed for this node.
-    #[error("the data folder cannot be used")]
+    #[error("the data directory cannot be used")]
     Claim(#[from] ClaimError),
     /// The quarantine marker could not be read.
-    #[error("quarantine.json in the data folder could not be read")]
+    #[error("quarantine.json in the data directory could not be read")]
     Quarantine(#[source] std::io::Error),
     /// The state could not be opened.
-    #[error("the database in the data folder could not be opened")]
+    #[error("the database in the data directory could not be opened")]
     Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The log could not be opened.
-    #[error("the Raft log in the data folder could not be opened")]
+    #[error("the Raft log in the data directory could not be opened")]
     Raft(#[from] flaredb_raft::OpenError),
 }
 

@@ -115,7 +115,7 @@ pub enum ClaimError {
         newest: u32,
     },
     /// The identity file is malformed.
-    #[error("{} does not say whose data this is", path.display())]
+    #[error("{} is not a valid identity file", path.display())]
     Unreadable {
         /// The identity file.
         path: PathBuf,

@@ -186,7 +186,7 @@ impl Collector for MemoryUse {
             Ok(memory) => memory,
             Err(error) => {
                 // Do not fail the scrape: the other metrics are still valid.
-                tracing::warn!(%error, "the database does not say where its memory is");
+                tracing::warn!(%error, "cannot read the database's memory usage");
                 return Ok(());
             }
         };

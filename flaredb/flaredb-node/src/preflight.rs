@@ -37,7 +37,7 @@ fn certificate_host_mismatch(node: &NodeConfig, tls: &Tls) -> Option<String> {
     let endpoint: Uri = node.endpoint.parse().ok()?;
     let host = endpoint.host()?;
     (!tls.is_for(host)).then(|| {
-        format!("tls.cert is not for {host}, by which node.endpoint has others call: photon pki issue … --address {host}")
+        format!("tls.cert is not for {host}, the host in node.endpoint: photon pki issue … --address {host}")
     })
 }
 

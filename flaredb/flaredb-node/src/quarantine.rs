@@ -66,7 +66,7 @@ impl Quarantine {
     pub fn open(dir: &Path) -> io::Result<Self> {
         let reason = match fs::read(dir.join(FILE)) {
             Ok(text) => Some(serde_json::from_slice(&text).map_or_else(
-                |error| format!("{FILE} is there and cannot be read: {error}"),
+                |error| format!("{FILE} exists but cannot be read: {error}"),
                 |marker: Marker| marker.reason,
             )),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -158,7 +158,7 @@ pub(crate) async fn enforce(
         if group.leads()
             && let Err(error) = group.transfer_leader(None).await
         {
-            tracing::warn!(%error, "quarantined, but leadership was not handed over");
+            tracing::warn!(%error, "quarantined, but the leadership transfer failed");
         }
         // While the others need this replica's vote, restarting would stop the cluster.
         if let Some(damage) = quarantine.repair.damage()

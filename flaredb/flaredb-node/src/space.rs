@@ -278,9 +278,9 @@ impl Compactor {
         self.running = Some(spawn_blocking(move || {
             let start = Instant::now();
             match free_space.compact(&state) {
-                Ok(true) => tracing::info!("short of space: the database has merged its files"),
+                Ok(true) => tracing::info!("short of space: compacted the database"),
                 Ok(false) => {}
-                Err(error) => tracing::debug!(%error, "files are merged later"),
+                Err(error) => tracing::debug!(%error, "compaction failed; retrying later"),
             }
             next_compaction_at(start, Instant::now())
         }));
@@ -311,7 +311,7 @@ impl LeaderTransfer {
         let due = self.polls.is_multiple_of(POLLS_PER_TRANSFER_ATTEMPT);
         self.polls = self.polls.saturating_add(1);
         if due && let Err(error) = group.transfer_leader(Some(to)).await {
-            tracing::warn!(to, %error, "short of space, but leadership was not handed over");
+            tracing::warn!(to, %error, "short of space, but the leadership transfer failed");
         }
         Some(match self.polls > POLLS_PER_TRANSFER_ATTEMPT * TRANSFER_ATTEMPTS_MAX {
             true => SpaceError::NoRoom(reason),

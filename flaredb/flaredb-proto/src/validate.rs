@@ -149,7 +149,7 @@ fn compare(compare: &Compare) -> ValidationResult {
         return key(&compare.key);
     }
     if !compare.key.is_empty() || compare.version != 0 {
-        return invalid("compares", "a record and a beginning of keys", "one of the two in each compare");
+        return invalid("compares", "both a key and a prefix", "one of the two in each compare");
     }
     check_size("compares.nothing_under", compare.nothing_under.len(), KEY_BYTES_MAX)
 }

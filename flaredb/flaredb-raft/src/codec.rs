@@ -94,7 +94,7 @@ impl HostState {
         let state = Self::try_from(message)?;
         match position(state.last_applied.as_ref()) == applied.index {
             true => Ok(state),
-            false => Err(invalid("the applied index of the state machine is not the one of its host state")),
+            false => Err(invalid("the state machine's applied index does not match its host state")),
         }
     }
 }

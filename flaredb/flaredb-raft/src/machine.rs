@@ -84,7 +84,7 @@ pub(crate) struct StateMachineAdapter(pub(crate) Arc<Shared>);
 pub(crate) fn finish_installation(spools: &Path, region_id: u64, inner: &dyn StateMachine) -> io::Result<()> {
     let Some(sealed) = Sealed::find(spools, region_id)? else { return Ok(()) };
     if sealed.is_ahead_of(inner.applied()?.index) && !planted::has(Bug::ForgetInstallation) {
-        tracing::info!(region_id, "the installation of a snapshot goes on");
+        tracing::info!(region_id, "resuming an interrupted snapshot installation");
         sealed.install(inner)?;
     }
     sealed.delete();
@@ -217,7 +217,7 @@ impl Shared {
         let responses =
             apply_future.await.map_err(io::Error::other).flatten().map_err(|error| self.fail(error))?;
         if responses.len() != count {
-            return Err(self.fail(invalid("the state machine has not answered every entry")));
+            return Err(self.fail(invalid("the state machine did not return one response per entry")));
         }
         self.advance(state);
         self.metrics.apply_batches.inc();
@@ -246,7 +246,7 @@ impl Shared {
         let flush_enabled = !planted::has(Bug::PurgeBeforeFlush);
         if flush_enabled && self.inner.flushed_index() < applied.index && self.inner.flush()? < applied.index
         {
-            return Err(invalid("a flush has not covered what was applied before it"));
+            return Err(invalid("the flush did not persist all previously applied entries"));
         }
         let state = HostState::from_applied(&applied)?;
         let meta = SnapshotMeta { last_log_id: state.last_applied, last_membership: state.membership };

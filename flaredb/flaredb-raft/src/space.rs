@@ -60,7 +60,7 @@ impl Space {
     pub(crate) fn mark_unblocked(&self) {
         if self.0.log_blocked.load(Ordering::Relaxed) {
             self.0.log_blocked.store(false, Ordering::Relaxed);
-            tracing::info!("the Raft log is written again");
+            tracing::info!("the Raft log is writable again");
         }
     }
 

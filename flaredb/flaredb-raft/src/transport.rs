@@ -65,7 +65,7 @@ pub(crate) fn encode_result(result: &AppendResult) -> v1::AppendResponse {
 
 pub(crate) fn decode_result(message: v1::AppendResponse) -> io::Result<AppendResult> {
     use v1::append_response::Result as Message;
-    match message.result.ok_or_else(|| invalid("an append's answer is empty"))? {
+    match message.result.ok_or_else(|| invalid("the append response has no result"))? {
         Message::Matching(matching) => Ok(Ok(matching.log_id.map(LogId::from))),
         Message::Conflict(log_id) => Ok(Err(AppendError::Conflict { log_id: log_id.into(), hint: None })),
         Message::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote.into()))),

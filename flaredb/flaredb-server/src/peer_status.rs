@@ -17,5 +17,5 @@ pub(crate) async fn peer_status(node: &Node, endpoint: &str) -> Option<StatusRes
         Ok::<_, BoxError>(ClusterClient::new(channel).status(StatusRequest {}).await?.into_inner())
     };
     let result = timeout(TIMEOUT, call).await.ok()?;
-    result.inspect_err(|error| tracing::debug!(endpoint, %error, "a node gives no status")).ok()
+    result.inspect_err(|error| tracing::debug!(endpoint, %error, "peer status request failed")).ok()
 }

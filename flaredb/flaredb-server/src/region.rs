@@ -199,7 +199,7 @@ impl Region {
             self.read_index().await?;
             check_not_moved(&self.local_namespace(name)?)?;
             return Err(RequestError::Unavailable(format!(
-                "the records of namespace {name:?} have just come back"
+                "the records of namespace {name:?} were just moved back to this cluster"
             )));
         }
         self.write_outcome(&namespace, outcome)
@@ -407,5 +407,5 @@ fn read_failed(error: ReadError) -> RequestError {
 
 /// Returns the error for a state machine response of the wrong kind.
 pub(crate) fn unexpected_outcome(operation: &str) -> RequestError {
-    RequestError::Storage(format!("the state machine gave {operation} an answer of another kind").into())
+    RequestError::Storage(format!("unexpected state machine response to {operation}").into())
 }

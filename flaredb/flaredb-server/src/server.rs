@@ -54,7 +54,7 @@ impl Service for FlareDb {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let storage = context.health.condition("storage");
-        storage.not_ready("the data folder is being opened");
+        storage.not_ready("opening the data directory");
         // The future is boxed because it is large, and test harnesses hold several of them.
         let open = || Box::pin(Node::open(&config, Connector::new(dial(context.tls.as_ref())), &context));
         let node = open_or_rebuild(open).await?;

@@ -28,7 +28,7 @@ pub(crate) enum RequestError {
         accepted: String,
     },
     /// There is no such namespace.
-    #[error("namespace {0:?} does not exist; make it with: flaredb namespace create {0}")]
+    #[error("namespace {0:?} does not exist; create it with: flaredb namespace create {0}")]
     NoNamespace(String),
     /// A namespace with this name already exists.
     #[error("namespace {0:?} exists already")]
@@ -79,7 +79,7 @@ pub(crate) enum RequestError {
         newest: u64,
     },
     /// This node is not the leader. Nothing was written.
-    #[error("this node does not lead; the leader is {}", describe_leader(*id, endpoint))]
+    #[error("this node is not the leader; the leader is {}", describe_leader(*id, endpoint))]
     NotLeader {
         /// The leader's id, or 0 if no leader is known.
         id: u64,
@@ -239,7 +239,7 @@ fn describe_move(to: &Move) -> String {
     let endpoints = to.endpoints.join(", ");
     match to.state() {
         State::Arriving => format!("are being copied here from {endpoints}, which still serves them"),
-        _ => format!("have gone back to {endpoints}"),
+        _ => format!("have moved back to {endpoints}"),
     }
 }
 

@@ -87,7 +87,7 @@ impl Checker {
         let first = *inner.applied.entry(index).or_insert(command);
         if first != command {
             inner.report(format_args!(
-                "node {node} applies another command at {index} than a replica before it"
+                "node {node} applied a different command at {index} than an earlier replica"
             ));
         }
     }
@@ -115,7 +115,8 @@ impl Checker {
         let mut inner = self.lock();
         let first = *inner.states.entry(index).or_insert(hash);
         if first != hash {
-            inner.report(format_args!("node {node} has another state at {index} than a replica before it"));
+            inner
+                .report(format_args!("node {node} has a different state at {index} than an earlier replica"));
         }
     }
 
@@ -128,10 +129,12 @@ impl Checker {
             let reference = inner.entries.get(&id).copied();
             let (checksum, predecessor) = reference.unwrap_or((entry.checksum, previous));
             if checksum != entry.checksum {
-                inner.report(format_args!("entry {id:?} has another content at node {node}"));
+                inner.report(format_args!("entry {id:?} has different content at node {node}"));
             }
             if previous.is_some() && predecessor.is_some() && previous != predecessor {
-                inner.report(format_args!("entry {id:?} of node {node} has another predecessor elsewhere"));
+                inner.report(format_args!(
+                    "entry {id:?} of node {node} has a different predecessor in another log"
+                ));
             }
             inner.entries.insert(id, (checksum, predecessor.or(previous)));
             previous = Some(id);
@@ -152,7 +155,7 @@ impl Checker {
         let applied = inner.applied.last_key_value().map_or(0, |(index, _)| *index);
         if index > applied {
             inner.report(format_args!(
-                "node {node} installs a snapshot at {index}, of {applied} applied anywhere"
+                "node {node} installs a snapshot at {index}, but the highest applied index is {applied}"
             ));
         }
         let newest_index = inner.installed.entry(node).or_default();
@@ -205,7 +208,9 @@ impl Checker {
         for entry in &log.entries {
             let committed_id = inner.committed.get_key_value(&entry.index).and_then(committed_earlier);
             if let Some(id) = committed_id.filter(|id| *id != id_of(entry)) {
-                inner.report(format_args!("node {node} leads term {term} with another entry than {id:?}"));
+                inner.report(format_args!(
+                    "node {node} leads term {term} with an entry that differs from {id:?}"
+                ));
             }
         }
     }

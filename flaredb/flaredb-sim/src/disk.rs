@@ -20,7 +20,7 @@ use flaredb_raft::simulation::{SimulatedDisk, SimulatedFile};
 use crate::rng::SeededRng;
 
 /// The error message of injected failures.
-pub(crate) const INJECTED_FAILURE: &str = "it was made to fail";
+pub(crate) const INJECTED_FAILURE: &str = "injected failure";
 
 /// An in-memory disk that persists across restarts of its node.
 #[derive(Debug)]
@@ -234,7 +234,7 @@ impl Mount {
 
     fn files(&self) -> io::Result<MutexGuard<'_, BTreeMap<PathBuf, Arc<File>>>> {
         match *lock(&self.unmounted) {
-            true => Err(io::Error::other("the disk is gone")),
+            true => Err(io::Error::other("the disk is unmounted")),
             false => Ok(lock(&self.disk.files)),
         }
     }

@@ -27,7 +27,7 @@ struct NodeStorage {
 
 impl fmt::Debug for DurabilityTracker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Durable")
+        f.write_str("DurabilityTracker")
     }
 }
 

@@ -334,7 +334,7 @@ impl Setup {
             let source = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
             let is_injected = source.contains(INJECTED_FAILURE) || source.contains(PANICKED);
             if !is_injected && !exited.load(Ordering::Relaxed) {
-                env.checker.report(format_args!("node {id} ended: {error:?}"));
+                env.checker.report(format_args!("node {id} exited: {error:?}"));
             }
             exited.store(true, Ordering::Relaxed);
             mount.unmount();

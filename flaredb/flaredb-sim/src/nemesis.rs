@@ -274,7 +274,7 @@ impl Nemesis {
                 .last_disk_loss
                 .is_none_or(|(last_host, log_index)| world.has_log_up_to(last_host, log_index))
         {
-            world.trace.record(format_args!("{host_index} stays away"));
+            world.trace.record(format_args!("{host_index} stays down"));
             world.hosts[host_index].crash(true)?;
             self.dead_host = Some(host_index);
         }

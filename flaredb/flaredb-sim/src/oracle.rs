@@ -68,7 +68,7 @@ impl<'a> Oracle<'a> {
                     .zip(&self.final_state.revisions)
                     .position(|(received, expected)| received != expected);
                 self.checker.report(format_args!(
-                    "watcher {watcher} got other revisions than there are, from {index:?}"
+                    "watcher {watcher} received revisions that differ from the history, starting at {index:?}"
                 ));
             }
         }
@@ -111,7 +111,7 @@ impl<'a> Oracle<'a> {
     fn check_revision(&mut self, index: usize, revision: &RevisionEvents) {
         let number = revision.revision;
         if number != index as u64 + 1 {
-            self.checker.report(format_args!("revision {number} stands where {} should", index + 1));
+            self.checker.report(format_args!("found revision {number}, expected {}", index + 1));
         }
         for event in &revision.events {
             let previous_version = self.record_at(&event.key, number - 1).0;
@@ -119,26 +119,26 @@ impl<'a> Oracle<'a> {
                 let key = &event.key;
                 let reported_version = event.previous_version;
                 self.checker.report(format_args!(
-                    "revision {number} says {key:?} was {reported_version}, it was {previous_version}"
+                    "revision {number} reports the previous version of {key:?} as {reported_version}, expected {previous_version}"
                 ));
             }
         }
         let Some(op) = self.find_writer(revision) else {
             return self
                 .checker
-                .report(format_args!("nobody asked for revision {number}: {:?}", revision.events));
+                .report(format_args!("no operation wrote revision {number}: {:?}", revision.events));
         };
         self.op_by_revision.insert(number, op);
         let Op { kind: OpKind::Write { compares, .. }, outcome, .. } = &self.ops[op] else { return };
         match outcome {
             Outcome::Done(reported_revision) if *reported_revision != number => {
                 self.checker.report(format_args!(
-                    "operation {op} made revision {number}, it was told {reported_revision}"
+                    "operation {op} wrote revision {number}, but its response reported {reported_revision}"
                 ));
             }
             Outcome::Failed | Outcome::Conflicts(_) => {
                 self.checker.report(format_args!(
-                    "operation {op} was told that it failed; it made revision {number}"
+                    "operation {op} was reported as failed, but wrote revision {number}"
                 ));
             }
             _ => {}
@@ -147,7 +147,7 @@ impl<'a> Oracle<'a> {
             let previous_version = self.record_at(key, number - 1).0;
             if previous_version != *version {
                 self.checker.report(format_args!(
-                    "operation {op} wrote over {key:?} of {previous_version}, not {version}"
+                    "operation {op} overwrote {key:?} at version {previous_version}, but expected version {version}"
                 ));
             }
         }
@@ -193,12 +193,13 @@ impl<'a> Oracle<'a> {
                     let client = op.client;
                     let kind = &op.kind;
                     self.checker.report(format_args!(
-                        "client {client}'s operation {number} is lost; it was told revision {revision}: {kind:?}"
+                        "client {client}'s operation {number} is lost; it was acknowledged with revision {revision}: {kind:?}"
                     ));
                 }
                 if *revision <= floor {
-                    self.checker
-                        .report(format_args!("operation {number} got {revision} when {floor} was known"));
+                    self.checker.report(format_args!(
+                        "operation {number} got revision {revision} after revision {floor} was observed"
+                    ));
                 }
             }
             (OpKind::Write { .. }, Outcome::Conflicts(conflicts)) => {
@@ -206,7 +207,7 @@ impl<'a> Oracle<'a> {
                     conflicts.iter().filter(|(key, version)| !self.had_version(key, *version, floor))
                 {
                     self.checker.report(format_args!(
-                        "operation {number} met {key:?} at version {version}, which it was not since {floor}"
+                        "operation {number} conflicted on {key:?} at version {version}, which the key has not had since revision {floor}"
                     ));
                 }
             }

@@ -76,6 +76,9 @@ pub(crate) fn restores_as_saved() -> bool {
 /// Fails unless the `planted` feature is enabled. Without this check, a run's startup failure would count as
 /// finding the bug.
 pub(crate) fn check_feature_enabled() -> anyhow::Result<()> {
-    anyhow::ensure!(cfg!(feature = "planted"), "no bug is in this build; build with `--features planted`");
+    anyhow::ensure!(
+        cfg!(feature = "planted"),
+        "this build has no planted bugs; build with `--features planted`"
+    );
     Ok(())
 }

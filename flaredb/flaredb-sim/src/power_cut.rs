@@ -297,7 +297,7 @@ async fn reopen(dir: &Path, disk: Arc<dyn SimulatedDisk>, flushed: Applied) -> R
 fn compare(state: &ReplayState, log: &LogSummary) -> Result<()> {
     if log.purged_index > state.flushed.index {
         bail!(
-            "the log is gone up to {}, the state is flushed up to {}",
+            "the log is purged up to {}, the state is flushed up to {}",
             log.purged_index,
             state.flushed.index
         );

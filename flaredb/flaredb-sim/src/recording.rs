@@ -63,7 +63,7 @@ pub(crate) struct RecordingDisk {
 
 impl fmt::Debug for RecordingDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Recording")
+        f.write_str("RecordingDisk")
     }
 }
 

@@ -105,7 +105,7 @@ impl Backup {
         fresh_cache.list(world)?;
         ensure!(
             cache.records == fresh_cache.records,
-            "after a restore at revision {}, who followed up to {seen_count} holds other records than there are",
+            "after a restore at revision {}, a watcher that had seen revision {seen_count} has the wrong records",
             self.revision
         );
         for revision in old_revisions[first_lost..].iter().rev().take(LOST_VERSIONS_MAX) {
@@ -131,7 +131,7 @@ impl Backup {
 }
 
 fn leader(world: &World) -> Result<u64> {
-    Ok(world.leader().context("nobody leads the new cluster")?.0)
+    Ok(world.leader().context("the new cluster has no leader")?.0)
 }
 
 /// Checks that a compare-and-swap conflicts if it expects a version that the old cluster issued after the
@@ -150,7 +150,9 @@ fn check_lost_version_conflicts(world: &mut World, lost_revision: &RevisionEvent
             other => {
                 let key = &event.key;
                 let version = lost_revision.revision;
-                bail!("{key:?} is written over version {version}, which only the old cluster had: {other:?}")
+                bail!(
+                    "a write to {key:?} did not conflict on version {version}, which only the old cluster had: {other:?}"
+                )
             }
         }
     }
@@ -191,7 +193,7 @@ impl WatchCache {
                     self.next = batch.next;
                 }
                 Some(ClientResponse::TooOld) => self.list(world)?,
-                other => bail!("a watch from {} on gets {other:?}", self.next),
+                other => bail!("a watch from revision {} returned {other:?}", self.next),
             }
         }
     }

@@ -193,7 +193,7 @@ pub(crate) fn start(world: &mut World) -> Result<()> {
     }
     let hosts = world.hosts.len();
     if !world.run_until(2000, |world| world.serving().count() == hosts) {
-        bail!("not all nodes start");
+        bail!("some nodes did not start");
     }
     Ok(())
 }
@@ -211,7 +211,7 @@ fn set_up_cluster(world: &mut World) -> Result<()> {
         };
         let assigned_id = write(world, &Command::CreateNamespace(request))?;
         if assigned_id != u64::from(id.0) {
-            bail!("namespace {name} got number {assigned_id}");
+            bail!("namespace {name} got id {assigned_id}");
         }
     }
     Ok(())
@@ -228,7 +228,7 @@ fn check_purge_with_dead_member(world: &mut World) -> Result<()> {
         // A voter with a torn log waits for the absent member, so there may be no quorum.
         let is_recovering = world.serving().any(|(_, frontend)| frontend.group.is_recovering_tail());
         if !is_purged && !is_recovering && world.checker.has_no_findings() {
-            bail!("a member stays away, and the log is not purged up to {end} within {PURGE_MS} ms");
+            bail!("a member is down, and the log is not purged up to {end} within {PURGE_MS} ms");
         }
     }
     Ok(())
@@ -252,7 +252,7 @@ pub(crate) fn retry_until_done(world: &mut World, request: &ClientRequest) -> Re
             _ => world.run_for(20),
         }
     }
-    bail!("nothing is wrong, and within {RECOVERY_MS} ms this does not succeed: {request}")
+    bail!("request did not succeed within {RECOVERY_MS} ms without faults: {request}")
 }
 
 /// Liveness: a write succeeds, and all members reach the same applied index.
@@ -277,7 +277,7 @@ fn check_recovery(world: &mut World) -> Result<()> {
             && status.members.iter().all(|member| applied_index(member.id) == Some(index))
     });
     if !has_converged && world.checker.has_no_findings() {
-        bail!("nothing is wrong, and the members do not agree within {RECOVERY_MS} ms");
+        bail!("the members did not converge within {RECOVERY_MS} ms without faults");
     }
     world.compare_states();
     Ok(())
@@ -285,21 +285,21 @@ fn check_recovery(world: &mut World) -> Result<()> {
 
 /// Reads all revisions and Eventual records from the leader.
 fn read_final_state(world: &mut World) -> Result<FinalState> {
-    let (leader, _) = world.leader().context("nobody leads")?;
+    let (leader, _) = world.leader().context("there is no leader")?;
     let mut revisions: Vec<RevisionEvents> = Vec::new();
     loop {
         let from = revisions.last().map_or(1, |last| last.revision + 1);
         match world.call(leader, ClientRequest::Events(from), 2500) {
             Some(ClientResponse::Events(batch)) if batch.revisions.is_empty() => break,
             Some(ClientResponse::Events(batch)) => revisions.extend(batch.revisions),
-            other => bail!("the leader does not show its revisions: {other:?}"),
+            other => bail!("cannot read the leader's revisions: {other:?}"),
         }
     }
     let mut raw = BTreeMap::new();
     for key in (0..8).map(|number| Bytes::from(format!("k{number}"))) {
         match world.call(leader, ClientRequest::RawGet(key.clone()), 2500) {
             Some(ClientResponse::Raw(record)) => drop(raw.insert(key, record)),
-            other => bail!("the leader does not show an eventual record: {other:?}"),
+            other => bail!("cannot read an eventual record from the leader: {other:?}"),
         }
     }
     Ok(FinalState { revisions, raw })

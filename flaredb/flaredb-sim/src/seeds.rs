@@ -89,7 +89,7 @@ fn run_in_subprocess(seed: u64, bug: Option<Bug>) -> Result<SeedResult> {
         }
     }
     if !is_success && result.findings.is_empty() {
-        result.findings.push(format!("it does not end in order: {}", output.trim()));
+        result.findings.push(format!("the run exited abnormally: {}", output.trim()));
     }
     Ok(result)
 }
@@ -104,7 +104,7 @@ fn wait(mut child: Child) -> Result<(String, bool)> {
         if started_at.elapsed() > Duration::from_secs(RUN_SECS_MAX) {
             child.kill()?;
             child.wait()?;
-            return Ok((format!("it hangs for {RUN_SECS_MAX} s"), false));
+            return Ok((format!("timed out after {RUN_SECS_MAX} s"), false));
         }
         std::thread::sleep(POLL_INTERVAL);
     };

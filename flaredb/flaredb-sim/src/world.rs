@@ -199,7 +199,7 @@ impl World {
     fn check_hosts(&mut self) {
         self.rebuild_damaged();
         for host in self.hosts.iter_mut().filter(|host| host.has_exited()) {
-            self.trace.record(format_args!("node {} has ended", host.id));
+            self.trace.record(format_args!("node {} exited", host.id));
             if let Err(error) = host.crash(true) {
                 self.checker.report(format_args!("{error:#}"));
             }
@@ -210,7 +210,7 @@ impl World {
                 _ => None,
             });
             if let Some(reason) = failure.flatten() {
-                self.checker.report(format_args!("node {} does not start: {reason}", host.id));
+                self.checker.report(format_args!("node {} failed to start: {reason}", host.id));
             }
         }
         if !self.now_ms.is_multiple_of(CHECK_INTERVAL_MS) {

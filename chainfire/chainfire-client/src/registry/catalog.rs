@@ -67,14 +67,14 @@ impl Catalog {
                     Ok(instance) => drop(self.instances.insert(key, instance)),
                     Err(error) => {
                         self.instances.remove(&key);
-                        tracing::warn!(service, id, %error, "a record of the registry cannot be read");
+                        tracing::warn!(service, id, %error, "ignoring a malformed registry record");
                     }
                 }
             }
             Some(RegistryKey::Verdict { node }) => match serde_json::from_slice::<Verdict>(&record.value) {
                 Ok(verdict) if verdict.node == node => drop(self.verdicts.insert(node.to_owned(), verdict)),
-                Ok(_) => tracing::warn!(node, "a verdict names another node than its key"),
-                Err(error) => tracing::warn!(node, %error, "a verdict cannot be read"),
+                Ok(_) => tracing::warn!(node, "ignoring a verdict whose node does not match its key"),
+                Err(error) => tracing::warn!(node, %error, "ignoring a malformed verdict"),
             },
             None => {}
         }

@@ -50,7 +50,7 @@ pub enum Health {
 pub(crate) enum InstanceDecodeError {
     #[error("it is not a valid instance record")]
     Json(#[from] serde_json::Error),
-    #[error("it names another instance than its key")]
+    #[error("the service or instance ID does not match the key")]
     KeyMismatch,
 }
 

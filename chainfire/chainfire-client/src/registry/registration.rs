@@ -51,7 +51,7 @@ impl Registration {
                 if is_permanent(&error) {
                     return error;
                 }
-                tracing::warn!(%error, instance = self.instance.key(), "an instance cannot be registered yet");
+                tracing::warn!(%error, instance = self.instance.key(), "failed to register the instance; retrying");
                 sleep(pause(failures, rand::random())).await;
                 failures = failures.saturating_add(1);
             }

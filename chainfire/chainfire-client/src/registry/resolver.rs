@@ -107,5 +107,5 @@ impl Resolver {
 }
 
 fn watch_closed_error() -> Error {
-    Error::NotNow { message: "the watch has ended".to_owned() }
+    Error::NotNow { message: "the watch stream closed".to_owned() }
 }

@@ -27,8 +27,8 @@ pub(super) struct Delivery {
 pub(super) async fn dial(packet: Packet, delivery_tx: mpsc::Sender<Delivery>) {
     match tokio::time::timeout(STREAM_TIMEOUT, TcpStream::connect(packet.to)).await {
         Ok(Ok(stream)) => serve_stream(stream, Some(packet.bytes), delivery_tx).await,
-        Ok(Err(error)) => tracing::debug!(to = %packet.to, %error, "no gossip stream"),
-        Err(_elapsed) => tracing::debug!(to = %packet.to, "no gossip stream in time"),
+        Ok(Err(error)) => tracing::debug!(to = %packet.to, %error, "failed to connect a gossip stream"),
+        Err(_elapsed) => tracing::debug!(to = %packet.to, "timed out connecting a gossip stream"),
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn serve_stream(
 ) {
     match tokio::time::timeout(STREAM_TIMEOUT, exchange_packets(stream, first, delivery_tx)).await {
         Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
-            tracing::debug!(%error, "a gossip stream broke");
+            tracing::debug!(%error, "a gossip stream failed");
         }
         // EOF and timeout are the normal ways for a stream to end.
         _ => {}
@@ -71,7 +71,7 @@ async fn exchange_packets(
 async fn read(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
     if length > PACKET_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a packet of {length} bytes")));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("packet too large: {length} bytes")));
     }
     let mut packet = vec![0; length];
     stream.read_exact(&mut packet).await?;

@@ -43,7 +43,7 @@ impl Api {
             };
             match result {
                 Err(status) if Instant::now() + RETRY_DELAY < deadline => {
-                    tracing::debug!(%status, "the leader has not done it; it is asked again");
+                    tracing::debug!(%status, "request to the leader failed; retrying");
                     sleep(RETRY_DELAY).await;
                 }
                 result => return result,

@@ -64,7 +64,7 @@ impl StorageConfig {
         let accepted = match self.auto_compaction_mode {
             _ if Retention::parse(self.auto_compaction_mode, text).is_some() => return Ok(()),
             CompactionMode::Periodic => {
-                "0 for all history, or a time from 1s on, such as 10m or 1h30m; a bare number is one of hours"
+                "0 for all history, or a duration of at least 1s, such as 10m or 1h30m; a bare number means hours"
             }
             CompactionMode::Revision => "0 for all history, or a number of revisions, such as 10000",
         };

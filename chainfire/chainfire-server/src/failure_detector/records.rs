@@ -25,7 +25,7 @@ pub(super) enum ReadError {
     /// The registry has too many records.
     #[error(transparent)]
     Registry(#[from] chainfire_client::Error),
-    #[error("the process ends")]
+    #[error("the process is shutting down")]
     Stopped,
 }
 

@@ -75,7 +75,7 @@ impl GossipConfig {
     pub(super) fn check_advertised(&self) -> Result<(), ConfigError> {
         let advertised = self.advertise.or(self.listen);
         if advertised.is_some_and(|address| address.ip().is_unspecified()) {
-            let accepted = "the address by which the others reach gossip.listen, which names none";
+            let accepted = "the address that other nodes use, because gossip.listen is a wildcard address";
             return Err(ConfigError::invalid("gossip.advertise", "nothing", accepted));
         }
         Ok(())

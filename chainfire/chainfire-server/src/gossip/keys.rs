@@ -22,7 +22,7 @@ type Bytes = [u8; KEY_BYTES];
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyFileError {
     /// The file cannot be read.
-    #[error("{} cannot be read; `chainfire gossip keys generate` makes one", file.display())]
+    #[error("{} cannot be read; `chainfire gossip keys generate` creates one", file.display())]
     Unreadable {
         file: PathBuf,
         #[source]
@@ -37,7 +37,7 @@ pub(crate) enum KeyFileError {
     },
     /// The file is empty, has too many keys, or has a line that is not a key.
     #[error(
-        "{} holds no keys on line {line}; expected are 1 to {KEYS_MAX} lines, each {KEY_BYTES} bytes in base64",
+        "{} holds no keys on line {line}; expected 1 to {KEYS_MAX} lines, each {KEY_BYTES} bytes in base64",
         file.display()
     )]
     NoKey { file: PathBuf, line: usize },
@@ -110,7 +110,7 @@ impl KeyFile {
         let mut ring = Keyring::new(Key::new(first));
         for key in others {
             if let Err(error) = ring.add(Key::new(*key)) {
-                tracing::error!(%error, "a key of the file is left out");
+                tracing::error!(%error, "skipping a key in the key file");
             }
         }
         ring

@@ -48,8 +48,9 @@ impl gossip_server::Gossip for Service {
     async fn add_key(&self, request: Request<AddKeyRequest>) -> Result<Response<KeysResponse>, GrpcStatus> {
         let AddKeyRequest { key } = authorize_admin(request)?;
         let key = <[u8; KEY_BYTES]>::try_from(&*key);
-        let key =
-            key.map_err(|_other| GrpcStatus::invalid_argument(format!("a key has {KEY_BYTES} bytes")))?;
+        let key = key.map_err(|_other| {
+            GrpcStatus::invalid_argument(format!("the key must be {KEY_BYTES} bytes long"))
+        })?;
         keys_response(self.gossip.keys.change(Change::Add(key)).await)
     }
 

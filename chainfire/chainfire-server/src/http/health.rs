@@ -171,7 +171,9 @@ impl Check {
                 Ok(result) => result.map_err(|status| status.message().to_owned()),
                 Err(_elapsed) => Err("etcdserver: request timed out".to_owned()),
             },
-            Self::Vote if is_learner(&api.hosted.group.status()) => Err("it does not vote yet".to_owned()),
+            Self::Vote if is_learner(&api.hosted.group.status()) => {
+                Err("this member is still a learner".to_owned())
+            }
             Self::Vote => Ok(()),
         }
     }

@@ -111,7 +111,7 @@ impl Connect {
         }
         match last_error {
             Some(error) => Err(error),
-            None => bail!("no node was named; give --endpoints"),
+            None => bail!("no endpoints are configured; use --endpoints"),
         }
     }
 
@@ -178,7 +178,7 @@ impl Connect {
 
     fn resolve_target(&self) -> Result<ConnectionTarget> {
         if self.cert.is_some() != self.key.is_some() {
-            return Err(Misuse("--cert and --key belong together".to_owned()).into());
+            return Err(Misuse("--cert and --key must be used together".to_owned()).into());
         }
         let options = ConnectionOptions {
             context: self.context.clone(),
@@ -211,7 +211,7 @@ fn is_definite_rejection(status: &Status) -> bool {
 }
 
 fn parse_user(text: &Secret) -> Result<User> {
-    let usage_error = || Misuse("--user is NAME:PASSWORD".to_owned());
+    let usage_error = || Misuse("--user must be NAME:PASSWORD".to_owned());
     let (name, password) = text.expose().split_once(':').ok_or_else(usage_error)?;
     Ok(User { name: name.to_owned(), password: password.to_owned() })
 }

@@ -18,7 +18,7 @@ pub(super) struct RpcError {
 
 /// One or more cluster members are unhealthy.
 #[derive(Debug, thiserror::Error)]
-#[error("not well: {0}")]
+#[error("unhealthy: {0}")]
 pub(super) struct UnhealthyMembers(pub(super) String);
 
 /// Prints the error chain with a hint, and returns the exit code.

@@ -107,7 +107,7 @@ pub(super) async fn run(command: KeyCommand, options: &Options) -> Result<()> {
 fn generate(out: Option<PathBuf>) -> Result<()> {
     let key = random().context("the system's random number generator failed")?;
     let Some(out) = out else { return Ok(line(&encode(&key))?) };
-    ensure!(!out.exists(), "{} is there already", out.display());
+    ensure!(!out.exists(), "{} already exists", out.display());
     write_private(&out, (encode(&key) + "\n").as_bytes())
         .with_context(|| format!("{} cannot be written", out.display()))?;
     remark(&format!("key {} is in {}", Key::new(key).id(), out.display()));

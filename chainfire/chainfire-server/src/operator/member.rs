@@ -57,8 +57,12 @@ pub(super) async fn run(command: MemberCommand, options: &Options) -> Result<()>
                 let request = options.connect.request(request.clone());
                 Ok(ClusterClient::new(channel).member_add(request).await?.into_inner())
             };
-            let new_member =
-                options.connect.try_endpoints(add).await?.member.context("the answer names no member")?;
+            let new_member = options
+                .connect
+                .try_endpoints(add)
+                .await?
+                .member
+                .context("the response contains no member")?;
             remark("write this id as node.id, leave cluster.initial_members empty, and start the node:");
             Ok(options.output.item(&AddedMember { id: format!("{:#x}", new_member.id) })?)
         }

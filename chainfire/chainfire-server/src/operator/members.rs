@@ -85,7 +85,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
         })
         .await?;
     if gossip.is_none() {
-        remark("this node does not gossip; set [gossip] listen to see which nodes are there");
+        remark("gossip is disabled on this node; set [gossip] listen to see which nodes are alive");
     }
     Ok(options.output.rows(&merge_rows(raft, gossip.unwrap_or_default()))?)
 }

@@ -161,9 +161,9 @@ impl Api {
         let group = self.hosted.group.clone();
         let promotion = async move {
             match promote(&group, id, CATCH_UP_TIMEOUT).await {
-                Ok(()) => tracing::info!(id, "a member has caught up and votes"),
+                Ok(()) => tracing::info!(id, "promoted a member to voter"),
                 Err(error) => {
-                    tracing::warn!(id, %error, "a member has no vote yet; see: etcdctl member promote");
+                    tracing::warn!(id, %error, "a member is still a learner; see: etcdctl member promote");
                 }
             }
         };

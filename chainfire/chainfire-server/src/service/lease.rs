@@ -56,7 +56,7 @@ impl Lease for Api {
                 // The lease is already revoked, so report a failure as an unknown outcome.
                 result.map_err(|_failed| status::refused(refusal::TIMEOUT))?
             }
-            _ => return Err(unexpected("the end of a lease")),
+            _ => return Err(unexpected("a lease revocation")),
         };
         Ok(Response::new(LeaseRevokeResponse { header: Some(self.header(revision)) }))
     }
@@ -129,7 +129,7 @@ impl Api {
                     self.complete_header(&mut response.header);
                     return Ok(response);
                 }
-                Ok(_) => return Err(unexpected("the grant of a lease")),
+                Ok(_) => return Err(unexpected("a lease grant")),
                 Err(error)
                     if request.id == 0
                         && attempts < ID_ATTEMPTS_MAX
@@ -145,7 +145,7 @@ impl Api {
         loop {
             let Outcome::Freed(freed) = self.propose(Caller::default(), Proposal::Free(Free {})).await?
             else {
-                return Err(unexpected("a deletion of what leases have left over"));
+                return Err(unexpected("a deletion of a revoked lease's keys"));
             };
             self.read_index().await?;
             if !self.store.has_leftovers(lease).map_err(status::unreadable)? {

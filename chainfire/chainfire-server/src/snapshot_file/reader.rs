@@ -184,7 +184,7 @@ impl<F: Read + Seek> Rows<'_, F> {
                 self.descend(child)?;
                 continue;
             }
-            let row = page.row(element_offset).ok_or_else(|| damaged("a row is not within it"))?;
+            let row = page.row(element_offset).ok_or_else(|| damaged("a row is out of bounds"))?;
             if self.last_key.as_ref().is_some_and(|last| *last >= row.key) {
                 return Err(damaged("its keys are not in order"));
             }

@@ -36,7 +36,7 @@ pub(crate) fn write<W: Write, E: From<io::Error>>(
     if buckets.finish()? == (root, pages) {
         return Ok(out);
     }
-    Err(io::Error::other("what was to be written has changed meanwhile").into())
+    Err(io::Error::other("the snapshot's contents changed between passes").into())
 }
 
 /// Converts a number to its field's integer type.

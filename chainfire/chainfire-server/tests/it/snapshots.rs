@@ -253,6 +253,6 @@ async fn node_does_not_start_after_partial_restore() {
     let hash = Sha256::digest(&damaged);
     fs::write(cloud.path("damaged.db"), [&damaged[..], &hash].concat()).unwrap();
     let error = restore(&args(cloud.path("damaged.db"), &config)).unwrap_err();
-    assert_eq!(error.to_string(), "the snapshot is damaged at page 4: a row is not within it");
+    assert_eq!(error.to_string(), "the snapshot is damaged at page 4: a row is out of bounds");
     assert!(cloud.start(config).await.is_err());
 }

@@ -38,7 +38,7 @@ pub enum ExportError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Writing the output or a temporary sort file failed.
-    #[error("the copy cannot be written")]
+    #[error("the snapshot cannot be written")]
     Write(#[from] io::Error),
 }
 

@@ -44,7 +44,7 @@ pub enum ImportError {
         what: &'static str,
     },
     /// The snapshot exceeds one of ChainFire's limits.
-    #[error("there are more than {limit} {what}, which is the most that ChainFire takes")]
+    #[error("there are more than {limit} {what}, which is ChainFire's limit")]
     TooMany {
         /// The kind of item: leases, roles or users.
         what: &'static str,
@@ -52,7 +52,7 @@ pub enum ImportError {
         limit: usize,
     },
     /// The bumped revision would exceed the maximum.
-    #[error("revision {last} cannot be followed by one that is {leap} behind it")]
+    #[error("revision {last} cannot be increased by {leap}")]
     Leap {
         /// The snapshot's last revision.
         last: u64,
@@ -63,7 +63,7 @@ pub enum ImportError {
     #[error("the store is not empty")]
     Occupied,
     /// The initial log position could not be built.
-    #[error("the new log's beginning cannot be made")]
+    #[error("cannot build the new log's initial position")]
     Position(#[source] io::Error),
     /// The database cannot be written.
     #[error("the database cannot be written")]

@@ -77,14 +77,14 @@ pub(super) fn restore(transaction: &mut Transaction<'_>, restore: &RestoreRecord
     let tracks_owner = transaction.format() >= 2;
     let batch = &mut transaction.batch;
     if batch.table.len() > 0 {
-        return Err(rejection(Reason::NotEmpty, "there are namespaces"));
+        return Err(rejection(Reason::NotEmpty, "the cluster already has namespaces"));
     }
     if tracks_owner && !restore.first {
         let owner = Counters::read(batch, region)?.restore_id;
         // The restore may have started before format 2, when no owner was recorded.
         let owner_is_known = !owner.is_empty() || staged_namespaces(batch, region)?.is_empty();
         if owner_is_known && owner != restore.restore_id {
-            return Err(rejection(Reason::Fenced, "another restore has begun since this one"));
+            return Err(rejection(Reason::Fenced, "superseded by a newer restore"));
         }
     }
     // Validate before writing, because a rejected command must change nothing.
@@ -115,7 +115,7 @@ pub(super) fn restore(transaction: &mut Transaction<'_>, restore: &RestoreRecord
 }
 
 fn malformed_snapshot(_error: EngineError) -> CommandError {
-    rejection(Reason::Invalid, "rows that no snapshot holds")
+    rejection(Reason::Invalid, "malformed snapshot rows")
 }
 
 type NamespaceMap = BTreeMap<NamespaceId, NamespaceInfo>;
@@ -140,7 +140,7 @@ fn declared_namespaces(region: RegionId, rows: &[Row<'_>]) -> Result<NamespaceMa
             Counters::decode(row.value).map_err(malformed_snapshot)?;
         } else {
             // This is the format row. Format 1 releases reject it, and all replicas must behave the same.
-            return Err(rejection(Reason::Invalid, "a row that stays behind when a snapshot is renewed"));
+            return Err(rejection(Reason::Invalid, "a metadata row that cannot be restored"));
         }
     }
     Ok(declared)

@@ -89,14 +89,14 @@ pub(super) fn import(transaction: &mut Transaction<'_>, request: ImportRequest) 
 fn check_import(info: &NamespaceInfo, migration: &Move, request: &ImportRequest) -> Result<(), CommandError> {
     validate::import(request).map_err(|invalid| rejection(Reason::Invalid, invalid.to_string()))?;
     if !request.revisions.is_empty() && !migration.copied {
-        return Err(rejection(Reason::Invalid, "revisions before all records are here"));
+        return Err(rejection(Reason::Invalid, "revisions sent before the initial copy is complete"));
     }
     if request
         .records
         .iter()
         .any(|record| !migration.copied && !(1..=info.revision).contains(&record.version))
     {
-        return Err(rejection(Reason::Invalid, "a record from after the revision that is copied"));
+        return Err(rejection(Reason::Invalid, "a record's version is outside the copied revision range"));
     }
     let write_keys = request.revisions.iter().flat_map(|revision| &revision.writes).map(|write| &write.key);
     let mut keys = request.records.iter().map(|record| &record.key).chain(write_keys);
@@ -127,7 +127,7 @@ pub(super) fn end(transaction: &mut Transaction<'_>, request: &EndImportRequest)
         return Ok(Outcome::Namespace((*info).clone().into()));
     }
     if !active_import(&info)?.copied {
-        return Err(rejection(Reason::Invalid, "not all records are here"));
+        return Err(rejection(Reason::Invalid, "the initial copy is not complete"));
     }
     let left_at = info.revision.max(request.revision);
     let opened_at = left_at.max(Counters::read(batch, region)?.revision) + REVISION_GAP;

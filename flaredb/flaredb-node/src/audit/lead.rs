@@ -44,7 +44,7 @@ where
         }
         match audit(&hosted, &dial, &cursor, schedule.bytes_max).await {
             Ok(next) => cursor = next,
-            Err(error) => tracing::debug!(%error, "an audit did not take place; the next one will"),
+            Err(error) => tracing::debug!(%error, "an audit failed; retrying at the next interval"),
         }
     }
 }
@@ -71,7 +71,7 @@ where
         Verdict::Equal => {}
         Verdict::NoMajority(details) => {
             metrics.audit_differed();
-            tracing::error!(index, "replicas differ, and no majority says which is right: {details}");
+            tracing::error!(index, "replicas differ, and no hash has a majority: {details}");
         }
         Verdict::Majority { hash, differing } => {
             metrics.audit_differed();

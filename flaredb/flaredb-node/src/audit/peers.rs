@@ -36,7 +36,7 @@ where
     match timeout(TIMEOUT, call).await {
         Ok(Ok(response)) => Some(response.sha256.into()),
         Ok(Err(error)) => {
-            tracing::debug!(endpoint, index, %error, "a node has nothing to say to an audit");
+            tracing::debug!(endpoint, index, %error, "cannot fetch a node's audit result");
             None
         }
         Err(_elapsed) => None,
@@ -66,8 +66,8 @@ impl Audits for AuditsHandler {
         let region =
             region.ok_or_else(|| Status::not_found(format!("region {region_id} is not on this node")))?;
         let finding = region.auditor.finding(index).await;
-        let finding =
-            finding.ok_or_else(|| Status::unavailable(format!("nothing was found here at audit {index}")))?;
+        let finding = finding
+            .ok_or_else(|| Status::unavailable(format!("this node has no result for audit {index}")))?;
         Ok(Response::new(GetFindingResponse { sha256: finding.hash.to_vec().into() }))
     }
 

@@ -125,7 +125,7 @@ impl FreeSpace {
                 result => {
                     if self.is_state_blocked.load(Ordering::Relaxed) && result.is_ok() {
                         self.is_state_blocked.store(false, Ordering::Relaxed);
-                        tracing::info!("the database is written again");
+                        tracing::info!("database writes have resumed");
                     }
                     return result.map_err(io::Error::other);
                 }

@@ -196,7 +196,9 @@ impl EmptyReplica {
         }
         self.peers().region_exists = true;
         self.record_peer(route);
-        Err(Status::unavailable("this node began with an empty folder and takes no part yet"))
+        Err(Status::unavailable(
+            "this node started with an empty data directory and does not participate yet",
+        ))
     }
 
     /// Returns a rejection for a vote request if the replica does not participate yet.
@@ -259,7 +261,7 @@ pub(crate) async fn run(replica: Arc<Replica>) {
         if replica.empty_replica.is_new() {
             tokio::select! {
                 standing = replica.determine_status() => {
-                    tracing::info!(region_id = replica.region_id, ?standing, "this node takes part");
+                    tracing::info!(region_id = replica.region_id, ?standing, "this node now participates in the region");
                     replica.empty_replica.resolve(standing);
                 }
                 _status = replica.empty_replica.wait_until_resolved() => {}

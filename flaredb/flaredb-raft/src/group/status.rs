@@ -192,7 +192,7 @@ async fn forward_changes(replica: &Replica, changes: watch::Sender<Leadership>) 
             return fatal.to_string();
         }
         if metrics.changed().await.is_err() {
-            return "its core is gone".to_owned();
+            return "the Raft core exited".to_owned();
         }
     }
 }

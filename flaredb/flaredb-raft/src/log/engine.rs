@@ -127,7 +127,7 @@ impl Engine {
             Ok(Ok(records)) => Ok(records),
             result => {
                 let error = result.map(|result| result.err().map(|error| error.to_string()));
-                tracing::debug!(region, ?range, ?error, "entries are read again");
+                tracing::debug!(region, ?range, ?error, "retrying a failed read of log entries");
                 let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
                 read()
             }

@@ -67,7 +67,7 @@ thread_local! {
 }
 
 fn foreign_file_error() -> io::Error {
-    io::Error::other("a file of another file system")
+    io::Error::other("the file belongs to another file system")
 }
 
 impl FileSystem for Files {

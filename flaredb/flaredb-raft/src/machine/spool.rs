@@ -92,7 +92,7 @@ impl Spool {
     /// Makes the spool durable until it is installed. May be retried after a `StorageFull` error.
     pub(crate) fn seal(&mut self, region_id: u64, state: &HostState) -> io::Result<Sealed> {
         let path = self.temp_file.path()?.to_owned();
-        let dir = path.parent().ok_or_else(|| invalid("a spool is in no folder"))?;
+        let dir = path.parent().ok_or_else(|| invalid("the spool path has no parent directory"))?;
         let mut file = File::options().write(true).open(&path)?;
         file.set_len(self.bytes)?;
         file.seek(SeekFrom::End(0))?;
@@ -131,7 +131,7 @@ impl Sealed {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             result => result?,
         };
-        let damaged = || invalid("a sealed snapshot does not say where it stands");
+        let damaged = || invalid("a sealed snapshot has a missing or corrupt log position");
         let length = file.metadata()?.len();
         let trailer_offset = length.checked_sub(TRAILER_BYTES).ok_or_else(damaged)?;
         file.seek(SeekFrom::Start(trailer_offset))?;
@@ -189,7 +189,7 @@ fn read_chunk(file: &mut impl Read) -> io::Result<Option<Bytes>> {
     let [l0, l1, l2, l3, c0, c1, c2, c3] = header;
     let length = usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).unwrap_or(usize::MAX);
     if length > CHUNK_BYTES_MAX {
-        return Err(invalid("a spooled chunk is longer than any that was accepted"));
+        return Err(invalid("a spooled chunk exceeds the maximum chunk size"));
     }
     let mut chunk = vec![0; length];
     file.read_exact(&mut chunk)?;

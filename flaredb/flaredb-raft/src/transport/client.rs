@@ -79,8 +79,8 @@ impl Network {
     fn record_reachability(&self, target: u64, error: Option<&RpcError>) {
         let region_id = self.region_id;
         match (self.peers.set_unresponsive(target, error.is_some()), error) {
-            (true, Some(error)) => tracing::warn!(region_id, target, %error, "a peer does not answer"),
-            (true, None) => tracing::info!(region_id, target, "a peer answers again"),
+            (true, Some(error)) => tracing::warn!(region_id, target, %error, "a peer is not responding"),
+            (true, None) => tracing::info!(region_id, target, "a peer is responding again"),
             (false, _) => {}
         }
     }
@@ -319,7 +319,7 @@ impl Peer {
     ) -> Result<Vote, StreamingError<TypeConfig>> {
         let Network { peers, catch_ups, timing, metrics, .. } = &self.network;
         if peers.is_unresponsive(self.target) {
-            return Err(unreachable(format!("node {} is silent", self.target)).into());
+            return Err(unreachable(format!("node {} is not responding", self.target)).into());
         }
         let guard = catch_ups.begin_transfer(self.target, Instant::now());
         let transfer = outgoing::Transfer {
@@ -371,7 +371,7 @@ impl Peer {
             let region_id = self.network.region_id;
             tracing::error!(region_id, "this node has been removed from the cluster; it cannot be elected");
         }
-        let vote = response.vote.ok_or_else(|| unreachable("a vote's answer is empty"))?;
+        let vote = response.vote.ok_or_else(|| unreachable("the vote response has no vote"))?;
         Ok(VoteResponse::new(Vote::from(vote), response.last_log_id.map(LogId::from), response.granted))
     }
 }
@@ -411,7 +411,7 @@ impl AppendResponses {
                 // however old.
                 Ok(Ok(None)) if !self.in_flight.is_empty() => {
                     return Some(Err(unreachable(format!(
-                        "node {} has left requests unanswered",
+                        "node {} closed the stream with requests in flight",
                         peer.target
                     ))));
                 }

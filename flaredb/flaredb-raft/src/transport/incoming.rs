@@ -144,7 +144,7 @@ impl Incoming {
                 installation: None,
             }));
         }
-        slot.as_mut().ok_or_else(|| Status::internal("a known transfer is gone"))
+        slot.as_mut().ok_or_else(|| Status::internal("the current snapshot transfer is missing"))
     }
 }
 
@@ -189,7 +189,7 @@ impl Transfer {
         let state =
             HostState::try_from(state).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let spool =
-            self.spool.take().ok_or_else(|| Status::internal("the snapshot was handed over before"))?;
+            self.spool.take().ok_or_else(|| Status::internal("the snapshot's spool was already consumed"))?;
         let (done, installation) = watch::channel(None);
         let raft = replica.raft.clone();
         replica.tasks.spawn(async move {
@@ -214,8 +214,10 @@ async fn install(raft: &Raft, vote: Vote, state: HostState, spool: SpoolWriter) 
 async fn wait_for_outcome(mut installation: Installation, wait_max: Option<Duration>) -> Option<Outcome> {
     let outcome = async {
         let result = installation.wait_for(Option::is_some).await;
-        result
-            .map_or_else(|_dropped| Some(Err(Status::unavailable("the node stops"))), |result| result.clone())
+        result.map_or_else(
+            |_dropped| Some(Err(Status::unavailable("the node is shutting down"))),
+            |result| result.clone(),
+        )
     };
     match wait_max {
         Some(wait_max) => timeout(wait_max, outcome).await.unwrap_or_default(),

@@ -33,7 +33,7 @@ pub(crate) enum TransferError {
     #[error("the snapshot cannot be read")]
     Read(#[source] io::Error),
     /// The peer did not accept a chunk.
-    #[error("the peer did not take the snapshot: {0}")]
+    #[error("the peer did not accept the snapshot: {0}")]
     Peer(#[source] Box<Status>),
     /// The transfer needed more than [`RESTARTS_MAX`] restarts.
     #[error("the peer has lost the snapshot too often")]
@@ -61,7 +61,7 @@ impl Transfer<'_> {
         let state = HostState { last_applied: meta.last_log_id, membership: meta.last_membership };
         let state = v1::HostState::from(&state);
         let SnapshotData::View(view) = snapshot.snapshot else {
-            return Err(TransferError::Read(invalid("only a view can be sent")));
+            return Err(TransferError::Read(invalid("a spooled snapshot cannot be sent")));
         };
         let view: Arc<dyn SnapshotReader> = Arc::from(view);
         for _attempt in 0..=RESTARTS_MAX {
@@ -143,7 +143,7 @@ impl Transfer<'_> {
             match self.try_send_chunk(message.clone()).await {
                 Ok(progress) => return Ok(progress),
                 Err(status) if attempt < ATTEMPTS_MAX && is_transient(&status) => {
-                    tracing::debug!(%status, attempt, "a snapshot chunk is sent again");
+                    tracing::debug!(%status, attempt, "resending a snapshot chunk");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(status) => return Err(TransferError::Peer(Box::new(status))),

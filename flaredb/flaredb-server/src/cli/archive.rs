@@ -35,7 +35,7 @@ pub(crate) enum ArchiveError {
         what: &'static str,
     },
     /// The file cannot be read or written.
-    #[error("the snapshot file cannot be used")]
+    #[error("cannot read or write the snapshot file")]
     Io(#[from] io::Error),
 }
 

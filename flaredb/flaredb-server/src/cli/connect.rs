@@ -92,7 +92,7 @@ impl Options {
 
     fn resolve_target(&self) -> anyhow::Result<ConnectionTarget> {
         if self.cert.is_some() != self.key.is_some() {
-            return Err(Misuse("--cert and --key belong together".to_owned()).into());
+            return Err(Misuse("--cert and --key must be used together".to_owned()).into());
         }
         let options = ConnectionOptions {
             context: self.context.clone(),
@@ -106,10 +106,10 @@ impl Options {
 
     fn explicit_token(&self) -> anyhow::Result<Option<&str>> {
         match self.token.as_ref().map(Secret::expose) {
-            Some(path) if std::path::Path::new(path).is_file() => {
-                Err(Misuse("--token takes the token itself; its file is given by --token-file".to_owned())
-                    .into())
-            }
+            Some(path) if std::path::Path::new(path).is_file() => Err(Misuse(
+                "--token expects the token itself; to read it from a file, use --token-file".to_owned(),
+            )
+            .into()),
             token => Ok(token),
         }
     }

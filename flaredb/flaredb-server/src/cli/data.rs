@@ -227,7 +227,7 @@ impl Scan {
             _ => self.scan_strong(&client, prefix).await?,
         };
         if rows.len() == self.limit {
-            output::remark(&format!("these are the first {}; more with --limit", self.limit));
+            output::remark(&format!("showing the first {} records; raise --limit to see more", self.limit));
         }
         Ok(options.output.rows(&rows)?)
     }

@@ -48,7 +48,7 @@ pub(crate) enum Failure {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// Every compare-and-swap attempt lost to a concurrent writer.
-    #[error("others wrote {key:?} each time in {attempts} attempts; nothing was changed")]
+    #[error("{key:?} was modified concurrently in all {attempts} attempts; nothing was changed")]
     Contended {
         /// The key as given on the command line.
         key: String,

@@ -130,7 +130,7 @@ async fn wait_for_node(id: u64, endpoint: &str, options: &Options) -> anyhow::Re
                 let endpoint = endpoint.to_owned();
                 return Err(Failure::NodeUnreachable { id, endpoint, source: error.into() }.into());
             }
-            output::remark(&format!("{endpoint} cannot be asked from here: {}", source.message));
+            output::remark(&format!("{endpoint} is not reachable from here: {}", source.message));
             return Ok(());
         }
         sleep(POLL_INTERVAL).await;
@@ -148,8 +148,6 @@ async fn report_progress<T>(id: u64, cluster: &Cluster) -> T {
         let replicated = matched_index(&|member| member.node_id == id).unwrap_or_default();
         let leader_index = matched_index(&|member| member.leader);
         let total_suffix = leader_index.map_or_else(String::new, |index| format!(" of {index}"));
-        output::remark(&format!(
-            "waiting for node {id} to have the data: {replicated}{total_suffix} log entries"
-        ));
+        output::remark(&format!("waiting for node {id} to catch up: {replicated}{total_suffix} log entries"));
     }
 }

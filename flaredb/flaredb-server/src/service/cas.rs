@@ -240,7 +240,7 @@ impl Api {
 fn check_format_support(region: &Region, request: &CommitRequest) -> Result<(), RequestError> {
     let has_prefix_compare = request.compares.iter().any(|compare| !compare.nothing_under.is_empty());
     if has_prefix_compare && region.state.format() < 2 {
-        let reason = "not all nodes of the cluster know how to compare that there are no records";
+        let reason = "some nodes of the cluster do not support prefix compares yet";
         return Err(RequestError::Unavailable(reason.to_owned()));
     }
     Ok(())

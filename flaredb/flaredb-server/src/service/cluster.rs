@@ -137,7 +137,7 @@ fn check_endpoint_unused(
         live_members.find(|member| member.endpoint.trim_end_matches('/') == endpoint).map(|member| member.id);
     match endpoint_status.map(|endpoint_status| endpoint_status.node_id).or(live_member_id) {
         Some(other) if other != request.node_id => {
-            let found = format!("{:?}, where node {other} answers", request.endpoint);
+            let found = format!("{:?}, which node {other} is using", request.endpoint);
             Err(RequestError::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
         }
         _ => Ok(()),

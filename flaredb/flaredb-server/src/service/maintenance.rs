@@ -109,7 +109,7 @@ async fn restore(
         let chunk = chunks
             .message()
             .await?
-            .ok_or_else(|| invalid_chunk(expected, "the stream ended before the last one"))?;
+            .ok_or_else(|| invalid_chunk(expected, "the stream ended before the last chunk"))?;
         validate_chunk(&chunk, expected)?;
         let last = chunk.last;
         let rows = renewal.rows(&chunk.data);
@@ -140,10 +140,10 @@ fn not_empty_error() -> RequestError {
 
 fn validate_chunk(chunk: &SnapshotChunk, expected: u64) -> Result<(), RequestError> {
     if chunk.sequence != expected {
-        return Err(invalid_chunk(expected, "another one came in its place"));
+        return Err(invalid_chunk(expected, "wrong sequence number"));
     }
     if chunk.data.len() > CHUNK_BYTES_MAX * 2 {
-        return Err(invalid_chunk(expected, "it is larger than any that a server sends"));
+        return Err(invalid_chunk(expected, "it exceeds the maximum chunk size"));
     }
     if crc32fast::hash(&chunk.data) != chunk.crc32 {
         return Err(invalid_chunk(expected, "its checksum does not match"));

@@ -176,7 +176,7 @@ async fn check_lag(region: &Region, max_lag_ms: u64) -> Result<(), RequestError>
     }
     let lag_ms = lag_ms(region);
     Err(RequestError::Unavailable(format!(
-        "what this replica holds may be {lag_ms} ms old, at most {max_lag_ms} ms are allowed"
+        "this replica's data may be {lag_ms} ms old, at most {max_lag_ms} ms are allowed"
     )))
 }
 

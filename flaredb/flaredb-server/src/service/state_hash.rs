@@ -21,7 +21,7 @@ pub(super) async fn state_hash(api: &Api) -> Result<StateHashResponse, RequestEr
     });
     let result = timeout(TIMEOUT, hash).await;
     let (applied_index, hash) = result.map_err(|_elapsed| {
-        RequestError::Unavailable(format!("hashing everything takes longer than {} s", TIMEOUT.as_secs()))
+        RequestError::Unavailable(format!("hashing the state takes longer than {} s", TIMEOUT.as_secs()))
     })??;
     Ok(StateHashResponse { applied_index, sha256: hash.to_vec().into() })
 }

@@ -69,7 +69,7 @@ async fn add_member_reuses_only_lost_members_address() {
     wait_for("all nodes have the log", all_caught_up).await;
     for (id, node) in (1..).zip(&nodes) {
         let error = client.cluster().add(4, &node.endpoint, true).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("where node {id} answers")), "{error}");
+        assert!(error.contains(&format!("which node {id} is using")), "{error}");
     }
     assert_eq!(client.cluster().members().await.unwrap().len(), 3);
 

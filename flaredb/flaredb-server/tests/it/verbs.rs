@@ -242,6 +242,6 @@ async fn credential_files_work_and_wrong_flags_print_hints() {
         assert!(!message.contains("none of"), "no node was contacted: {message}");
     }
     let (code, message) = run("members", &["--ca", &ca, "--token", &token]).await;
-    assert!(code == 64 && message.contains("its file is given by --token-file"), "{code}: {message}");
+    assert!(code == 64 && message.contains("to read it from a file, use --token-file"), "{code}: {message}");
     node.stop().await;
 }

@@ -82,7 +82,7 @@ async fn save_timeline(file: &Path, text: String) {
     let file = file.to_owned();
     let result = tokio::task::spawn_blocking(move || replace(&file, &text)).await;
     if let Err(error) = result.map_err(io::Error::other).flatten() {
-        tracing::debug!(%error, "it was not noted how old revisions are");
+        tracing::debug!(%error, "failed to save the revision timeline");
     }
 }
 
@@ -99,7 +99,7 @@ async fn compact_up_to(api: &Api, revision: i64) {
     }
     let compaction = Proposal::Compaction(CompactionRequest { revision, physical: false });
     match api.propose(Caller::default(), compaction).await {
-        Ok(_) => tracing::info!(revision, "history is compacted"),
-        Err(status) => tracing::debug!(%status, revision, "history was not compacted; it is tried again"),
+        Ok(_) => tracing::info!(revision, "compacted history"),
+        Err(status) => tracing::debug!(%status, revision, "automatic compaction failed; retrying"),
     }
 }

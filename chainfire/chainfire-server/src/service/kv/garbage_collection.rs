@@ -29,7 +29,7 @@ async fn collect_garbage(api: &Api) {
     loop {
         tick.tick().await;
         if let Err(status) = free_all(api).await {
-            tracing::debug!(%status, "the store was not looked after; the next round goes on");
+            tracing::debug!(%status, "garbage collection failed; retrying");
         }
     }
 }

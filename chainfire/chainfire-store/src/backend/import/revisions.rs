@@ -63,7 +63,7 @@ impl KeyImporter {
         if !revision_key.is_tombstone
             && (unsigned(kv.mod_revision) != revision_key.revision || kv.create_revision > kv.mod_revision)
         {
-            return Err(damaged("the record is of another revision"));
+            return Err(damaged("the record belongs to another revision"));
         }
         let open = self.open_revision(context, revision_key.revision)?;
         open.pending.push((kv, revision_key.is_tombstone));
@@ -87,7 +87,7 @@ impl KeyImporter {
             let new_revision = info.map(|info| context.transaction.begin(info));
             self.open = new_revision.map(|revision| OpenRevision { revision, pending: Vec::new() });
         }
-        self.open.as_mut().ok_or_else(|| damaged("there is nowhere to put it"))
+        self.open.as_mut().ok_or_else(|| damaged("the key namespace is missing"))
     }
 
     /// Advances to a revision that has no changes.
@@ -165,7 +165,7 @@ impl OpenRevision {
         let existing = context.transaction.get(context.keys, &kv.key)?;
         let existing = existing.map(|stored| ExistingRecord::decode(kv.key.clone(), &stored)).transpose()?;
         if existing.as_ref().is_some_and(|existing| existing.current.version == self.revision.number()) {
-            return Err(damaged("the revision has two for one key"));
+            return Err(damaged("the revision changes a key twice"));
         }
         // A key created and deleted in the same revision was never visible.
         if is_tombstone && is_duplicate && existing.is_none() {

@@ -144,7 +144,7 @@ fn check_quorum(nodes: &[NodeReport]) -> Finding {
         (false, 0) => cluster(
             Level::Bad,
             found,
-            "one more node lost stops writes: start or replace the missing ones now",
+            "losing one more node stops writes: start or replace the missing ones now",
         ),
         (false, _) => cluster(Level::Warn, found, "start or replace the missing nodes"),
     }
@@ -174,7 +174,7 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
         let advice = if status.quarantined.starts_with("the replica is damaged") {
             "check its disk, and start any other voter that is down"
         } else {
-            "keep its folder for analysis; add a new node with a new id and an empty folder, then remove it"
+            "keep its data directory for analysis; add a new node with a new id and an empty data directory, then remove this one"
         };
         return vec![node.finding(Level::Bad, "replica", status.quarantined.clone(), advice)];
     }
@@ -228,7 +228,7 @@ fn check_clocks(nodes: &[NodeReport]) -> Option<Finding> {
 
 fn check_fsync(node: &NodeReport, diagnostics: &ExamineResponse) -> Finding {
     let found = format!("{} µs, at most {} µs", diagnostics.sync_median_us, diagnostics.sync_max_us);
-    let advice = "every write waits for it: give node.data_dir a disk of its own, best an SSD with power-loss protection";
+    let advice = "every write waits for it: give node.data_dir a disk of its own, ideally an SSD with power-loss protection";
     node.finding(level(diagnostics.sync_median_us, SYNC_WARN_US, SYNC_BAD_US), "fsync", found, advice)
 }
 
@@ -246,13 +246,13 @@ fn check_disk(node: &NodeReport, diagnostics: &ExamineResponse) -> Finding {
 
 fn check_data_size(node: &NodeReport, diagnostics: &ExamineResponse) -> Finding {
     let percent = diagnostics.state_bytes / (DATA_BYTES_MAX / 100);
-    let found = format!("{}, supported are {}", Mib(diagnostics.state_bytes), Mib(DATA_BYTES_MAX));
+    let found = format!("{} of the supported {}", Mib(diagnostics.state_bytes), Mib(DATA_BYTES_MAX));
     let advice = "a new node would take very long to catch up: delete unused data, or give some services a cluster of their own";
     node.finding(level(percent, USED_WARN_PERCENT, u64::MAX), "data", found, advice)
 }
 
 fn check_connections(node: &NodeReport, diagnostics: &ExamineResponse) -> Option<Finding> {
-    let advice = "more are closed: raise server.connections_max, or spread clients over more nodes";
+    let advice = "connections over the limit are closed: raise server.connections_max, or spread clients over more nodes";
     check_usage(
         node,
         "connections",
@@ -263,13 +263,13 @@ fn check_connections(node: &NodeReport, diagnostics: &ExamineResponse) -> Option
 }
 
 fn check_watches(node: &NodeReport, diagnostics: &ExamineResponse) -> Option<Finding> {
-    let advice = "more are refused: raise storage.watches_max, or spread clients over more nodes";
+    let advice =
+        "watches over the limit are refused: raise storage.watches_max, or spread clients over more nodes";
     check_usage(node, "watches", diagnostics.watches.into(), diagnostics.watches_max.into(), advice)
 }
 
 fn check_open_files(node: &NodeReport, diagnostics: &ExamineResponse) -> Option<Finding> {
-    let advice =
-        "without files the node stops: raise the process's limit (LimitNOFILE=) and restart the node";
+    let advice = "the node stops if it runs out of file descriptors: raise the process's limit (LimitNOFILE=) and restart the node";
     check_usage(node, "files", diagnostics.files, diagnostics.files_max, advice)
 }
 
@@ -332,7 +332,7 @@ fn shared_identity_note(identity: &str, nodes: &[NodeReport]) -> String {
     }
     match counts.get(identity).copied().unwrap_or_default() {
         0 | 1 => String::new(),
-        count => format!("{count} nodes share it, so a stolen one is all of them: "),
+        count => format!("{count} nodes share it, so one stolen key compromises all of them: "),
     }
 }
 
