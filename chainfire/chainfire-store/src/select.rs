@@ -81,12 +81,17 @@ impl<'a> Selection<'a> {
             (order, target) => Some((target, order == SortOrder::Descend)),
         };
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-        let kvs = Vec::new();
-        let bytes = 0;
-        let count = 0;
-        let more = false;
-        let error = None;
-        Self { request, order, limit, known_count, kvs, bytes, count, more, error }
+        Self {
+            request,
+            order,
+            limit,
+            known_count,
+            kvs: Vec::new(),
+            bytes: 0,
+            count: 0,
+            more: false,
+            error: None,
+        }
     }
 
     fn visit(&mut self, row: RecordView<'_>) -> ControlFlow<()> {

@@ -95,8 +95,8 @@ impl Repair {
         Ok(if is_damaged { Verification::Full } else { Verification::Brief })
     }
 
-    /// Moves the replica's files away. The report moves last and names the directory, so a crash resumes
-    /// this.
+    /// Moves the replica's files to an archive named after the report's modification time. The report moves
+    /// last, so the next start resumes an interrupted move.
     fn archive(&self) -> io::Result<()> {
         let reported_at = fs::metadata(self.dir.join(REPORT))?.modified()?;
         let reported_ms = reported_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();

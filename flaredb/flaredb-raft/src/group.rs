@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::inspect::{EntrySummary, LogSummary};
-pub(crate) use self::status::leadership as status_of;
+pub(crate) use self::status::leadership as leadership_from_metrics;
 pub use self::status::{GroupStatus, Leadership, MemberStatus, Role};
 use self::{candidacy::Candidacy, empty_replica::EmptyReplica};
 use crate::{

@@ -25,8 +25,8 @@ use crate::{
     error::OpenError,
     fatal::{FatalError, FatalHook},
     group::{
-        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwarder, lost_tail,
-        propose, read, status_of,
+        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwarder,
+        leadership_from_metrics, lost_tail, propose, read,
     },
     log::{
         self, Engine,
@@ -315,7 +315,7 @@ impl Node {
         let raft = raft.await.map_err(|fatal| fatal.to_string())?;
         let (reads, read_receiver) = read::queue();
         let (proposals, proposal_receiver) = propose::queue();
-        let (changes, leadership) = watch::channel(status_of(&raft.metrics().borrow_watched()));
+        let (changes, leadership) = watch::channel(leadership_from_metrics(&raft.metrics().borrow_watched()));
         let replica = Arc::new(Replica {
             region_id: id,
             node_id: config.id,

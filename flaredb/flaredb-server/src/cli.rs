@@ -94,7 +94,6 @@ enum Command {
     /// Write man pages to a directory, e.g. `flaredb man /usr/local/share/man/man1`.
     Man {
         /// Output directory.
-        // The field name appears in `--help`.
         folder: PathBuf,
     },
 }

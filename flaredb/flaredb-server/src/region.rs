@@ -349,7 +349,7 @@ fn write_error(namespace: &NamespaceInfo, refused: &Refused) -> RequestError {
             refused.message.clone(),
             "a timestamp within the retention of deleted records",
         ),
-        _ => self::command_error(&namespace.name, refused),
+        _ => command_error(&namespace.name, refused),
     }
 }
 

@@ -8,17 +8,17 @@ use std::cell::RefCell;
 use crate::rng::SeededRng;
 
 thread_local! {
-    static SEEDED: RefCell<Option<SeededRng>> = const { RefCell::new(None) };
+    static THREAD_RNG: RefCell<Option<SeededRng>> = const { RefCell::new(None) };
 }
 
 /// Derives all further randomness of this thread from `seed`.
 pub(crate) fn seed(seed: u64) {
-    SEEDED.with(|slot| *slot.borrow_mut() = Some(SeededRng::new(seed)));
+    THREAD_RNG.with(|slot| *slot.borrow_mut() = Some(SeededRng::new(seed)));
 }
 
 /// Fills `bytes` from this thread's generator. Returns false if the thread is not seeded.
 fn fill(bytes: &mut [u8]) -> bool {
-    let result = SEEDED.try_with(|slot| {
+    let result = THREAD_RNG.try_with(|slot| {
         let mut slot = slot.try_borrow_mut().ok()?;
         let rng = slot.as_mut()?;
         for chunk in bytes.chunks_mut(8) {

@@ -15,13 +15,13 @@ use futures::StreamExt as _;
 use crate::{
     calls::{client, exists, put, user_client},
     cloud::{Cloud, Running, wait_for},
-    users::{auth, enable, token, with},
+    users::{auth, enable, token, with_token},
 };
 
 /// Disables and re-enables authentication, which rotates the token signing key.
 async fn rotate_token_key(node: &Running) {
     let root = token(node, "root", "root's").await.unwrap();
-    auth(node).auth_disable(with(&root, AuthDisableRequest {})).await.unwrap();
+    auth(node).auth_disable(with_token(&root, AuthDisableRequest {})).await.unwrap();
     auth(node).auth_enable(AuthEnableRequest {}).await.unwrap();
 }
 
@@ -109,7 +109,7 @@ async fn client_adapts_when_auth_is_enabled_and_disabled() {
     put(&alice, "a").await.unwrap();
     assert!(matches!(put(&alice, "other").await, Err(Error::Denied { .. })));
     let root = token(&nodes[0], "root", "root's").await.unwrap();
-    auth(&nodes[0]).auth_disable(with(&root, AuthDisableRequest {})).await.unwrap();
+    auth(&nodes[0]).auth_disable(with_token(&root, AuthDisableRequest {})).await.unwrap();
     put(&alice, "other").await.unwrap();
     for node in nodes {
         node.stop().await;

@@ -248,7 +248,7 @@ fn unexpected_step<T>(step: Step) -> Result<T, Status> {
     Err(Status::failed_precondition(format!("unexpected script step {step:?}")))
 }
 
-macro_rules! play {
+macro_rules! scripted_response {
     ($script:ident, $request:ident: $rpc:ident => $step:ident) => {
         match $script.next(&$request, Rpc::$rpc($request.get_ref().clone())).await? {
             Step::$step(response) => Ok(Response::new(response)),
@@ -265,18 +265,18 @@ impl KvCas for Script {
     type WatchStream = ResponseStream<WatchResponse>;
 
     async fn compare_and_swap(&self, request: Request<CasRequest>) -> Result<Response<CasResponse>, Status> {
-        play!(self, request: Cas => Cas)
+        scripted_response!(self, request: Cas => Cas)
     }
 
     async fn compare_and_delete(
         &self,
         request: Request<CasDeleteRequest>,
     ) -> Result<Response<CasDeleteResponse>, Status> {
-        play!(self, request: CasDelete => CasDelete)
+        scripted_response!(self, request: CasDelete => CasDelete)
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        play!(self, request: Get => Get)
+        scripted_response!(self, request: Get => Get)
     }
 
     async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
@@ -287,11 +287,11 @@ impl KvCas for Script {
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
-        play!(self, request: Scan => Scan)
+        scripted_response!(self, request: Scan => Scan)
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
-        play!(self, request: Commit => Commit)
+        scripted_response!(self, request: Commit => Commit)
     }
 
     async fn commit_each(
@@ -326,11 +326,11 @@ impl KvCas for Script {
 #[tonic::async_trait]
 impl KvRaw for Script {
     async fn raw_put(&self, request: Request<RawPutRequest>) -> Result<Response<RawPutResponse>, Status> {
-        play!(self, request: Put => Put)
+        scripted_response!(self, request: Put => Put)
     }
 
     async fn raw_get(&self, request: Request<RawGetRequest>) -> Result<Response<RawGetResponse>, Status> {
-        play!(self, request: RawGet => RawGet)
+        scripted_response!(self, request: RawGet => RawGet)
     }
 
     async fn raw_scan(&self, _: Request<RawScanRequest>) -> Result<Response<RawScanResponse>, Status> {

@@ -157,9 +157,9 @@ proptest! {
             revision => model.history[usize::try_from(revision).unwrap() - 1].clone(),
         };
         for revision in model.oldest - 1..=model.revision() {
-            prop_assert_eq!(scan(&store, Some(revision)), at(revision), "at {}", revision);
+            prop_assert_eq!(scan(&store, Some(revision)), records_at(revision), "at {}", revision);
         }
-        prop_assert_eq!(replay(&store, at(model.oldest - 1), model.oldest), model.records);
+        prop_assert_eq!(replay(&store, records_at(model.oldest - 1), model.oldest), model.records);
         let info = store.region.namespace("strong").unwrap();
         let bytes: usize = scan(&store, None).iter().map(|(key, (value, _))| key.len() + value.len()).sum();
         prop_assert_eq!((info.keys, info.bytes), (scan(&store, None).len() as u64, bytes as u64));

@@ -28,7 +28,7 @@ struct Slot<T> {
 
 impl<T> std::fmt::Debug for Slot<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Slot").field("lent", &self.stream.is_some()).finish_non_exhaustive()
+        f.debug_struct("Slot").field("has_stream", &self.stream.is_some()).finish_non_exhaustive()
     }
 }
 

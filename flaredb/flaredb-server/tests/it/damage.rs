@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     cloud::{Cloud, create_namespace, free_address, wait_for},
-    damaged_files::{check_open_files, overwrite},
+    damaged_files::{files, overwrite},
 };
 
 /// An incompressible value, so that tests can find it in data files.
@@ -270,7 +270,7 @@ async fn single_node_keeps_the_tables_that_a_damaged_manifest_omits() {
     })
     .await;
     let is_manifest = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST");
-    let manifest = check_open_files(&cluster.path(0, "state")).into_iter().rfind(is_manifest).unwrap();
+    let manifest = files(&cluster.path(0, "state")).into_iter().rfind(is_manifest).unwrap();
     let outdated = fs::read(&manifest).unwrap();
     cluster.write(3, MARKER).await;
     wait_for("the log is purged", async || {

@@ -11,7 +11,7 @@ use rand::{
 use tokio::time::timeout;
 
 use super::{Cluster, flush_often};
-use crate::{cloud::wait_for, damaged_files::check_open_files};
+use crate::{cloud::wait_for, damaged_files::files};
 
 const SECTOR_BYTES: usize = 512;
 /// Long enough for two voters to elect a leader.
@@ -21,7 +21,7 @@ const ELECTION_WINDOW: Duration = Duration::from_millis(1_500);
 /// kinds of file.
 fn damage(dir: &Path, round: usize, random: &mut StdRng) -> String {
     let mut kinds: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for path in check_open_files(dir).into_iter().filter(|path| !path.starts_with(dir.join("damaged"))) {
+    for path in files(dir).into_iter().filter(|path| !path.starts_with(dir.join("damaged"))) {
         let name = path.file_name().unwrap().to_string_lossy();
         let kind = name.replace(|character: char| character.is_ascii_digit(), "");
         kinds.entry(kind).or_default().push(path);
