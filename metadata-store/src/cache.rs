@@ -196,8 +196,8 @@ impl Updater {
         let prefix = self.follow.prefix();
         match self.shared.snapshot.load().version() {
             // Expected at every startup, until the store is open.
-            Version::ABSENT => tracing::info!(prefix, problem, "metadata is not there yet"),
-            _ => tracing::warn!(prefix, problem, "metadata is not followed; the cache gets older"),
+            Version::ABSENT => tracing::info!(prefix, problem, "metadata is not available yet"),
+            _ => tracing::warn!(prefix, problem, "cannot watch metadata; the cache is stale"),
         }
         self.shared.lock_staleness().problem = Some(problem);
     }

@@ -188,7 +188,7 @@ fn read_error(error: Error) -> StoreError {
             StoreError::invalid("request", format!("{field}: {found}"), accepted)
         }
         // This crate never writes a record that is too large for a response.
-        Error::TooLarge { .. } => StoreError::corrupt("an answer", error),
+        Error::TooLarge { .. } => StoreError::corrupt("a response", error),
         Error::NotFound { message } => StoreError::NotFound { key: message },
         Error::NoSpace { message } => StoreError::NoSpace { what: message },
         Error::TooOld { requested, oldest } => {

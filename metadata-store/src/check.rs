@@ -32,7 +32,7 @@ pub(crate) fn scan(namespace: &Namespace, scan: &Scan, token: Option<&Token>) ->
     bytes_max("from", scan.from.len(), KEY_BYTES_MAX + 1)?;
     match &scan.delimiter {
         Some(delimiter) if delimiter.is_empty() => {
-            return Err(StoreError::invalid("delimiter", "nothing", "a text"));
+            return Err(StoreError::invalid("delimiter", "nothing", "a non-empty string"));
         }
         Some(delimiter) => bytes_max("delimiter", delimiter.len(), KEY_BYTES_MAX)?,
         None => {}
@@ -51,7 +51,11 @@ fn token(key_prefix: &str, token: &Token) -> CheckResult {
     if token.start.starts_with(key_prefix.as_bytes()) && token.start.len() <= KEY_BYTES_MAX + 1 {
         return Ok(());
     }
-    Err(StoreError::invalid("token", "one of another scan", format!("tokens of a scan of {key_prefix:?}")))
+    Err(StoreError::invalid(
+        "token",
+        "a token from another scan",
+        format!("tokens of a scan of {key_prefix:?}"),
+    ))
 }
 
 /// Checks a prefix that must be empty. The service's whole prefix is rejected, because it may hold migration
@@ -130,7 +134,7 @@ fn value(key: &str, value: &Bytes) -> CheckResult {
     if value.first().is_some_and(|first| FORMAT_BYTES.contains(first)) {
         return Ok(());
     }
-    let accepted = "UTF-8 JSON, or bytes behind a format byte from 1 to 8";
+    let accepted = "UTF-8 JSON, or a format byte from 1 to 8 followed by binary data";
     let invalid = |found: String| StoreError::invalid("value", format!("{key}: {found}"), accepted);
     let text = std::str::from_utf8(value).map_err(|error| invalid(error.to_string()))?;
     serde_json::from_str::<IgnoredAny>(text).map(|_any| ()).map_err(|error| invalid(error.to_string()))

@@ -112,7 +112,7 @@ impl MetadataConfig {
             Err(ConfigIssue { field, found: found.to_owned(), accepted: accepted.to_owned() })
         };
         match self.backend {
-            Backend::Embedded if self.data_dir.is_none() => issue("data_dir", "nothing", "a folder"),
+            Backend::Embedded if self.data_dir.is_none() => issue("data_dir", "nothing", "a directory"),
             Backend::Embedded if !self.endpoints.is_empty() => {
                 issue("endpoints", &format!("{:?}", self.endpoints), "none with backend = \"embedded\"")
             }
@@ -120,7 +120,7 @@ impl MetadataConfig {
                 issue("registry", &format!("{:?}", self.registry), "none without backend = \"flaredb\"")
             }
             Backend::Flaredb if !self.registry.is_empty() && !self.endpoints.is_empty() => {
-                issue("registry", &format!("{:?}", self.registry), "none beside endpoints")
+                issue("registry", &format!("{:?}", self.registry), "none if endpoints is set")
             }
             Backend::Flaredb | Backend::Chainfire
                 if self.endpoints.is_empty() && self.registry.is_empty() =>
@@ -128,7 +128,7 @@ impl MetadataConfig {
                 issue("endpoints", "none", "at least one, e.g. https://db1:7401")
             }
             Backend::Flaredb | Backend::Chainfire if self.data_dir.is_some() => {
-                issue("data_dir", "a folder", "nothing with a cluster as backend")
+                issue("data_dir", "a directory", "nothing with a cluster as backend")
             }
             Backend::Embedded | Backend::Flaredb if self.user.is_some() => {
                 issue("user", "a user", "nothing without backend = \"chainfire\"")
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn each_backend_accepts_only_its_own_settings() {
         let message = |json| parse(json).unwrap().validate().unwrap_err().to_string();
-        assert_eq!(message("{}"), "metadata.data_dir: nothing is not accepted; accepted: a folder");
+        assert_eq!(message("{}"), "metadata.data_dir: nothing is not accepted; accepted: a directory");
         assert!(message(r#"{"backend":"flaredb"}"#).starts_with("metadata.endpoints: none"));
         assert!(
             message(r#"{"data_dir":"/x","endpoints":["http://a"]}"#).starts_with("metadata.endpoints: [")

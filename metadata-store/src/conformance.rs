@@ -167,7 +167,7 @@ pub async fn run_only(harness: &dyn Harness, seed: u64, filter: impl Fn(&str) ->
         let started = Instant::now();
         let violation = run_check(harness, seed, promise, *check).await.err();
         if let Some(how) = &violation {
-            tracing::warn!(promise, %how, "promise broken");
+            tracing::warn!(promise, %how, "conformance check failed");
         }
         let violation = violation.map(|violation| violation.to_string());
         outcomes.push(Outcome { promise, violation, took: started.elapsed() });
@@ -181,6 +181,6 @@ async fn run_check(harness: &dyn Harness, seed: u64, promise: &str, check: Check
         check(&case).await
     };
     timeout(CHECK_TIMEOUT, run_case).await.unwrap_or_else(|_elapsed| {
-        Err(Violation::new(format!("not decided after {} s", CHECK_TIMEOUT.as_secs())))
+        Err(Violation::new(format!("timed out after {} s", CHECK_TIMEOUT.as_secs())))
     })
 }

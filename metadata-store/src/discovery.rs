@@ -27,7 +27,7 @@ pub(crate) async fn flaredb_endpoints(chainfire: Client) -> Result<Vec<String>, 
     let (catalog, _) = result.map_err(chainfire::connect_error)?;
     let endpoints: Vec<_> = catalog.available().map(|instance| instance.address.clone()).collect();
     match endpoints.is_empty() {
-        true => Err(StoreError::unavailable("no node of FlareDB is registered that may be called").into()),
+        true => Err(StoreError::unavailable("the registry lists no available FlareDB node").into()),
         false => Ok(endpoints),
     }
 }

@@ -308,7 +308,7 @@ impl Migration {
         let state = self.read_state().await?;
         let phase = state.phase;
         let opened_at = state.opened_at;
-        tracing::info!(service = self.source.namespace.name, %phase, "moving records");
+        tracing::info!(service = self.source.namespace.name, %phase, "migrating records");
         // After the cutover, records return to ChainFire only by a deliberate rollback, which must not be
         // undone.
         if *goal == Goal::InFlareDb && matches!(phase, Phase::Moved | Phase::Returning | Phase::Completed) {

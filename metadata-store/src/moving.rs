@@ -147,7 +147,7 @@ impl MovingStore {
         watchdog.spawn(async move {
             sleep(WATCHDOG_DELAY).await;
             if let Err(error) = Box::pin(unblock(clusters, namespace, timeout)).await {
-                tracing::warn!(service = namespace.name, %error, "could not check on a move of the records");
+                tracing::warn!(service = namespace.name, %error, "could not check the state of the migration");
             }
         });
     }
@@ -164,7 +164,7 @@ impl MovingStore {
             OpenError::Store(error) => error,
             other => StoreError::unavailable(other),
         })?;
-        tracing::info!(service = namespace.name, "place" = %location, "the service's records are being moved; following them");
+        tracing::info!(service = namespace.name, "place" = %location, "the service's records are being migrated; following the redirect");
         let cluster = Arc::new(ClusterStore { location, store, credentials: credentials.clone() });
         clusters.push(Arc::clone(&cluster));
         Ok(cluster)

@@ -42,6 +42,10 @@ impl Namespace {
 
     fn outside_prefix_error(&self, field: &'static str, found: &str) -> StoreError {
         let end = if field == "prefix" { " and ends with \"/\"" } else { "" };
-        StoreError::invalid(field, format!("{found:?}"), format!("what starts with {:?}{end}", self.prefix))
+        StoreError::invalid(
+            field,
+            format!("{found:?}"),
+            format!("a path that starts with {:?}{end}", self.prefix),
+        )
     }
 }

@@ -44,7 +44,7 @@ impl Credentials {
             let password = password.map_err(|_bytes| ConfigIssue {
                 field: "user.password_file",
                 found: password_file.display().to_string(),
-                accepted: "a file with text".to_owned(),
+                accepted: "a UTF-8 text file".to_owned(),
             })?;
             self.password = Some((name.clone(), password.trim_end_matches(['\r', '\n']).to_owned()));
         }
@@ -133,7 +133,7 @@ pub async fn open_shared(
     }
     if config.backend != Backend::Flaredb {
         let found = format!("{:?}", config.backend);
-        let accepted = "a cluster, for what services share";
+        let accepted = "a cluster backend, for namespaces that services share";
         return Err(ConfigIssue { field: "backend", found, accepted: accepted.to_owned() }.into());
     }
     let credentials = credentials.with_overrides(config)?;
@@ -191,6 +191,6 @@ async fn embedded(
     _timeout: Duration,
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     let found = "embedded".to_owned();
-    let accepted = "a cluster: this program is built without it".to_owned();
+    let accepted = "a cluster backend: this binary is built without the embedded one".to_owned();
     Err(ConfigIssue { field: "backend", found, accepted }.into())
 }

@@ -108,7 +108,7 @@ impl Dialer {
         }
         if self.sends_secret && self.tls.is_none() && !uri.host().is_some_and(is_loopback) {
             return Err(invalid(
-                "https, or this machine: a secret is not sent in plaintext over the network".to_owned(),
+                "https, or a loopback address: a secret is not sent in plaintext over the network".to_owned(),
             ));
         }
         Ok(())
@@ -118,7 +118,10 @@ impl Dialer {
     fn scheme_mismatch(&self, address: &str) -> BadSetting {
         let (qualifier, accepted) = match self.tls {
             Some(_) => ("with a CA", "https://host:port; or no CA, where the nodes have no TLS"),
-            None => ("without a CA", "the CA that signed its certificate beside it, as a PEM file"),
+            None => (
+                "without a CA",
+                "https:// only with the CA that signed the server's certificate, as a PEM file",
+            ),
         };
         BadSetting::new("endpoints", format!("{address:?} {qualifier}"), accepted)
     }

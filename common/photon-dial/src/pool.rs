@@ -120,7 +120,7 @@ impl<S: Default> Pool<S> {
                 true
             }
             Err(error) => {
-                tracing::warn!(address, error = %error, "a redirect is not followed");
+                tracing::warn!(address, error = %error, "ignoring a redirect");
                 false
             }
         }
@@ -129,7 +129,7 @@ impl<S: Default> Pool<S> {
     /// Adds a node that has joined the cluster. It is tried when the nodes before it fail.
     pub fn learn(&self, address: &str) {
         if let Err(error) = self.find_or_add(address) {
-            tracing::debug!(address, error = %error, "a node will not be asked");
+            tracing::debug!(address, error = %error, "ignoring an unusable node address");
         }
     }
 

@@ -180,7 +180,7 @@ impl Records {
 
 /// Logs the error and treats a token with an undecodable record as invalid.
 fn reject_unreadable_token(error: StoreError) -> Option<TokenRecord> {
-    tracing::warn!(error = %chain(&error), "a token is refused");
+    tracing::warn!(error = %chain(&error), "rejecting a token whose record is unreadable");
     None
 }
 

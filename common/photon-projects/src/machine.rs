@@ -54,13 +54,13 @@ pub struct JoiningNode {
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The token does not exist, or expired long ago.
-    #[error("the join token is not known; make a new one: photon token create --join")]
+    #[error("unknown join token; create a new one: photon token create --join")]
     Unknown,
     /// The token has no uses left.
-    #[error("the join token was used; make a new one: photon token create --join")]
+    #[error("the join token was used; create a new one: photon token create --join")]
     Used,
     /// The token has expired.
-    #[error("the join token has expired; make a new one: photon token create --join")]
+    #[error("the join token has expired; create a new one: photon token create --join")]
     Expired,
     /// Another node has the same name.
     #[error("there is a node {0:?} already; choose another name with --name")]

@@ -11,7 +11,7 @@ pub trait DesiredState: Clone + Default + Send + Sync + 'static {
     /// The checkpoint's file name, such as `balancers.checkpoint`.
     const FILE: &'static str;
     /// A phrase for log messages that describes the work that continues while the store is unavailable.
-    const WORK: &'static str = "the machine works";
+    const WORK: &'static str = "the node keeps running";
     /// A plural noun for the records, used in log messages.
     const RECORDS: &'static str = "records";
 

@@ -210,7 +210,7 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
     /// Returns `None` if the checkpoint is missing or unreadable.
     fn load_checkpoint(&self) -> Option<W> {
         block_in_place(|| self.checkpoint.load()).unwrap_or_else(|error| {
-            tracing::warn!(error = %chain(&error), "the checkpoint is not used");
+            tracing::warn!(error = %chain(&error), "ignoring an unreadable checkpoint");
             None
         })
     }
@@ -232,7 +232,7 @@ async fn next_update(store: &LazyStore, follow: &mut Follow) -> Update {
 
 fn save<W: DesiredState>(checkpoint: &Checkpoint, desired: &W) {
     if let Err(error) = checkpoint.save(desired) {
-        tracing::error!(error = %chain(&error), "{} are not saved for a restart", W::RECORDS);
+        tracing::error!(error = %chain(&error), "could not save the {} to the checkpoint", W::RECORDS);
     }
 }
 

@@ -96,7 +96,7 @@ impl Authenticator {
         match Tokens::read(file) {
             Ok(tokens) => {
                 *self.tokens.write().unwrap_or_else(PoisonError::into_inner) = tokens;
-                tracing::info!(file = %file.display(), "the tokens were read");
+                tracing::info!(file = %file.display(), "reloaded the tokens file");
             }
             Err(error) => {
                 tracing::warn!(error = %chain(&error), "keeping the previously loaded tokens");

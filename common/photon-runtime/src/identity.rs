@@ -33,7 +33,7 @@ pub enum IdentityError {
     #[error("its name {0:?} is not spiffe://<cluster>/<service>/<node>")]
     NotAnIdentity(String),
     /// The identity belongs to a different cluster.
-    #[error("it is {found}, of another cluster than {cluster}")]
+    #[error("its identity {found} does not belong to cluster {cluster}")]
     OtherCluster {
         /// The certificate's identity.
         found: String,

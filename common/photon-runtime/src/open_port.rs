@@ -111,7 +111,7 @@ impl OpenPort {
                 return Err(ConfigError::invalid(
                     "tls.cert",
                     "nothing",
-                    "a certificate, which an open port shows",
+                    "a certificate, which TLS on an open port requires",
                 )
                 .into());
             }
@@ -130,7 +130,9 @@ impl OpenPort {
         context: &Context,
     ) -> Result<Self, StartError> {
         let Some(process_tls) = &context.tls else {
-            return Err(ConfigError::invalid("tls.cert", "nothing", "a certificate, which is shown").into());
+            return Err(
+                ConfigError::invalid("tls.cert", "nothing", "a certificate to present to clients").into()
+            );
         };
         Self::listen(key, address, Some(process_tls.config_with_ca()?), context).await
     }

@@ -74,13 +74,13 @@ pub enum PkiError {
         found_hours: u64,
     },
     /// A name is not valid in an identity.
-    #[error("a name cannot be in a certificate")]
+    #[error("invalid name for a certificate")]
     Identity(#[from] IdentityError),
     /// The input is not a valid certificate.
     #[error("found no certificate, expected PEM with BEGIN CERTIFICATE")]
     Unreadable,
     /// The CA certificate, a key or a DNS name is invalid.
-    #[error("cannot make a certificate")]
+    #[error("cannot create a certificate")]
     Certificate(#[from] rcgen::Error),
 }
 

@@ -379,6 +379,6 @@ async fn stop_tasks(context: &Context, timeout: Duration) {
     context.shutdown.stop();
     let unfinished = context.tasks.join(timeout).await;
     if !unfinished.is_empty() {
-        tracing::warn!(tasks = unfinished.join(", "), "these tasks had not ended in time");
+        tracing::warn!(tasks = unfinished.join(", "), "tasks did not stop in time");
     }
 }

@@ -16,11 +16,11 @@ const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
 /// Fails unless the process at this admin address reports that it is ready. The error includes its report.
 pub(crate) fn check_ready(admin: SocketAddr) -> Result<(), BoxError> {
-    let response = get_readyz(admin).map_err(|error| format!("nobody answers at {admin}: {error}"))?;
+    let response = get_readyz(admin).map_err(|error| format!("no response from {admin}: {error}"))?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     match head.starts_with("HTTP/1.1 200") {
         true => Ok(()),
-        false => Err(format!("it is not ready: {}", body.trim()).into()),
+        false => Err(format!("the process is not ready: {}", body.trim()).into()),
     }
 }
 

@@ -38,7 +38,7 @@ pub struct ServeArgs {
     /// be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Check the configuration, every file and folder that it names and its addresses, and exit.
+    /// Check the configuration, every file and directory that it names and its addresses, and exit.
     #[arg(long, conflicts_with = "print_config")]
     pub check_config: bool,
     /// Print the settings in effect, without secrets, and exit.
@@ -89,8 +89,12 @@ fn run_from_matches<S: Service>(matches: &ArgMatches) -> ExitCode {
 fn command(name: &'static str) -> Command {
     let shell = clap::Arg::new("shell").required(true).value_parser(value_parser!(Shell)).help("The shell");
     let completions = Command::new("completions").about("Print the completion script of a shell").arg(shell);
-    let dir = clap::Arg::new("folder").required(true).value_parser(value_parser!(PathBuf)).help("The folder");
-    let man = Command::new("man").about("Write the manual pages into a folder").arg(dir);
+    let dir = clap::Arg::new("folder")
+        .required(true)
+        .value_parser(value_parser!(PathBuf))
+        .value_name("DIR")
+        .help("The output directory");
+    let man = Command::new("man").about("Write the manual pages into a directory").arg(dir);
     ServeArgs::augment_args(Command::new(name))
         .about("Run the server, with or without the word `serve`")
         .version(crate::version::description())
@@ -183,7 +187,7 @@ async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> 
     let process = tokio::select! {
         process = Process::start::<S>(config) => process,
         name = signals.next() => {
-            tracing::info!(signal = name, "ended while it was starting");
+            tracing::info!(signal = name, "interrupted during startup");
             return Ok(());
         }
     };
@@ -191,14 +195,14 @@ async fn run_until_signal<S: Service>(config: S::Config) -> Result<(), Failure> 
     tracing::info!(service = S::NAME, grpc = %process.grpc_address(), admin = %process.admin_address(), "serving");
     let shutdown = process.shutdown().clone();
     let second_signal = async {
-        tracing::info!(signal = signals.next().await, "asked to end; a second signal ends it at once");
+        tracing::info!(signal = signals.next().await, "shutting down; a second signal exits immediately");
         shutdown.request();
         signals.next().await
     };
     tokio::select! {
         result = process.wait() => result.map_err(|error| Failure::Run(error.into())),
         never = spawn_successors(hangups) => match never {},
-        name = second_signal => Err(Failure::Run(format!("a second signal ({name}) ended it before it had drained").into())),
+        name = second_signal => Err(Failure::Run(format!("a second signal ({name}) interrupted the drain").into())),
     }
 }
 
@@ -245,7 +249,7 @@ fn exit_code(service: &str, result: Result<(), Failure>) -> u8 {
 /// Prints the failure to stderr and returns its exit code.
 fn report(service: &str, failure: &Failure) -> u8 {
     let (summary, error, exit) = match failure {
-        Failure::Config(error) => ("is not configured right", error, Exit::Usage),
+        Failure::Config(error) => ("has an invalid configuration", error, Exit::Usage),
         Failure::Start(error) => ("did not start", error, Exit::Failure),
         Failure::Run(error) => ("failed", error, Exit::Failure),
     };

@@ -128,7 +128,7 @@ impl FromStr for SealingKeys {
         let mut keys: Vec<(String, LessSafeKey)> = Vec::new();
         for Entry { name, secret } in file.key {
             if keys.iter().any(|(key_name, _)| *key_name == name) {
-                return Err(format!("two keys are named {name:?}, expected a name for each"));
+                return Err(format!("two keys are named {name:?}; names must be unique"));
             }
             let bytes = URL_SAFE_NO_PAD.decode(secret.expose()).ok();
             let key = bytes.and_then(|bytes| UnboundKey::new(&AES_256_GCM, &bytes).ok());
@@ -198,7 +198,7 @@ mod tests {
         let key_file = add_sealing_key("", "a").unwrap();
         assert_eq!(
             add_sealing_key(&key_file, "a").unwrap_err(),
-            "two keys are named \"a\", expected a name for each"
+            "two keys are named \"a\"; names must be unique"
         );
     }
 }

@@ -112,7 +112,7 @@ impl Writer {
     async fn submit(&self, command: Command, id: Option<IdempotencyId>) -> Result<Outcome, StoreError> {
         let deadline = tokio::time::Instant::now() + self.timeout;
         let command = FlareRequest { command: Some(command) }.encode_to_vec().into();
-        let queue_timeout = |_elapsed: Elapsed| StoreError::unavailable("too many commits wait for the disk");
+        let queue_timeout = |_elapsed: Elapsed| StoreError::unavailable("the write queue is full");
         let outcome = timeout_at(deadline, self.enqueue(command)).await.map_err(queue_timeout)??;
         let indeterminate = |source: Cause| StoreError::Indeterminate { id: id.clone(), source };
         match timeout_at(deadline, outcome).await {
@@ -132,7 +132,7 @@ impl Writer {
         let permit = Arc::clone(&self.capacity).acquire_many_owned(kib).await;
         let permit = permit.map_err(StoreError::unavailable)?;
         let (reply, outcome) = oneshot::channel();
-        let writer_exited = || StoreError::unavailable("the writer's thread has ended");
+        let writer_exited = || StoreError::unavailable("the writer thread has exited");
         let queue = self.queue.as_ref().ok_or_else(writer_exited)?;
         let result = queue.send(PendingCommit { command, reply, _permit: permit }).await;
         result.map(|()| outcome).map_err(|_closed| writer_exited())
@@ -145,7 +145,7 @@ impl Drop for Writer {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that writes metadata had panicked");
+            tracing::error!("the metadata writer thread panicked");
         }
     }
 }
@@ -162,7 +162,7 @@ fn rejection_error(refused: Refused) -> StoreError {
 }
 
 fn unexpected_outcome() -> StoreError {
-    StoreError::corrupt("embedded store", "an outcome of another command")
+    StoreError::corrupt("embedded store", "the outcome does not match the command")
 }
 
 /// State owned by the writer thread.
@@ -235,7 +235,7 @@ impl WriterState {
     fn fail(&mut self, error: EngineError) -> WriteFailure {
         tracing::error!(
             error = &error as &dyn std::error::Error,
-            "metadata cannot be written any more; restart"
+            "metadata write failed; further writes are rejected until a restart"
         );
         let error = Arc::new(error);
         self.fatal_error = Some(Arc::clone(&error));
@@ -265,7 +265,7 @@ impl WriterState {
         let compact = CompactHistory { namespace_id: info.id.0, revision, ids_revision };
         let command = FlareRequest { command: Some(Command::CompactHistory(compact)) }.encode_to_vec().into();
         if self.apply(&[command]).is_ok() {
-            tracing::debug!(revision, "forgot history");
+            tracing::debug!(revision, "compacted history");
         }
     }
 }

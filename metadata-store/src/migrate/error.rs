@@ -16,8 +16,8 @@ pub enum MigrateError {
     LockLost,
     /// The target namespace already has records.
     #[error(
-        "namespace {namespace:?} of FlareDB has {records} records that no move brought: there is nothing to move if the service \
-         works with them. Only if nobody needs them: flaredb namespace delete {namespace}"
+        "namespace {namespace:?} of FlareDB has {records} records that were not imported: there is nothing to migrate if the service \
+         uses them. Only if they are not needed, run: flaredb namespace delete {namespace}"
     )]
     Occupied {
         /// The namespace's name.
@@ -26,15 +26,13 @@ pub enum MigrateError {
         records: u64,
     },
     /// ChainFire's gate redirects to a namespace that FlareDB has not imported.
-    #[error(
-        "ChainFire says that the records are in namespace {namespace:?} of FlareDB, which does not exist there"
-    )]
+    #[error("ChainFire redirects to FlareDB namespace {namespace:?}, which does not exist")]
     Adrift {
         /// The namespace's name.
         namespace: String,
     },
     /// The operation is not allowed in the current phase.
-    #[error("a move that is {phase} cannot be {verb}; see photon migrate status")]
+    #[error("a migration that is {phase} cannot be {verb}; see photon migrate status")]
     NotNow {
         /// The operation as a past participle, such as "paused".
         verb: &'static str,

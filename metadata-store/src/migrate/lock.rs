@@ -55,7 +55,7 @@ impl Lock {
     /// Keeps the lease alive, and returns once the lock may have been lost.
     pub(super) async fn until_lost(&self) -> MigrateError {
         let error = self.client.keep_alive(self.lease).until_lost().await;
-        tracing::warn!(%error, "the lock of a move is lost");
+        tracing::warn!(%error, "lost the migration lock");
         MigrateError::LockLost
     }
 
@@ -102,7 +102,7 @@ async fn try_acquire(client: &Client, key: &str, lease: i64) -> Result<i64, Migr
         Some(other) => {
             Err(MigrateError::Locked { holder: String::from_utf8_lossy(&other.value).into_owned() })
         }
-        None => Err(Error::NotNow { message: "the lock has just ended".to_owned() }.into()),
+        None => Err(Error::NotNow { message: "the lock has just expired".to_owned() }.into()),
     }
 }
 
@@ -113,5 +113,5 @@ pub(super) fn holder() -> String {
 
 fn host() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    name.map_or_else(|_error| "an unknown machine".to_owned(), |name| name.trim().to_owned())
+    name.map_or_else(|_error| "an unknown host".to_owned(), |name| name.trim().to_owned())
 }

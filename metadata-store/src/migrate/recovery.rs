@@ -22,7 +22,7 @@ impl Migration {
             if unlocked_polls == UNLOCKED_POLLS {
                 tracing::warn!(
                     service = self.source.namespace.name,
-                    "the migrator is gone; rolling its move back"
+                    "the migrator is gone; rolling its migration back"
                 );
                 return self.reconcile_with_lock(&mut Goal::Unblocked).await.map(drop);
             }

@@ -124,7 +124,10 @@ pub(super) async fn revoke(
     headers: HeaderMap,
 ) -> Result<Response, KeystoneError> {
     keystone.login(&headers)?;
-    Err(KeystoneError::new(StatusCode::FORBIDDEN, "operators revoke tokens, by photon token revoke"))
+    Err(KeystoneError::new(
+        StatusCode::FORBIDDEN,
+        "only operators can revoke tokens; use photon token revoke",
+    ))
 }
 
 /// `GET /v3/auth/catalog`

@@ -18,5 +18,5 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
 /// The tokens are not loaded yet: the process has just started, or the database has been unavailable since
 /// startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the tokens of this cloud were not read yet; try again")]
+#[error("the cloud's tokens are not loaded yet; try again")]
 pub struct TokensUnread;

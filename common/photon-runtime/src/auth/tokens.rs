@@ -131,14 +131,14 @@ impl FromStr for Tokens {
 
     fn from_str(text: &str) -> Result<Self, String> {
         if text.parse::<Token>().is_ok() {
-            return Err("it holds a token; expected the list of all, tokens.toml".to_owned());
+            return Err("the file contains a single token; expected the token list, tokens.toml".to_owned());
         }
         let file: File = toml::from_str(text).map_err(|error| toml_problem(text, &error))?;
         let mut names = BTreeSet::new();
         let mut tokens = Vec::with_capacity(file.token.len());
         for entry in file.token {
             if !names.insert(entry.name.clone()) {
-                return Err(format!("two tokens are named {:?}, expected a name for each", entry.name));
+                return Err(format!("two tokens are named {:?}; names must be unique", entry.name));
             }
             tokens.push(entry.into_hashed_token()?);
         }

@@ -30,8 +30,7 @@ fn check_tls(tls: &TlsConfig) -> Result<(), ConfigError> {
 
 fn check_exposure(server: &ServerConfig, tls: &TlsConfig) -> Result<(), ConfigError> {
     if tls.cert.is_none() {
-        let accepted =
-            "a loopback address, or a certificate under [tls]: plaintext does not leave the machine";
+        let accepted = "a loopback address, or a certificate under [tls]: plaintext must not leave the node";
         check_loopback("server.listen", server.listen, accepted)?;
     }
     let accepted = "a loopback address: this port is plain HTTP without authentication";

@@ -65,7 +65,7 @@ fn unknown_key_error(
             format!("did you mean {}?", variable_for(name, &full_key(closest)))
         }
         (Some(closest), _) => format!("did you mean {}?", full_key(closest)),
-        (None, _) => format!("known here are {}", valid_names.join(", ")),
+        (None, _) => format!("valid keys are {}", valid_names.join(", ")),
     };
     ConfigError::UnknownKey { origin, key: full_key(field), suggestion }
 }

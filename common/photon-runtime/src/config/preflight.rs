@@ -32,7 +32,7 @@ pub fn check_address(key: &'static str, address: SocketAddr) -> Result<(), Start
 pub fn check_writable_dir(key: &str, dir: &Path) -> Result<(), StartError> {
     let existing_ancestor = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
     let to_error = |error: io::Error| {
-        let problem = if existing_ancestor == dir { "cannot be written" } else { "cannot be made" };
+        let problem = if existing_ancestor == dir { "cannot be written" } else { "cannot be created" };
         StartError::new(format!("{key}: {} {problem}: {error}", dir.display()))
     };
     if !existing_ancestor.is_dir() {
@@ -54,6 +54,6 @@ mod tests {
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
         let message = check_writable_dir("data_dir", &file.join("below")).unwrap_err().to_string();
-        assert!(message.starts_with("data_dir: ") && message.contains("cannot be made"), "{message}");
+        assert!(message.starts_with("data_dir: ") && message.contains("cannot be created"), "{message}");
     }
 }

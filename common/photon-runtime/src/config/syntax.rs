@@ -18,7 +18,7 @@ pub(crate) fn toml_problem(text: &str, error: &Error) -> String {
     let key_label = key_or_header(line).map(|key| format!(" ({key})")).unwrap_or_default();
     let hint = bare_value(line).map_or("", |value| match parse_hex_id(value) {
         Some(_) => "; a hexadecimal number begins with 0x",
-        None => "; a text needs quotes around it",
+        None => "; a string needs quotes around it",
     });
     format!("line {line_number}{key_label}: {message}{hint}")
 }
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn unquoted_address_gets_quotes_hint() {
-        assert!(problem("listen = 10.0.0.1:7001\n").ends_with("a text needs quotes around it"));
+        assert!(problem("listen = 10.0.0.1:7001\n").ends_with("a string needs quotes around it"));
         assert!(!problem("listen = \"10.0.0.1:7001\n").contains("needs quotes"));
     }
 

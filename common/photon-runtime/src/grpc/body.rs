@@ -47,7 +47,7 @@ impl Cutoff {
             Self::Draining(drain) => drain
                 .as_mut()
                 .poll(cx)
-                .map(|()| Status::unavailable("the server is shutting down; call another one")),
+                .map(|()| Status::unavailable("the server is shutting down; try another server")),
         }
     }
 }

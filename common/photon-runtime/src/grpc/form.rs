@@ -91,9 +91,9 @@ impl Protocol {
     /// Returns the error for a path that matches no route.
     pub(super) fn unknown_path(self, path: &str) -> Status {
         match self {
-            Self::Grpc => Status::unimplemented(format!("no RPC {path} here")),
+            Self::Grpc => Status::unimplemented(format!("unknown RPC {path}")),
             Self::Gateway | Self::Http => Status::not_found("404 page not found"),
-            Self::Json => Status::not_found(format!("nothing is at {path}; /openapi.json has all calls")),
+            Self::Json => Status::not_found(format!("unknown path {path}; /openapi.json lists all calls")),
         }
     }
 

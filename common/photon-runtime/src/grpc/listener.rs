@@ -193,7 +193,7 @@ impl Server {
     ) {
         let Some(slot) = slots.admit(address.to_canonical()) else {
             self.metrics.refused.inc();
-            tracing::debug!("connection closed: as many as server.connections_max are open");
+            tracing::debug!("connection closed: server.connections_max is reached");
             return;
         };
         let open = self.metrics.connections.clone();
@@ -206,7 +206,7 @@ impl Server {
         connections.spawn(async move {
             if evicted.run_until_cancelled(connection).await.is_none() {
                 refused.inc();
-                tracing::debug!(%address, "connection evicted: as many as server.connections_max are open");
+                tracing::debug!(%address, "connection evicted: server.connections_max is reached");
             }
         });
     }
@@ -219,7 +219,7 @@ impl Server {
         guard: ConnectionGuard,
     ) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "connection ended before it began");
+            tracing::debug!(%error, "cannot set TCP_NODELAY; closing the connection");
             return;
         }
         let Some(tls) = tls else {

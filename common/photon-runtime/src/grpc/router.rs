@@ -67,9 +67,9 @@ pub(crate) enum RouterError {
     Undescribed(String),
     #[error("service {0} is added twice")]
     Duplicate(String),
-    #[error("{0} is named as a stream, as vital or in JSON, but no RPC that is served")]
+    #[error("{0} is registered as a stream, as vital or for JSON, but is not a served RPC")]
     NoSuchRpc(String),
-    #[error("messages in JSON are not described")]
+    #[error("the descriptors of the JSON API cannot be read")]
     Json(#[from] prost_reflect::DescriptorError),
 }
 

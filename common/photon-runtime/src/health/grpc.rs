@@ -81,7 +81,7 @@ impl health_server::Health for Server {
         match self.has_service(&service) {
             true if service.is_empty() => Ok(self.check_process(is_trusted)),
             true => Ok(Response::new(response(serving_status(&self.health.readiness())))),
-            false => Err(Status::not_found(format!("no service {service:?} here"))),
+            false => Err(Status::not_found(format!("unknown service {service:?}"))),
         }
     }
 

@@ -35,7 +35,7 @@ pub fn confirm(action: &str, yes: bool, non_interactive: NonInteractive) -> Resu
 fn prompt(action: &str) -> bool {
     let mut answer = String::new();
     // An I/O error counts as "no".
-    let write_result = write!(stderr().lock(), "{action} Go on? [y/N] ").and_then(|()| stderr().flush());
+    let write_result = write!(stderr().lock(), "{action} Continue? [y/N] ").and_then(|()| stderr().flush());
     write_result.and_then(|()| stdin().lock().read_line(&mut answer)).is_ok()
         && answer.trim_start().starts_with(['y', 'Y'])
 }

@@ -82,6 +82,8 @@ fn with_socket_address(dir: &Path, action: impl FnOnce(&UnixAddr) -> io::Result<
 fn require_same_user(stream: UnixStream) -> io::Result<Channel> {
     match stream.peer_cred()?.uid() == geteuid().as_raw() {
         true => Ok(Channel::new(stream)),
-        false => Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other process is another user's")),
+        false => {
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other process runs as a different user"))
+        }
     }
 }

@@ -23,14 +23,16 @@ pub(crate) fn reload_signal(is_takeover_enabled: bool) -> Option<Signal> {
     if !is_takeover_enabled || File::open(TERMINAL).is_ok() {
         return None;
     }
-    signal(SignalKind::hangup()).inspect_err(|error| tracing::warn!(%error, "SIGHUP ends this process")).ok()
+    signal(SignalKind::hangup())
+        .inspect_err(|error| tracing::warn!(%error, "cannot handle SIGHUP; it will terminate this process"))
+        .ok()
 }
 
 /// Starts a successor with this process's command line on each SIGHUP.
 pub(crate) async fn spawn_successors(hangups: Option<Signal>) -> Infallible {
     let Some(mut hangups) = hangups else { return pending().await };
     while hangups.recv().await.is_some() {
-        tracing::info!("asked to let another process take over");
+        tracing::info!("received SIGHUP; starting a successor process");
         // After a successful takeover this process exits first, so any result here is a failure.
         match run_successor().await {
             Ok(status) => tracing::error!(%status, "the new process has exited; this one keeps running"),

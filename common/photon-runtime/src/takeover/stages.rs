@@ -73,7 +73,7 @@ impl Takeover {
         let predecessor_exit = async {
             if let Some(predecessor) = predecessor {
                 predecessor.closed().await;
-                tracing::info!("the old process has ended");
+                tracing::info!("the old process has exited");
             }
             shared.predecessor_exited.cancel();
         };
@@ -178,7 +178,7 @@ impl Shared {
         match timeout(READY_TIMEOUT * 2, channel.receive()).await?? {
             Some((Message::Serving, _)) => Ok(()),
             Some((other, _)) => Err(unexpected(&other)),
-            None => Err(io::Error::other("it has ended before it was ready")),
+            None => Err(io::Error::other("it exited before it was ready")),
         }
     }
 
@@ -212,7 +212,7 @@ impl Shared {
 
     /// Starts this process's shutdown, and passes control to the successor once every `Turn` is dropped.
     async fn release_control(&self, channel: Channel, shutdown: &Shutdown) {
-        tracing::info!(pid = channel.peer_pid(), "the other process is ready; this one ends");
+        tracing::info!(pid = channel.peer_pid(), "the new process is ready; shutting down");
         // Set this before requesting shutdown, because tasks shut down differently after a takeover.
         self.superseded.cancel();
         if let Some(pid) = channel.peer_pid() {

@@ -25,9 +25,9 @@ impl Tls {
     pub(crate) async fn reload_on_change(self: Arc<Self>, config: TlsConfig) {
         let (Some(cert), Some(key)) = (config.cert, config.key) else { return };
         watch_files(&[&cert, &key], || match self.reload(&cert, &key) {
-            Ok(true) => tracing::info!(expires_s = self.expires_s(), "a new certificate is shown"),
+            Ok(true) => tracing::info!(expires_s = self.expires_s(), "loaded a new certificate"),
             Ok(false) => {}
-            Err(error) => tracing::warn!(error = %chain(&error), "the old certificate is still shown"),
+            Err(error) => tracing::warn!(error = %chain(&error), "keeping the previous certificate"),
         })
         .await;
     }

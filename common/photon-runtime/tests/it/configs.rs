@@ -165,7 +165,7 @@ fn insecure_settings_are_rejected() {
         &[],
         &[],
         expect![[
-            r#"/etc/probe.toml: server.listen: found "0.0.0.0:7000", expected a loopback address, or a certificate under [tls]: plaintext does not leave the machine"#
+            r#"/etc/probe.toml: server.listen: found "0.0.0.0:7000", expected a loopback address, or a certificate under [tls]: plaintext must not leave the node"#
         ]],
     );
     check(

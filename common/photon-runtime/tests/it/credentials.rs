@@ -69,7 +69,7 @@ async fn certificate_from_other_cluster_is_unauthenticated() {
     let error = other.call(WHO).await.unwrap_err();
     assert_eq!(error.code(), Code::Unauthenticated);
     expect_test::expect![
-        "the certificate has no valid identity: it is spiffe://proton/flashdns/1, of another cluster than photon"
+        "the certificate has no valid identity: its identity spiffe://proton/flashdns/1 does not belong to cluster photon"
     ]
     .assert_eq(error.message());
     process.stop().await.unwrap();

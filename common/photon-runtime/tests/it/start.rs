@@ -66,7 +66,7 @@ async fn invalid_certificate_error_names_file_and_reason() {
         tls.cert: /pki/own.crt: found no certificate, expected PEM with BEGIN CERTIFICATE
         tls.cert: /pki/own.crt: it is not signed by the CA in tls.ca
         tls.cert: /pki/own.crt: it is spiffe://photon/flaredb/1, expected a certificate of service probe
-        tls.cert: /pki/own.crt: it is spiffe://proton/probe/1, of another cluster than photon
+        tls.cert: /pki/own.crt: its identity spiffe://proton/probe/1 does not belong to cluster photon
         tls.key: /pki/own.key: it is not the key of the certificate in tls.cert
     "#]]
     .assert_eq(&messages);

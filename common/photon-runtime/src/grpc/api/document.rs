@@ -13,8 +13,8 @@ use super::{
 };
 
 /// The conventions that apply to all calls, appended to the API's description.
-const CONVENTIONS: &str = "Every call is a POST with a JSON object. A request may leave out what is 0, false or empty; an answer \
-                     has it. As in protobuf's JSON, 64-bit numbers are strings and bytes are Base64.";
+const CONVENTIONS: &str = "Every call is a POST with a JSON object. A request may leave out fields that are 0, false or empty; a response \
+                     includes them. As in protobuf's JSON, 64-bit numbers are strings and bytes are Base64.";
 
 #[derive(Debug, Serialize)]
 struct Document {
@@ -88,8 +88,10 @@ fn tag(service: &ServiceDescriptor, comments: &Comments) -> Value {
     let streams = service.methods().filter(MethodDescriptor::is_client_streaming);
     let streams: Vec<_> = streams.map(|method| format!("`{}`", method.name())).collect();
     if !streams.is_empty() {
-        paragraphs
-            .push(format!("By gRPC alone, because they take a stream of requests: {}.", streams.join(", ")));
+        paragraphs.push(format!(
+            "Available only through gRPC, because they take a stream of requests: {}.",
+            streams.join(", ")
+        ));
     }
     with_description(json!({ "name": service.name() }), paragraphs.join("\n\n").trim())
 }
@@ -98,11 +100,11 @@ fn operation(call: &MethodDescriptor, schemas: &Schemas<'_>) -> Value {
     let request_schema = schemas.for_kind(&Kind::Message(call.input()));
     let response_schema = schemas.for_kind(&Kind::Message(call.output()));
     let success = match call.is_server_streaming() {
-        false => response_object("The answer.", "application/json", &response_schema),
+        false => response_object("The response.", "application/json", &response_schema),
         true => {
             let line = json!({ "type": "object", "properties": { "result": response_schema, "error": reference(ERROR) } });
             let description =
-                "A line for each answer. If the call fails after that, the last line has the error.";
+                "One response per line. If the call fails midway, the last line contains the error.";
             response_object(description, "application/x-ndjson", &line)
         }
     };

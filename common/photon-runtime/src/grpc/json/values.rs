@@ -101,7 +101,10 @@ impl MessageReader {
     /// Streams the remaining messages. An invalid one ends the stream, as in grpc-gateway.
     pub(super) fn into_stream(self) -> impl Stream<Item = DynamicMessage> + Send {
         stream::unfold(self, |mut reader| async move {
-            let next = reader.next().await.inspect_err(|error| tracing::debug!(%error, "a request ends"));
+            let next = reader
+                .next()
+                .await
+                .inspect_err(|error| tracing::debug!(%error, "request stream ended with an error"));
             next.ok().flatten().map(|message| (message, reader))
         })
     }
