@@ -54,6 +54,7 @@ mod codec;
 mod config;
 mod confirmation;
 mod damping;
+mod deprecated;
 mod driver;
 mod event;
 mod frame;
@@ -88,6 +89,5 @@ pub use crate::{
     roster::{Member, Status},
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::FailureConfirmer as Judge;
+#[expect(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{Judge, Question};

@@ -13,6 +13,7 @@ pub use export::{Export, ExportError};
 pub use import::{Import, ImportError, RevisionBump};
 pub use sorted::Scratch;
 
+pub use crate::deprecated::GoOn;
 use crate::number::{signed, unsigned};
 
 /// A bucket of etcd's database.

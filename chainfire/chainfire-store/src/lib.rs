@@ -20,6 +20,7 @@ mod auth;
 pub mod backend;
 mod check;
 mod compare;
+mod deprecated;
 mod error;
 mod events;
 mod gap;

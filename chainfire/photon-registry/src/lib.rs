@@ -10,10 +10,13 @@
 
 mod announce;
 mod config;
+mod deprecated;
 pub mod listing;
 mod verdicts;
 
 pub use announce::{ServiceInfo, announce};
 pub use chainfire_client::{Client, Error};
 pub use config::{RegistryConfig, client, open};
+#[expect(deprecated, reason = "re-exports released names")]
+pub use deprecated::About;
 pub use verdicts::Verdicts;

@@ -30,6 +30,7 @@ mod batch;
 mod codec;
 mod compaction;
 mod counters;
+mod deprecated;
 mod engine;
 mod error;
 mod events;

@@ -31,6 +31,7 @@ pub use self::{
     lead::Schedule,
     peers::{AuditsHandler, AuditsService},
 };
+pub use crate::deprecated::Answers;
 use crate::{metrics::Metrics, quarantine::Quarantine};
 
 /// The first byte of an encoded audit and of an encoded verdict: the protobuf field number and wire type.

@@ -20,6 +20,7 @@ mod background;
 mod bootstrap;
 pub mod config;
 mod damage_notice;
+mod deprecated;
 mod files;
 mod formats;
 mod freshness;
@@ -56,9 +57,8 @@ pub use repair::open_or_rebuild;
 pub use replica::{Commands, Replica};
 pub use space::{Disk, DiskUsage, FreeSpace, Mib, SpaceError};
 
-// Released names.
-#[doc(hidden)]
-pub use self::{BackgroundTasks as Beside, FreeSpace as Room};
+#[expect(deprecated, reason = "re-exports released names")]
+pub use deprecated::{Beside, Closed, Counted, Free, Room};
 
 mod proto {
     /// The node-to-node API, version 1.
