@@ -32,8 +32,8 @@ pub(crate) async fn flaredb_endpoints(chainfire: Client) -> Result<Vec<String>, 
     }
 }
 
-/// FlareDB's endpoints from the registry, or else from a migration's gate. Keys that the caller may not read
-/// are skipped.
+/// FlareDB's endpoints from the registry, or else from the redirect that a migration left in ChainFire. Keys
+/// that the caller may not read are skipped.
 pub(crate) async fn known_flaredb(client: &Client) -> Result<Option<Vec<String>>, OpenError> {
     let registry = Registry::new(client.clone());
     if let Some((catalog, _)) = if_permitted(registry.of_service(FLAREDB).await)? {

@@ -97,6 +97,6 @@ impl MetadataStore for LazyStore {
 
 impl fmt::Debug for LazyStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LateStore").field("is_open", &self.0.get().is_some()).finish()
+        f.debug_struct("LazyStore").field("is_open", &self.0.get().is_some()).finish()
     }
 }

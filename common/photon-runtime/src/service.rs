@@ -100,7 +100,7 @@ pub struct Context {
     pub authenticator: Authenticator,
     /// Hands sockets and state over from one process to its successor.
     pub takeover: Takeover,
-    /// `tls.ca`. The list of nodes is beside it.
+    /// The path in `tls.ca`. The node roster is in the same directory.
     pub(crate) ca_file: Option<PathBuf>,
 }
 

@@ -124,7 +124,7 @@ impl Source {
         self.pages(revision, b"", priority).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
     }
 
-    /// Returns the number of records and the current revision.
+    /// Returns the number of keys under the service's prefix, including the gate, and the current revision.
     pub(super) async fn count(&self) -> Result<(u64, u64), MigrateError> {
         let (key, range_end) = KeyRange::prefix(self.namespace.prefix.as_bytes().to_vec()).into_request();
         let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };

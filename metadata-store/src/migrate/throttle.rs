@@ -37,7 +37,7 @@ impl Priority {
 #[derive(Debug, Clone)]
 pub(super) struct Throttle {
     samples: VecDeque<Duration>,
-    /// The 99th percentile latency at the start of the migration.
+    /// The 99th percentile latency during the first second of the migration.
     baseline: Option<Duration>,
     /// The fraction of time spent working, in eighths.
     share: u32,

@@ -101,7 +101,7 @@ pub(crate) async fn assert_check_fails(check: &str, bug: impl Bug + 'static) {
 }
 
 /// Generates one test per `name: bug => check` entry, which asserts that the check detects the bug.
-macro_rules! each_breaks {
+macro_rules! detection_tests {
     ($($test:ident: $bug:expr => $check:ident),* $(,)?) => {
         $(
             #[tokio::test(flavor = "multi_thread")]
@@ -111,4 +111,4 @@ macro_rules! each_breaks {
         )*
     };
 }
-pub(crate) use each_breaks;
+pub(crate) use detection_tests;

@@ -51,14 +51,10 @@ impl Editor {
     }
 
     /// Creates a join token from the SHA-256 of its secret, and prunes tokens that expired over a day ago.
-    pub async fn create_join_token(
-        &self,
-        secret_sha256: &str,
-        ticket: JoinTokenSpec,
-    ) -> Result<(), EditError> {
+    pub async fn create_join_token(&self, secret_sha256: &str, spec: JoinTokenSpec) -> Result<(), EditError> {
         let now_ms = unix_ms();
-        let expires_unix_ms = now_ms.saturating_add(millis(ticket.lifetime));
-        let record = JoinTokenRecord { uses: ticket.uses, expires_unix_ms, voter: ticket.voter };
+        let expires_unix_ms = now_ms.saturating_add(millis(spec.lifetime));
+        let record = JoinTokenRecord { uses: spec.uses, expires_unix_ms, voter: spec.voter };
         let mut change = Change::default();
         change.create(records::join_token(secret_sha256), &record)?;
         for entry in self.scan_all(records::JOIN_TOKENS).await?.into_iter().take(PRUNE_BATCH_MAX) {

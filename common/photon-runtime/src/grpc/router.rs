@@ -202,7 +202,7 @@ fn control_api_routes(
     Ok(routes)
 }
 
-/// Adds routes for the vital HTTP paths, and returns the fallback route for all others.
+/// Adds routes for the HTTP paths that bypass the concurrency limit, and returns the fallback route.
 fn add_http(rpcs: &mut HashMap<String, Rpc>, http: HttpFallback, metrics: &GrpcMetrics) -> Rpc {
     let fallback = Rpc::plain_http(Arc::from(http.handler), Protocol::Http, metrics.for_rpc("http"));
     let fallback =

@@ -1,6 +1,6 @@
 //! Warnings: problems that need the operator, but leave the process ready.
 //!
-//! A warning is the note of a condition that is met, so older clients still show it.
+//! A warning is sent as the reason of a satisfied readiness condition, so older clients still show it.
 
 use super::{Condition, Health};
 
@@ -22,7 +22,7 @@ pub struct Warning<'a> {
 impl<'a> Warning<'a> {
     /// Parses the reason of a condition that was set by [`Condition::warn`].
     pub fn parse(reason: &'a str) -> Option<Self> {
-        // The problem may quote a user's text, which must not pass for the fix.
+        // The problem may quote a user's text, which must not be mistaken for the fix.
         let (problem, fix) = reason.strip_prefix(PREFIX)?.rsplit_once(SEPARATOR)?;
         Some(Self { problem, fix })
     }

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use metadata_store::{Commit, Compare, MetadataStore, Page, Record, Scan, StoreError, Token, Version, Write};
 use tokio::sync::Mutex;
 
-use super::{Bug, CallCounter, each_breaks};
+use super::{Bug, CallCounter, detection_tests};
 
-each_breaks! {
+detection_tests! {
     detects_lost_update: LostUpdate::default() => no_update_is_lost,
     detects_two_winners: BothWin => exactly_one_racing_writer_wins,
     detects_unguarded_delete: WrongDelete => delete_of_a_wrong_version_changes_nothing,

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use metadata_store::{MetadataStore, Page, Record, Scan, StoreError, Token, Version};
 
-use super::{Bug, each_breaks};
+use super::{Bug, detection_tests};
 
-each_breaks! {
+detection_tests! {
     detects_stale_read: StaleRead::default() => reads_see_acknowledged_writes,
     detects_truncated_value: Truncated => largest_value_round_trips,
     detects_skipped_record: SkippedRecord => scan_pages_share_one_revision,

@@ -4,9 +4,9 @@ use async_trait::async_trait;
 use futures::{Stream, StreamExt as _, future::ready, stream};
 use metadata_store::{MetadataStore, Revision, StoreError, Version, Watch};
 
-use super::{Bug, CallCounter, each_breaks};
+use super::{Bug, CallCounter, detection_tests};
 
-each_breaks! {
+detection_tests! {
     detects_dropped_event: DroppedEvent => watch_delivers_revisions_once_in_order,
     detects_dropped_revision: DroppedRevision::default() => watch_delivers_revisions_once_in_order,
     detects_duplicate_revision: DoubledRevision => watch_delivers_revisions_once_in_order,
