@@ -4,11 +4,11 @@
 //! The caller passes in packets and the current time, drains the [`Outbox`], and calls [`wake`](Gossip::wake)
 //! at [`wake_at`](Gossip::wake_at). The server and the simulation run the same code.
 
-mod alarms;
 mod effects;
 mod receive;
 #[cfg(test)]
 mod tests;
+mod timer_events;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,7 +35,7 @@ use crate::{
     timers::Timers,
 };
 
-use alarms::Alarm;
+use timer_events::TimerEvent;
 
 /// Maximum number of seeds. A joining node announces itself to all of them at once.
 const SEEDS_MAX: usize = 16;
@@ -75,7 +75,7 @@ pub struct Gossip {
     swim: Foca<Identity, Codec, StdRng, NoCustomBroadcast>,
     effects: AccumulatingRuntime<Identity>,
     link: Link,
-    timers: Timers<Alarm>,
+    timers: Timers<TimerEvent>,
     health: LocalHealth,
     roster: Roster,
     rumors: Rumors,
@@ -148,7 +148,7 @@ impl Gossip {
     /// Starts the timers and begins joining the cluster.
     pub fn begin(&mut self, now: Duration, out: &mut Outbox) {
         self.broadcast_own_metadata();
-        self.timers.schedule(now, self.config.gossip_period, Alarm::Tick);
+        self.timers.schedule(now, self.config.gossip_period, TimerEvent::Tick);
         self.join(now, out);
     }
 

@@ -14,7 +14,7 @@ use std::{
 struct Entry<T> {
     due: Duration,
     sequence: u64,
-    alarm: T,
+    event: T,
 }
 
 /// Timers ordered by deadline. Times are monotonic, from an arbitrary origin.
@@ -38,23 +38,23 @@ impl<T> Timers<T> {
         now.saturating_sub(self.stalled)
     }
 
-    pub(crate) fn schedule(&mut self, now: Duration, delay: Duration, alarm: T) {
+    pub(crate) fn schedule(&mut self, now: Duration, delay: Duration, event: T) {
         let due = self.active_time(now).saturating_add(delay);
-        self.heap.push(Reverse(Entry { due, sequence: self.next_sequence, alarm }));
+        self.heap.push(Reverse(Entry { due, sequence: self.next_sequence, event }));
         self.next_sequence += 1;
     }
 
-    /// When the next alarm is due.
+    /// When the next event is due.
     pub(crate) fn next_at(&self) -> Option<Duration> {
         self.heap.peek().map(|Reverse(entry)| entry.due.saturating_add(self.stalled))
     }
 
-    /// Takes the next alarm that is due.
+    /// Takes the next event that is due.
     pub(crate) fn pop_due(&mut self, now: Duration) -> Option<T> {
         if self.next_at()? > now {
             return None;
         }
-        self.heap.pop().map(|Reverse(entry)| entry.alarm)
+        self.heap.pop().map(|Reverse(entry)| entry.event)
     }
 
     /// If the next timer is overdue by more than `tolerance`, postpones all timers so that it fires after

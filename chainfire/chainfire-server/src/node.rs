@@ -24,7 +24,7 @@ use crate::{
     commands::{StoreCommands, command},
     config::{Config, RequestLimits},
     lease_expiry::LeaseExpiry,
-    recent::RecentRevisions,
+    revision_cache::RecentRevisions,
     tokens::Tokens,
 };
 

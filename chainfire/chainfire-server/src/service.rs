@@ -7,7 +7,7 @@ pub(crate) mod kv;
 mod lease;
 mod lock;
 pub(crate) mod maintenance;
-mod session;
 mod snapshot_stream;
 pub(crate) mod watch;
+mod watch_stream;
 mod watcher;

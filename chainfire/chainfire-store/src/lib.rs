@@ -19,6 +19,7 @@ mod apply;
 mod auth;
 pub mod backend;
 mod check;
+mod chunked_delete;
 mod compare;
 mod deprecated;
 mod error;
@@ -27,15 +28,14 @@ mod gap;
 mod hash;
 mod number;
 mod pages;
-mod parts;
 mod password;
-mod path;
 mod read;
 mod record;
 pub mod refusal;
 mod rows;
 mod select;
 mod store;
+mod txn_path;
 mod view;
 
 /// The commands in the Raft log and their outcomes.

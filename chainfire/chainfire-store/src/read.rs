@@ -16,10 +16,11 @@ use crate::{
     check::{TXN_OPS_MAX, check_range, check_txn},
     internal::Caller,
     number::{header, signed, unsigned},
-    path, record,
+    record,
     refusal::KEY_NOT_FOUND,
     select,
     store::FIRST_REVISION,
+    txn_path,
     view::{self, CommittedView, View, Visitor},
 };
 
@@ -84,8 +85,8 @@ impl Store {
     fn read_txn_at(&self, txn: &TxnRequest, revision: u64) -> Result<TxnResponse, StoreError> {
         let keys = self.namespace().map(|info| info.id);
         let mut view = AtRevision { store: self, keys, revision };
-        let mut branches = path::find(&mut view, txn)?;
-        let response = path::execute(txn, &mut branches, &mut |op| match op {
+        let mut branches = txn_path::find(&mut view, txn)?;
+        let response = txn_path::execute(txn, &mut branches, &mut |op| match op {
             Op::RequestRange(range) => {
                 self.check_readable(range.revision)?;
                 Ok(Response::ResponseRange(select::range(&mut view, range, None)?.0))

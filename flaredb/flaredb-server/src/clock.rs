@@ -5,7 +5,7 @@
 //! unwritable for years.
 //!
 //! This node's own clock may be the broken one. If a majority of the cluster's clocks agree
-//! ([`crate::clocks`]), their time is authoritative, and the local clock is used only while it is within half
+//! ([`crate::cluster_time`]), their time is authoritative, and the local clock is used only while it is within half
 //! a second of it. Otherwise the monotonic time since startup is also considered, so that a clock that is set
 //! back does not reject current timestamps.
 

@@ -21,7 +21,7 @@ mod budget;
 mod capacity;
 pub mod cli;
 mod clock;
-mod clocks;
+mod cluster_time;
 pub mod config;
 mod default_namespace;
 mod history;

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::Clock,
-    clocks::ClockAgreement,
+    cluster_time::ClockAgreement,
     config::Config,
     region::{FIRST_REGION, FlareCommands, Region, Regions},
 };

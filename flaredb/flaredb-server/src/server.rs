@@ -20,7 +20,9 @@ use photon_registry::ServiceInfo;
 use photon_runtime::{ConfigError, Context, GrpcServer, Service, StartError, Started, Tls};
 use tonic::service::interceptor::InterceptedService;
 
-use crate::{capacity, clocks, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api};
+use crate::{
+    capacity, cluster_time, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api,
+};
 
 /// RPCs that are exempt from the request deadline. A watch is long-lived, and a snapshot's duration depends
 /// on its size. `AddMember` and `StateHash` also scale with the data, and have their own timeouts.
@@ -126,6 +128,6 @@ fn start_background_tasks(node: &Arc<Node>, config: &Config, context: &Context) 
     }
     let monitor = capacity::monitor(Arc::clone(node), context.health.notice("capacity"));
     context.tasks.spawn_critical("capacity", until(context.tasks.shutdown(), monitor));
-    let clocks = clocks::track_cluster_time(Arc::clone(node));
+    let clocks = cluster_time::track_cluster_time(Arc::clone(node));
     context.tasks.spawn_critical("clocks", until(context.tasks.shutdown(), clocks));
 }

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use foca::{Header, Message, OwnedNotification as Note, Timer};
 
-use super::{Gossip, Probe, alarms::Alarm};
+use super::{Gossip, Probe, timer_events::TimerEvent};
 use crate::{
     event::Event,
     frame::Body,
@@ -40,7 +40,7 @@ impl Gossip {
             | Timer::ChangeSuspectToDown { .. } => self.health.stretch(delay),
             _ => delay,
         };
-        self.timers.schedule(now, delay, Alarm::Swim(timer));
+        self.timers.schedule(now, delay, TimerEvent::Swim(timer));
     }
 
     fn handle_notification(

@@ -1,8 +1,8 @@
 //! The `KV` service. Any node serves reads; writes are forwarded to the leader.
 
+mod chunked_delete;
 mod compactor;
 mod garbage_collection;
-mod parts;
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use chainfire_proto::etcdserverpb::{WatchRequest, WatchResponse, watch_server::W
 use futures::{Stream, StreamExt as _, stream};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::session::Session;
+use super::watch_stream::Session;
 use crate::api::{Api, LeaderRequirement};
 
 type WatchResponses = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;

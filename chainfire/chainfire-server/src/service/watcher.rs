@@ -13,7 +13,7 @@ use chainfire_store::{Revision, Store, StoreError};
 use prost::Message as _;
 use tonic::Status;
 
-use crate::{api::Api, recent::Batch};
+use crate::{api::Api, revision_cache::Batch};
 
 /// One watch.
 #[derive(Debug)]

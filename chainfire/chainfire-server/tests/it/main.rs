@@ -8,6 +8,7 @@ mod altered;
 mod audits;
 mod auth;
 mod callers;
+mod cli;
 mod cloud;
 mod credentials;
 mod damage;
@@ -27,7 +28,6 @@ mod sessions;
 mod snapshots;
 mod streams;
 mod users;
-mod verbs;
 mod watches;
 
 #[test]

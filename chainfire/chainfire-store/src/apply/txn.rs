@@ -16,8 +16,8 @@ use crate::{
     internal::{Caller, outcome::Outcome},
     number::header,
     pages::is_page,
-    path,
     refusal::{KEY_NOT_FOUND, NO_SPACE, REQUEST_TOO_LARGE},
+    txn_path,
     view::{self, CountOptions, Extent},
 };
 
@@ -28,12 +28,12 @@ impl ApplyContext<'_, '_> {
         if self.has_no_space() && has_put(txn) {
             return Err(NO_SPACE.into());
         }
-        let mut path = path::find(&mut self.view(None), txn)?;
-        let ops = path::ops(txn, &path);
+        let mut path = txn_path::find(&mut self.view(None), txn)?;
+        let ops = txn_path::ops(txn, &path);
         self.validate_ops(&ops)?;
         self.check_txn_gates(&ops, txn)?;
         let mut revision = self.begin_revision()?;
-        let response = path::execute(txn, &mut path, &mut |op| self.perform(&mut revision, op))?;
+        let response = txn_path::execute(txn, &mut path, &mut |op| self.perform(&mut revision, op))?;
         self.transaction.finish(&revision);
         Ok(Outcome::Txn(TxnResponse { header: header(self.revision()), ..response }))
     }

@@ -4,7 +4,6 @@
 
 mod auth;
 mod backups;
-mod copies;
 mod driver;
 mod gates;
 mod keys;
@@ -14,3 +13,4 @@ mod model;
 mod random;
 mod reference;
 mod replicas;
+mod snapshot_rows;

@@ -3,14 +3,14 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod forgetting;
+mod compaction;
 mod formats;
 mod full_disk;
+mod guarantees;
 mod idempotency;
 mod memory;
 mod model;
 mod moves;
-mod promises;
 mod restart;
 mod restores;
 mod store;

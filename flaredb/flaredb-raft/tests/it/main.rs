@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "test helpers panic to fail the test")]
 
+mod batching;
 mod catching_up;
 mod cluster;
 mod disks;
@@ -11,7 +12,6 @@ mod forwarding;
 mod journal;
 mod lost_tail;
 mod membership;
-mod refusal;
+mod rejections;
 mod reversion;
-mod sharing;
 mod slow_disks;

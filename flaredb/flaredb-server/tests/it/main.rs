@@ -6,8 +6,10 @@
 mod altered;
 mod audits;
 mod checks;
+mod cli;
 mod cloud;
 mod cluster;
+mod compaction;
 mod credentials;
 mod damage;
 #[path = "../../../flaredb-node/tests/support/damaged_files.rs"]
@@ -15,7 +17,6 @@ mod damaged_files;
 mod dashboard;
 mod default_namespace;
 mod failed_sync;
-mod forgetting;
 mod forwarding;
 mod full_disk;
 mod kills;
@@ -28,7 +29,6 @@ mod response_size;
 mod restart;
 mod secrets;
 mod snapshots;
-mod verbs;
 
 #[test]
 fn completions_and_manual_are_generated() {

@@ -23,7 +23,7 @@ use tonic::{Code, Status, Streaming};
 use super::watcher::Watcher;
 use crate::{
     api::{Api, LeaderRequirement, StreamCaller},
-    recent::Batch,
+    revision_cache::Batch,
     status,
 };
 

@@ -14,7 +14,7 @@ use crate::{
 
 /// A timer event.
 #[derive(Debug)]
-pub(super) enum Alarm {
+pub(super) enum TimerEvent {
     Swim(Timer<Identity>),
     /// Check suspicions and request missing metadata.
     Tick,
@@ -30,11 +30,11 @@ impl Gossip {
     /// Handles all expired timers.
     pub fn wake(&mut self, now: Duration, out: &mut Outbox) {
         self.detect_stall(now);
-        while let Some(alarm) = self.timers.pop_due(now) {
-            match alarm {
-                Alarm::Swim(timer) => self.swim_timer(now, timer, out),
-                Alarm::Tick => self.tick(now, out),
-                Alarm::Join => self.join(now, out),
+        while let Some(event) = self.timers.pop_due(now) {
+            match event {
+                TimerEvent::Swim(timer) => self.swim_timer(now, timer, out),
+                TimerEvent::Tick => self.tick(now, out),
+                TimerEvent::Join => self.join(now, out),
             }
         }
     }
@@ -69,7 +69,7 @@ impl Gossip {
     }
 
     fn tick(&mut self, now: Duration, out: &mut Outbox) {
-        self.timers.schedule(now, self.config.gossip_period, Alarm::Tick);
+        self.timers.schedule(now, self.config.gossip_period, TimerEvent::Tick);
         if self.leaving {
             let result = self.swim.gossip(&mut self.effects);
             self.apply_effects(now, result, None, out);
@@ -152,7 +152,7 @@ impl Gossip {
     /// node occasionally announces itself to a seed that is not a member, so that two halves of a cluster
     /// merge.
     pub(super) fn join(&mut self, now: Duration, out: &mut Outbox) {
-        self.timers.schedule(now, self.config.join_period, Alarm::Join);
+        self.timers.schedule(now, self.config.join_period, TimerEvent::Join);
         if self.leaving {
             return;
         }
