@@ -47,6 +47,7 @@ impl RevisionAssembler {
     /// Discards any partial revision and returns the revision at which the next connection must start.
     pub(crate) fn resume(&mut self) -> i64 {
         self.partial = None;
+        self.bytes = 0;
         self.next
     }
 
@@ -152,6 +153,7 @@ mod tests {
         let mut assembler = RevisionAssembler::starting_at(3);
         assembler.push_response(watch_response(&[(3, 1), (4, 1)], true)).unwrap();
         assert_eq!(assembler.resume(), 4);
+        assert_eq!(assembler.bytes, 0, "discarded events must not count towards the size limit");
         assert_eq!(
             event_counts(&assembler.push_response(watch_response(&[(3, 1), (4, 1), (4, 2)], false)).unwrap()),
             [(4, 2)]

@@ -71,11 +71,16 @@ impl Catalog {
                     }
                 }
             }
-            Some(RegistryKey::Verdict { node }) => match serde_json::from_slice::<Verdict>(&record.value) {
-                Ok(verdict) if verdict.node == node => drop(self.verdicts.insert(node.to_owned(), verdict)),
-                Ok(_) => tracing::warn!(node, "ignoring a verdict whose node does not match its key"),
-                Err(error) => tracing::warn!(node, %error, "ignoring a malformed verdict"),
-            },
+            Some(RegistryKey::Verdict { node }) => {
+                self.verdicts.remove(node);
+                match serde_json::from_slice::<Verdict>(&record.value) {
+                    Ok(verdict) if verdict.node == node => {
+                        drop(self.verdicts.insert(node.to_owned(), verdict))
+                    }
+                    Ok(_) => tracing::warn!(node, "ignoring a verdict whose node does not match its key"),
+                    Err(error) => tracing::warn!(node, %error, "ignoring a malformed verdict"),
+                }
+            }
             None => {}
         }
         if self.instances.len() + self.verdicts.len() > RECORDS_MAX {
@@ -164,5 +169,16 @@ mod tests {
         catalog.put(&record(instance("a", "").key(), b"?".to_vec())).unwrap();
         catalog.put(&record(Verdict::key_of("host-1"), b"?".to_vec())).unwrap();
         assert_eq!(available(&catalog), ["b"]);
+    }
+
+    #[test]
+    fn malformed_verdict_clears_previous_verdict() {
+        let mut catalog = Catalog::default();
+        put(&mut catalog, &instance("a", "host-1"));
+        for value in [b"?".to_vec(), verdict("host-2").value.to_vec()] {
+            catalog.put(&verdict("host-1")).unwrap();
+            catalog.put(&record(Verdict::key_of("host-1"), value)).unwrap();
+            assert_eq!(available(&catalog), ["a"]);
+        }
     }
 }
