@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use chainfire_client::{
-    Registry,
+    Error, Registry,
     registry::{Health, Instance, Registration},
 };
 use photon_runtime::{ConfigError, Context, StartError, Takeover, errors::chain, health::Readiness};
@@ -101,11 +101,14 @@ impl Announcer {
     /// Keeps the registration alive and its health current. Returns on a permanent error.
     async fn maintain(&mut self, registration: &mut Registration) {
         tracing::info!(instance = registration.instance().id, "the process is registered");
+        // Set after a failed update: `registration` then has the new health, but the registry may not.
+        let mut needs_retry = false;
         loop {
             tokio::select! {
                 error = registration.keep() => {
                     return tracing::warn!(error = %chain(&error), "the process is not registered any more");
                 }
+                () = sleep(RETRY_DELAY), if needs_retry => {}
                 changed = self.readiness.changed() => {
                     if changed.is_err() {
                         return;
@@ -113,13 +116,16 @@ impl Announcer {
                 }
             }
             self.instance.health = health(&self.readiness.borrow_and_update());
+            let needs_update = needs_retry || registration.instance().health != self.instance.health;
+            needs_retry = false;
             // A healthy successor process shares this record, so do not overwrite it.
-            if self.takeover.is_superseded() || registration.instance().health == self.instance.health {
+            if self.takeover.is_superseded() || !needs_update {
                 continue;
             }
-            // If this fails, the new health is written when the instance next registers under a new lease.
             if let Err(error) = registration.update(self.instance.clone()).await {
                 tracing::warn!(error = %chain(&error), "could not report the process's health to the registry");
+                // If the lease was lost, `keep` writes the new health under the next lease.
+                needs_retry = !matches!(error, Error::NotFound { .. });
             }
         }
     }
