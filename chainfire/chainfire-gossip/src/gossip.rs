@@ -149,6 +149,7 @@ impl Gossip {
     pub fn begin(&mut self, now: Duration, out: &mut Outbox) {
         self.broadcast_own_metadata();
         self.timers.schedule(now, self.config.gossip_period, TimerEvent::Tick);
+        self.timers.schedule(now, self.config.join_period, TimerEvent::Join);
         self.join(now, out);
     }
 

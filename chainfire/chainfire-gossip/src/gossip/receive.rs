@@ -134,7 +134,7 @@ impl Gossip {
 
     /// Moves past `generation`, which a peer already knows for this node. This happens if the clock went
     /// backwards before a restart.
-    fn bump_generation(&mut self, now: Duration, generation: u64, out: &mut Outbox) {
+    pub(super) fn bump_generation(&mut self, now: Duration, generation: u64, out: &mut Outbox) {
         let in_cooldown =
             self.generation_bumped_at.is_some_and(|at| now.saturating_sub(at) < GENERATION_BUMP_COOLDOWN);
         if generation <= self.identity().generation || self.leaving || in_cooldown {

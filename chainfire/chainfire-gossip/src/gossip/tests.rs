@@ -53,3 +53,14 @@ fn suspicion_of_new_incarnation_restarts_timeout() {
     gossip.notify_suspects(suspicion_timeout * 3, &new_suspects, &mut out);
     assert_eq!(out.events, []);
 }
+
+#[test]
+fn generation_bump_adds_no_join_timer() {
+    let mut out = Outbox::default();
+    let mut gossip = gossip(&mut out);
+    gossip.begin(Duration::ZERO, &mut out);
+    gossip.bump_generation(Duration::ZERO, 5, &mut out);
+    assert_eq!(gossip.identity().generation, 6);
+    let events = std::iter::from_fn(|| gossip.timers.pop_due(Duration::MAX));
+    assert_eq!(events.filter(|event| matches!(event, TimerEvent::Join)).count(), 1);
+}

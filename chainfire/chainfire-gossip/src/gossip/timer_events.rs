@@ -34,7 +34,10 @@ impl Gossip {
             match event {
                 TimerEvent::Swim(timer) => self.swim_timer(now, timer, out),
                 TimerEvent::Tick => self.tick(now, out),
-                TimerEvent::Join => self.join(now, out),
+                TimerEvent::Join => {
+                    self.timers.schedule(now, self.config.join_period, TimerEvent::Join);
+                    self.join(now, out);
+                }
             }
         }
     }
@@ -152,7 +155,6 @@ impl Gossip {
     /// node occasionally announces itself to a seed that is not a member, so that two halves of a cluster
     /// merge.
     pub(super) fn join(&mut self, now: Duration, out: &mut Outbox) {
-        self.timers.schedule(now, self.config.join_period, TimerEvent::Join);
         if self.leaving {
             return;
         }
