@@ -145,18 +145,9 @@ impl Identity {
         // Other users on this host must not be able to read the data.
         let result = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
         result.map_err(|source| io_error(dir, source))?;
-        let (label, is_new) = match fs::read(&path) {
-            Ok(text) => {
-                let primary = self.parse_and_validate(dir, &path, &text);
-                let label = primary.or_else(|error| self.fall_back_to_copy(dir, error))?;
-                (label, false)
-            }
-            Err(source) if dir.join(COPY).exists() => {
-                (self.fall_back_to_copy(dir, io_error(&path, source))?, false)
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (self.label(), true),
-            Err(source) => return Err(io_error(&path, source)),
-        };
+        let stored = self.read_label(dir)?;
+        let is_new = stored.is_none();
+        let label = stored.unwrap_or_else(|| self.label());
         if is_new {
             label.write(dir).map_err(|source| io_error(&path, source))?;
         }
@@ -169,6 +160,24 @@ impl Identity {
             tracing::warn!(%error, "no space is reserved for a format upgrade");
         }
         Ok(Claim { dir: dir.to_owned(), service: self.service, is_new, label: Mutex::new(label) })
+    }
+
+    /// Checks that the directory is unclaimed or usable by this node, without writing to it.
+    pub(crate) fn verify(&self, dir: &Path) -> Result<(), ClaimError> {
+        self.read_label(dir).map(drop)
+    }
+
+    /// Reads and validates the label. Returns `None` if the directory is unclaimed.
+    fn read_label(&self, dir: &Path) -> Result<Option<Label>, ClaimError> {
+        let path = dir.join(FILE);
+        let primary = match fs::read(&path) {
+            Ok(text) => self.parse_and_validate(dir, &path, &text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.join(COPY).exists() => {
+                return Ok(None);
+            }
+            Err(source) => Err(io_error(&path, source)),
+        };
+        primary.or_else(|error| self.fall_back_to_copy(dir, error)).map(Some)
     }
 
     fn fall_back_to_copy(&self, dir: &Path, error: ClaimError) -> Result<Label, ClaimError> {

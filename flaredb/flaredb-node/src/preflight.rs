@@ -25,8 +25,7 @@ pub fn examine(
     files::split_budget(photon_runtime::open_files::limit())?;
     check_writable_dir("node.data_dir", &node.data_dir)?;
     if node.data_dir.join(FILE).exists() {
-        // Claiming a directory that is already claimed only reads its label.
-        Identity { service, node_id: node.id, cluster: cluster.id.clone() }.claim(&node.data_dir)?;
+        Identity { service, node_id: node.id, cluster: cluster.id.clone() }.verify(&node.data_dir)?;
     }
     let warnings =
         tls.map(|tls| [certificate_node_mismatch(node, tls), certificate_host_mismatch(node, tls)]);
@@ -75,5 +74,8 @@ mod tests {
         fs::write(data_dir.join(FILE), r#"{"node_id":2,"cluster":"photon"}"#).unwrap();
         let error = run_checks().unwrap_err();
         assert!(error.contains("belongs to node 2 of cluster \"photon\""), "{error}");
+        fs::write(data_dir.join(FILE), r#"{"node_id":1,"cluster":"photon"}"#).unwrap();
+        assert_eq!(run_checks(), Ok(Vec::new()));
+        assert_eq!(fs::read_dir(&data_dir).unwrap().count(), 1);
     }
 }
