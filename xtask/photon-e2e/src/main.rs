@@ -128,21 +128,21 @@ fn run(command: Command) -> Result<ExitCode> {
             bench::enter_namespace(&bench)?;
             until_interrupted(async { bench::run(bench).await.map(|()| ExitCode::SUCCESS) })
         }
-        Command::Run(run::Options { what: Some(run::StandaloneTest::Flaredb(options)), .. }) => {
+        Command::Run(run::Options { standalone: Some(run::StandaloneTest::Flaredb(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Flaredb, options))
         }
-        Command::Run(run::Options { what: Some(run::StandaloneTest::Chainfire(options)), .. }) => {
+        Command::Run(run::Options { standalone: Some(run::StandaloneTest::Chainfire(options)), .. }) => {
             faults::enter()?;
             let (store, options) = options.into_parts();
             until_interrupted(faults::run(store, options))
         }
-        Command::Run(run::Options { what: Some(run::StandaloneTest::Embedded(options)), .. }) => {
+        Command::Run(run::Options { standalone: Some(run::StandaloneTest::Embedded(options)), .. }) => {
             faults::enter()?;
             until_interrupted(faults::run(faults::Store::Embedded, options))
         }
         Command::Planted(options) => planted_bugs::run(&options),
-        Command::Run(run::Options { what: Some(run::StandaloneTest::Gossip(options)), .. }) => {
+        Command::Run(run::Options { standalone: Some(run::StandaloneTest::Gossip(options)), .. }) => {
             faults::enter()?;
             until_interrupted(gossip::run(options))
         }

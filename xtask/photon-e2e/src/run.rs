@@ -30,7 +30,7 @@ use crate::{
 pub(crate) struct Options {
     /// A standalone test to run instead of the scenarios.
     #[command(subcommand)]
-    pub(crate) what: Option<StandaloneTest>,
+    pub(crate) standalone: Option<StandaloneTest>,
     /// List the scenarios with their tier, service and prerequisites instead of running them.
     #[arg(long)]
     list: bool,

@@ -121,14 +121,14 @@ impl Scenario {
 pub(crate) struct Options {
     name: String,
     seed: u64,
-    folder: PathBuf,
+    dir: PathBuf,
     #[arg(long)]
     keep: bool,
 }
 
 /// Runs one scenario in this process. If it passes, its files are deleted, except those that the report
 /// needs.
-pub(crate) async fn run(Options { name, seed, folder: dir, keep }: Options) -> Result<ExitCode> {
+pub(crate) async fn run(Options { name, seed, dir, keep }: Options) -> Result<ExitCode> {
     set_pdeathsig(Signal::SIGTERM)?;
     let (_, scenario) =
         catalog::all().find(|(_, scenario)| scenario.name == name).context("unknown scenario")?;

@@ -206,7 +206,7 @@ fn run_stages(stages: &[Stage], options: &Options) -> Result<Report> {
     let mut report = Report::default();
     for stage in stages {
         let (outcome, checks) = progress::stage(stage.name, || stage.run(options))?;
-        progress::say(&result_line(&outcome, &checks));
+        progress::print_line(&result_line(&outcome, &checks));
         let has_failed = matches!(outcome.status, Status::Failed(_));
         report.matched += checks.len();
         match stage.action {
@@ -217,7 +217,7 @@ fn run_stages(stages: &[Stage], options: &Options) -> Result<Report> {
             _ => report.outcomes.push(outcome),
         }
         if has_failed && matches!(stage.action, Action::Required(_)) {
-            progress::say("the remaining stages were not run");
+            progress::print_line("the remaining stages were not run");
             break;
         }
     }

@@ -111,7 +111,7 @@ fn main() -> ExitCode {
     match run(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            progress::say(&format!("error: {error:#}"));
+            progress::print_line(&format!("error: {error:#}"));
             ExitCode::FAILURE
         }
     }

@@ -44,7 +44,10 @@ impl Mirror {
         let lock = File::create(dir.join("lock"))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => {
-                progress::say(&format!("waiting for another `cargo xtask` that uses {}", dir.display()));
+                progress::print_line(&format!(
+                    "waiting for another `cargo xtask` that uses {}",
+                    dir.display()
+                ));
                 lock.lock()?;
             }
             result => result?,
@@ -140,7 +143,7 @@ fn copy_newer(from: &Path, to: &Path, since: SystemTime) -> Result<()> {
         } else if metadata.modified()? > since {
             fs::create_dir_all(to)?;
             fs::copy(&file, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
-            progress::say(&format!("updated {}", copy.display()));
+            progress::print_line(&format!("updated {}", copy.display()));
         }
     }
     Ok(())

@@ -33,7 +33,7 @@ pub(crate) fn stage<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
     *current() = Some(line.clone());
     let log = || {
         if line.is_hidden() {
-            say(&stage_line("...", name, line.elapsed(), &line.message()));
+            print_line(&stage_line("...", name, line.elapsed(), &line.message()));
         }
     };
     let result = with_heartbeat(LOG_INTERVAL, log, work);
@@ -76,7 +76,7 @@ pub(crate) fn set_status(status: String) {
 /// Creates a progress bar. Without a terminal, prints one line with the description instead.
 pub(crate) fn bar(description: &str, steps: usize) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
-        say(&format!("{description} ({steps} steps)"));
+        print_line(&format!("{description} ({steps} steps)"));
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::new(u64::try_from(steps).unwrap_or(u64::MAX));
@@ -90,7 +90,7 @@ pub(crate) fn bar(description: &str, steps: usize) -> ProgressBar {
 
 /// Prints a message above the status line.
 #[expect(clippy::print_stderr, reason = "progress messages go to stderr")]
-pub(crate) fn say(message: &str) {
+pub(crate) fn print_line(message: &str) {
     match &*current() {
         Some(line) => line.suspend(|| eprintln!("{message}")),
         None => eprintln!("{message}"),

@@ -39,7 +39,7 @@ pub(crate) fn run_with_stdout(
     mut classify: impl FnMut(&str) -> Line,
 ) -> Result<()> {
     let status = follow(command, stdout, |line| match classify(line) {
-        Line::Print => progress::say(line),
+        Line::Print => progress::print_line(line),
         Line::Hide => {}
         Line::Status(status) => progress::set_status(status),
     })?;
@@ -56,7 +56,7 @@ pub(crate) fn run_quietly(command: &mut Command) -> Result<()> {
         }
         other => other,
     });
-    result.inspect_err(|_| progress::say(&output.join("\n")))
+    result.inspect_err(|_| progress::print_line(&output.join("\n")))
 }
 
 /// Hides cargo's routine messages, and turns its progress bar into a status.

@@ -135,7 +135,9 @@ impl Sources {
         match self.compile_unit(dir, &format!("chunk-{number}"), files) {
             Ok(object) => Ok(vec![object]),
             Err(error) => {
-                crate::progress::say(&format!("RocksDB: chunk {number} is compiled file by file: {error:#}"));
+                crate::progress::print_line(&format!(
+                    "RocksDB: chunk {number} is compiled file by file: {error:#}"
+                ));
                 let single = |(index, file): (usize, &String)| {
                     self.compile_unit(dir, &format!("chunk-{number}-{index}"), std::slice::from_ref(file))
                 };

@@ -79,7 +79,7 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
     if on_path("dpkg-query") {
         ensure_installed(&required)?;
     } else {
-        progress::say(&format!(
+        progress::print_line(&format!(
             "not a Debian-like system; install the equivalents of: {}",
             required.join(" ")
         ));
@@ -118,7 +118,7 @@ pub(crate) fn install_qemu() {
         }
     };
     if let Err(error) = add() {
-        progress::say(&format!("continuing without QEMU: {error:#}"));
+        progress::print_line(&format!("continuing without QEMU: {error:#}"));
     }
 }
 
@@ -160,7 +160,7 @@ fn install(packages: &[&str]) -> Result<()> {
         line = format!("{line}\n    sudo systemctl disable --now {}", daemons.join(" "));
     }
     ensure!(geteuid().is_root(), "packages are missing; run:\n\n    {line}\n");
-    progress::say(&format!("installing {}", packages.join(" ")));
+    progress::print_line(&format!("installing {}", packages.join(" ")));
     let guard = NoAutostartGuard::begin()?;
     apt(&["update", "-qq"])?;
     let mut arguments = vec!["install", "-y", "-qq", "--no-install-recommends"];
@@ -214,7 +214,7 @@ impl Drop for NoAutostartGuard {
         if let Some(file) = self.policy_file.take()
             && let Err(error) = fs::remove_file(&file)
         {
-            progress::say(&format!("{} is left behind: {error}", file.display()));
+            progress::print_line(&format!("{} is left behind: {error}", file.display()));
         }
     }
 }

@@ -29,7 +29,10 @@ pub(crate) fn run() -> Result<()> {
     if missing.is_empty() {
         return ebpf();
     }
-    progress::say(&format!("skipped the check of eBPF objects; enable with: {}", needs::remedy(&missing)));
+    progress::print_line(&format!(
+        "skipped the check of eBPF objects; enable with: {}",
+        needs::remedy(&missing)
+    ));
     Ok(())
 }
 
@@ -63,7 +66,7 @@ pub(crate) fn scripts() -> Result<()> {
 }
 
 fn report(findings: &[String]) -> Result<()> {
-    findings.iter().for_each(|finding| progress::say(finding));
+    findings.iter().for_each(|finding| progress::print_line(finding));
     ensure!(findings.is_empty(), "{} findings; the first: {}", findings.len(), findings[0]);
     Ok(())
 }

@@ -57,7 +57,7 @@ pub(super) mod examples {
     /// An operation with its call and return times. `returned == 0` means that it never returned.
     pub(crate) fn operation(action: Action, outcome: Outcome, called: u64, returned: u64) -> Operation {
         let returned = if returned == 0 { NEVER } else { returned };
-        Operation { client: 1, key: "k".to_owned(), did: action, outcome, called, returned, at_ms: 0 }
+        Operation { client: 1, key: "k".to_owned(), action, outcome, called, returned, at_ms: 0 }
     }
 
     /// A swap that took effect.

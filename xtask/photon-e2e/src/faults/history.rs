@@ -60,7 +60,7 @@ pub(super) enum Outcome {
     /// A read: version (0: absent), value, and the namespace's revision.
     Found(u64, String, u64),
     /// A read that does not report the namespace's revision: version (0 if absent) and value.
-    Saw(u64, String),
+    Observed(u64, String),
     /// A list: the keys with their versions, and the revision that was read.
     Listed(Vec<(String, u64)>, u64),
     /// A write took effect at this revision.
@@ -78,8 +78,7 @@ pub(super) enum Outcome {
 pub(super) struct Operation {
     pub(super) client: u32,
     pub(super) key: String,
-    /// The requested action.
-    pub(super) did: Action,
+    pub(super) action: Action,
     pub(super) outcome: Outcome,
     /// The logical time of the call.
     pub(super) called: u64,
@@ -92,7 +91,7 @@ pub(super) struct Operation {
 impl Operation {
     /// The written value, if the operation writes exactly one.
     pub(super) fn value(&self) -> Option<&str> {
-        match &self.did {
+        match &self.action {
             Action::Put(value) | Action::Swap(_, value) | Action::Pair(_, value) => Some(value),
             Action::Get | Action::List | Action::Delete(_) | Action::SwapAll(_) => None,
         }
@@ -100,13 +99,13 @@ impl Operation {
 
     /// All written values.
     pub(super) fn values(&self) -> impl Iterator<Item = &str> {
-        let swaps = if let Action::SwapAll(swaps) = &self.did { swaps.as_slice() } else { &[] };
+        let swaps = if let Action::SwapAll(swaps) = &self.action { swaps.as_slice() } else { &[] };
         self.value().into_iter().chain(swaps.iter().map(|swap| swap.value.as_str()))
     }
 
     /// Whether the operation is a write that was, or may have been, committed.
     pub(super) fn may_have_written(&self) -> bool {
-        !matches!(self.did, Action::Get | Action::List)
+        !matches!(self.action, Action::Get | Action::List)
             && matches!(self.outcome, Outcome::Done(_) | Outcome::Unknown(_))
     }
 }
@@ -138,8 +137,7 @@ pub(super) enum RawOutcome {
 pub(super) struct RawOperation {
     pub(super) client: u32,
     pub(super) key: String,
-    /// The requested action.
-    pub(super) did: RawAction,
+    pub(super) action: RawAction,
     pub(super) outcome: RawOutcome,
     /// The time of the call in milliseconds since the start of the run.
     pub(super) at_ms: u64,
@@ -218,7 +216,7 @@ impl Recorder {
             Outcome::Failed(_) => {
                 self.failed.fetch_add(1, Ordering::SeqCst);
             }
-            Outcome::Found(..) | Outcome::Saw(..) | Outcome::Listed(..) | Outcome::Conflict(_) => {}
+            Outcome::Found(..) | Outcome::Observed(..) | Outcome::Listed(..) | Outcome::Conflict(_) => {}
         }
         lock(&self.operations).push(operation);
     }

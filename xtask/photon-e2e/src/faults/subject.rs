@@ -125,15 +125,15 @@ pub(super) trait Load<S: Subject>: Debug + Sized {
     /// Sets the slots that reads are sent to.
     fn set_members(&self, members: Vec<usize>);
 
-    /// Connects clients to the node in `slot`, each of which sends one read when `start_signal` becomes true.
-    /// `readers` is their number and request timeout.
+    /// Connects `count` clients to the node in `slot`. Each sends one read when `start_signal` becomes true.
     ///
     /// They connect in advance, because data on an open connection reaches even a suspended process.
     async fn prepare_reads(
         &mut self,
         cluster: &Cluster<S>,
         slot: usize,
-        readers: (u32, Duration),
+        count: u32,
+        read_timeout: Duration,
         start_signal: &watch::Receiver<bool>,
     ) -> Result<()>;
 

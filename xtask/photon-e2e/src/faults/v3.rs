@@ -13,7 +13,7 @@ use std::{fmt::Debug, process::ExitStatus, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use chainfire_client::{Client, ClientConfig};
 use chainfire_proto::etcdserverpb::{
-    Compare, Member as Listed, MoveLeaderRequest, PutRequest, RangeRequest, RequestOp, StatusRequest,
+    Compare, Member as EtcdMember, MoveLeaderRequest, PutRequest, RangeRequest, RequestOp, StatusRequest,
     StatusResponse, TxnRequest, compare, maintenance_client::MaintenanceClient, request_op,
 };
 use metadata_store::Backend;
@@ -68,10 +68,10 @@ pub(super) trait Program: Debug + Sized + 'static {
     fn peer_url(slot: usize) -> String;
 
     /// The node ID for a newly added member. `next` is the harness's next unused ID.
-    fn new_node_id(member: &Listed, next: u64) -> u64;
+    fn new_node_id(member: &EtcdMember, next: u64) -> u64;
 
     /// Whether `member` is the node with this ID.
-    fn is_node(member: &Listed, id: u64) -> bool;
+    fn is_node(member: &EtcdMember, id: u64) -> bool;
 }
 
 /// A store under test with the etcd v3 API.

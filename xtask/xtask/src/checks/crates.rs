@@ -136,8 +136,8 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
         let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
         progress::set_status(format!("{count}/{total} tests"));
         match &outcome.status {
-            Status::Failed(output) => progress::say(&format!("FAIL {}\n{output}", outcome.name)),
-            Status::Passed if options.tier == Tier::Perf => progress::say(output.trim()),
+            Status::Failed(output) => progress::print_line(&format!("FAIL {}\n{output}", outcome.name)),
+            Status::Passed if options.tier == Tier::Perf => progress::print_line(output.trim()),
             _ => {}
         }
     });

@@ -42,7 +42,7 @@ pub(in crate::faults) fn assign_revisions(operations: &[Operation], log: &[Revis
 /// Returns the tag and value that an operation read or wrote.
 fn tag_and_value(operation: &Operation) -> Option<(u64, &str)> {
     match &operation.outcome {
-        Outcome::Saw(tag, value) => Some((*tag, value)),
+        Outcome::Observed(tag, value) => Some((*tag, value)),
         Outcome::Done(tag) => Some((*tag, operation.value()?)),
         _ => None,
     }
@@ -64,13 +64,13 @@ impl TagResolver<'_> {
     /// Replaces an operation's tags. `latest_seen` is the newest revision that any client had seen before the
     /// call.
     fn resolve(&self, operation: &Operation, latest_seen: u64) -> Operation {
-        let action = match &operation.did {
+        let action = match &operation.action {
             Action::Swap(expected, value) => Action::Swap(self.version(*expected), value.clone()),
             Action::Delete(expected) => Action::Delete(self.version(*expected)),
             action => action.clone(),
         };
         let outcome = match (&action, &operation.outcome) {
-            (_, Outcome::Saw(tag, value)) => Outcome::Saw(self.version(*tag), value.clone()),
+            (_, Outcome::Observed(tag, value)) => Outcome::Observed(self.version(*tag), value.clone()),
             (Action::Delete(deleted), Outcome::Done(_)) => {
                 Outcome::Done(self.model.next_change(&operation.key, *deleted).unwrap_or(0))
             }
@@ -78,7 +78,7 @@ impl TagResolver<'_> {
             (_, Outcome::Listed(listed, _)) => self.resolve_list(&operation.key, listed, latest_seen),
             (_, outcome) => outcome.clone(),
         };
-        Operation { did: action, outcome, ..operation.clone() }
+        Operation { action, outcome, ..operation.clone() }
     }
 
     /// Finds the first revision from `latest_seen` onwards whose contents match the list.
@@ -113,7 +113,7 @@ mod tests {
     };
 
     fn tagged_read(tag: u64, value: &str, called: u64) -> Operation {
-        operation(Action::Get, Outcome::Saw(tag, value.to_owned()), called, called + 1)
+        operation(Action::Get, Outcome::Observed(tag, value.to_owned()), called, called + 1)
     }
 
     fn listed(keys: &[(&str, u64)], called: u64) -> Operation {

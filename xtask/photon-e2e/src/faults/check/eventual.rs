@@ -53,7 +53,7 @@ fn check_convergence(replicas: &[(String, Records)]) -> Violations {
 /// broken by node, and clients do not know which node took their write.
 fn check_last_write_wins(operations: &[&RawOperation], winner: Option<&(u64, String)>) -> Option<String> {
     let acknowledged = operations.iter().filter_map(|operation| match operation.outcome {
-        RawOutcome::Done(ts) => Some((ts, &operation.did)),
+        RawOutcome::Done(ts) => Some((ts, &operation.action)),
         _ => None,
     });
     let newest = acknowledged.clone().map(|(ts, _)| ts).max();
@@ -62,7 +62,7 @@ fn check_last_write_wins(operations: &[&RawOperation], winner: Option<&(u64, Str
     let may_have_happened = |action: &RawAction| {
         let mut unknown =
             operations.iter().filter(|operation| matches!(operation.outcome, RawOutcome::Unknown(_)));
-        unknown.any(|operation| operation.did == *action)
+        unknown.any(|operation| operation.action == *action)
     };
     match (newest, winner) {
         (None, None) => None,
@@ -113,9 +113,9 @@ struct SessionState {
 
 impl SessionState {
     fn observe(&mut self, operation: &RawOperation, is_only_client: bool) -> Option<String> {
-        match (&operation.did, &operation.outcome) {
+        match (&operation.action, &operation.outcome) {
             (_, RawOutcome::Unknown(_)) => {
-                self.has_unknown_write |= !matches!(operation.did, RawAction::Get(_));
+                self.has_unknown_write |= !matches!(operation.action, RawAction::Get(_));
                 None
             }
             (action, RawOutcome::Done(ts)) if *ts >= self.ts => {
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     fn operation(client: u32, action: RawAction, outcome: RawOutcome) -> RawOperation {
-        RawOperation { client, key: "k".to_owned(), did: action, outcome, at_ms: 0 }
+        RawOperation { client, key: "k".to_owned(), action, outcome, at_ms: 0 }
     }
 
     fn put(client: u32, value: &str, ts: u64) -> RawOperation {

@@ -17,13 +17,13 @@ pub(in crate::faults) struct Lease {
     pub(in crate::faults) id: i64,
     pub(in crate::faults) key: String,
     /// Whether the write of the key was acknowledged.
-    pub(in crate::faults) tied: bool,
+    pub(in crate::faults) has_key: bool,
     /// The grant and all confirmed renewals.
     pub(in crate::faults) renewals: Vec<Renewal>,
     /// When the server reported to the holder that the lease no longer exists.
-    pub(in crate::faults) told_gone_ms: Option<u64>,
+    pub(in crate::faults) reported_gone_ms: Option<u64>,
     /// When the holder's last renewal attempt finished.
-    pub(in crate::faults) left_ms: u64,
+    pub(in crate::faults) last_attempt_ms: u64,
     /// When the holder sent a revoke request.
     pub(in crate::faults) revoke_called_ms: Option<u64>,
     /// Whether the revoke was acknowledged.
@@ -74,7 +74,7 @@ pub(in crate::faults) fn check(leases: &[Lease], observations: &Observations) ->
 /// Reports a lease that disappeared within its TTL without being revoked.
 fn check_early_expiry(lease: &Lease, observations: &Observations) -> Option<String> {
     let deleted_ms = observations.deleted_ms.get(&lease.key).copied();
-    let gone_ms = [deleted_ms, lease.told_gone_ms].into_iter().flatten().min()?;
+    let gone_ms = [deleted_ms, lease.reported_gone_ms].into_iter().flatten().min()?;
     let was_revoked = lease.revoke_called_ms.is_some_and(|called_ms| called_ms <= gone_ms);
     let valid_until_ms = lease.valid_until_ms();
     (!was_revoked && gone_ms < valid_until_ms)
@@ -83,12 +83,12 @@ fn check_early_expiry(lease: &Lease, observations: &Observations) -> Option<Stri
 
 /// Reports a lease that outlived its deadline by more than the grace period.
 fn check_late_expiry(lease: &Lease, observations: &Observations) -> Option<String> {
-    if !lease.tied {
+    if !lease.has_key {
         return None;
     }
     let deleted_ms = observations.deleted_ms.get(&lease.key).copied();
     let ttl_ms = if lease.revoked { 0 } else { lease.ttl_ms() };
-    let from_ms = lease.revoke_called_ms.filter(|_| lease.revoked).unwrap_or(lease.left_ms);
+    let from_ms = lease.revoke_called_ms.filter(|_| lease.revoked).unwrap_or(lease.last_attempt_ms);
     let mut deadline_ms = from_ms + ttl_ms + GRACE_MS;
     for &(fault_start_ms, healed_ms) in &observations.fault_windows_ms {
         if fault_start_ms <= deadline_ms {
@@ -111,9 +111,9 @@ mod tests {
         let renewal = |called_ms| Renewal { called_ms, ttl_ms: 3_000 };
         Lease {
             key: "lease/1".to_owned(),
-            tied: true,
+            has_key: true,
             renewals: vec![renewal(1_000), renewal(3_000)],
-            left_ms: 4_000,
+            last_attempt_ms: 4_000,
             ..Lease::default()
         }
     }
@@ -143,7 +143,7 @@ mod tests {
     fn early_expiry_is_rejected() {
         assert_rejected("gone at 5000 ms", lease(), &gone_at(5_000));
         assert_rejected("gone at 2000 ms", lease(), &gone_at(2_000));
-        let reported_gone = Lease { told_gone_ms: Some(5_500), ..lease() };
+        let reported_gone = Lease { reported_gone_ms: Some(5_500), ..lease() };
         assert_rejected("gone at 5500 ms", reported_gone, &gone_at(6_500));
     }
 
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn never_renewed_lease_must_expire() {
         let first = Renewal { called_ms: 1_000, ttl_ms: 3_000 };
-        let never_renewed = Lease { renewals: vec![first], left_ms: 1_010, ..lease() };
+        let never_renewed = Lease { renewals: vec![first], last_attempt_ms: 1_010, ..lease() };
         assert_eq!(check(std::slice::from_ref(&never_renewed), &gone_at(4_200)), Violations::new());
         assert_rejected(
             "longer than 60000 ms",
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn unacknowledged_key_needs_no_delete_event() {
-        let unattached = Lease { tied: false, ..lease() };
+        let unattached = Lease { has_key: false, ..lease() };
         assert_eq!(
             check(&[unattached], &Observations { ended_ms: 60_000, ..Observations::default() }),
             Violations::new()

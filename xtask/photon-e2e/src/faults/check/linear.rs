@@ -89,16 +89,16 @@ fn versions(log: &[Revision]) -> HashMap<(&str, Option<&str>, u64), u64> {
 }
 
 fn to_step(operation: &Operation, write_versions: &HashMap<(&str, Option<&str>, u64), u64>) -> Option<Step> {
-    let from = match operation.did {
+    let from = match operation.action {
         Action::Swap(expected, _) | Action::Delete(expected) => Some(expected),
         Action::Get | Action::List | Action::Put(_) | Action::Pair(..) | Action::SwapAll(_) => None,
     };
     match &operation.outcome {
-        Outcome::Found(version, ..) | Outcome::Saw(version, _) | Outcome::Conflict(version) => {
+        Outcome::Found(version, ..) | Outcome::Observed(version, _) | Outcome::Conflict(version) => {
             Some(Step::Read(*version))
         }
         Outcome::Done(revision) => {
-            let to = if matches!(operation.did, Action::Delete(_)) { 0 } else { *revision };
+            let to = if matches!(operation.action, Action::Delete(_)) { 0 } else { *revision };
             Some(Step::Write { from, to, certain: true })
         }
         Outcome::Unknown(_) => {

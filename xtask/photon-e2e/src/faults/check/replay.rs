@@ -98,13 +98,15 @@ pub(in crate::faults) fn check(operations: &[Operation], log: &[Revision]) -> Vi
 
 /// Returns a violation if the operation's outcome contradicts the model.
 fn check_against_model(operation: &Operation, model: &Model<'_>) -> Option<String> {
-    let Operation { key, did: action, outcome, .. } = operation;
+    let Operation { key, action, outcome, .. } = operation;
     let is_valid = match (action, outcome) {
         (Action::Get, Outcome::Found(version, value, revision)) => {
             *revision <= model.last_revision && model.at(key, *revision) == (*version, value.as_str())
         }
         // A version is the revision that wrote the value. Porcupine checks whether it was still current.
-        (Action::Get, Outcome::Saw(version, value)) => model.at(key, *version) == (*version, value.as_str()),
+        (Action::Get, Outcome::Observed(version, value)) => {
+            model.at(key, *version) == (*version, value.as_str())
+        }
         (Action::List, Outcome::Listed(keys, revision)) => {
             let listed: Vec<_> = keys.iter().map(|(key, version)| (key.as_str(), *version)).collect();
             *revision <= model.last_revision && model.list(key, *revision) == listed
@@ -148,7 +150,7 @@ fn find_phantom_writes(operations: &[Operation], log: &[Revision]) -> Violations
     let mut deletes: HashMap<&str, Vec<&Operation>> = HashMap::new();
     for writer in writers {
         by_value.extend(writer.values().map(|value| (value, writer)));
-        if let Action::Delete(_) = writer.did {
+        if let Action::Delete(_) = writer.action {
             deletes.entry(&writer.key).or_default().push(writer);
         }
     }
@@ -172,7 +174,7 @@ fn could_have_caused(writer: &Operation, revision: u64, event: &Event) -> bool {
         _ => true,
     };
     revision_matches
-        && match &writer.did {
+        && match &writer.action {
             Action::Get | Action::List => false,
             Action::Put(_) => writer.key == event.key,
             Action::Swap(expected, _) | Action::Delete(expected) => {
@@ -192,7 +194,7 @@ pub(super) fn revision_of(operation: &Operation) -> Option<u64> {
             Some(revision)
         }
         // Observing a version implies that its revision was committed.
-        Outcome::Conflict(version) | Outcome::Saw(version, _) => Some(version),
+        Outcome::Conflict(version) | Outcome::Observed(version, _) => Some(version),
         Outcome::Failed(_) | Outcome::Unknown(_) => None,
     }
 }
@@ -216,7 +218,7 @@ fn check_real_time_order(operations: &[Operation]) -> Violations {
             Outcome::Found(_, _, revision) | Outcome::Listed(_, revision) => revision >= latest_seen,
             Outcome::Done(revision) => revision > latest_seen,
             // These outcomes reveal at most the key's own version, which porcupine checks.
-            Outcome::Saw(..) | Outcome::Conflict(_) | Outcome::Failed(_) | Outcome::Unknown(_) => true,
+            Outcome::Observed(..) | Outcome::Conflict(_) | Outcome::Failed(_) | Outcome::Unknown(_) => true,
         };
         if !is_valid {
             violations.push(format!("revision {latest_seen} had been seen before this call: {call:?}"));
@@ -319,7 +321,7 @@ mod tests {
     #[test]
     fn read_without_revision_is_checked_by_version() {
         let point_read =
-            |version, value: &str| operation(Action::Get, Outcome::Saw(version, value.to_owned()), 5, 6);
+            |version, value: &str| operation(Action::Get, Outcome::Observed(version, value.to_owned()), 5, 6);
         let (mut operations, log) = valid_history();
         operations.extend([point_read(2, "b"), point_read(1, "a"), point_read(0, "")]);
         assert_eq!(check(&operations, &log), Violations::new());

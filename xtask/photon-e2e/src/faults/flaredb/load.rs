@@ -80,7 +80,8 @@ impl subject::Load<Flaredb> for Load {
         &mut self,
         cluster: &Cluster<Flaredb>,
         slot: usize,
-        (count, read_timeout): (u32, Duration),
+        count: u32,
+        read_timeout: Duration,
         start_signal: &watch::Receiver<bool>,
     ) -> Result<()> {
         for number in 0..count {

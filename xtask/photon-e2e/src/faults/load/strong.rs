@@ -77,7 +77,7 @@ pub(in crate::faults) async fn execute_and_record(
     let outcome = requests.execute(shared, key, &action, rng).await;
     let key = key.to_owned();
     let result = outcome.clone();
-    shared.recorder.record(Operation { client, key, did: action, outcome, called, returned: NEVER, at_ms });
+    shared.recorder.record(Operation { client, key, action, outcome, called, returned: NEVER, at_ms });
     result
 }
 
@@ -111,7 +111,7 @@ pub(in crate::faults) async fn read_once(
     shared.recorder.record(Operation {
         client,
         key,
-        did: Action::Get,
+        action: Action::Get,
         outcome,
         called,
         returned: NEVER,
@@ -158,7 +158,9 @@ impl<R: Requests> Client<R> {
 
     fn remember(&mut self, key: &str, action: &Action, outcome: &Outcome) {
         let version = match outcome {
-            Outcome::Found(version, ..) | Outcome::Saw(version, _) | Outcome::Conflict(version) => *version,
+            Outcome::Found(version, ..) | Outcome::Observed(version, _) | Outcome::Conflict(version) => {
+                *version
+            }
             Outcome::Done(_) if matches!(action, Action::Delete(_)) => 0,
             Outcome::Done(revision) => *revision,
             Outcome::Listed(..) | Outcome::Failed(_) | Outcome::Unknown(_) => return,

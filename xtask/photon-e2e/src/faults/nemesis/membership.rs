@@ -36,7 +36,7 @@ impl<S: Subject> Nemesis<S> {
         let learner_report = before_promotion(self, slot, id).await?;
         S::promote(&self.cluster, id).await?;
         let (start_reads, start_signal) = watch::channel(false);
-        self.load.prepare_reads(&self.cluster, victim, (READS, READ_TIMEOUT), &start_signal).await?;
+        self.load.prepare_reads(&self.cluster, victim, READS, READ_TIMEOUT, &start_signal).await?;
         S::remove(&self.cluster, old_id).await?;
         start_reads.send_replace(true);
         self.hold(READ_TIMEOUT).await;

@@ -24,7 +24,7 @@ impl<S: Subject> Nemesis<S> {
         let (leader, term) = self.cluster.leader().await?;
         let duration = self.fault_duration(PAUSE_MS_MIN, PAUSE_MS_MAX);
         let (start_reads, start_signal) = watch::channel(false);
-        self.load.prepare_reads(&self.cluster, leader, (READS, READ_TIMEOUT), &start_signal).await?;
+        self.load.prepare_reads(&self.cluster, leader, READS, READ_TIMEOUT, &start_signal).await?;
         self.cluster.freeze(leader).await?;
         let since_ms = self.now_ms();
         let outcome = self.queue_reads_after_failover(leader, since_ms, duration, &start_reads).await;

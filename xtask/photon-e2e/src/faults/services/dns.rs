@@ -144,9 +144,9 @@ impl Zone {
             Ok(response) => {
                 let record_set = response.into_inner();
                 let text = record_set.data.first().map(|text| text.trim_matches('"').to_owned());
-                Outcome::Saw(record_set.version, text.unwrap_or_default())
+                Outcome::Observed(record_set.version, text.unwrap_or_default())
             }
-            Err(status) if status.code() == Code::NotFound => Outcome::Saw(0, String::new()),
+            Err(status) if status.code() == Code::NotFound => Outcome::Observed(0, String::new()),
             Err(status) => Outcome::Failed(status.to_string()),
         }
     }

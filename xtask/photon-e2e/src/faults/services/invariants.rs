@@ -74,7 +74,7 @@ impl<R: Requests> Client<R> {
 
     /// Returns a record's version and the key that it links to.
     async fn read(&mut self, key: &str) -> Option<(u64, String)> {
-        let Outcome::Saw(version, value) = self.send(key, Action::Get).await else { return None };
+        let Outcome::Observed(version, value) = self.send(key, Action::Get).await else { return None };
         Some((version, value.split_once('>').map_or_else(String::new, |(_, target)| target.to_owned())))
     }
 

@@ -98,9 +98,9 @@ impl Bucket {
             // no client wrote it.
             200 => {
                 let write_id = s3::verified_write_id(&response).unwrap_or_else(|error| format!("{error:#}"));
-                Ok(Outcome::Saw(self.remember_etag(&response), write_id))
+                Ok(Outcome::Observed(self.remember_etag(&response), write_id))
             }
-            404 => Ok(Outcome::Saw(0, String::new())),
+            404 => Ok(Outcome::Observed(0, String::new())),
             _ => Err(Outcome::Failed(response.describe())),
         }
     }
@@ -149,7 +149,7 @@ impl Bucket {
         let mut values = Vec::new();
         for key in keys {
             match self.get(&server, &format!("{BUCKET}/{key}")).await {
-                Ok(Outcome::Saw(_, write_id)) => values.push((key.to_owned(), write_id.into_bytes())),
+                Ok(Outcome::Observed(_, write_id)) => values.push((key.to_owned(), write_id.into_bytes())),
                 other => bail!("{key} cannot be read: {other:?}"),
             }
         }

@@ -111,7 +111,7 @@ impl<A: Api> Requests for ResourceWorkload<A> {
 }
 
 fn absent() -> Outcome {
-    Outcome::Saw(0, String::new())
+    Outcome::Observed(0, String::new())
 }
 
 /// Updates the resource, or creates it if it does not exist.
@@ -162,7 +162,7 @@ impl<A: Api> ResourceWorkload<A> {
     }
 
     fn observe_read(&self, resource: Resource) -> Outcome {
-        let outcome = Outcome::Saw(resource.version, resource.value().to_owned());
+        let outcome = Outcome::Observed(resource.version, resource.value().to_owned());
         self.observed().insert(resource);
         outcome
     }

@@ -1,7 +1,7 @@
 //! Runs ChainFire as the store under test.
 
 use anyhow::{Context as _, Result};
-use chainfire_proto::etcdserverpb::Member as Listed;
+use chainfire_proto::etcdserverpb::Member as EtcdMember;
 
 use super::{Program, V3};
 use crate::faults::{
@@ -76,11 +76,11 @@ impl Program for Chainfire {
         url(slot)
     }
 
-    fn new_node_id(member: &Listed, _next: u64) -> u64 {
+    fn new_node_id(member: &EtcdMember, _next: u64) -> u64 {
         member.id
     }
 
-    fn is_node(member: &Listed, id: u64) -> bool {
+    fn is_node(member: &EtcdMember, id: u64) -> bool {
         member.id == id
     }
 }

@@ -3,7 +3,7 @@
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
 use anyhow::Result;
-use chainfire_proto::etcdserverpb::Member as Listed;
+use chainfire_proto::etcdserverpb::Member as EtcdMember;
 use nix::sys::signal::Signal;
 
 use super::{Program, V3};
@@ -85,11 +85,11 @@ impl Program for Etcd {
         format!("http://{}:{PEER_PORT}", address(End::Node(slot)))
     }
 
-    fn new_node_id(_member: &Listed, next: u64) -> u64 {
+    fn new_node_id(_member: &EtcdMember, next: u64) -> u64 {
         next
     }
 
-    fn is_node(member: &Listed, id: u64) -> bool {
+    fn is_node(member: &EtcdMember, id: u64) -> bool {
         member.name == node_name(id)
     }
 }

@@ -94,7 +94,8 @@ impl<P: Program> subject::Load<V3<P>> for Load {
         &mut self,
         _cluster: &Cluster<V3<P>>,
         slot: usize,
-        (count, read_timeout): (u32, Duration),
+        count: u32,
+        read_timeout: Duration,
         start_signal: &watch::Receiver<bool>,
     ) -> Result<()> {
         for number in 0..count {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chainfire_proto::etcdserverpb::{
-    Member as Listed, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    Member as EtcdMember, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     cluster_client::ClusterClient,
 };
 use tonic::{Status, transport::Channel};
@@ -26,7 +26,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn add_learner<P: Program>(cluster: &mut Cluster<V3<P>>, slot: usize) -> Result<u64> {
     let url = P::peer_url(slot);
     let is_member =
-        |member_list: &[Listed]| member_list.iter().any(|member| member.peer_ur_ls.contains(&url));
+        |member_list: &[EtcdMember]| member_list.iter().any(|member| member.peer_ur_ls.contains(&url));
     let request = MemberAddRequest { peer_ur_ls: vec![url.clone()], is_learner: true };
     change_membership(cluster, is_member, async |mut client: ClusterClient<Channel>, _| {
         client.member_add(request.clone()).await.map(drop)
@@ -47,7 +47,7 @@ pub(super) async fn add_learner<P: Program>(cluster: &mut Cluster<V3<P>>, slot: 
 }
 
 pub(super) async fn promote<P: Program>(cluster: &Cluster<V3<P>>, id: u64) -> Result<()> {
-    let is_voter = |member_list: &[Listed]| {
+    let is_voter = |member_list: &[EtcdMember]| {
         member_list.iter().any(|member| P::is_node(member, id) && !member.is_learner)
     };
     change_membership(cluster, is_voter, async |mut client: ClusterClient<Channel>, member_list| {
@@ -60,7 +60,7 @@ pub(super) async fn promote<P: Program>(cluster: &Cluster<V3<P>>, id: u64) -> Re
 }
 
 pub(super) async fn remove<P: Program>(cluster: &Cluster<V3<P>>, id: u64) -> Result<()> {
-    let is_removed = |member_list: &[Listed]| !member_list.iter().any(|member| P::is_node(member, id));
+    let is_removed = |member_list: &[EtcdMember]| !member_list.iter().any(|member| P::is_node(member, id));
     change_membership(cluster, is_removed, async |mut client: ClusterClient<Channel>, member_list| {
         match member_id::<P>(member_list, id) {
             Some(id) => client.member_remove(MemberRemoveRequest { id }).await.map(drop),
@@ -87,18 +87,18 @@ pub(super) async fn voters<P: Program>(cluster: &Cluster<V3<P>>) -> Result<Vec<u
     Ok(voters)
 }
 
-fn member_id<P: Program>(member_list: &[Listed], id: u64) -> Option<u64> {
+fn member_id<P: Program>(member_list: &[EtcdMember], id: u64) -> Option<u64> {
     member_list.iter().find(|member| P::is_node(member, id)).map(|member| member.id)
 }
 
 /// Lists the members through the leader.
-async fn members<P: Program>(cluster: &Cluster<V3<P>>) -> Result<Vec<Listed>> {
+async fn members<P: Program>(cluster: &Cluster<V3<P>>) -> Result<Vec<EtcdMember>> {
     let (leader, _) = cluster.leader().await?;
     let mut client = ClusterClient::new(channel::<P>(leader, CALL_TIMEOUT)?);
     list(&mut client).await.context("cannot list the members")
 }
 
-async fn list(client: &mut ClusterClient<Channel>) -> Result<Vec<Listed>, Status> {
+async fn list(client: &mut ClusterClient<Channel>) -> Result<Vec<EtcdMember>, Status> {
     Ok(client.member_list(MemberListRequest { linearizable: true }).await?.into_inner().members)
 }
 
@@ -106,8 +106,8 @@ async fn list(client: &mut ClusterClient<Channel>) -> Result<Vec<Listed>, Status
 /// read before each attempt, because a failed attempt may have been committed.
 async fn change_membership<P: Program>(
     cluster: &Cluster<V3<P>>,
-    is_applied: impl Fn(&[Listed]) -> bool,
-    change: impl AsyncFn(ClusterClient<Channel>, &[Listed]) -> Result<(), Status>,
+    is_applied: impl Fn(&[EtcdMember]) -> bool,
+    change: impl AsyncFn(ClusterClient<Channel>, &[EtcdMember]) -> Result<(), Status>,
 ) -> Result<()> {
     let channels: Vec<Channel> =
         cluster.members().into_iter().map(|slot| channel::<P>(slot, CALL_TIMEOUT)).collect::<Result<_>>()?;

@@ -28,7 +28,7 @@ const STORES: &[Program] = &[image::CHAINFIRE, image::FLAREDB];
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     /// The working directory.
-    folder: PathBuf,
+    dir: PathBuf,
     /// The random seed.
     seed: u64,
     /// Run the five services instead of injecting faults.
@@ -41,13 +41,13 @@ pub(crate) struct Options {
 
 /// Runs the scenario, and saves the container logs if it fails.
 pub(crate) async fn run(options: Options) -> Result<()> {
-    let stores = clusters::plan(&options.folder, SERVICE.name)?;
+    let stores = clusters::plan(&options.dir, SERVICE.name)?;
     let mut clusters =
         Clusters::prepare(if options.services { services::add_to_layout(stores)? } else { stores })?;
     let outcome = match options.services {
         true => {
             let images = match options.nix {
-                true => nix_images::load(&options.folder)?,
+                true => nix_images::load(&options.dir)?,
                 false => clusters.load_images(&image::ALL, "1").await?,
             };
             services::run(&mut clusters, &images).await

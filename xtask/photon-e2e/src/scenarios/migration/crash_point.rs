@@ -26,7 +26,7 @@ pub(crate) enum MigratorAction {
 /// The child process's arguments.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    deed: MigratorAction,
+    action: MigratorAction,
     service: String,
     /// The crash point, as the `Debug` names of a [`Step`] and a [`Moment`].
     step: String,
@@ -43,7 +43,7 @@ pub(crate) struct Options {
 
 /// Runs the operation and dies at the crash point. Returns only with an error.
 pub(crate) async fn run(options: Options) -> Result<ExitCode> {
-    let Options { deed: action, service, step, moment, .. } = options.clone();
+    let Options { action, service, step, moment, .. } = options.clone();
     let migration = connect(options).await?;
     let crash_point = format!("{step} {moment}");
     let migration = migration.observed(move |step, moment| {

@@ -75,7 +75,7 @@ async fn check_flow_logs(Run { dir, .. }: Run) -> Result<()> {
         let mut records = fetch_flow_log(&testbed, &blocked_guest).await.ok()?.records;
         records.retain(|record| record.reason == "refused_in");
         let packets: u64 = records.iter().map(|record| record.received_packets).sum();
-        (packets == 1_000).then_some(records)
+        (usize::try_from(packets) == Ok(FLOOD_PACKETS)).then_some(records)
     };
     let rejections = wait_for("the rejected packets to be logged", LOG_TIMEOUT, rejections).await?;
     ensure!(rejections.len() <= 3, "a flood has {} records", rejections.len());

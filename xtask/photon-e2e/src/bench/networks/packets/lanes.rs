@@ -20,9 +20,9 @@ use crate::{
 const PORT: u16 = 7_000;
 const MANY_RULES: u32 = 100_000;
 
-const NODES_SCRIPT: &str = include_str!("lanes/machines.sh");
-const BRIDGE_SCRIPT: &str = include_str!("lanes/bridge.sh");
-const ROUTED_SCRIPT: &str = include_str!("lanes/routed.sh");
+const NODES_SCRIPT: &str = include_str!("paths/machines.sh");
+const BRIDGE_SCRIPT: &str = include_str!("paths/bridge.sh");
+const ROUTED_SCRIPT: &str = include_str!("paths/routed.sh");
 /// Exists if the kernel has `br_netfilter` loaded.
 const BRIDGE_SYSCTL_DIR: &str = "/proc/sys/net/bridge";
 
@@ -89,14 +89,14 @@ fn link_nodes(network: &Network) -> Result<()> {
 
 /// Creates the bridged and routed paths.
 pub(super) fn peer_paths(network: &mut Network) -> Result<Vec<GuestPath>> {
-    let mut lanes = Vec::new();
+    let mut paths = Vec::new();
     if Path::new(BRIDGE_SYSCTL_DIR).exists() {
-        lanes.push(path_from_script("bridge", BRIDGE_SCRIPT, network)?);
+        paths.push(path_from_script("bridge", BRIDGE_SCRIPT, network)?);
     } else {
         tracing::warn!("skipping the bridge: this kernel has no br_netfilter, or has not loaded it");
     }
-    lanes.push(path_from_script("routed", ROUTED_SCRIPT, network)?);
-    Ok(lanes)
+    paths.push(path_from_script("routed", ROUTED_SCRIPT, network)?);
+    Ok(paths)
 }
 
 fn path_from_script(name: &'static str, script: &str, network: &mut Network) -> Result<GuestPath> {

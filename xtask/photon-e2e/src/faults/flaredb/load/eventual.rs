@@ -42,7 +42,7 @@ pub(super) async fn run(
             _ => RawAction::Get(shared.random_slot(&mut rng)),
         };
         let outcome = execute(&router, &readers, &key, &action).await;
-        shared.recorder.record_raw(RawOperation { client: number, key, did: action, outcome, at_ms });
+        shared.recorder.record_raw(RawOperation { client: number, key, action, outcome, at_ms });
     }
 }
 

@@ -51,8 +51,8 @@ pub(in super::super) async fn run(
         let key = keys.swap_remove(rng.random_range(0..keys.len()));
         let get = (number, key.as_str(), Action::Get);
         let is_gone = match execute_and_record(&shared, &mut requests, get, &mut rng).await {
-            Outcome::Saw(0, _) => true,
-            Outcome::Saw(version, _) => {
+            Outcome::Observed(0, _) => true,
+            Outcome::Observed(version, _) => {
                 let delete = (number, key.as_str(), Action::Delete(version));
                 matches!(execute_and_record(&shared, &mut requests, delete, &mut rng).await, Outcome::Done(_))
             }

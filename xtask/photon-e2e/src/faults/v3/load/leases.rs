@@ -72,20 +72,20 @@ impl Holder {
             renewals: vec![Renewal { called_ms, ttl_ms: u64::try_from(ttl_s).ok()? * 1000 }],
             ..Lease::default()
         };
-        lease.tied = self.attach_key(&lease.key, id).await;
-        lease.left_ms = self.shared.recorder.now_ms();
+        lease.has_key = self.attach_key(&lease.key, id).await;
+        lease.last_attempt_ms = self.shared.recorder.now_ms();
         Some(lease)
     }
 
     /// Grants a lease, renews it for a while and possibly revokes it. Returns `None` if the grant fails.
     async fn hold(&mut self) -> Option<Lease> {
         let mut lease = self.grant().await?;
-        if lease.tied {
+        if lease.has_key {
             // Renew immediately, as etcd's client does when it starts a session.
             self.renew(&mut lease).await;
         }
         for _ in 0..self.rng.random_range(RENEWALS) {
-            if !lease.tied || !self.shared.is_running() || lease.told_gone_ms.is_some() {
+            if !lease.has_key || !self.shared.is_running() || lease.reported_gone_ms.is_some() {
                 break;
             }
             sleep(RENEW_INTERVAL).await;
@@ -114,8 +114,8 @@ impl Holder {
         let is_attached = matches!(outcome, Outcome::Done(_));
         let client = self.number;
         let key = key.to_owned();
-        let did = Action::Put(value);
-        recorder.record(Operation { client, key, did, outcome, called, returned: NEVER, at_ms });
+        let action = Action::Put(value);
+        recorder.record(Operation { client, key, action, outcome, called, returned: NEVER, at_ms });
         is_attached
     }
 
@@ -125,17 +125,17 @@ impl Holder {
         loop {
             let called_ms = recorder.now_ms();
             let result = timeout(RENEW_TIMEOUT, self.client.keep_alive(lease.id).renew()).await;
-            lease.left_ms = recorder.now_ms();
+            lease.last_attempt_ms = recorder.now_ms();
             match result {
                 Ok(Ok(ttl)) => {
                     let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
                     return lease.renewals.push(Renewal { called_ms, ttl_ms });
                 }
                 Ok(Err(Error::NotFound { .. })) => {
-                    lease.told_gone_ms = Some(lease.left_ms);
+                    lease.reported_gone_ms = Some(lease.last_attempt_ms);
                     return;
                 }
-                _ if lease.valid_until_ms() < lease.left_ms || !self.shared.is_running() => return,
+                _ if lease.valid_until_ms() < lease.last_attempt_ms || !self.shared.is_running() => return,
                 _ => sleep(RETRY_DELAY).await,
             }
         }

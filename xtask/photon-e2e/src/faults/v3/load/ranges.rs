@@ -33,7 +33,8 @@ pub(super) async fn run(shared: Arc<Shared>, nodes: Arc<Vec<Client>>, seed: u64)
         let outcome = list(node, prefix).await;
         let key = prefix.to_owned();
         let client = CLIENT_ID;
-        let operation = Operation { client, key, did: Action::List, outcome, called, returned: NEVER, at_ms };
+        let operation =
+            Operation { client, key, action: Action::List, outcome, called, returned: NEVER, at_ms };
         shared.recorder.record(operation);
     }
 }
