@@ -1,10 +1,10 @@
 //! Guest services: DHCP, router advertisements, DNS and metadata.
 //!
 //! Each service is a pure function of the guest and its request (`dhcp4`, `dhcp6`, `advertisements`,
-//! `port_dns`, `metadata`). They are served on ordinary sockets in a private network namespace ([`ServiceNamespace`]),
-//! where the peer address identifies the requesting port. The [`GuestDirectory`], which the reconciler
-//! maintains, maps that port to a guest. The services keep no per-guest state, so a restarted process can
-//! respond immediately.
+//! `port_dns`, `metadata`). They are served on ordinary sockets in a private network namespace
+//! ([`ServiceNamespace`]), where the peer address identifies the requesting port. The [`GuestDirectory`],
+//! which the reconciler maintains, maps that port to a guest. The services keep no per-guest state, so a
+//! restarted process can respond immediately.
 //!
 //! # Isolation
 //! A guest is offered only its own port's addresses, and can resolve only the names of ports that it can
