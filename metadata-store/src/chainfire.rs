@@ -32,7 +32,7 @@ use self::{
 };
 use crate::{
     Commit, ConfigIssue, Conflict, Credentials, Event, IdempotencyId, MetadataStore, Namespace, OpenError,
-    Page, Record, Scan, StoreError, Token, Version, Watch, check, fold, wire,
+    Page, Record, Scan, StoreError, Token, Version, Watch, check, delimiter, wire,
 };
 
 /// A service's metadata in a ChainFire or etcd cluster. Clones share the connections.
@@ -273,7 +273,7 @@ impl MetadataStore for ChainFireStore {
         let read = |token: Option<Token>| async move {
             self.read_page(scan, SCAN_RECORDS_MAX, token.as_ref()).await
         };
-        fold::page(scan, token, read).await
+        delimiter::page(scan, token, read).await
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {

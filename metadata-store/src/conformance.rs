@@ -31,7 +31,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use tokio::time::timeout;
 
 use self::case::{Case, CheckResult, Violation};
-use crate::{Cause, MetadataStore, Namespace, StoreError, Version};
+use crate::{Cause, MetadataStore, Namespace, StoreError, Version, deprecated::is_check_selected};
 
 /// Timeout of one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(180);
@@ -160,10 +160,10 @@ pub async fn run(harness: &dyn Harness, seed: u64) -> Report {
     run_only(harness, seed, |_name| true).await
 }
 
-/// Runs the checks whose names match `filter`.
+/// Runs the checks whose names match `filter`. Names from earlier releases are also recognized.
 pub async fn run_only(harness: &dyn Harness, seed: u64, filter: impl Fn(&str) -> bool) -> Report {
     let mut outcomes = Vec::new();
-    for (promise, check) in CHECKS.iter().filter(|(name, _)| filter(name)) {
+    for (promise, check) in CHECKS.iter().filter(|(name, _)| is_check_selected(name, &filter)) {
         let started = Instant::now();
         let violation = run_check(harness, seed, promise, *check).await.err();
         if let Some(how) = &violation {

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Commit, ConfigIssue, Credentials, Event, IdempotencyId, Location, MetadataStore, Namespace, OpenError,
-    Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, fold, wire,
+    Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, delimiter, wire,
 };
 
 /// A service's metadata in a FlareDB cluster. Clones share the connections.
@@ -236,7 +236,7 @@ impl MetadataStore for FlareDbStore {
                     let page = self.read_page(flat_scan, token.as_ref()).await?;
                     page.ok_or_else(|| StoreError::unavailable("an ungrouped scan page got no response"))
                 };
-                fold::page(scan, token, read).await
+                delimiter::page(scan, token, read).await
             }
         }
     }

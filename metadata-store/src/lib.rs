@@ -32,24 +32,25 @@ mod check;
 mod commit;
 mod config;
 pub mod conformance;
+mod delimiter;
+mod deprecated;
 mod discovery;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod entity;
 mod error;
 mod flaredb;
-mod fold;
 mod follow;
 mod guard;
 mod lazy;
 mod location;
 pub mod maintenance;
 pub mod migrate;
-mod moving;
 mod namespace;
 mod open;
 mod planted;
 mod record;
+mod redirecting;
 mod rewrite;
 mod scan;
 mod store;
@@ -80,6 +81,5 @@ pub use scan::Scan;
 pub use store::{MetadataStore, Watch};
 pub use token::{MalformedToken, Token};
 
-// Aliases for names from earlier releases.
-#[doc(hidden)]
-pub use self::{LazyStore as LateStore, Location as Place};
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{LateStore, Place};

@@ -7,7 +7,7 @@ use crate::EmbeddedStore;
 use crate::{
     Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, Location, MetadataConfig, MetadataStore,
     Namespace, OpenError, chainfire, discovery,
-    moving::{ClusterStore, MovingStore, open_at},
+    redirecting::{ClusterStore, RedirectingStore, open_at},
 };
 
 /// Credentials for connecting to a cluster. Certificates and keys are the contents of PEM files.
@@ -96,7 +96,7 @@ pub async fn open(
         let store =
             open_at(&location, namespace, timeout, credentials.clone(), config.create_namespace).await?;
         let cluster = ClusterStore { location, store, credentials };
-        return Ok(Arc::new(MovingStore::new(cluster, namespace, timeout, redirect_credentials)));
+        return Ok(Arc::new(RedirectingStore::new(cluster, namespace, timeout, redirect_credentials)));
     }
     let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
     let chainfire_records = discovery::count_records(&chainfire, namespace).await?;
@@ -113,7 +113,7 @@ pub async fn open(
     })?;
     let store = Arc::new(store.with_discovery(chainfire));
     let cluster = ClusterStore { location, store, credentials };
-    Ok(Arc::new(MovingStore::new(cluster, namespace, timeout, redirect_credentials)))
+    Ok(Arc::new(RedirectingStore::new(cluster, namespace, timeout, redirect_credentials)))
 }
 
 /// Opens a namespace that all services read, in FlareDB. A service on ChainFire finds FlareDB through the

@@ -2,6 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::BEATS;
+
 /// An Ethernet address.
 pub type Mac = [u8; 6];
 

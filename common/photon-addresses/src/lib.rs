@@ -1,6 +1,7 @@
 //! Address announcements for FiberLB and PrismNET: gratuitous ARP on the LAN, and records in FlashDNS.
 
 pub mod default_route;
+mod deprecated;
 pub mod dns;
 pub mod frames;
 pub mod link;

@@ -16,6 +16,7 @@ mod attempts;
 mod backoff;
 mod certificate;
 mod coalescing;
+mod deprecated;
 mod diagnosis;
 mod dialer;
 mod endpoint;
@@ -32,3 +33,6 @@ pub use endpoint::{Endpoint, Handshake};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
 pub use status::{describe_error, describe_status, is_local, message_of, was_not_sent};
+
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{words, words_of};

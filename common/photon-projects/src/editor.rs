@@ -6,7 +6,7 @@
 mod change;
 mod deletion;
 mod domains;
-mod machines;
+mod nodes;
 mod tokens;
 
 use std::sync::Arc;

@@ -13,11 +13,11 @@
 //! # Out of scope
 //! The API is read-only. Only `photon` edits projects and tokens.
 
-mod document;
+mod base_url;
+mod discovery;
+mod error;
 mod projects;
-mod refusal;
 mod tokens;
-mod visitor;
 
 use std::sync::Arc;
 
@@ -28,8 +28,11 @@ use axum::{
 };
 use photon_runtime::{Authenticator, Principal};
 
-pub use self::{document::date, refusal::KeystoneError, visitor::Address};
+pub use self::{base_url::Address, discovery::date, error::KeystoneError};
 use crate::{DEFAULT_PROJECT, Projects, name};
+
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::Refusal;
 
 /// The header that carries the login token.
 const AUTH_TOKEN_HEADER: &str = "x-auth-token";
@@ -77,16 +80,16 @@ impl Keystone {
     pub fn routes(&self) -> Router {
         let token = get(tokens::show).post(tokens::create).delete(tokens::revoke);
         Router::new()
-            .route("/", get(document::versions))
-            .route("/v3", get(document::version))
-            .route("/v3/", get(document::version))
+            .route("/", get(discovery::versions))
+            .route("/v3", get(discovery::version))
+            .route("/v3/", get(discovery::version))
             .route("/v3/auth/tokens", token)
             .route("/v3/auth/catalog", get(tokens::catalogue))
             .route("/v3/auth/projects", get(projects::list))
             .route("/v3/projects", get(projects::list))
             .route("/v3/projects/{project}", get(projects::show))
             // The login endpoint of the obsolete Keystone v2 API.
-            .route("/v2.0/tokens", post(document::gone))
+            .route("/v2.0/tokens", post(discovery::gone))
             .with_state(self.clone())
     }
 

@@ -19,8 +19,9 @@
 //! # Out of scope
 //! Authorization decisions belong to [`photon_runtime::authorize()`].
 
-mod copy;
+mod cache;
 mod credentials;
+mod deprecated;
 pub mod domains;
 mod editor;
 mod error;
@@ -34,7 +35,7 @@ mod store;
 pub mod tenancy;
 
 pub use self::{
-    copy::Projects,
+    cache::Projects,
     credentials::credentials,
     domains::{DomainGrant, DomainGrants},
     editor::Editor,
@@ -44,3 +45,6 @@ pub use self::{
     records::{Grant, NAMESPACE, TokenRecord},
     store::{attach, attach_guarded},
 };
+
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{Newcomer, Ticket};

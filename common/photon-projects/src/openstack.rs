@@ -4,27 +4,26 @@
 //! A service translates between an OpenStack API and its own. It supplies the API-specific parts as a
 //! [`Dialect`]: the error format and the handling of unsupported fields.
 
-mod answer;
 mod fields;
 mod limits;
 mod lists;
 mod query;
 mod request;
+mod response;
 
 use serde_json::Value;
 
 pub use self::{
-    answer::{Answer, created, shortened, version_document},
     fields::Fields,
     limits::{limit_to_quota, quota_to_limit},
     lists::{Links, has_tags, has_value, is_filter, list, one},
     query::Query,
     request::RequestContext,
+    response::{Answer, created, shortened, version_document},
 };
 
-// Released names.
-#[doc(hidden)]
-pub use self::RequestContext as Visit;
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{Visit, of_version, shown_limit, told_limit};
 
 /// The API-specific parts of request parsing. Implemented by each API's error type.
 pub trait Dialect: Sized {

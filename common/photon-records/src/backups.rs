@@ -124,7 +124,7 @@ mod tests {
     #[tokio::test]
     async fn hold_from_a_store_with_higher_revisions_covers_new_deletions() {
         let dir = tempfile::tempdir().unwrap();
-        let store = crate::examples::store(&dir).await;
+        let store = crate::fixtures::store(&dir).await;
         let holds = BackupHolds::new(&store, "/shop/");
         let copied_hold = BackupHold {
             name: "copied".to_owned(),

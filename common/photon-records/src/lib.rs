@@ -24,8 +24,9 @@
 mod backups;
 mod checkpoint;
 mod clock;
+mod deprecated;
 mod desired_state;
-mod failure;
+mod error;
 mod informer;
 mod machine;
 mod machines;
@@ -41,7 +42,7 @@ pub use backups::{BackupHold, BackupHolds};
 pub use checkpoint::store_guard;
 pub use clock::unix_ms;
 pub use desired_state::{DesiredState, Plan};
-pub use failure::{CommitError, PageError, code};
+pub use error::{CommitError, PageError, code};
 pub use informer::Informer;
 pub use machine::{Machine, report_status, report_status_as};
 pub use machines::{Machines, Progress, until_known};
@@ -53,12 +54,8 @@ pub use runner::{Change, TransactionRunner};
 pub use scan::{scan_all, scan_keys};
 pub use transaction::{NameRecord, Transaction, read};
 
-// Released names.
-#[doc(hidden)]
-pub use self::{
-    DesiredState as Wanted, Informer as Feed, QuotaError as Withheld, QuotaUsage as Holdings,
-    Transaction as Draft, TransactionRunner as Desk, report_status as tell, report_status_as as tell_as,
-};
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{Desk, Draft, Feed, Holdings, Wanted, Withheld, tell, tell_as};
 
 #[cfg(test)]
-mod examples;
+mod fixtures;

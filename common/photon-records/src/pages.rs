@@ -109,7 +109,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::examples::{Item, item, store};
+    use crate::fixtures::{Item, item, store};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn pagination_skips_filtered_records() {

@@ -37,6 +37,9 @@ pub use self::{
     preflight::{check_address, check_writable_dir},
 };
 
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::check_folder;
+
 /// Where a configuration is read from. Nothing here is read before [`load`] is called.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {

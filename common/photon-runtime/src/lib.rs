@@ -29,6 +29,7 @@ mod ca_discovery;
 pub mod client;
 pub mod config;
 mod connections;
+mod deprecated;
 pub mod errors;
 mod exit;
 pub mod feature_level;
@@ -90,3 +91,6 @@ pub use text::read_text;
 pub use tls::Tls;
 pub use token::Token;
 pub use whole_file::WholeFile;
+
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{Introduction, IntroductionError};

@@ -25,9 +25,8 @@ pub use self::{
 };
 use crate::output;
 
-// Released names.
-#[doc(hidden)]
-pub use self::{ConnectionOptions as Given, ConnectionTarget as Reach, ConnectionTargetError as ReachError};
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::{Alone, Given, Reach, ReachError, told, unless_ended, unreached};
 
 /// Prints the completion script of a shell.
 ///

@@ -18,6 +18,9 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{config::ConfigError, errors::chain, reload::watch_files, text::read_text};
 
+#[allow(deprecated, reason = "released names keep their paths")]
+pub use crate::deprecated::Listed;
+
 const SETTING: &str = "auth.machines_file";
 /// How long a connection waits for its key to appear. A new node may connect before the local roster lists
 /// it, and this saves it a retry.

@@ -16,8 +16,8 @@
 
 mod channel;
 mod listener;
-mod next;
 mod stages;
+mod successor;
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +39,7 @@ use tokio_util::{
 };
 
 use self::channel::Channel;
-pub(crate) use self::next::{reload_signal, spawn_successors};
+pub(crate) use self::successor::{reload_signal, spawn_successors};
 use crate::shutdown::Shutdown;
 
 /// The capacity of each subscriber's queue of preparation requests.

@@ -7,7 +7,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use super::{Keystone, KeystoneError, Login, document::json_response, tokens::domain};
+use super::{Keystone, KeystoneError, Login, discovery::json_response, tokens::domain};
 use crate::{DEFAULT_PROJECT, Project};
 
 impl Keystone {

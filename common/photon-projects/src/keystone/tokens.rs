@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    Address, Keystone, KeystoneError, Login, Offer, SCOPE_SEPARATOR, date, document::json_response,
+    Address, Keystone, KeystoneError, Login, Offer, SCOPE_SEPARATOR, date, discovery::json_response,
     split_scope,
 };
 use crate::DEFAULT_PROJECT;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::*;
-use crate::examples::{Item, TIMEOUT, item, store};
+use crate::fixtures::{Item, TIMEOUT, item, store};
 
 const PREFIX: &str = "/shop/items/";
 

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
-    examples::{TIMEOUT, store},
+    fixtures::{TIMEOUT, store},
     report_status,
 };
 

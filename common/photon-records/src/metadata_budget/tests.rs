@@ -5,7 +5,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     Change, TransactionRunner,
-    examples::{Item, item, store},
+    fixtures::{Item, item, store},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -127,7 +127,7 @@ async fn waiting_caller_shares_a_later_scan() {
     let size = Size { records: 1, bytes: 7 };
     let mut running = budget.last_scan("a").lock_owned().await;
     let finish = async move {
-        *running = Some((Instant::now() + crate::examples::TIMEOUT, size));
+        *running = Some((Instant::now() + crate::fixtures::TIMEOUT, size));
     };
     let (measured, ()) = tokio::join!(budget.measure(&unopened, "a"), finish);
     assert_eq!(measured.unwrap(), size);

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     NameRecord,
-    examples::{Item, Size, item, store},
+    fixtures::{Item, Size, item, store},
     read,
 };
 

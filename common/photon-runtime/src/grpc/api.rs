@@ -20,7 +20,7 @@ use prost_reflect::{DescriptorError, DescriptorPool, MethodDescriptor, ServiceDe
 use tonic::body::Body;
 
 use super::{
-    form::{self, Protocol},
+    protocol::{self, Protocol},
     service::Handler,
 };
 
@@ -73,7 +73,7 @@ fn path(method: &MethodDescriptor) -> String {
 impl Handler for Api {
     fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         let response = match request.method() == Method::GET {
-            true => form::json(self.document().into_bytes()),
+            true => protocol::json(self.document().into_bytes()),
             false => Protocol::Json.method_not_allowed("GET"),
         };
         ready(response).boxed()

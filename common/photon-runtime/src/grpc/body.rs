@@ -12,7 +12,7 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, body::Body};
 
-use super::{concurrency::Permit, form::Protocol};
+use super::{concurrency::Permit, protocol::Protocol};
 
 pub(super) struct CallBody {
     inner: Body,

@@ -12,7 +12,7 @@
 //! Requests from web pages are rejected to prevent cross-site request forgery.
 
 mod codec;
-mod values;
+mod reader;
 
 use std::{convert::Infallible, sync::Arc, task::Poll};
 
@@ -31,10 +31,10 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tonic::{Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
 use tower::Service;
 
-use self::{codec::DynamicCodec, values::MessageReader};
+use self::{codec::DynamicCodec, reader::MessageReader};
 use super::{
-    form::{self, Protocol},
     oversized::translate_oversized_error,
+    protocol::{self, Protocol},
     service::Handler,
 };
 
@@ -109,7 +109,7 @@ impl JsonRpc {
         let response = client.client_streaming(request, path, codec).await?;
         let mut json = Vec::new();
         codec::write_json(response.get_ref(), self.protocol, &mut json)?;
-        Ok(form::json(json))
+        Ok(protocol::json(json))
     }
 
     async fn decode_requests(&self, body: Body) -> Result<BoxStream<'static, DynamicMessage>, Status> {

@@ -34,9 +34,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     call::Dispatcher,
+    detect::{self, Version},
     linger::LingeringClose,
     metrics::GrpcMetrics,
-    opening::{self, Version},
     slots::{Slot, Slots},
 };
 use crate::{
@@ -270,7 +270,7 @@ impl Server {
         if matches!(peer, Peer::Known(_) | Peer::Named(_)) {
             slot.identify(None);
         }
-        let opening = timeout(HANDSHAKE_TIMEOUT, opening::detect_version(stream));
+        let opening = timeout(HANDSHAKE_TIMEOUT, detect::detect_version(stream));
         let Some(Ok(Ok((version, stream)))) = self.dispatcher.draining.run_until_cancelled(opening).await
         else {
             return tracing::debug!("connection ended without a request");

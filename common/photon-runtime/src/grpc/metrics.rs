@@ -1,6 +1,6 @@
 //! Metrics of calls and connections. Cardinality is bounded by the declared RPCs and gRPC's codes.
 
-mod in_go;
+mod go_compat;
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,7 +12,7 @@ use prometheus_client::{
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use self::in_go::GoMetrics;
+use self::go_compat::GoMetrics;
 use super::RpcPath;
 use crate::{connections::Connections, metrics::Metrics};
 

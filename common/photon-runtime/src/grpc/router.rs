@@ -18,9 +18,9 @@ use super::{
     GrpcServer, HttpFallback, RpcRules,
     api::{self, Api},
     descriptors::{DescriptorError, RpcPath, rpc_paths},
-    form::Protocol,
     json::{JsonHandler, JsonPaths, JsonRpc},
     metrics::{GrpcMetrics, RpcMetrics},
+    protocol::Protocol,
     service::Handler,
 };
 use crate::health;

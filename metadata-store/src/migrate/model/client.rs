@@ -1,6 +1,6 @@
 //! A model client that increments the counter with a read followed by a compare-and-swap.
 //!
-//! It may call either cluster at any time, like a `MovingStore` that has not noticed a migration or rollback
+//! It may call either cluster at any time, like a `RedirectingStore` that has not noticed a migration or rollback
 //! yet.
 
 use super::{Cluster, Safeguard, State};

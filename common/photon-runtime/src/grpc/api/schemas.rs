@@ -15,7 +15,7 @@ use super::{
     comments::Comments,
     document::{OrderedMap, with_description},
 };
-use crate::grpc::form::CODES;
+use crate::grpc::protocol::CODES;
 
 /// The name of the error schema. It cannot collide with a message name.
 pub(super) const ERROR: &str = "rpc.Error";

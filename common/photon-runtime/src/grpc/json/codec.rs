@@ -8,7 +8,7 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::grpc::form::Protocol;
+use crate::grpc::protocol::Protocol;
 
 /// Uses the field names of the protobuf files, as grpc-gateway v1 does.
 const GATEWAY_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);

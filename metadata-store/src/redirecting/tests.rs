@@ -38,13 +38,13 @@ fn scripted_cluster(
 }
 
 /// Creates a store that knows both clusters and starts on `first`.
-async fn moving_store(first: Arc<ClusterStore>, second: Arc<ClusterStore>) -> MovingStore {
+async fn redirecting_store(first: Arc<ClusterStore>, second: Arc<ClusterStore>) -> RedirectingStore {
     let location = first.location.clone();
     let timeout = Duration::from_secs(5);
     let namespace = crate::SERVICES[0];
     let first =
         ClusterStore { location, store: Arc::clone(&first.store), credentials: Credentials::default() };
-    let store = MovingStore::new(first, namespace, timeout, Credentials::default());
+    let store = RedirectingStore::new(first, namespace, timeout, Credentials::default());
     store.0.clusters.lock().await.push(second);
     store
 }
@@ -72,7 +72,7 @@ async fn in_doubt_commit_is_retried_on_original_cluster() {
     let chainfire =
         scripted_cluster(Backend::Chainfire, [Err(indeterminate()), Err(unavailable), Ok(Version(7))]);
     let flaredb = scripted_cluster(Backend::Flaredb, [Err(conflict())]);
-    let store = moving_store(chainfire, Arc::clone(&flaredb)).await;
+    let store = redirecting_store(chainfire, Arc::clone(&flaredb)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
     // Simulate another operation that followed the redirect.
@@ -89,7 +89,7 @@ async fn commit_in_doubt_on_both_clusters_is_retried_on_both() {
         [Err(indeterminate()), Err(moved(Backend::Flaredb)), Err(conflict())],
     );
     let flaredb = scripted_cluster(Backend::Flaredb, [Err(indeterminate()), Ok(Version(9))]);
-    let store = moving_store(chainfire, Arc::clone(&flaredb)).await;
+    let store = redirecting_store(chainfire, Arc::clone(&flaredb)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
     store.0.current.store(flaredb);
@@ -103,7 +103,7 @@ async fn delayed_commit_does_not_conflict_with_itself_after_rollback() {
     let flaredb =
         scripted_cluster(Backend::Flaredb, [Err(indeterminate()), Err(to_chainfire), Ok(Version(9))]);
     let chainfire = scripted_cluster(Backend::Chainfire, [Err(conflict())]);
-    let store = moving_store(flaredb, Arc::clone(&chainfire)).await;
+    let store = redirecting_store(flaredb, Arc::clone(&chainfire)).await;
     let commit = commit();
     assert!(store.commit(commit.clone()).await.unwrap_err().may_have_happened());
     store.0.current.store(chainfire);

@@ -59,28 +59,28 @@ struct Shared {
 
 /// A service's metadata, in whichever cluster currently owns it. Clones share all state.
 #[derive(Clone)]
-pub(crate) struct MovingStore(Arc<Shared>);
+pub(crate) struct RedirectingStore(Arc<Shared>);
 
-impl fmt::Debug for MovingStore {
+impl fmt::Debug for RedirectingStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let location = self.0.current.load().location.clone();
-        f.debug_struct("MovingStore")
+        f.debug_struct("RedirectingStore")
             .field("service", &self.0.namespace.name)
             .field("home", &location)
             .finish()
     }
 }
 
-impl MovingStore {
+impl RedirectingStore {
     /// Starts with the configured cluster. `credentials` are for the other cluster.
     pub(crate) fn new(
         cluster: ClusterStore,
         namespace: Namespace,
         timeout: Duration,
         credentials: Credentials,
-    ) -> MovingStore {
+    ) -> RedirectingStore {
         let cluster = Arc::new(cluster);
-        MovingStore(Arc::new(Shared {
+        RedirectingStore(Arc::new(Shared {
             namespace,
             timeout,
             credentials,
@@ -267,7 +267,7 @@ pub(crate) async fn open_at(
 }
 
 #[async_trait]
-impl MetadataStore for MovingStore {
+impl MetadataStore for RedirectingStore {
     async fn get(&self, key: &str, at_least: Version) -> Result<Option<Record>, StoreError> {
         self.with_redirects(|cluster| async move { cluster.store.get(key, at_least).await }).await
     }
@@ -288,14 +288,14 @@ impl MetadataStore for MovingStore {
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         let watch =
             self.with_redirects(|cluster| async move { cluster.store.watch(prefix, from).await }).await?;
-        let state = MovingWatch { store: self.clone(), prefix: prefix.to_owned(), next: from, watch };
+        let state = RedirectingWatch { store: self.clone(), prefix: prefix.to_owned(), next: from, watch };
         Ok(stream::unfold(Some(state), step).boxed())
     }
 }
 
 /// A watch that resumes on the new cluster after a migration.
-struct MovingWatch {
-    store: MovingStore,
+struct RedirectingWatch {
+    store: RedirectingStore,
     prefix: String,
     /// The first revision that was not delivered.
     next: Version,
@@ -303,7 +303,9 @@ struct MovingWatch {
 }
 
 /// An error is the stream's last item.
-async fn step(state: Option<MovingWatch>) -> Option<(Result<Revision, StoreError>, Option<MovingWatch>)> {
+async fn step(
+    state: Option<RedirectingWatch>,
+) -> Option<(Result<Revision, StoreError>, Option<RedirectingWatch>)> {
     let mut state = state?;
     match state.next().await? {
         Ok(revision) => Some((Ok(revision), Some(state))),
@@ -311,7 +313,7 @@ async fn step(state: Option<MovingWatch>) -> Option<(Result<Revision, StoreError
     }
 }
 
-impl MovingWatch {
+impl RedirectingWatch {
     /// Reopens the watch on the owning cluster. Scans first, because the previous owner still accepts watches
     /// of its history, and only a read is redirected.
     async fn reopen(&mut self) -> Result<Watch, StoreError> {
