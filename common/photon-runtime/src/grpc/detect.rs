@@ -4,7 +4,6 @@
 //! request starts with the HTTP/2 preface.
 
 mod authority;
-mod huffman;
 
 use std::{
     io,

@@ -11,9 +11,8 @@
 
 use std::ops::Range;
 
+use httlib_huffman::DecoderSpeed;
 use http::uri::Authority;
-
-use super::huffman;
 
 /// The HTTP/2 client connection preface (RFC 9113 §3.4).
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -89,15 +88,48 @@ fn rewrite_authority(payload: &mut [u8], flags: u8) -> Option<()> {
     let mut fields = HpackReader { block: payload, offset: padding + priority };
     let StringLiteral { range, is_huffman } = fields.find_authority()?;
     let text = payload.get_mut(range)?;
-    let name = if is_huffman { huffman::decode(text)? } else { text.to_vec() };
+    let name = if is_huffman { huffman_decode(text)? } else { text.to_vec() };
     if name.is_empty() || Authority::try_from(&name[..]).is_ok() {
         return None;
     }
     match is_huffman {
-        true => text.copy_from_slice(&huffman::encode_placeholder(name.len(), text.len())?),
+        true => text.copy_from_slice(&huffman_placeholder(name.len(), text.len())?),
         false => text.fill(b'0'),
     }
     Some(())
+}
+
+fn huffman_encode(text: &[u8]) -> Option<Vec<u8>> {
+    let mut encoded = Vec::new();
+    httlib_huffman::encode(text, &mut encoded).ok()?;
+    Some(encoded)
+}
+
+/// Returns `None` if the string is malformed.
+fn huffman_decode(encoded: &[u8]) -> Option<Vec<u8>> {
+    let mut text = Vec::new();
+    httlib_huffman::decode(encoded, &mut text, DecoderSpeed::FourBits).ok()?;
+    // The library accepts zero bits as padding, which RFC 7541 §5.2 forbids.
+    (huffman_encode(&text)? == encoded).then_some(text)
+}
+
+/// Encodes a valid host name of `decoded_len` characters in exactly `encoded_len` bytes. Returns `None` if no
+/// name is found.
+fn huffman_placeholder(decoded_len: usize, encoded_len: usize) -> Option<Vec<u8>> {
+    /// The length of the shortest code (RFC 7541, Appendix B).
+    const BITS_MIN: usize = 5;
+    /// Host name characters, each with the number of bits by which its code exceeds `BITS_MIN`.
+    const SYMBOLS: [(usize, u8); 7] =
+        [(8, b'$'), (6, b'+'), (5, b'!'), (3, b'X'), (2, b'B'), (1, b'-'), (0, b'0')];
+
+    let mut spare_bits = (encoded_len * 8).checked_sub(decoded_len * BITS_MIN)?;
+    let mut name = Vec::with_capacity(decoded_len);
+    for _ in 0..decoded_len {
+        let (extra_bits, symbol) = SYMBOLS.into_iter().find(|(bits, _)| *bits <= spare_bits)?;
+        spare_bits -= extra_bits;
+        name.push(symbol);
+    }
+    huffman_encode(&name).filter(|encoded| encoded.len() == encoded_len)
 }
 
 /// A cursor over the fields of an HPACK header block (RFC 7541 §6).
@@ -222,7 +254,7 @@ mod tests {
         let mut output = block.clone();
         rewrite_authority(&mut output, 0).unwrap();
         assert_eq!(output[..3], block[..3]);
-        assert_eq!(huffman::decode(&output[3..]).unwrap().len(), "https://www.example.com".len());
+        assert_eq!(huffman_decode(&output[3..]).unwrap().len(), "https://www.example.com".len());
     }
 
     proptest! {
@@ -252,6 +284,39 @@ mod tests {
             if let ScanProgress::Until(offset) = rewriter.scan(&mut bytes) {
                 prop_assert!(offset <= bytes.len());
             }
+        }
+    }
+
+    #[test]
+    fn decodes_huffman_rfc_examples() {
+        // RFC 7541, C.4.1 and C.6.1.
+        let host = [0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff];
+        assert_eq!(huffman_decode(&host).unwrap(), b"www.example.com");
+        let url = [
+            0x9d, 0x29, 0xad, 0x17, 0x18, 0x63, 0xc7, 0x8f, 0x0b, 0x97, 0xc8, 0xe9, 0xae, 0x82, 0xae, 0x43,
+            0xd3,
+        ];
+        assert_eq!(huffman_decode(&url).unwrap(), b"https://www.example.com");
+        assert_eq!(huffman_decode(&[0x00]), None);
+    }
+
+    proptest! {
+        #[test]
+        fn placeholder_matches_encoded_and_decoded_length(text in "[ -\\[\\]-~]{1,80}") {
+            let bytes = huffman_encode(text.as_bytes()).unwrap().len();
+            if let Some(placeholder) = huffman_placeholder(text.len(), bytes) {
+                prop_assert_eq!(placeholder.len(), bytes);
+                let name = huffman_decode(&placeholder).unwrap();
+                prop_assert_eq!(name.len(), text.len());
+                prop_assert!(Authority::try_from(&name[..]).is_ok());
+            } else {
+                prop_assert!(text.contains(['^', '}', '<', '`', '{', '#', '>', '[', ']', '@', '~', '$']), "{text}");
+            }
+        }
+
+        #[test]
+        fn huffman_decoder_never_panics(bytes: Vec<u8>) {
+            huffman_decode(&bytes);
         }
     }
 }
