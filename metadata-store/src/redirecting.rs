@@ -4,16 +4,12 @@
 //! caller otherwise. The configured cluster is thus only a starting point, and a migration needs no service
 //! restart. An operation that hits the cutover waits for it, up to the operation's timeout.
 
-use std::{
-    collections::VecDeque,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout_at},
@@ -136,7 +132,7 @@ impl RedirectingStore {
 
     /// Ensures that the cutover ends, even if its migrator has died.
     fn start_watchdog(&self, mut clusters: [Arc<ClusterStore>; 2]) {
-        let mut watchdog = lock(&self.0.watchdog);
+        let mut watchdog = self.0.watchdog.lock();
         while watchdog.try_join_next().is_some() {}
         if !watchdog.is_empty() {
             return;
@@ -172,7 +168,7 @@ impl RedirectingStore {
 
     /// The clusters that may have applied an earlier attempt of this commit, or may still apply it.
     fn in_doubt_clusters(&self, id: &IdempotencyId) -> Vec<Arc<ClusterStore>> {
-        let in_doubt = lock(&self.0.in_doubt);
+        let in_doubt = self.0.in_doubt.lock();
         in_doubt
             .iter()
             .filter(|(commit_id, _)| commit_id == id)
@@ -181,7 +177,7 @@ impl RedirectingStore {
     }
 
     fn mark_in_doubt(&self, id: IdempotencyId, cluster: Arc<ClusterStore>) {
-        let mut in_doubt = lock(&self.0.in_doubt);
+        let mut in_doubt = self.0.in_doubt.lock();
         if in_doubt.iter().any(|(commit_id, sent_to)| *commit_id == id && Arc::ptr_eq(sent_to, &cluster)) {
             return;
         }
@@ -244,11 +240,6 @@ async fn unblock(
     Ok(migration.unblock().await?)
 }
 
-/// Ignores poisoning: every update under these locks is a single step, so the data stays consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Opens the store at `location`. Only the configured cluster may be opened with `create`.
 pub(crate) async fn open_at(
     location: &Location,
@@ -280,7 +271,7 @@ impl MetadataStore for RedirectingStore {
         let result = self.route_commit(&commit).await;
         // Other errors apply only to this attempt, so earlier attempts stay in doubt.
         if let (Ok(_) | Err(StoreError::Conflict(_)), Some(id)) = (&result, &commit.idempotency_id) {
-            lock(&self.0.in_doubt).retain(|(commit_id, _)| commit_id != id);
+            self.0.in_doubt.lock().retain(|(commit_id, _)| commit_id != id);
         }
         result
     }

@@ -5,11 +5,7 @@
 //! commit. Within a process, changes to one project are queued to avoid needless conflicts. Safety between
 //! processes comes from the version checks, not from the queue.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, LazyStore, MetadataStore as _, StoreError, Version};
 use tokio::{
@@ -48,7 +44,7 @@ pub trait Change: Sync {
 pub struct TransactionRunner {
     store: LazyStore,
     /// One lock per queue name in use, so that a busy project does not delay others.
-    queues: Arc<std::sync::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
+    queues: Arc<parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
 }
 
 impl TransactionRunner {
@@ -99,7 +95,7 @@ impl TransactionRunner {
     }
 
     fn queue(&self, name: &str) -> Arc<Mutex<()>> {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         if let Some(queue) = queues.get(name) {
             return Arc::clone(queue);
         }

@@ -9,10 +9,11 @@ mod tokens;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
 
 use http::{HeaderMap, header::AUTHORIZATION};
+use parking_lot::RwLock;
 use rustls_pki_types::CertificateDer;
 use tonic::Status;
 
@@ -95,7 +96,7 @@ impl Authenticator {
     fn reload(&self, file: &Path) {
         match Tokens::read(file) {
             Ok(tokens) => {
-                *self.tokens.write().unwrap_or_else(PoisonError::into_inner) = tokens;
+                *self.tokens.write() = tokens;
                 tracing::info!(file = %file.display(), "reloaded the tokens file");
             }
             Err(error) => {
@@ -148,7 +149,7 @@ impl Authenticator {
     /// Returns a token's principal. The file is checked first, so its operators can authenticate while the
     /// database is down.
     fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {
-        let file_principal = self.tokens.read().unwrap_or_else(PoisonError::into_inner).find(token);
+        let file_principal = self.tokens.read().find(token);
         if let Some(principal) = file_principal {
             return Ok(principal);
         }

@@ -76,7 +76,7 @@ pub(crate) fn digest(token: &str) -> [u8; 32] {
 
 /// Returns [`digest`] in hexadecimal.
 pub(crate) fn digest_hex(token: &str) -> String {
-    digest(token).iter().map(|byte| format!("{byte:02x}")).collect()
+    crate::pki::sha256_hex(token.as_bytes())
 }
 
 fn checksum(secret: &str) -> String {

@@ -4,13 +4,11 @@
 //! and the pause key are each written only if the other is absent, so a paused migration never blocks the
 //! service. The report expires with the lock.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use chainfire_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest, TxnRequest};
 use flaredb_proto::v1::r#move::State;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
@@ -70,36 +68,31 @@ struct Progress {
 }
 
 impl Monitor {
-    fn lock_progress(&self) -> MutexGuard<'_, Progress> {
-        // Every update under the lock is a single step, so a poisoned value is still consistent.
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn record_copied(&self, records: usize) {
-        self.lock_progress().copied += records as u64;
+        self.progress.lock().copied += records as u64;
     }
 
     /// Sleeps in proportion to `work_time`, to limit the load on the clusters.
     pub(super) async fn throttle(&self, work_time: Duration) {
         let delay = {
-            let progress = self.lock_progress();
+            let progress = self.progress.lock();
             if progress.is_unthrottled { Duration::ZERO } else { progress.throttle.delay_after(work_time) }
         };
         sleep(delay).await;
     }
 
     pub(super) fn disable_throttle(&self) {
-        self.lock_progress().is_unthrottled = true;
+        self.progress.lock().is_unthrottled = true;
     }
 
     /// Records that changes are waiting to be replicated.
     pub(super) fn mark_lagging(&self) {
-        self.lock_progress().lagging_since.get_or_insert_with(Instant::now);
+        self.progress.lock().lagging_since.get_or_insert_with(Instant::now);
     }
 
     /// Records that replication has reached `revision`.
     pub(super) fn record_replicated(&self, revision: u64, is_caught_up: bool) {
-        let mut progress = self.lock_progress();
+        let mut progress = self.progress.lock();
         progress.replicated = revision;
         if is_caught_up {
             progress.lagging_since = None;
@@ -113,7 +106,7 @@ impl Monitor {
     }
 
     fn report(&self) -> Report {
-        let mut progress = self.lock_progress();
+        let mut progress = self.progress.lock();
         progress.throttle.adapt();
         let lag = progress
             .lagging_since
@@ -162,7 +155,7 @@ impl Migration {
         let target_start = Instant::now();
         let namespace = self.target.describe().await?.unwrap_or_default();
         self.monitor.paused.send_replace(paused);
-        let mut progress = self.monitor.lock_progress();
+        let mut progress = self.monitor.progress.lock();
         progress.throttle.record_latency(target_start - source_start);
         progress.throttle.record_latency(target_start.elapsed());
         let is_cut_over = namespace.r#move.is_some_and(|last_move| last_move.state() != State::Arriving);

@@ -17,7 +17,7 @@ impl MetadataStore for ScriptedStore {
     }
 
     async fn commit(&self, _commit: Commit) -> Result<Version, StoreError> {
-        lock(&self.0).pop_front().unwrap()
+        self.0.lock().pop_front().unwrap()
     }
 
     async fn watch(&self, _prefix: &str, _from: Version) -> Result<Watch, StoreError> {
@@ -79,7 +79,7 @@ async fn in_doubt_commit_is_retried_on_original_cluster() {
     store.0.current.store(flaredb);
     assert!(store.commit(commit.clone()).await.unwrap_err().is_transient());
     assert_eq!(store.commit(commit).await.unwrap(), Version(7));
-    assert!(lock(&store.0.in_doubt).is_empty());
+    assert!(store.0.in_doubt.lock().is_empty());
 }
 
 #[tokio::test]

@@ -1,12 +1,7 @@
 //! The conformance harness for the embedded backend. It simulates a crash by reopening a copy of the live
 //! directory.
 
-use std::{
-    fs, io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fs, io, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
@@ -14,6 +9,7 @@ use metadata_store::{
     Cause, Commit, EmbeddedStore, MetadataStore, Namespace, Page, Record, Scan, StoreError, Token, Version,
     Watch, conformance::Harness,
 };
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +49,7 @@ impl EmbeddedHarness {
     }
 
     fn current(&self) -> Incarnation {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 }
 
@@ -82,7 +78,7 @@ impl Harness for EmbeddedHarness {
             truncate_log(dir.path())?;
         }
         let new = Incarnation::start(dir).await?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.current.lock() = new;
         Ok(())
     }
 

@@ -145,5 +145,5 @@ async fn busy_project_delays_no_other() {
     for project in 0..1_000 {
         drop(runner.lock_queue(&project.to_string()).await.unwrap());
     }
-    assert_eq!(runner.queues.lock().unwrap().len(), 2);
+    assert_eq!(runner.queues.lock().len(), 2);
 }

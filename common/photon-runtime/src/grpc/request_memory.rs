@@ -5,12 +5,13 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
 use crate::{Budget, BudgetPermit};
@@ -41,7 +42,7 @@ impl Charge {
     }
 
     fn raise_to(&self, bytes: usize) -> Result<(), Status> {
-        let mut permits = self.permits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut permits = self.permits.lock();
         while permits.len() < bytes.min(CHARGE_BYTES_MAX) / UNIT_BYTES {
             let permit = self.budget.try_acquire_share(self.project.clone(), CAPACITY_BYTES / UNIT_BYTES);
             let message =

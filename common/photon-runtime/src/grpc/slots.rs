@@ -8,11 +8,12 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, Ipv6Addr},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The connections of one port.
@@ -57,7 +58,7 @@ impl Slots {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
             IpAddr::V4(_) => address,
         });
-        let mut table = self.table();
+        let mut table = self.0.lock();
         if table.owners.len() >= table.capacity {
             let victim = table.victim(&owner)?;
             table.remove(victim)?.cancel();
@@ -68,10 +69,6 @@ impl Slots {
         table.insert(id, owner, evicted.clone());
         Some(Slot { slots: self.clone(), id, is_identified: AtomicBool::new(false), evicted })
     }
-
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Slot {
@@ -81,7 +78,7 @@ impl Slot {
             return;
         }
         let owner = project.map_or(Owner::Trusted, |project| Owner::Project(project.to_owned()));
-        let mut table = self.slots.table();
+        let mut table = self.slots.0.lock();
         if let Some(evicted) = table.remove(self.id) {
             table.insert(self.id, owner, evicted);
         }
@@ -90,7 +87,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.table().remove(self.id);
+        self.slots.0.lock().remove(self.id);
     }
 }
 
@@ -140,7 +137,7 @@ mod tests {
         });
         assert!(admit(&slots, "192.0.2.1").is_some());
         assert_eq!(open.map(|slot| slot.evicted.is_cancelled()), [false, false, false, false, true, false]);
-        assert!(slots.table().groups.is_empty());
+        assert!(slots.0.lock().groups.is_empty());
     }
 
     #[test]

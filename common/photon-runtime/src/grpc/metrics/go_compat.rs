@@ -3,12 +3,9 @@
 //!
 //! The final status of a stream is not recorded, so streams appear only in `grpc_server_started`.
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
+use parking_lot::Mutex;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -28,7 +25,7 @@ pub(super) struct GoMetrics {
 
 impl GoMetrics {
     pub(super) fn add(&self, rpc: RpcPath) {
-        self.rpcs.lock().unwrap_or_else(PoisonError::into_inner).insert(rpc);
+        self.rpcs.lock().insert(rpc);
     }
 
     fn counts_by_code(&self, rpc: &RpcPath) -> Vec<(Code, u64)> {
@@ -43,7 +40,7 @@ impl GoMetrics {
 
 impl Collector for GoMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let rpcs = self.rpcs.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let rpcs = self.rpcs.lock().clone();
         if rpcs.is_empty() {
             return Ok(());
         }
