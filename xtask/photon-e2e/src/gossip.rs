@@ -5,7 +5,7 @@
 //! The test also checks the registry's failure verdicts: a killed node gets one and loses it when it returns,
 //! and a live node never gets one, even during brief pauses or packet loss.
 
-mod ours;
+mod chainfire;
 mod serf;
 mod swarm;
 
@@ -18,7 +18,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use self::{ours::ChainfireCluster, swarm::Swarm};
+use self::{chainfire::ChainfireCluster, swarm::Swarm};
 use crate::faults::network::{DropRule, End, Network, cut};
 
 /// The number of nodes per product.

@@ -3,7 +3,7 @@
 //! It never retries, so the caller sees the outcome of every request.
 
 mod connection;
-mod written;
+mod write_id;
 
 use std::{path::PathBuf, process::Command};
 
@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 
 pub(crate) use self::{
     connection::{Connection, HttpResponse},
-    written::{WRITE_ID_HEADER, data, parse_listing, verified_write_id},
+    write_id::{WRITE_ID_HEADER, data, parse_listing, verified_write_id},
 };
 use crate::{
     cloud::Cloud,

@@ -26,7 +26,7 @@ use xtask::{
     summary::{self, Outcome, Status},
 };
 
-use crate::{heavy, progress, relay, setup, tidy, workspace};
+use crate::{harness, progress, relay, setup, tidy, workspace};
 
 /// Which static checks to run.
 #[derive(Debug, Args)]
@@ -143,7 +143,7 @@ fn test_stages(options: &Options) -> Vec<Stage> {
             "gossip",
             runs_gossip,
             &["root", "ip", "nft", "serf"],
-            Check(|_| heavy::e2e(&split_args("gossip --release"))),
+            Check(|_| harness::e2e(&split_args("gossip --release"))),
         ),
     ]);
     stages.retain(|stage| stage.is_chosen);
@@ -270,7 +270,7 @@ fn split_args(line: &str) -> Vec<OsString> {
 }
 
 fn simulation(options: &Options) -> Result<()> {
-    let simulate = |line: &str| relay::run_quietly(&mut heavy::sim_command(&split_args(line))?);
+    let simulate = |line: &str| relay::run_quietly(&mut harness::sim_command(&split_args(line))?);
     let (seeds, points) = if options.tier == Tier::Gate { (50, 1_000) } else { (300, 10_000) };
     simulate(&format!("--seeds {seeds} --from {}", options.seed()))?;
     simulate(&format!("power-cut --points {points} --seed {}", options.seed()))?;
@@ -281,5 +281,5 @@ fn simulation(options: &Options) -> Result<()> {
 }
 
 fn planted(options: &Options) -> Result<()> {
-    heavy::e2e(&split_args(&format!("--plant all --seed {}", options.seed())))
+    harness::e2e(&split_args(&format!("--plant all --seed {}", options.seed())))
 }

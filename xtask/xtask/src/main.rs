@@ -6,7 +6,7 @@
 
 mod binaries;
 mod checks;
-mod heavy;
+mod harness;
 mod mirror;
 mod progress;
 mod relay;
@@ -132,13 +132,13 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Lint(options) => checks::lint(options),
         Command::Test(options) => checks::test(&options),
-        Command::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::e2e(&arguments)),
-        Command::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| heavy::sim(&arguments)),
+        Command::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| harness::e2e(&arguments)),
+        Command::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| harness::sim(&arguments)),
         Command::Tidy { record: true } => {
             prepare(setup::Scope::Build).and_then(|()| tidy::record(workspace::checkout()))
         }
         Command::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
-        Command::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| heavy::bench(&arguments)),
+        Command::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| harness::bench(&arguments)),
         Command::Env => print_environment(),
     }
 }

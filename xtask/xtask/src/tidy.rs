@@ -3,9 +3,9 @@
 //!
 //! Each rule is a function that returns findings. A finding gives the location, the problem and the fix.
 
-mod arrows;
+mod dependencies;
+mod ebpf;
 mod files;
-mod packets;
 mod released;
 mod settings;
 mod supply;
@@ -39,7 +39,7 @@ pub(crate) fn run() -> Result<()> {
 /// The rules that need only the toolchain.
 pub(crate) fn workspace_rules() -> Result<()> {
     let metadata = workspace::metadata()?;
-    let mut findings = arrows::check(&metadata)?;
+    let mut findings = dependencies::check(&metadata)?;
     findings.extend(supply::check(&metadata)?);
     findings.extend(files::check(workspace::root())?);
     findings.extend(released::check(workspace::root())?);
@@ -50,7 +50,7 @@ pub(crate) fn workspace_rules() -> Result<()> {
 
 /// The committed eBPF objects match their sources.
 pub(crate) fn ebpf() -> Result<()> {
-    report(&packets::check(workspace::root())?)
+    report(&ebpf::check(workspace::root())?)
 }
 
 /// Lints the shell and Python scripts.

@@ -9,13 +9,13 @@ mod downloads;
 mod packets;
 mod peers;
 mod requests;
-mod secured;
 mod settings;
 mod shared;
+mod tls;
 
 use anyhow::{Context as _, Result};
 
-use self::{peers::Server, secured::Connections};
+use self::{peers::Server, tls::Connections};
 use super::{Measurement, Options, Row};
 use crate::proxies::{FrontendProtocol, envoy};
 
@@ -44,7 +44,7 @@ const TCP: [(&str, Load); 2] =
 /// Measures the selected operations on all balancers. Any failed request is an error.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let dir = tempfile::tempdir()?;
-    let identity = secured::create_identity(dir.path())?;
+    let identity = tls::create_identity(dir.path())?;
     let mut rows = Vec::new();
     for (name, protocol, has_log, operations) in [
         ("http", FrontendProtocol::Http, false, &HTTP[..]),
@@ -98,7 +98,7 @@ impl Load {
     async fn run_round(self, server: &Server, clients: u32, seconds: u64) -> Result<Measurement> {
         match self {
             Self::Requests(options) => requests::load(server, options, clients, seconds).await,
-            Self::Tls(connections) => secured::load(server, connections, clients, seconds).await,
+            Self::Tls(connections) => tls::load(server, connections, clients, seconds).await,
             Self::Downloads => downloads::load(server).await,
         }
     }

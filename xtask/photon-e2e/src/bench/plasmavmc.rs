@@ -4,9 +4,9 @@
 //! All three boot the same kernel and disk without a network. Plain QEMU is the lower bound: any time beyond
 //! it is the manager's overhead.
 
+mod api;
 mod clones;
 mod libvirt;
-mod ours;
 mod qemu;
 
 use std::{
@@ -19,7 +19,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use hdrhistogram::Histogram;
 
-use self::{libvirt::Libvirt, ours::Plasmavmc, qemu::Qemu};
+use self::{api::Plasmavmc, libvirt::Libvirt, qemu::Qemu};
 use super::{
     Measurement, Options, Row, Usage,
     load::{histogram, summarize},

@@ -5,12 +5,12 @@
 //! operations against that log and against real time. [`linear`] checks each key with porcupine, without
 //! trusting the log's order.
 
-pub(super) mod dated;
 pub(super) mod eventual;
 pub(super) mod lease;
 pub(super) mod linear;
 pub(super) mod mvcc;
 pub(super) mod replay;
+pub(super) mod revisions;
 pub(super) mod watch;
 
 /// One revision of a namespace, with all its changes.

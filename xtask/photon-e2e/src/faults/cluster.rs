@@ -2,8 +2,8 @@
 //!
 //! Slots outlive nodes. IDs are never reused, so a removed node's slot goes to a node with a new ID.
 
+mod dirs;
 mod disk;
-mod folders;
 mod plan;
 
 use std::{path::Path, process::ExitStatus, time::Duration};
@@ -15,8 +15,8 @@ use nix::{
 };
 
 pub(super) use self::{
+    dirs::{Member, RunDirs},
     disk::{Disk, DiskKind},
-    folders::{Member, RunDirs},
     plan::{CLUSTER, Plan, url},
 };
 use super::{

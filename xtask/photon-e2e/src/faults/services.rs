@@ -1,11 +1,10 @@
 //! Runs the real cloud services with their metadata in the store under test. Each service's clients record
 //! their own history, which is checked like that of the store's direct clients.
 
-mod access;
 mod backend;
 mod balancers;
+mod client;
 mod dns;
-mod forms;
 mod history_check;
 mod hosts;
 mod invariants;
@@ -14,6 +13,7 @@ mod objects;
 mod program;
 mod records;
 mod resources;
+mod schemas;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -21,12 +21,12 @@ use anyhow::{Context as _, Result};
 use metadata_store::Backend;
 use tokio::task::JoinSet;
 
-use self::{
-    access::ServiceClient,
-    forms::{ServiceKind, ServiceSchema},
-    records::ServiceStore,
-};
 pub(super) use self::{backend::MetadataBackend, program::Program};
+use self::{
+    client::ServiceClient,
+    records::ServiceStore,
+    schemas::{ServiceKind, ServiceSchema},
+};
 use super::{
     check::watch::WatchHistory,
     load::{
@@ -70,7 +70,7 @@ impl Services {
     /// Starts all services and their clients.
     pub(super) async fn start(metadata: &MetadataBackend, dir: &Path, seed: u64) -> Result<Self> {
         let mut services = Vec::new();
-        for schema in forms::schemas() {
+        for schema in schemas::schemas() {
             let service = Service::start(metadata, schema, dir, seed).await;
             services.push(service.with_context(|| format!("cannot start {}", schema.namespace.name))?);
         }

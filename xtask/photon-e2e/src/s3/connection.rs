@@ -13,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Key, S3Request, written::element};
+use super::{Key, S3Request, write_id::element};
 
 /// Longer than the server's one-minute idle timeout, so that its error response arrives first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);

@@ -12,15 +12,15 @@ mod guide;
 mod hitless;
 mod http2;
 mod idle;
+mod invalid_commands;
 mod long_lived;
-mod many;
 mod octavia;
 mod outages;
 mod packets;
 mod projects;
 mod public_site;
-mod refusals;
 mod rules;
+mod scale;
 mod slow;
 mod streams;
 mod takeover;
@@ -51,7 +51,7 @@ pub(super) use self::{
     },
     http2::http2_and_grpc_are_proxied,
     idle::{idle_connections_take_16_kib_each, idle_http2_connections_take_24_kib_each},
-    many::ten_thousand_members_are_applied_within_a_second,
+    invalid_commands::invalid_load_balancers_are_rejected_without_changes,
     octavia::{octavia_cookbook_commands_work, octavia_tempest_tests_pass},
     outages::load_is_balanced_while_the_database_and_the_api_restart,
     packets::kernel_balances_packets_without_the_process,
@@ -60,8 +60,8 @@ pub(super) use self::{
         host_names_logs_and_reloads_work_on_two_nodes,
         public_site_has_a_wildcard_certificate_rewrites_and_an_access_log,
     },
-    refusals::invalid_load_balancers_are_rejected_without_changes,
     rules::policies_route_requests_and_sessions_persist,
+    scale::ten_thousand_members_are_applied_within_a_second,
     slow::slow_clients_use_bounded_memory_and_do_not_block_others,
     streams::tcp_and_udp_are_forwarded_unchanged,
     takeover::{

@@ -2,7 +2,7 @@
 
 mod cluster;
 mod embedded;
-mod keys;
+mod etcd;
 
 use anyhow::{Result, ensure};
 use metadata_store::{
@@ -10,7 +10,7 @@ use metadata_store::{
     conformance::{self, Harness},
 };
 
-use self::{cluster::Cluster, embedded::Embedded, keys::EtcdHarness};
+use self::{cluster::Cluster, embedded::Embedded, etcd::EtcdHarness};
 use super::{Run, print_note};
 
 /// The namespace that the suite writes to.

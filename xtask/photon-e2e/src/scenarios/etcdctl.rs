@@ -2,10 +2,10 @@
 
 mod access;
 mod concurrency;
-mod copies;
 mod keys;
 mod maintenance;
 mod mirror;
+mod snapshots;
 
 use std::{
     io::Write as _,
@@ -30,7 +30,9 @@ pub(super) async fn etcdctl_drives_etcd(run: Run) -> Result<()> {
 pub(super) async fn etcdctl_drives_chainfire(run: Run) -> Result<()> {
     let cluster = Etcd::start_chainfire(&run.dir, &free_ports(3)?).await?;
     run_checks(&run.dir, &cluster).await?;
-    copies::check_snapshot_round_trip(&run.dir, &Etcdctl::new(&run.dir, &cluster)).await.context("snapshots")
+    snapshots::check_snapshot_round_trip(&run.dir, &Etcdctl::new(&run.dir, &cluster))
+        .await
+        .context("snapshots")
 }
 
 /// Runs all checks. The cluster must be empty, and is left with some test users.

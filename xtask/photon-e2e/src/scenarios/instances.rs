@@ -9,9 +9,9 @@ mod guide;
 mod kills;
 pub(crate) mod leaks;
 mod lifecycle;
-mod lost;
 mod moves;
 mod process_monitor;
+mod recovery;
 mod refusals;
 pub(crate) mod single_node;
 mod testbed;
@@ -22,8 +22,8 @@ pub(super) use self::{
     guide::instances_guide_runs_verbatim,
     kills::{guests_survive_fifty_plasmavmc_kills, guests_survive_ten_plasmavmc_kills},
     lifecycle::instance_lifecycle_leaks_nothing,
-    lost::guests_recover_from_node_loss_and_never_run_twice,
     moves::cold_migration_keeps_volume_data,
+    recovery::guests_recover_from_node_loss_and_never_run_twice,
     refusals::invalid_instance_requests_leak_nothing,
 };
 use super::{Run, print_note};

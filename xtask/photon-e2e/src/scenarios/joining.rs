@@ -1,14 +1,14 @@
 //! Nodes join, stay in and leave a cloud. Each node is a network namespace with its own directory and mounts.
 
 mod certificates;
-mod machine;
+mod node;
 mod replacement;
 
 use std::{net::TcpListener, path::PathBuf};
 
 use anyhow::{Result, ensure};
 
-use self::machine::{NodeRole, Nodes};
+use self::node::{NodeRole, Nodes};
 pub(super) use self::{certificates::*, replacement::*};
 use super::Run;
 use crate::isolated::Isolated;

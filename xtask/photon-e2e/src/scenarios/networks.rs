@@ -1,14 +1,13 @@
 //! Scenarios that use PrismNET's networks as a user would.
 
 mod addresses;
-mod agreement;
-mod explained;
+mod dhcp;
+mod differential;
 mod flows;
 mod frames;
 mod groups;
 mod guide;
 mod hostile;
-mod leases;
 mod neutron;
 mod old_kernel;
 mod projects;
@@ -17,16 +16,16 @@ mod routers;
 mod tenants;
 pub(crate) mod testbed;
 mod virtual_machine;
+mod why;
 
 pub(super) use self::{
     addresses::addresses_are_allocated_once,
-    agreement::{three_data_planes_agree, three_data_planes_agree_about_a_thousand_packets},
-    explained::{why_matches_packets_for_500_random_pairs, why_matches_packets_for_random_pairs},
+    dhcp::dhcp_clients_obtain_and_renew_leases,
+    differential::{three_data_planes_agree, three_data_planes_agree_about_a_thousand_packets},
     flows::flows_are_logged_at_both_ends,
     groups::{deleting_a_rule_cuts_a_thousand_connections, security_groups_admit_and_revoke_connections},
     guide::networks_guide_runs_verbatim,
     hostile::frames_of_a_hostile_guest_are_stopped,
-    leases::dhcp_clients_obtain_and_renew_leases,
     neutron::{neutron_tempest_tests_pass, openstack_cli_manages_networks},
     old_kernel::takeover_loses_no_packets_without_tcx,
     projects::networks_belong_to_their_project,
@@ -37,5 +36,6 @@ pub(super) use self::{
     routers::routers_connect_networks_and_floating_ips_reach_guests,
     tenants::tenants_with_overlapping_addresses_are_isolated,
     virtual_machine::guest_boots_with_its_address_name_and_metadata,
+    why::{why_matches_packets_for_500_random_pairs, why_matches_packets_for_random_pairs},
 };
 use super::{Run, print_note};

@@ -4,9 +4,9 @@ mod applications;
 mod delta;
 mod generated;
 mod import;
+mod javascript;
 mod lists;
-mod machines;
-mod node;
+mod node_loss;
 mod object_store;
 mod projects;
 mod quotas;
@@ -30,11 +30,11 @@ pub(super) use self::{
     },
     delta::concurrent_delta_lake_commits_are_not_lost,
     import::bucket_import_resumes_after_interruption,
+    javascript::aws_sdk_for_javascript_operations_work,
     lists::{
         bucket_of_a_hundred_thousand_keys_is_listed, bucket_of_a_million_keys_is_listed_in_milliseconds,
     },
-    machines::{requests_stay_fast_when_two_of_eight_nodes_die, storage_survives_losing_two_of_eight_nodes},
-    node::aws_sdk_for_javascript_operations_work,
+    node_loss::{requests_stay_fast_when_two_of_eight_nodes_die, storage_survives_losing_two_of_eight_nodes},
     object_store::object_store_crate_tests_pass,
     projects::storage_projects_are_isolated,
     quotas::quota_is_exact_across_two_processes,

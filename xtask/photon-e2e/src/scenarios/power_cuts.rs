@@ -2,9 +2,9 @@
 //! cache, whereas a power cut loses whatever was not flushed to disk.
 
 mod client;
-mod machine;
 mod outage;
 mod recording;
+mod vm;
 
 use std::{cell::Cell, fs, path::Path, time::Duration};
 
@@ -14,7 +14,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 
 use self::{
     client::{BUCKET, Client, send_ok},
-    machine::RecordedVm,
+    vm::RecordedVm,
 };
 use super::{Run, print_note};
 use crate::{

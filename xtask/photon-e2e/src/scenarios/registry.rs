@@ -1,6 +1,6 @@
 //! Service discovery on a real cluster, through lost leases, node failures and a restart of the cluster.
 
-mod announced;
+mod service;
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use chainfire_client::{
 use chainfire_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use tokio::task::JoinSet;
 
-use self::announced::RegisteredService;
+use self::service::RegisteredService;
 use super::Run;
 use crate::etcd::Etcd;
 
@@ -58,15 +58,15 @@ pub(super) async fn resolver_tracks_live_instances(run: Run) -> Result<()> {
 /// for its lease to expire.
 pub(super) async fn process_is_registered_only_while_ready(run: Run) -> Result<()> {
     let etcd = Etcd::start(&run.dir, 1, None).await?;
-    let resolver = Registry::new(etcd.client().await?).resolver(announced::SERVICE)?;
+    let resolver = Registry::new(etcd.client().await?).resolver(service::SERVICE)?;
     let mut tasks = JoinSet::new();
     tasks.spawn(run_resolver(resolver.clone()));
     let service = RegisteredService::start(&run.dir, etcd.urls()).await?;
-    wait_for_instances(&resolver, &[announced::INSTANCE]).await.context("the process has started")?;
+    wait_for_instances(&resolver, &[service::INSTANCE]).await.context("the process has started")?;
     let condition = service.process.health().condition("trial");
     wait_for_instances(&resolver, &[]).await.context("the process is not ready")?;
     condition.ok();
-    wait_for_instances(&resolver, &[announced::INSTANCE]).await.context("the process is ready again")?;
+    wait_for_instances(&resolver, &[service::INSTANCE]).await.context("the process is ready again")?;
     service.process.stop().await?;
     wait_for_instances(&resolver, &[]).await.context("the process has stopped")
 }

@@ -7,7 +7,7 @@ use xtask::{selection::Tier, summary::Outcome};
 
 use super::{Options, split_args};
 use crate::{
-    heavy, progress,
+    harness, progress,
     relay::{self, Line},
 };
 
@@ -16,7 +16,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Outcome>> {
     let mut arguments = split_args(&format!("--tier {} --seed {}", options.tier, options.seed()));
     arguments.extend(options.service.map(|service| format!("--service={service}").into()));
     arguments.push(format!("--filter={}", options.filter).into());
-    let mut command = heavy::e2e_command(&arguments)?;
+    let mut command = harness::e2e_command(&arguments)?;
     command.arg("--results").arg(results.path());
     let mut tracker = Tracker { prints_passes: options.tier != Tier::Gate, ..Tracker::default() };
     relay::run(&mut command, |line| {

@@ -4,7 +4,7 @@
 //! PrismNET is compared with a bridge filtered by netfilter, as in Neutron, and with routing between guests.
 //! In every setup a direct link connects the two nodes.
 
-mod lanes;
+mod paths;
 mod traffic;
 
 use std::{iter, path::PathBuf};
@@ -12,7 +12,7 @@ use std::{iter, path::PathBuf};
 use anyhow::{Context as _, Result};
 
 use self::{
-    lanes::{GuestPath, peer_paths, prismnet_paths},
+    paths::{GuestPath, peer_paths, prismnet_paths},
     traffic::{measure_connections, measure_datagrams},
 };
 use crate::{

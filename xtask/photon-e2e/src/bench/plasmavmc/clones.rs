@@ -9,8 +9,8 @@ use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 
 use super::{
-    Measurement, READY_TIMEOUT, Row, STARTS, Starter, Usage, accumulate, libvirt::Libvirt, namespace_usage,
-    ours::Plasmavmc, qemu_pids, record, summarize_sequential,
+    Measurement, READY_TIMEOUT, Row, STARTS, Starter, Usage, accumulate, api::Plasmavmc, libvirt::Libvirt,
+    namespace_usage, qemu_pids, record, summarize_sequential,
 };
 use crate::{
     bench::load::{histogram, summarize},

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use metadata_store::{Backend, Credentials, MetadataConfig, Namespace, OpenError};
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
-use super::{forms::ServiceSchema, records::ServiceStore};
+use super::{records::ServiceStore, schemas::ServiceSchema};
 use crate::{
     faults::{cluster::Plan, load::TIMEOUT},
     wait::Timeout,

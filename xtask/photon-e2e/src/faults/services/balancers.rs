@@ -17,9 +17,9 @@ use self::api::COMMON;
 pub(super) use self::api::Server;
 use super::{
     backend::MetadataBackend,
-    forms::ServiceSchema,
     program::{Program, apis, start_processes},
     resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
+    schemas::ServiceSchema,
 };
 
 /// Each process's API port. Its admin port is one higher.

@@ -14,10 +14,10 @@ use serde_json::json;
 use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
 use super::{
-    access::is_definite_failure,
     backend::{MetadataBackend, START_TIMEOUT},
-    forms::{ServiceSchema, ZONE, dns_name},
+    client::is_definite_failure,
     program::{Program, address, configuration},
+    schemas::{ServiceSchema, ZONE, dns_name},
 };
 use crate::{
     dns::{DnsClient, Query, QueryLoop},

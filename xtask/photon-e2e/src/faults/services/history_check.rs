@@ -7,8 +7,8 @@ use futures::StreamExt as _;
 use tokio::time::timeout;
 
 use super::{
-    Service, access::ServiceClient, dns, forms::ServiceKind, invariants, objects, program::Program,
-    records::ServiceStore, resources::WorkloadEnd,
+    Service, client::ServiceClient, dns, invariants, objects, program::Program, records::ServiceStore,
+    resources::WorkloadEnd, schemas::ServiceKind,
 };
 use crate::faults::{
     check::{Revision, watch::WatchHistory},

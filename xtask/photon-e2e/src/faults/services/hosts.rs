@@ -19,9 +19,9 @@ pub(super) use self::api::Server;
 use self::api::{DISK_BYTES, DISKS};
 use super::{
     backend::MetadataBackend,
-    forms::ServiceSchema,
     program::{Program, apis, start_processes},
     resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
+    schemas::ServiceSchema,
 };
 use crate::wait::wait_for;
 

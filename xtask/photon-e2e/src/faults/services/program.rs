@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 
 use super::{
     backend::{MetadataBackend, START_TIMEOUT},
-    forms::ServiceSchema,
+    schemas::ServiceSchema,
 };
 use crate::{
     cloud::{binary, is_ready},

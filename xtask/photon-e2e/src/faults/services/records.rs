@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream::BoxStream};
 use metadata_store::{MetadataStore, StoreError, Version};
 
-use super::forms::ServiceSchema;
+use super::schemas::ServiceSchema;
 use crate::faults::{
     check::{Revision, watch::WatchHistory},
     load::watchers::Feed,

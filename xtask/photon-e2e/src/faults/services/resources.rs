@@ -26,7 +26,7 @@ pub(super) use self::{
     resource::{RecordFacts, Resource, field, hash_text, label, name_claims, to_client_log},
     tenants::{TENANTS, run},
 };
-use super::{access::is_definite_failure, backend::START_TIMEOUT};
+use super::{backend::START_TIMEOUT, client::is_definite_failure};
 use crate::{
     faults::{
         check::{Revision, Violations},

@@ -2,7 +2,7 @@
 
 mod echo;
 mod floods;
-mod secured;
+mod tls;
 
 use std::{process::Command, time::Duration};
 
@@ -50,7 +50,7 @@ pub(in crate::scenarios) async fn http2_and_grpc_are_proxied(run: Run) -> Result
         let actual = curl(port, version_flag)?;
         ensure!(actual == expected, "{version_flag}: {actual}");
     }
-    secured::check_rfc_9113_tls(&cloud, &run.dir, &members[0].address)?;
+    tls::check_rfc_9113_tls(&cloud, &run.dir, &members[0].address)?;
     floods::check_floods_are_contained(&cloud, port, "one").await?;
     cloud.photon(&["lb", "delete", NAME, "--cascade"])?;
 

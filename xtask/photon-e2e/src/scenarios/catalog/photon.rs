@@ -44,7 +44,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    71 joining::bootstrap_node_is_replaced_with_two_commands "root ip dig" timed exclusive,
     Full Flaredb   120 joining::cloud_survives_loss_of_any_of_five_nodes "root ip dig" timed exclusive,
     Full Flaredb   120 joining::certificates_renew_under_load_and_after_downtime "root ip dig" exclusive,
-    Full Flaredb    34 programs::http_control_apis_match_their_openapi_documents "root ip curl python3 qemu-system-x86_64 qemu-img",
+    Full Flaredb    34 http_api::http_control_apis_match_their_openapi_documents "root ip curl python3 qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 console::console_logs_in_and_stores_an_object "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    50 examples::shop_example_takes_an_order "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   240 console::console_builds_and_deletes_the_shop "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",

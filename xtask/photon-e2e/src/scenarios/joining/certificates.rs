@@ -12,7 +12,7 @@ use chainfire_proto::etcdserverpb::{PutRequest, kv_client::KvClient};
 use photon_runtime::pki::Certified;
 use tokio::time::timeout;
 
-use super::machine::{Node, NodeRole, Nodes, READY_TIMEOUT, ZONE, watch};
+use super::node::{Node, NodeRole, Nodes, READY_TIMEOUT, ZONE, watch};
 use crate::{
     isolated::Isolated,
     scenarios::{Run, print_note},

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::machine::{Node, NodeRole, Nodes, READY_TIMEOUT, ZONE, watch};
+use super::node::{Node, NodeRole, Nodes, READY_TIMEOUT, ZONE, watch};
 use crate::{
     budget,
     isolated::Isolated,

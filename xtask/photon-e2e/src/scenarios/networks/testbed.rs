@@ -9,9 +9,9 @@
 mod addressing;
 mod echo;
 mod guest;
+mod packet_socket;
 mod port_forwards;
 mod traffic;
-mod wire;
 
 use std::{
     fs,
@@ -31,8 +31,8 @@ pub(in crate::scenarios) use self::{
     addressing::{Mac, NetIdentity},
     echo::{Echo, TrafficTag},
     guest::Guest,
+    packet_socket::{PacketSocket, contains_bytes},
     traffic::Traffic,
-    wire::{PacketSocket, contains_bytes},
 };
 use crate::{
     cloud::{Cloud, Layout, binary, is_ready},

@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap, convert::Infallible, time::Duration
 use anyhow::{Context as _, Result, ensure};
 use tokio::time::timeout;
 
-use super::machine::RecordedVm;
+use super::vm::RecordedVm;
 use crate::s3::{self, HttpResponse, Key, S3Request};
 
 pub(super) const BUCKET: &str = "/kept";

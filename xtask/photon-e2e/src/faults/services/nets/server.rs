@@ -12,9 +12,9 @@ use tonic::Status;
 use super::{
     super::{
         backend::MetadataBackend,
-        forms::ServiceSchema,
         program::{Program, apis, start_processes},
         resources::{ResourceWorkload, ignore_already_exists, retry_until_definite},
+        schemas::ServiceSchema,
     },
     api::{SMALL, Server, WIDE},
 };

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::{
     super::{
         backend::MetadataBackend,
-        forms::ServiceSchema,
         program::{Program, address, start_processes},
+        schemas::ServiceSchema,
     },
     BUCKET, Bucket,
 };

@@ -10,14 +10,14 @@ use super::{
     backend::MetadataBackend,
     balancers,
     dns::{FlashDns, Zone},
-    forms::{ServiceKind, ServiceSchema},
     hosts, nets,
     objects::{self, Bucket},
     program::Program,
     resources::{Api, ResourceWorkload, to_client_log},
+    schemas::{ServiceKind, ServiceSchema},
 };
 use crate::faults::{
-    check::{Revision, dated::assign_revisions},
+    check::{Revision, revisions::assign_revisions},
     history::{Action, Operation, Outcome},
     load::{Shared, strong::Requests},
 };
