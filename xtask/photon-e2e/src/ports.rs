@@ -9,10 +9,10 @@ use std::{
     env,
     net::{TcpListener, UdpSocket},
     ops::Range,
-    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Result, ensure};
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use xtask::runner::{SLOT_VARIABLE, SLOTS_MAX};
 
@@ -27,7 +27,7 @@ const ATTEMPTS_MAX: usize = 1_000;
 
 /// Returns `count` distinct ports that are free for both TCP and UDP.
 pub(crate) fn free(count: usize) -> Result<Vec<u16>> {
-    let mut allocated = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut allocated = ALLOCATED.lock();
     let slot: Option<u16> = env::var(SLOT_VARIABLE).ok().map(|slot| slot.parse()).transpose()?;
     let mut ports = Vec::new();
     for _ in 0..count * ATTEMPTS_MAX {

@@ -4,15 +4,13 @@
 
 use std::{
     io::IsTerminal as _,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        mpsc::{RecvTimeoutError, sync_channel},
-    },
+    sync::mpsc::{RecvTimeoutError, sync_channel},
     thread,
     time::Duration,
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::{Mutex, MutexGuard};
 
 const TICK: Duration = Duration::from_millis(120);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -20,7 +18,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The status line of the running stage.
 fn current() -> MutexGuard<'static, Option<ProgressBar>> {
     static CURRENT: Mutex<Option<ProgressBar>> = Mutex::new(None);
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+    CURRENT.lock()
 }
 
 /// Runs `work` with a status line, which [`set_status`] updates.

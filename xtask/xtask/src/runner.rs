@@ -13,12 +13,12 @@ use std::{
     num::NonZero,
     path::PathBuf,
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 
 pub use self::child::children_cpu;
 use crate::{
@@ -65,12 +65,12 @@ pub fn run(jobs: Vec<Job>, slots: u16, report: impl Fn(&Outcome, &str) + Sync) -
     let outcomes = Mutex::new(Vec::new());
     for (jobs, slots) in [(shared, slots), (exclusive, 1)] {
         let queue = Mutex::new(jobs.into_iter());
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let next = || queue.lock().next();
         let work = |slot| {
             while let Some(job) = next() {
                 let (outcome, output) = job.run(slot);
                 report(&outcome, &output);
-                outcomes.lock().unwrap_or_else(PoisonError::into_inner).push(outcome);
+                outcomes.lock().push(outcome);
             }
         };
         thread::scope(|scope| {
@@ -79,7 +79,7 @@ pub fn run(jobs: Vec<Job>, slots: u16, report: impl Fn(&Outcome, &str) + Sync) -
             }
         });
     }
-    outcomes.into_inner().unwrap_or_else(PoisonError::into_inner)
+    outcomes.into_inner()
 }
 
 impl Job {

@@ -6,14 +6,12 @@
 use std::{
     io::Write as _,
     path::Path,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Instant,
 };
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The return time of a request whose outcome is unknown.
@@ -187,7 +185,7 @@ impl Recorder {
     /// The number of requests that completed without an error.
     pub(super) fn completed_count(&self) -> u64 {
         let failed = self.failed.load(Ordering::SeqCst);
-        let recorded = lock(&self.operations).len() + lock(&self.raw).len();
+        let recorded = self.operations.lock().len() + self.raw.lock().len();
         (recorded as u64).saturating_sub(failed)
     }
 
@@ -218,7 +216,7 @@ impl Recorder {
             }
             Outcome::Found(..) | Outcome::Observed(..) | Outcome::Listed(..) | Outcome::Conflict(_) => {}
         }
-        lock(&self.operations).push(operation);
+        self.operations.lock().push(operation);
     }
 
     /// Records an operation on an Eventual namespace.
@@ -232,34 +230,30 @@ impl Recorder {
             }
             RawOutcome::Found(_) => {}
         }
-        lock(&self.raw).push(operation);
+        self.raw.lock().push(operation);
     }
 
     /// Records a fault that lasted from `since_ms` until now.
     pub(super) fn record_fault(&self, since_ms: u64) {
-        lock(&self.fault_windows_ms).push((since_ms, self.now_ms()));
+        self.fault_windows_ms.lock().push((since_ms, self.now_ms()));
     }
 
     /// The start and end of each fault, in milliseconds.
     pub(super) fn fault_windows(&self) -> Vec<(u64, u64)> {
-        lock(&self.fault_windows_ms).clone()
+        self.fault_windows_ms.lock().clone()
     }
 
     /// All recorded operations, in call order.
     pub(super) fn operations(&self) -> Vec<Operation> {
-        let mut operations = lock(&self.operations).clone();
+        let mut operations = self.operations.lock().clone();
         operations.sort_by_key(|operation| operation.called);
         operations
     }
 
     /// All operations on Eventual namespaces. Each client's operations are in order.
     pub(super) fn raw_operations(&self) -> Vec<RawOperation> {
-        lock(&self.raw).clone()
+        self.raw.lock().clone()
     }
-}
-
-fn lock<T>(entries: &Mutex<Vec<T>>) -> std::sync::MutexGuard<'_, Vec<T>> {
-    entries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Writes `values` as JSON Lines.

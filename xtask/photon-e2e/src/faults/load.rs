@@ -8,14 +8,12 @@ pub(super) mod strong;
 pub(super) mod watchers;
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
 use tokio::{
     task::JoinSet,
@@ -97,11 +95,11 @@ impl Shared {
 
     /// Sets the slots that reads are sent to.
     pub(super) fn set_members(&self, members: Vec<usize>) {
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+        *self.members.lock() = members;
     }
 
     pub(super) fn random_slot(&self, rng: &mut StdRng) -> usize {
-        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.lock();
         members.get(rng.random_range(0..members.len().max(1))).copied().unwrap_or(0)
     }
 }

@@ -6,7 +6,7 @@ use std::{
     fs,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -16,6 +16,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use metadata_store::{MetadataStore, Namespace};
+use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use tokio::task::JoinSet;
 
@@ -225,13 +226,13 @@ impl Shared {
             let key = format!("{}{writer}/{number}", SERVICE.prefix);
             // Ignore failures: an unacknowledged write may or may not exist.
             if store.create(&key, Bytes::from(format!("{key:?}"))).await.is_ok() {
-                self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+                self.acknowledged.lock().insert(key);
             }
         }
     }
 
     fn count(&self) -> usize {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.acknowledged.lock().len()
     }
 }
 
@@ -270,7 +271,7 @@ impl Writers {
                 break;
             }
         }
-        let acknowledged = self.shared.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        let acknowledged = self.shared.acknowledged.lock();
         let lost: Vec<&String> = acknowledged.difference(&stored_keys).collect();
         ensure!(lost.is_empty(), "{} acknowledged writes are lost, {:?} first", lost.len(), lost.first());
         Ok(acknowledged.len())

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use flaredb_client::RdbClient;
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::print_note;
@@ -86,8 +87,7 @@ impl Writers {
         while let Some(result) = self.tasks.join_next().await {
             result??;
         }
-        let acknowledged =
-            std::mem::take(&mut *self.shared.acknowledged.lock().unwrap_or_else(PoisonError::into_inner));
+        let acknowledged = std::mem::take(&mut *self.shared.acknowledged.lock());
         read_back(cloud, &acknowledged).await
     }
 }
@@ -122,7 +122,7 @@ impl Shared {
     }
 
     fn record_ack(&self, key: String, revision: u64, sent_us: u64) {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(key, revision);
+        self.acknowledged.lock().insert(key, revision);
         self.revision.fetch_max(revision, Ordering::SeqCst);
         self.sent_us.fetch_max(sent_us, Ordering::SeqCst);
         self.count.fetch_add(1, Ordering::SeqCst);

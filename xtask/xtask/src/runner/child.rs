@@ -3,10 +3,7 @@
 use std::{
     fs,
     process::{Command, ExitStatus},
-    sync::{
-        Mutex, PoisonError,
-        mpsc::{RecvTimeoutError, sync_channel},
-    },
+    sync::mpsc::{RecvTimeoutError, sync_channel},
     thread,
     time::Duration,
 };
@@ -21,6 +18,7 @@ use nix::{
     },
     unistd::Pid,
 };
+use parking_lot::Mutex;
 
 /// Time between SIGTERM and SIGKILL, in which a scenario removes its namespaces and guests.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
@@ -51,7 +49,7 @@ pub(super) fn run(command: &mut Command, deadline: Duration) -> Result<Exit> {
         }
         is_late
     });
-    let _guard = REAPING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = REAPING.lock();
     let before = children_cpu();
     let status = child.wait()?;
     Ok(Exit { status: (!is_late).then_some(status), cpu: children_cpu().saturating_sub(before) })

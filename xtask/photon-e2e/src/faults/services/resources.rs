@@ -9,13 +9,10 @@ mod ledger;
 mod resource;
 mod tenants;
 
-use std::{
-    collections::BTreeSet,
-    fmt::Debug,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, fmt::Debug, sync::Arc};
 
 use anyhow::{Context as _, Result};
+use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt as _, rngs::StdRng};
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -158,7 +155,7 @@ impl<A: Api> ResourceWorkload<A> {
     }
 
     fn observed(&self) -> MutexGuard<'_, BTreeSet<Resource>> {
-        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observed.lock()
     }
 
     fn observe_read(&self, resource: Resource) -> Outcome {

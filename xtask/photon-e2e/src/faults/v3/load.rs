@@ -5,14 +5,12 @@ mod leases;
 mod ranges;
 mod requests;
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use chainfire_client::{Client, Error};
 use chainfire_proto::KeyRange;
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
@@ -130,7 +128,7 @@ impl Load {
         let last_revision = strong::last_write(&self.shared, &mut requests).await?;
         let log = read_history(cluster, last_revision).await?;
         let watches = self.shared.finish_watches(last_revision, &mut self.watchers).await?;
-        let leases = std::mem::take(&mut *self.leases.lock().unwrap_or_else(PoisonError::into_inner));
+        let leases = std::mem::take(&mut *self.leases.lock());
         Ok(Observations { watches, log, leases, ended_ms })
     }
 }

@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -82,11 +83,11 @@ impl Clients {
 
 impl Shared {
     fn response_counts(&self) -> BTreeMap<String, u64> {
-        self.response_counts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.response_counts.lock().clone()
     }
 
     fn count(&self, name: String) {
-        *self.response_counts.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default() += 1;
+        *self.response_counts.lock().entry(name).or_default() += 1;
     }
 
     async fn run_client(&self, keeps_connection: bool) -> Result<()> {

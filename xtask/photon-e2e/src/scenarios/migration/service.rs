@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use flaredb_proto::limits::REVISION_GAP;
 use metadata_store::{Conflict, Follow, MetadataStore, Namespace, Revision, StoreError, Update, Version};
+use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     task::JoinSet,
@@ -105,7 +106,7 @@ impl Service {
 
     /// Summarizes the write latencies since the previous call.
     pub(super) fn take_latency(&self) -> WriteLatency {
-        let mut latencies = std::mem::take(&mut *lock(&self.shared.latencies));
+        let mut latencies = std::mem::take(&mut *self.shared.latencies.lock());
         latencies.sort();
         let percentile =
             |percent: usize| latencies.get(latencies.len().saturating_sub(1) * percent / 100).copied();
@@ -133,7 +134,7 @@ impl Service {
             .map(|(key, expected_record)| (key, expected_record, stored_records.get(key)))
             .collect();
         ensure!(lost.is_empty(), "acknowledged writes were lost: {lost:?}");
-        *lock(&self.shared.final_records) = Some(stored_records);
+        *self.shared.final_records.lock() = Some(stored_records);
         let result = timeout(CATCH_UP_TIMEOUT, self.watcher.join_next()).await;
         let lists = result.context("the watcher did not catch up")?;
         let writes = self.shared.writes.load(Ordering::SeqCst);
@@ -178,7 +179,7 @@ impl Shared {
 
     fn record_write(&self, latency: Duration) {
         self.writes.fetch_add(1, Ordering::SeqCst);
-        lock(&self.latencies).push(latency);
+        self.latencies.lock().push(latency);
     }
 
     async fn scan(&self) -> Result<Records> {
@@ -218,7 +219,7 @@ impl Shared {
                 Update::Revision(revision) => apply_revision(&mut records, revision)?,
                 Update::Lost(_) => listing.clear(),
             }
-            if lock(&self.final_records).as_ref() == Some(&records) {
+            if self.final_records.lock().as_ref() == Some(&records) {
                 return Ok(lists);
             }
         }
@@ -263,8 +264,4 @@ fn resolve_rollback_conflict(records: &Records, key: &str, conflict: Conflict) -
 fn is_same_record(expected: &VersionedValue, actual: &VersionedValue) -> bool {
     let was_rolled_back = expected.0.0 >= REVISION_GAP && actual.0.0 < REVISION_GAP;
     expected.1 == actual.1 && (expected.0 == actual.0 || was_rolled_back)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

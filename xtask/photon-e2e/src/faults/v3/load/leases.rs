@@ -1,13 +1,11 @@
 //! Lease clients. Each iteration grants two leases with one key each. The first is never renewed. The second
 //! is renewed for a while, and then revoked or left to expire.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use chainfire_client::{Client, Error};
 use chainfire_proto::etcdserverpb::PutRequest;
+use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{sleep, timeout};
 
@@ -45,10 +43,7 @@ pub(super) async fn run(
         if renewed_lease.is_none() {
             sleep(RETRY_DELAY).await;
         }
-        leases
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(abandoned.into_iter().chain(renewed_lease));
+        leases.lock().extend(abandoned.into_iter().chain(renewed_lease));
     }
 }
 

@@ -1,12 +1,9 @@
 //! A backend that records the bytes that it receives and the requests that it parses from them.
 
-use std::{
-    io, mem,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, mem, net::SocketAddr, sync::Arc};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -44,7 +41,7 @@ impl Recorder {
 
     /// Returns and clears the recording.
     pub(super) fn take(&self) -> Record {
-        mem::take(&mut *self.record.lock().unwrap_or_else(PoisonError::into_inner))
+        mem::take(&mut *self.record.lock())
     }
 }
 
@@ -67,7 +64,7 @@ async fn serve_connection(mut client: TcpStream, record: Arc<Mutex<Record>>) -> 
         pending.extend_from_slice(&buffer[..length]);
         let mut responses = Vec::new();
         {
-            let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut record = record.lock();
             record.bytes.extend_from_slice(&buffer[..length]);
             while let Some((request, bytes)) = parse_request(&pending) {
                 record.requests.push(request);

@@ -4,13 +4,14 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpStream, UdpSocket},
@@ -98,7 +99,7 @@ impl Traffic {
     /// Counts the missing or duplicated datagrams among the first `sent`. Returns the count and the lowest
     /// such sequence number.
     fn lost(&self, sent: usize) -> Option<(usize, usize)> {
-        let arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let arrivals = self.arrivals.lock();
         let is_lost = |number: &usize| arrivals.get(*number) != Some(&1);
         let first = (0..sent).find(is_lost)?;
         Some(((first..sent).filter(is_lost).count(), first))
@@ -137,7 +138,7 @@ async fn count_arrivals(socket: UdpSocket, arrivals: ArrivalCounts) {
     loop {
         if socket.recv(&mut number).await.is_ok() {
             let number = usize::from_be_bytes(number);
-            let mut arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut arrivals = arrivals.lock();
             let length = arrivals.len().max(number + 1);
             arrivals.resize(length, 0);
             arrivals[number] = arrivals[number].saturating_add(1);
