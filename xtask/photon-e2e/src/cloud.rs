@@ -29,7 +29,7 @@ pub(crate) use self::callers::database;
 use crate::{
     etcd::Certificates,
     ports,
-    process::Process,
+    process::{Process, spawn},
     wait::{Timeout, wait_for},
 };
 
@@ -178,8 +178,7 @@ impl Cloud {
         let mut args: Vec<&str> = self.wrapper.to_vec();
         args.push(&binary);
         args.extend(planned.arguments.iter().map(String::as_str));
-        let (program, arguments) = args.split_first().context("there is nothing to start")?;
-        Process::start(program, arguments, &planned.log)
+        spawn(&args, &planned.log)
     }
 
     /// Replaces the running process at `index` and returns the old one.

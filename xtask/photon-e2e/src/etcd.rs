@@ -15,14 +15,15 @@ use anyhow::{Context as _, Result};
 use chainfire_client::{Client, ClientConfig, Tls};
 use chainfire_proto::etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient};
 use metadata_store::{Backend, Credentials, MetadataConfig, MetadataStore, Namespace};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
 use self::chainfire::ClientPort;
-use crate::{ports, process::Process, wait::Timeout};
+use crate::{
+    ports,
+    process::{Process, kill_and_describe},
+    wait::Timeout,
+};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -156,9 +157,7 @@ impl Etcd {
     pub(crate) async fn kill_leader(&mut self) -> Result<(usize, String)> {
         let index = self.leader_index().await?;
         let mut process = self.nodes[index].running.take().context("the leader is not running")?;
-        process.kill_9()?;
-        let status = process.ended()?.context("the leader did not exit")?;
-        Ok((index, format!("pid {} ended by {status}", process.pid())))
+        Ok((index, kill_and_describe(&mut process)?))
     }
 
     /// Waits for a leader and returns its index.
@@ -170,8 +169,7 @@ impl Etcd {
     /// Sends a signal to a node.
     pub(crate) fn signal(&self, node: usize, signal: Signal) -> Result<()> {
         let process = self.nodes.get(node).and_then(|node| node.running.as_ref());
-        let pid = process.context("the node is not running")?.pid();
-        Ok(kill(Pid::from_raw(i32::try_from(pid)?), signal)?)
+        process.context("the node is not running")?.signal(signal)
     }
 
     /// Each node's client URL.

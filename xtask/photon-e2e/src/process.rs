@@ -1,8 +1,8 @@
-//! Resource limits and usage of test processes. Process management itself comes from `photon up`.
+//! Helpers that start, kill and measure test processes. [`Process`] itself comes from `photon up`.
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use nix::{
     sys::{
         resource::{Resource, getrlimit, setrlimit},
@@ -17,6 +17,28 @@ pub(crate) use xtask::process::{install_hint, output};
 /// the kernel's `Documentation/block/stat.rst`).
 const SECTORS_WRITTEN: usize = 6;
 const SECTOR_BYTES: u64 = 512;
+
+/// Starts a command line, whose first element is the program, and appends its output to `log`.
+pub(crate) fn spawn(argv: &[impl AsRef<str>], log: &Path) -> Result<Process> {
+    let argv: Vec<&str> = argv.iter().map(AsRef::as_ref).collect();
+    let (program, arguments) = argv.split_first().context("the command line is empty")?;
+    Process::start(program, arguments, log)
+}
+
+/// Kills a process with SIGKILL and describes its exit, as evidence that the fault was injected.
+pub(crate) fn kill_and_describe(process: &mut Process) -> Result<String> {
+    process.kill_9()?;
+    let status = process.ended()?.context("the process did not exit")?;
+    Ok(format!("pid {} ended by {status}", process.pid()))
+}
+
+/// Fails with the end of the log if the process has exited.
+pub(crate) fn ensure_running(process: &mut Process) -> Result<()> {
+    if let Some(status) = process.ended()? {
+        bail!("the process exited with {status}; its log ends with:\n{}", process.log_tail());
+    }
+    Ok(())
+}
 
 /// CPU seconds, user and system, that the processes and their children have used so far.
 pub(crate) fn cpu_s(pids: impl IntoIterator<Item = u32>) -> Result<f64> {

@@ -4,9 +4,9 @@ pub(crate) mod envoy;
 
 use std::{fs, path::Path};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
-use crate::process::Process;
+use crate::process::{Process, spawn};
 
 /// The protocol between clients and a balancer. The backend always uses plaintext HTTP.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +33,5 @@ pub(crate) fn start_proxy(program: &str, wrapper: &[&str], dir: &Path, settings:
         _ => vec!["--disable-hot-restart", "--concurrency", "1", "--log-level", "error", "-c", &file],
     };
     let command = [wrapper, &[program], &arguments[..]].concat();
-    let (executable, args) = command.split_first().context("there is no program")?;
-    Process::start(executable, args, &dir.join("log"))
+    spawn(&command, &dir.join("log"))
 }

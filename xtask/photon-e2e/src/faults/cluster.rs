@@ -8,11 +8,8 @@ mod plan;
 
 use std::{path::Path, process::ExitStatus, time::Duration};
 
-use anyhow::{Context as _, Result, bail, ensure};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::Signal;
 
 pub(super) use self::{
     dirs::{Member, RunDirs},
@@ -24,7 +21,7 @@ use super::{
     subject::{ReplicaReport, Role, Subject},
 };
 use crate::{
-    process::{Process, resident_bytes_max},
+    process::{Process, ensure_running, kill_and_describe, resident_bytes_max, spawn},
     wait::{Timeout, wait_for},
 };
 
@@ -117,8 +114,7 @@ impl<S: Subject> Cluster<S> {
     /// Starts a command in a slot's namespace.
     pub(super) fn spawn_in_slot(&self, slot: usize, command: &[String], log: &Path) -> Result<Process> {
         let argv = [&self.network.wrapper(slot)?, command].concat();
-        let (program, arguments) = argv.split_first().context("there is nothing to start")?;
-        Process::start(program, arguments, log)
+        spawn(&argv, log)
     }
 
     /// Runs a command in a slot's namespace and returns its output.
@@ -193,17 +189,13 @@ impl<S: Subject> Cluster<S> {
     /// Kills a node with SIGKILL and returns a description of its exit.
     pub(super) fn kill_9(&mut self, slot: usize) -> Result<String> {
         let mut process = self.slot_mut(slot)?.process.take().context("the node is not running")?;
-        let pid = process.pid();
-        process.kill_9()?;
-        let status = process.ended()?.context("the node did not exit")?;
-        Ok(format!("pid {pid} ended by {status}"))
+        kill_and_describe(&mut process)
     }
 
     /// Sends SIGKILL without waiting, because a traced process cannot be reaped until its tracer has handled
     /// the exit.
     pub(super) fn kill_without_waiting(&self, slot: usize) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.pid(slot)?)?);
-        Ok(kill(pid, Signal::SIGKILL)?)
+        self.process(slot)?.signal(Signal::SIGKILL)
     }
 
     /// Sends SIGTERM and waits for a clean exit.
@@ -232,7 +224,7 @@ impl<S: Subject> Cluster<S> {
     /// reports the process as stopped.
     pub(super) async fn freeze(&self, slot: usize) -> Result<()> {
         let pid = self.pid(slot)?;
-        kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGSTOP)?;
+        self.process(slot)?.signal(Signal::SIGSTOP)?;
         let timeout = Timeout::new("the process to be stopped", SIGNAL_TIMEOUT);
         while state_of(pid)? != STOPPED {
             timeout.tick().await?;
@@ -244,7 +236,7 @@ impl<S: Subject> Cluster<S> {
     pub(super) async fn thaw(&self, slot: usize) -> Result<()> {
         let pid = self.pid(slot)?;
         let before = state_of(pid)?;
-        kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGCONT)?;
+        self.process(slot)?.signal(Signal::SIGCONT)?;
         ensure!(before == STOPPED, "the node should have been stopped, but was in state {before}");
         let timeout = Timeout::new("the process to resume", SIGNAL_TIMEOUT);
         while state_of(pid)? == STOPPED {
@@ -253,14 +245,18 @@ impl<S: Subject> Cluster<S> {
         Ok(())
     }
 
+    fn process(&self, slot: usize) -> Result<&Process> {
+        self.slot(slot)?.process.as_ref().context("the node is not running")
+    }
+
     /// The process id of a slot's node.
     pub(super) fn pid(&self, slot: usize) -> Result<u32> {
-        Ok(self.slot(slot)?.process.as_ref().context("the node is not running")?.pid())
+        Ok(self.process(slot)?.pid())
     }
 
     /// The peak resident memory of a slot's node.
     pub(super) fn resident_bytes_max(&self, slot: usize) -> Result<u64> {
-        resident_bytes_max(self.slot(slot)?.process.as_ref().context("the node is not running")?)
+        resident_bytes_max(self.process(slot)?)
     }
 
     /// Waits until every member is ready. An error includes the end of the node's log.
@@ -279,12 +275,7 @@ impl<S: Subject> Cluster<S> {
                 return Ok(());
             }
             let process = self.slot_mut(index)?.process.as_mut().context("the node is not running")?;
-            if let Some(status) = process.ended()? {
-                bail!(
-                    "node in slot {index} exited with {status}; its log ends with:\n{}",
-                    process.log_tail()
-                );
-            }
+            ensure_running(process).with_context(|| format!("slot {index}"))?;
             timeout.tick().await.with_context(|| {
                 format!("slot {index} reports {problems:?}; its log ends with:\n{}", process.log_tail())
             })?;

@@ -9,12 +9,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 
-use crate::process::Process;
+use crate::process::{Process, spawn};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -54,14 +51,13 @@ impl Node {
     }
 
     fn run(&mut self) -> Result<()> {
-        let (program, arguments) = self.command.split_first().context("there is nothing to start")?;
-        self.process = Some(Process::start(program, arguments, &self.log)?);
+        self.process = Some(spawn(&self.command, &self.log)?);
         Ok(())
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
         let process = self.process.as_ref().context("the node is not running")?;
-        Ok(kill(Pid::from_raw(i32::try_from(process.pid())?), signal)?)
+        process.signal(signal)
     }
 
     fn log_length(&self) -> Result<u64> {

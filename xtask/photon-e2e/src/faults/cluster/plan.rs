@@ -7,11 +7,15 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use photon_runtime::client::{ClientTls, CredentialFiles};
 
 use super::{Member, RunDirs};
-use crate::faults::network::{End, address};
+use crate::{
+    cloud::binary,
+    faults::network::{End, address},
+    process::output,
+};
 
 /// Name of the cluster.
 pub(in crate::faults) const CLUSTER: &str = "photon";
@@ -119,7 +123,7 @@ impl Plan {
 
     /// The command line that starts a node.
     pub(in crate::faults) fn command(&self, config: &Path) -> Result<Vec<String>> {
-        let binary = crate::cloud::binary(self.service)?.display().to_string();
+        let binary = binary(self.service)?.display().to_string();
         Ok(vec![binary, "serve".to_owned(), "--config".to_owned(), config.display().to_string()])
     }
 
@@ -130,9 +134,5 @@ impl Plan {
 }
 
 fn photon(arguments: &[&str]) -> Result<()> {
-    let output = Command::new(crate::cloud::binary("photon")?).args(arguments).output();
-    let output = output.context("cannot run photon")?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "photon {} ended with {}: {stderr}", arguments.join(" "), output.status);
-    Ok(())
+    output(Command::new(binary("photon")?).args(arguments)).map(drop)
 }

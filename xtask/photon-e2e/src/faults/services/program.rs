@@ -7,10 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use metadata_store::Backend;
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use photon_runtime::client::BearerToken;
 use serde_json::{Value, json};
 use tonic::transport::Channel;
@@ -22,7 +19,7 @@ use super::{
 use crate::{
     cloud::{binary, is_ready},
     faults::{cluster::CLUSTER, load::TIMEOUT},
-    process::Process,
+    process::{Process, ensure_running, kill_and_describe, spawn},
     wait::Timeout,
 };
 
@@ -39,7 +36,7 @@ pub(in crate::faults) struct Program {
 
 impl Program {
     pub(super) fn start(command: Vec<String>, log: &Path) -> Result<Self> {
-        Ok(Self { process: launch(&command, log)?, command, log: log.to_owned() })
+        Ok(Self { process: spawn(&command, log)?, command, log: log.to_owned() })
     }
 
     pub(in crate::faults) fn pid(&self) -> u32 {
@@ -48,15 +45,13 @@ impl Program {
 
     /// Kills the process with SIGKILL and returns a description of its exit.
     pub(in crate::faults) fn kill_9(&mut self) -> Result<String> {
-        self.process.kill_9()?;
-        let status = self.process.ended()?.context("the process did not exit")?;
-        Ok(format!("pid {} ended by {status}", self.pid()))
+        kill_and_describe(&mut self.process)
     }
 
     /// Sends SIGKILL without waiting, because a traced process cannot be reaped until its tracer has handled
     /// the exit.
     pub(in crate::faults) fn kill_without_waiting(&self) -> Result<()> {
-        Ok(kill(Pid::from_raw(i32::try_from(self.pid())?), Signal::SIGKILL)?)
+        self.process.signal(Signal::SIGKILL)
     }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -66,25 +61,14 @@ impl Program {
 
     /// Starts the process again after it has exited.
     pub(in crate::faults) fn restart(&mut self) -> Result<()> {
-        self.process = launch(&self.command, &self.log)?;
+        self.process = spawn(&self.command, &self.log)?;
         Ok(())
     }
 
     /// Fails with the end of the log if the process has exited.
     pub(super) fn ensure_running(&mut self) -> Result<()> {
-        let exit_status = self.process.ended()?;
-        exit_status.map_or(Ok(()), |status| {
-            Err(anyhow::anyhow!(
-                "the process exited with {status}; its log ends with:\n{}",
-                self.process.log_tail()
-            ))
-        })
+        ensure_running(&mut self.process)
     }
-}
-
-fn launch(command: &[String], log: &Path) -> Result<Process> {
-    let (program, arguments) = command.split_first().context("there is nothing to start")?;
-    Process::start(program, arguments, log)
 }
 
 /// The loopback address with this port.

@@ -26,7 +26,7 @@ use crate::{
     cloud::binary,
     faults::network::{End, Network, address},
     namespace::Namespace,
-    process::{Process, output},
+    process::{Process, ensure_running, output, spawn},
     scenarios::{networks::testbed::mount_private_netns_dir, print_note},
     wait::{Timeout, wait_for},
 };
@@ -195,7 +195,7 @@ impl Node {
             .map(|lifetime| format!("PHOTON_JOIN__JOIN__CERTIFICATE_LIFETIME_S={}", lifetime.as_secs()));
         let args = self.command_line(lifetime, &[&["up", "--data", &data][..], args].concat())?;
         self.logged_bytes = fs::read(&log).map_or(0, |contents| contents.len());
-        self.up = Some(Process::start(&args[0], &args[1..], &log)?);
+        self.up = Some(spawn(&args, &log)?);
         Ok(())
     }
 
@@ -212,7 +212,7 @@ impl Node {
                 ));
                 return Ok(());
             }
-            ensure!(up.ended()?.is_none(), "{} has exited: {}", self.name, up.log_tail());
+            ensure_running(up).with_context(|| self.name.clone())?;
             timeout.tick().await.with_context(|| format!("{}: {log}", self.name))?;
         }
     }
