@@ -31,6 +31,8 @@ pub(super) const PACE: Duration = Duration::from_millis(12);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for requests that are pinned to one node.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for the next revision while the history is read back.
+pub(super) const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The time allowed for every watch to receive the final write.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,16 +2,21 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::Instant,
+    fmt::Debug,
+    time::{Duration, Instant},
 };
+
+use anyhow::{Context as _, Result};
 
 use super::{
     check::{Revision, Violations, linear, replay, watch},
-    history::{Operation, REGISTER_PREFIX},
+    history::{Operation, REGISTER_PREFIX, Recorder},
 };
+use crate::wait::wait_for;
 
 /// The number of violations listed per check. The rest are only counted.
 const REPORTED_MAX: usize = 12;
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The records of a store: key → version and value.
 pub(super) type Records = BTreeMap<String, (u64, String)>;
@@ -25,6 +30,15 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    /// Creates a verdict whose first line summarizes the workload.
+    pub(super) fn with_totals(operation_count: usize, recorder: &Recorder) -> Self {
+        let (acknowledged, failed) = recorder.totals();
+        let totals = format!(
+            "{operation_count} operations, {acknowledged} writes acknowledged, {failed} requests refused or unanswered"
+        );
+        Self { lines: vec![totals], violations: Violations::new() }
+    }
+
     /// Adds one check's violations. `scope` describes the data that it examined.
     pub(super) fn add(&mut self, check: &str, scope: &str, violations: Violations) {
         let outcome = if violations.is_empty() {
@@ -86,6 +100,24 @@ impl Verdict {
         });
         self.add("durability", &format!("{} records read back", actual.len()), violations.collect());
     }
+}
+
+/// Waits until `read_hash` returns the same value for every node, and returns that value.
+pub(super) async fn wait_for_common_hash<N, H: Clone + Debug + PartialEq>(
+    nodes: &[N],
+    read_hash: impl AsyncFn(&N) -> Option<H>,
+) -> Result<H> {
+    let mut hashes = Vec::new();
+    let convergence = wait_for("all nodes to have the same hash", CONVERGENCE_TIMEOUT, async || {
+        hashes.clear();
+        for node in nodes {
+            hashes.push(read_hash(node).await?);
+        }
+        let first = hashes.first()?;
+        hashes.iter().all(|other| other == first).then(|| first.clone())
+    })
+    .await;
+    convergence.with_context(|| format!("the last hashes were {hashes:?}"))
 }
 
 /// Replays the log.

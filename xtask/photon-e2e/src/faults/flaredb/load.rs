@@ -17,14 +17,13 @@ use crate::faults::{
     cluster::{Cluster, SLOTS},
     history::Recorder,
     load::{
-        NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
+        HISTORY_IDLE_TIMEOUT, NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
         watchers::{PAIR_PREFIX, Watcher},
     },
     subject,
 };
 
 const EVENTUAL_CLIENTS: u32 = 4;
-const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The running clients.
 #[derive(Debug)]
@@ -88,13 +87,10 @@ impl subject::Load<Flaredb> for Load {
             let client = cluster.client(&[slot], read_timeout)?;
             client.maintenance().state_hash().await?;
             let shared = Arc::clone(&self.shared);
-            let mut start_signal = start_signal.clone();
+            let start_signal = start_signal.clone();
             self.clients.spawn(async move {
-                if start_signal.wait_for(|has_started| *has_started).await.is_err() {
-                    return;
-                }
                 let read = async |key: &str| requests::read_outcome(client.get(STRONG, key.to_owned()).await);
-                strong::read_once(&shared, number, read).await;
+                strong::read_once(&shared, start_signal, number, read).await;
             });
         }
         Ok(())

@@ -9,20 +9,17 @@ use flaredb_client::RdbClient;
 use futures::TryStreamExt as _;
 
 use super::{EVENTUAL, Flaredb, STRONG};
-use crate::{
-    faults::{
-        check::{Revision, Violations, eventual},
-        cluster::Cluster,
-        history::{self, RawOperation, RawOutcome},
-        nemesis::Nemesis,
-        subject::Load as _,
-        verdict::Verdict,
-    },
-    wait::wait_for,
+use crate::faults::{
+    check::{Revision, Violations, eventual},
+    cluster::Cluster,
+    history::{self, RawOperation, RawOutcome},
+    nemesis::Nemesis,
+    subject::Load as _,
+    verdict::{Verdict, wait_for_common_hash},
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Stops the load and runs all checks. The histories are saved in the run's directory for debugging.
 pub(super) async fn verify(nemesis: &mut Nemesis<Flaredb>) -> Result<Verdict> {
     let cluster = &nemesis.cluster;
@@ -36,12 +33,7 @@ pub(super) async fn verify(nemesis: &mut Nemesis<Flaredb>) -> Result<Verdict> {
     let observations = observations?;
     history::save(&path("revisions.jsonl"), &observations.log)?;
     history::save(&path("watches.jsonl"), &observations.watches)?;
-    let mut verdict = Verdict::default();
-    let (acknowledged, failed) = recorder.totals();
-    verdict.lines.push(format!(
-        "{} operations, {acknowledged} writes acknowledged, {failed} requests refused or unanswered",
-        operations.len() + raw.len()
-    ));
+    let mut verdict = Verdict::with_totals(operations.len() + raw.len(), recorder);
     verdict.check_operations(&operations, &observations.log);
     verdict.check_watches(&observations.watches, &observations.log);
     check_eventual(&mut verdict, &raw, cluster).await?;
@@ -115,17 +107,8 @@ async fn check_replica_state(verdict: &mut Verdict, cluster: &Cluster<Flaredb>) 
 async fn wait_for_equal_hashes(cluster: &Cluster<Flaredb>) -> Result<(u64, String)> {
     let clients: Vec<RdbClient> =
         cluster.members().iter().map(|&slot| cluster.client(&[slot], READ_TIMEOUT)).collect::<Result<_>>()?;
-    let mut hashes = Vec::new();
-    let convergence = wait_for("all replicas to have the same state", CONVERGENCE_TIMEOUT, async || {
-        hashes.clear();
-        for client in &clients {
-            hashes.push(client.maintenance().state_hash().await.ok()?);
-        }
-        let first = hashes.first()?;
-        hashes.iter().all(|other| other == first).then(|| first.clone())
-    })
-    .await;
-    let (index, hash) = convergence.with_context(|| format!("the last hashes were {hashes:?}"))?;
+    let read_hash = async |client: &RdbClient| client.maintenance().state_hash().await.ok();
+    let (index, hash) = wait_for_common_hash(&clients, read_hash).await?;
     Ok((index, hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect()))
 }
 

@@ -8,7 +8,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::{
+    sync::watch,
+    time::{MissedTickBehavior, interval},
+};
 
 use super::Shared;
 use crate::{
@@ -97,12 +100,16 @@ pub(in crate::faults) async fn last_write(shared: &Shared, requests: &mut impl R
     result.with_context(|| format!("the last outcome was {last_outcome:?}"))
 }
 
-/// Calls `read` on one of the active keys and records the operation.
+/// Once `start_signal` is true, calls `read` on one of the active keys and records the operation.
 pub(in crate::faults) async fn read_once(
     shared: &Shared,
+    mut start_signal: watch::Receiver<bool>,
     number: u32,
     read: impl AsyncFnOnce(&str) -> Outcome,
 ) {
+    if start_signal.wait_for(|has_started| *has_started).await.is_err() {
+        return;
+    }
     let key = register_key(shared.tickets.load(Ordering::SeqCst) / KEYS * KEYS + u64::from(number) % KEYS);
     let called = shared.recorder.tick();
     let client = FIRST_EXTRA_READER_ID + number;

@@ -21,7 +21,7 @@ use crate::{
         cluster::{Cluster, SLOTS},
         history::{LEASE_PREFIX, Outcome, Recorder},
         load::{
-            NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
+            HISTORY_IDLE_TIMEOUT, NODE_TIMEOUT, PACE, STRONG_CLIENTS, Shared, TIMEOUT, WATCHERS, strong,
             watchers::{Feed as _, PAIR_PREFIX, Watcher},
         },
         subject,
@@ -30,7 +30,6 @@ use crate::{
 };
 
 const LEASE_CLIENTS: u32 = 8;
-const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time allowed for all leases to expire once renewals stop on a healthy cluster.
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -100,13 +99,10 @@ impl<P: Program> subject::Load<V3<P>> for Load {
             let client = client(&[P::url(slot)], read_timeout)?;
             client.revision().await?;
             let shared = Arc::clone(&self.shared);
-            let mut start_signal = start_signal.clone();
+            let start_signal = start_signal.clone();
             self.clients.spawn(async move {
-                if start_signal.wait_for(|has_started| *has_started).await.is_err() {
-                    return;
-                }
                 let read = async |key: &str| requests::get(&client, key).await;
-                strong::read_once(&shared, number, read).await;
+                strong::read_once(&shared, start_signal, number, read).await;
             });
         }
         Ok(())

@@ -7,19 +7,15 @@ use chainfire_client::PageRequest;
 use chainfire_proto::etcdserverpb::{HashKvRequest, maintenance_client::MaintenanceClient};
 
 use super::{Program, V3, channel, cluster_client, load::Observations, watch_stream::to_u64};
-use crate::{
-    faults::{
-        check::{Revision, Violations, lease, mvcc, watch::WatchHistory},
-        cluster::Cluster,
-        history,
-        nemesis::Nemesis,
-        verdict::{Records, Verdict},
-    },
-    wait::wait_for,
+use crate::faults::{
+    check::{Revision, Violations, lease, mvcc, watch::WatchHistory},
+    cluster::Cluster,
+    history,
+    nemesis::Nemesis,
+    verdict::{Records, Verdict, wait_for_common_hash},
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const PAGE: u32 = 1_000;
 
 /// Stops the load and checks everything.
@@ -34,12 +30,7 @@ pub(super) async fn verify<P: Program>(nemesis: &mut Nemesis<V3<P>>) -> Result<V
     history::save(&path("revisions.jsonl"), &observations.log)?;
     history::save(&path("watches.jsonl"), &observations.watches)?;
     history::save(&path("leases.jsonl"), &observations.leases)?;
-    let mut verdict = Verdict::default();
-    let (acknowledged, failed) = recorder.totals();
-    verdict.lines.push(format!(
-        "{} operations, {acknowledged} writes acknowledged, {failed} requests refused or unanswered",
-        operations.len()
-    ));
+    let mut verdict = Verdict::with_totals(operations.len(), recorder);
     let client_log = without_service_events(&observations.log);
     verdict.check_operations(&operations, &client_log);
     let revisions = format!("{} revisions", observations.log.len());
@@ -112,21 +103,13 @@ async fn scan_all<P: Program>() -> Result<Records> {
 }
 
 async fn check_hashes<P: Program>(verdict: &mut Verdict, cluster: &Cluster<V3<P>>, revision: u64) {
-    let mut hashes = Vec::new();
-    let convergence = wait_for("all nodes to have the same keys", CONVERGENCE_TIMEOUT, async || {
-        hashes.clear();
-        for slot in cluster.members() {
-            hashes.push(hash_of::<P>(slot, revision).await.ok()?);
-        }
-        let first = hashes.first()?;
-        hashes.iter().all(|other| other == first).then_some(*first)
-    })
-    .await;
+    let read_hash = async |slot: &usize| hash_of::<P>(*slot, revision).await.ok();
+    let convergence = wait_for_common_hash(&cluster.members(), read_hash).await;
     let (summary, violations) = match convergence {
         Ok((hash, compacted)) => {
             (format!("all nodes at revision {revision}: {hash:08x} since {compacted}"), Violations::new())
         }
-        Err(error) => ("nodes".to_owned(), vec![format!("{error:#}; the last hashes were {hashes:?}")]),
+        Err(error) => ("nodes".to_owned(), vec![format!("{error:#}")]),
     };
     verdict.add("key hashes", &summary, violations);
 }
