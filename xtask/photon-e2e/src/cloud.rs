@@ -322,7 +322,8 @@ impl Cloud {
 
     /// The PIDs of the running FlareDB nodes.
     pub(crate) fn database_pids(&self) -> Vec<u32> {
-        self.processes().take(self.layout.databases.len()).map(Process::pid).collect()
+        let databases = self.processes.iter().take(self.layout.databases.len());
+        databases.filter_map(|(_, running)| running.as_ref()).map(Process::pid).collect()
     }
 }
 
