@@ -40,6 +40,12 @@ pub(crate) struct Certificates {
     pub(crate) nodes: Vec<(PathBuf, PathBuf)>,
 }
 
+impl Certificates {
+    fn of_node(&self, index: usize) -> Option<&(PathBuf, PathBuf)> {
+        self.nodes.get(index).or_else(|| self.nodes.last())
+    }
+}
+
 /// A running etcd or ChainFire cluster. Its processes are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Etcd {

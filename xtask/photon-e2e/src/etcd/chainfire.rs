@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use photon_up::layout::CLUSTER;
 
 use super::{Certificates, Node, Ports, TOKEN_TTL_S};
@@ -38,10 +38,9 @@ pub(super) fn nodes(
     let members: String = (1..).zip(ports).map(|(id, ports)| member(id, *ports)).collect();
     let mut nodes = Vec::new();
     for (id, ports) in (1..).zip(ports) {
-        let tls = certificates.nodes.iter().map(|(cert, key)| {
-            format!("[tls]\ncert = {cert:?}\nkey = {key:?}\nca = {:?}\n", certificates.ca)
-        });
-        let config = config(dir, id, *ports, &tls.collect::<String>(), client, &members);
+        let (cert, key) = certificates.of_node(nodes.len()).context("there is no node certificate")?;
+        let tls = format!("[tls]\ncert = {cert:?}\nkey = {key:?}\nca = {:?}\n", certificates.ca);
+        let config = config(dir, id, *ports, &tls, client, &members);
         nodes.push(node(dir, id, *ports, client, &config)?);
     }
     Ok(nodes)

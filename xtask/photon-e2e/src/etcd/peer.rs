@@ -53,7 +53,7 @@ impl Certificates {
     fn arguments(&self, node: usize) -> Vec<String> {
         let path_text = |path: &Path| path.display().to_string();
         let ca = path_text(&self.ca);
-        let files = self.nodes.get(node).or_else(|| self.nodes.last());
+        let files = self.of_node(node);
         let (cert, key) = files.map(|(cert, key)| (path_text(cert), path_text(key))).unwrap_or_default();
         #[rustfmt::skip]
         let arguments = [
