@@ -237,8 +237,8 @@ pub(in crate::scenarios) async fn certificates_are_selected_by_sni_and_rotated_l
         "unexpected response for the second host"
     );
     ensure!(
-        curl(port, "a.example", &path("b.crt"), &[]).is_err(),
-        "a.example serves another host's certificate"
+        curl(port, "a.example", &path("a.crt"), &[])? == "one",
+        "unexpected response for the first host after adding the second"
     );
 
     let mut client = Client::start(port, &path("a.crt"))?;
