@@ -18,8 +18,9 @@ pub(super) fn check_members_and_endpoints(ctl: &Etcdctl, nodes: usize) -> Result
         leaders.len() == 1 && !leaders.contains("0"),
         "expected one leader, but the nodes report {leaders:?}"
     );
-    let health = ctl.run(&["endpoint", "health"])?;
-    ensure!(health.matches("is healthy").count() <= nodes, "health: {health:?}");
+    let health = ctl.json(&["endpoint", "health"])?;
+    let states = map_nodes(&health, |node| node["health"].to_string())?;
+    ensure!(states == vec!["true"; nodes], "expected {nodes} healthy nodes: {health}");
     let revision = ctl.json(&["get", "/"])?["header"]["revision"].to_string();
     let hashes = ctl.json(&["endpoint", "hashkv", "--rev", &revision])?;
     let hashes: BTreeSet<_> =
