@@ -55,7 +55,7 @@ impl Nemesis<Flaredb> {
                 self.name(victim)
             ),
             effect: format!(
-                "it reported a lag of {lag_ms} ms; a read that allows 1,000 ms and one with a newer session were \
+                "it reported a lag of {lag_ms} ms; a read that allows 1,000 ms was \
                  refused; it converged in {} ms and the delete stayed",
                 convergence_time.as_millis()
             ),
