@@ -1,4 +1,4 @@
-//! Compiles the protobuf files in pure Rust (no `protoc`) and writes its descriptors for gRPC reflection.
+//! Compiles the protobuf files in pure Rust (no `protoc`) and writes their descriptors for gRPC reflection.
 
 use std::{env, error::Error, fs, path::PathBuf};
 

@@ -79,14 +79,14 @@ use crate::{
 /// An error from reading or changing a resource.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
-    #[error("volume {volume} is not an orphan on node {machine}; see: photon vm orphan list")]
-    NotAnOrphan { volume: Uuid, machine: String },
+    #[error("volume {volume} is not an orphan on node {node}; see: photon vm orphan list")]
+    NotAnOrphan { volume: Uuid, node: String },
     #[error(transparent)]
     Invalid(#[from] InvalidField),
-    #[error("there is no {} {} in the project", kind.display_name(), quoted(named))]
-    Missing { kind: Kind, named: String },
-    #[error("there is no node {}", quoted(machine))]
-    NodeNotFound { machine: String },
+    #[error("there is no {} {} in the project", kind.display_name(), quoted(id_or_name))]
+    Missing { kind: Kind, id_or_name: String },
+    #[error("there is no node {}", quoted(node))]
+    NodeNotFound { node: String },
     #[error("the project already has {} {name:?}", with_article(*kind))]
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
@@ -97,8 +97,8 @@ pub(crate) enum EditError {
     ClientTokenReused { token: String },
     #[error("the {} is in use by {by} {user}{}", kind.display_name(), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: &'static str, user: String },
-    #[error("node {machine} has {count} instance{}, which must be deleted first", if *count == 1 { "" } else { "s" })]
-    NodeInUse { machine: String, count: usize },
+    #[error("node {node} has {count} instance{}, which must be deleted first", if *count == 1 { "" } else { "s" })]
+    NodeInUse { node: String, count: usize },
     #[error("the {} is being deleted", .0.display_name())]
     Deleting(Kind),
     #[error("the instance has not been deleted, so its records must stay")]
@@ -111,8 +111,8 @@ pub(crate) enum EditError {
     BootVolume { volume: Uuid },
     #[error("the instance does not have volume {volume}")]
     NotAttached { volume: Uuid },
-    #[error("the data of volume {volume} is at node {machine}, and the instance would be at {other}")]
-    VolumeOnOtherNode { volume: Uuid, machine: String, other: String },
+    #[error("the data of volume {volume} is at node {node}, and the instance would be at {other}")]
+    VolumeOnOtherNode { volume: Uuid, node: String, other: String },
     #[error("snapshot {snapshot} is not available{}", cause_suffix(error))]
     NotReady { snapshot: Uuid, error: String },
     #[error("the snapshot does not include volume {volume}, which the instance has; detach that first")]
@@ -124,8 +124,8 @@ pub(crate) enum EditError {
     /// No node can host the instance.
     #[error(transparent)]
     Unschedulable(#[from] Refusals),
-    #[error("node {machine} cannot run the instance: {why}")]
-    Unsupported { machine: String, why: String },
+    #[error("node {node} cannot run the instance: {reason}")]
+    Unsupported { node: String, reason: String },
     /// A resource's state does not allow the change.
     #[error("{0}")]
     Precondition(&'static str),
@@ -252,7 +252,7 @@ struct Edit<'a, C> {
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Output = C::Output;
+    type Made = C::Output;
     type Error = EditError;
 
     async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {

@@ -19,5 +19,5 @@ mod watchdog;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    supervise::stand()
+    supervise::guard_main()
 }

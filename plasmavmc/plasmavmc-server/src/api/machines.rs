@@ -80,7 +80,7 @@ impl Machines for Api {
             Some(owner) => owner,
             None => self.projects.resolve(&caller, &project).await?,
         };
-        let change = AdoptVolume { id, machine: &node, name: &name };
+        let change = AdoptVolume { id, node: &node, name: &name };
         self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)))
     }
@@ -91,7 +91,7 @@ impl Machines for Api {
     ) -> Result<Response<DiscardVolumeResponse>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
         let DiscardVolumeRequest { id, machine: node } = request.into_inner();
-        let change = DiscardVolume { id: volume_id(&id)?, machine: &node };
+        let change = DiscardVolume { id: volume_id(&id)?, node: &node };
         self.editor.edit(NO_PROJECT, &caller.author(), &change).await?;
         Ok(Response::new(DiscardVolumeResponse {}))
     }

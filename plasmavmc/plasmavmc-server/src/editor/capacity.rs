@@ -86,7 +86,7 @@ impl Transaction<'_, '_> {
         additional: Resources,
     ) -> Result<(), EditError> {
         let key = keys::host(node);
-        let not_found = || EditError::NodeNotFound { machine: node.to_owned() };
+        let not_found = || EditError::NodeNotFound { node: node.to_owned() };
         let (version, host): (_, HostRecord) =
             read(self.records.store(), &key).await?.ok_or_else(not_found)?;
         let candidate = Machine { capacity: host.capacity, reserved, ..Machine::default() };

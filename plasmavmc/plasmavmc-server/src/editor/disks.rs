@@ -67,7 +67,7 @@ impl Disks {
 
 /// Returns the error for a volume that is on a different node than its instance.
 pub(super) fn node_mismatch(volume: Uuid, node: &str, other: &str) -> EditError {
-    EditError::VolumeOnOtherNode { volume, machine: node.to_owned(), other: other.to_owned() }
+    EditError::VolumeOnOtherNode { volume, node: node.to_owned(), other: other.to_owned() }
 }
 
 impl Transaction<'_, '_> {

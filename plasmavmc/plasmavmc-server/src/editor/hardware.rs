@@ -41,9 +41,7 @@ impl Transaction<'_, '_> {
         for (node, host) in candidates {
             match check(&host.record) {
                 Ok(()) => drop(suitable.insert(node.clone())),
-                Err(reason) => {
-                    rejection = Some(EditError::Unsupported { machine: node.clone(), why: reason })
-                }
+                Err(reason) => rejection = Some(EditError::Unsupported { node: node.clone(), reason }),
             }
         }
         match rejection {

@@ -10,7 +10,7 @@ use metadata_store::Scan;
 use plasmavmc_proto::v1::{CreateInstanceRequest, create_instance_request::Source};
 use tokio::sync;
 
-use super::{Created, EditError, Editor, Stored, read::keyed, requests::find_by_client_token};
+use super::{Created, EditError, Editor, Stored, read::scan_keys, requests::find_by_client_token};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -127,7 +127,7 @@ impl Editor {
         // reads.
         let mut taken = self.reserved_names.names().clone();
         let scan = Scan { begins: stem.to_owned(), ..Scan::under(key("")) };
-        taken.extend(keyed(self.store(), scan).await?);
+        taken.extend(scan_keys(self.store(), scan).await?);
         let mut number = 1_u32;
         while taken.contains(&key(&format!("{stem}{number}"))) {
             number += 1;

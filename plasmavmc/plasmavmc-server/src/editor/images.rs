@@ -72,7 +72,7 @@ impl Change for DeleteImage {
         let (version, record): (_, ImageRecord) =
             transaction.object_at_version(Kind::Image, id, self.expected).await?;
         if record.is_gone {
-            return Err(EditError::Missing { kind: Kind::Image, named: id.to_string() });
+            return Err(EditError::Missing { kind: Kind::Image, id_or_name: id.to_string() });
         }
         transaction.usage.release(Quota::Images, 1);
         transaction.usage.release(Quota::ImageGib, gib(record.stored_bytes));

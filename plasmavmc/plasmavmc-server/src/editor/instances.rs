@@ -113,8 +113,8 @@ impl Change for CreateInstance<'_> {
         check_devices(&record)?;
         if (backup.is_some() || record.cdrom.is_some()) && !transaction.is_upgraded(&record.machine) {
             return Err(EditError::Unsupported {
-                machine: record.machine,
-                why: "it runs an older release".to_owned(),
+                node: record.machine,
+                reason: "it runs an older release".to_owned(),
             });
         }
         transaction.add(Kind::Instance, id, &record)?;

@@ -55,7 +55,7 @@ impl Change for RemoveNode {
         let entry = transaction.records.read::<ReservedRecord>(&reserved_key).await?;
         let (version, record) = entry.unwrap_or_default();
         if !record.instances.is_empty() {
-            return Err(EditError::NodeInUse { machine: node.clone(), count: record.instances.len() });
+            return Err(EditError::NodeInUse { node: node.clone(), count: record.instances.len() });
         }
         // Remove the node's stale guest reports and pending deletion records.
         let mut leftovers = transaction.records.keys_under(&keys::guests(node)).await?;
@@ -84,6 +84,6 @@ impl Transaction<'_, '_> {
     /// Reads a node's record.
     async fn host(&mut self, node: &str) -> Result<(Version, HostRecord), EditError> {
         let entry = self.records.read(&keys::host(node)).await?;
-        entry.ok_or_else(|| EditError::NodeNotFound { machine: node.to_owned() })
+        entry.ok_or_else(|| EditError::NodeNotFound { node: node.to_owned() })
     }
 }

@@ -195,8 +195,8 @@ impl Transaction<'_, '_> {
         match (mode, check_live(record, from, &destination)) {
             (MoveMode::Restart, _) | (MoveMode::Unspecified, Err(_)) => Ok(None),
             (_, Err(reason)) => Err(EditError::Unsupported {
-                machine: to.to_owned(),
-                why: format!("{reason}; move it with a restart"),
+                node: to.to_owned(),
+                reason: format!("{reason}; move it with a restart"),
             }),
             (MoveMode::Paused, Ok(())) => Ok(Some(LiveMove::Paused)),
             (_, Ok(())) => Ok(Some(LiveMove::Running)),

@@ -71,7 +71,7 @@ impl Transaction<'_, '_> {
             size_bytes += orphans
                 .volumes
                 .remove(id)
-                .ok_or_else(|| EditError::NotAnOrphan { volume: *id, machine: node.to_owned() })?;
+                .ok_or_else(|| EditError::NotAnOrphan { volume: *id, node: node.to_owned() })?;
         }
         self.records.replace(key, version, &orphans)?;
         Ok(size_bytes)

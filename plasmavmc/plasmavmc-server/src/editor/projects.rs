@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use photon_records::MetadataKind;
 
-use super::{Change, EditError, read::collection_prefix, transaction::Transaction};
+use super::{Change, EditError, read::list_resources, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -62,8 +62,7 @@ impl Change for CloseProject {
         let store = transaction.records.store();
         let project = Some(transaction.project);
         for stored in
-            collection_prefix::<KeyPairRecord>(store, &keys::collection_prefix(Kind::KeyPair, project))
-                .await?
+            list_resources::<KeyPairRecord>(store, &keys::collection_prefix(Kind::KeyPair, project)).await?
         {
             if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);
@@ -71,7 +70,7 @@ impl Change for CloseProject {
             transaction.remove_key_pair(stored.id, (stored.version, &stored.record)).await?;
         }
         for stored in
-            collection_prefix::<GroupRecord>(store, &keys::collection_prefix(Kind::Group, project)).await?
+            list_resources::<GroupRecord>(store, &keys::collection_prefix(Kind::Group, project)).await?
         {
             if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);
@@ -79,8 +78,7 @@ impl Change for CloseProject {
             transaction.remove_group(stored.id, (stored.version, &stored.record)).await?;
         }
         for stored in
-            collection_prefix::<TemplateRecord>(store, &keys::collection_prefix(Kind::Template, project))
-                .await?
+            list_resources::<TemplateRecord>(store, &keys::collection_prefix(Kind::Template, project)).await?
         {
             if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);

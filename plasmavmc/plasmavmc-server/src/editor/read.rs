@@ -2,7 +2,7 @@
 
 use metadata_store::{Entity, MetadataStore as _, Record, Scan, StoreError, Version};
 use photon_records::{MetadataQuota, NameRecord, read};
-pub(super) use photon_records::{resources as all, scan_keys as keyed};
+pub(super) use photon_records::{resources as list_resources, scan_keys};
 use uuid::Uuid;
 
 use super::{EditError, Editor, Stored, transaction::Transaction};
@@ -54,7 +54,7 @@ impl Editor {
 
     /// Reads a resource of any project, including a deleted image that is still in use. For use by nodes.
     pub(crate) async fn find<E: Entity>(&self, kind: Kind, id: Uuid) -> Result<Stored<E>, EditError> {
-        let not_found = || EditError::Missing { kind, named: id.to_string() };
+        let not_found = || EditError::Missing { kind, id_or_name: id.to_string() };
         let project = self.owning_project(id).await?.ok_or_else(not_found)?;
         let key = keys::object(kind, &project, id);
         let entry = self.store().get(&key, Version::ABSENT).await?.ok_or_else(not_found)?;
@@ -72,7 +72,7 @@ impl Editor {
             Kind::Image => visible_image(self.store(), project, id).await?,
             _ => self.store().get(&keys::object(kind, project, id), Version::ABSENT).await?,
         };
-        let entry = entry.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })?;
+        let entry = entry.ok_or_else(|| EditError::Missing { kind, id_or_name: id.to_string() })?;
         Ok(Stored::read(&entry)?)
     }
 }
@@ -86,7 +86,7 @@ impl Transaction<'_, '_> {
     /// Reads an image that the project may use. The transaction is retried if the image changes before the
     /// commit.
     pub(super) async fn image(&mut self, id: Uuid) -> Result<ImageRecord, EditError> {
-        let not_found = || EditError::Missing { kind: Kind::Image, named: id.to_string() };
+        let not_found = || EditError::Missing { kind: Kind::Image, id_or_name: id.to_string() };
         let entry = visible_image(self.records.store(), self.project, id).await?.ok_or_else(not_found)?;
         let record = entry.decode()?;
         self.records.require_unchanged(entry.key, entry.version);
@@ -109,7 +109,7 @@ async fn resolve_id(
     }
     if id_or_name.len() > TEXT_BYTES_MAX {
         // No resource has such a long name, and it might not fit in a key.
-        return Err(EditError::Missing { kind, named: id_or_name.to_owned() });
+        return Err(EditError::Missing { kind, id_or_name: id_or_name.to_owned() });
     }
     // Instance names are host names, which are case-insensitive.
     let name = if kind == Kind::Instance { id_or_name.to_ascii_lowercase() } else { id_or_name.to_owned() };
@@ -117,11 +117,11 @@ async fn resolve_id(
     let mut ids = names.map(|(_, names)| names.ids).unwrap_or_default();
     if ids.is_empty() && kind == Kind::Image {
         let prefix = keys::public_images(id_or_name);
-        let public = keyed(store, Scan::under(prefix.as_str())).await?;
+        let public = scan_keys(store, Scan::under(prefix.as_str())).await?;
         ids = public.iter().filter_map(|key| key.strip_prefix(prefix.as_str())?.parse().ok()).collect();
     }
     match ids[..] {
-        [] => Err(EditError::Missing { kind, named: id_or_name.to_owned() }),
+        [] => Err(EditError::Missing { kind, id_or_name: id_or_name.to_owned() }),
         [id] => Ok(id),
         _ => Err(EditError::Ambiguous { name: id_or_name.to_owned() }),
     }

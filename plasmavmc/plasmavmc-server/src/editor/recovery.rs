@@ -95,7 +95,7 @@ impl Change for SyncLeaseMode<'_> {
         let Self { id, node } = *self;
         let (version, before) = transaction.instance(id).await?;
         if before.machine != node {
-            return Err(EditError::Missing { kind: Kind::Instance, named: id.to_string() });
+            return Err(EditError::Missing { kind: Kind::Instance, id_or_name: id.to_string() });
         }
         let is_leased = before.recovers;
         if is_leased == before.is_leased {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{
     Change, EditError, Stored,
     attachments::ensure_not_moving,
-    read::collection_prefix,
+    read::list_resources,
     transaction::{Transaction, check_version},
 };
 use crate::{
@@ -185,7 +185,7 @@ impl Change for RestoreSnapshot {
         let (snapshot_version, snapshot_record): (_, SnapshotRecord) =
             transaction.object(Kind::Snapshot, snapshot).await?;
         if snapshot_record.instance != id {
-            return Err(EditError::Missing { kind: Kind::Snapshot, named: snapshot.to_string() });
+            return Err(EditError::Missing { kind: Kind::Snapshot, id_or_name: snapshot.to_string() });
         }
         if snapshot_record.state != SnapshotState::Ready {
             return Err(EditError::NotReady { snapshot, error: snapshot_record.error });
@@ -215,7 +215,7 @@ impl Transaction<'_, '_> {
         instance: Uuid,
     ) -> Result<Vec<Stored<SnapshotRecord>>, EditError> {
         let prefix = keys::collection_prefix(Kind::Snapshot, Some(self.project));
-        let mut snapshots = collection_prefix::<SnapshotRecord>(self.records.store(), &prefix).await?;
+        let mut snapshots = list_resources::<SnapshotRecord>(self.records.store(), &prefix).await?;
         snapshots.retain(|snapshot| snapshot.record.instance == instance);
         Ok(snapshots)
     }

@@ -124,7 +124,7 @@ impl Transaction<'_, '_> {
     /// Reads a template's image, even if deleted: the record is kept while the template references it.
     async fn image_of(&mut self, template: &TemplateRecord) -> Result<(Uuid, ImageRecord), EditError> {
         let id = template.image;
-        let not_found = || EditError::Missing { kind: Kind::Image, named: id.to_string() };
+        let not_found = || EditError::Missing { kind: Kind::Image, id_or_name: id.to_string() };
         let project = owning_project(self.records.store(), id).await?.ok_or_else(not_found)?;
         let key = keys::object(Kind::Image, &project, id);
         let (version, record) = self.records.read(&key).await?.ok_or_else(not_found)?;

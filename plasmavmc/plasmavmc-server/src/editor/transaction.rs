@@ -73,7 +73,7 @@ impl<'a, 's> Transaction<'a, 's> {
         id: Uuid,
     ) -> Result<(Version, E), EditError> {
         let entry = self.records.read(&keys::object(kind, self.project, id)).await?;
-        entry.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
+        entry.ok_or_else(|| EditError::Missing { kind, id_or_name: id.to_string() })
     }
 
     /// Reads a resource and checks its version. An expected version of 0 matches any.

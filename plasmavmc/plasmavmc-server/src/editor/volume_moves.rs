@@ -36,7 +36,7 @@ impl Change for BeginVolumeMove<'_> {
         ensure_on_node(id, &record, from)?;
         let hosts = transaction.hosts.all().await?;
         if !to.is_empty() && !hosts.contains_key(to) {
-            return Err(EditError::NodeNotFound { machine: to.to_owned() });
+            return Err(EditError::NodeNotFound { node: to.to_owned() });
         }
         let candidates =
             hosts.keys().filter(|name| *name != from && (to.is_empty() || *name == to)).cloned().collect();

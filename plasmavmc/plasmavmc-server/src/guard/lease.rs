@@ -16,7 +16,7 @@ pub(crate) struct Lease {
 }
 
 /// Returns the kernel's boot ID.
-pub(crate) fn boot() -> io::Result<String> {
+pub(crate) fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 

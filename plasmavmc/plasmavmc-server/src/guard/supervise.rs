@@ -32,8 +32,10 @@ use super::{
     watchdog::Watchdog,
 };
 
-/// The console log's retained size, and the excess that triggers trimming.
-const LOG_BYTES: (u64, u64) = (16 << 20, 1 << 20);
+/// The console log's retained size.
+const LOG_RETAINED_BYTES: u64 = 16 << 20;
+/// The console log is trimmed once this much can be freed.
+const LOG_TRIM_BYTES_MIN: u64 = 1 << 20;
 /// How often the console log's size is checked.
 const LOG_CHECK_INTERVAL_MS: u16 = 5_000;
 /// The stack size of the log-trimming thread.
@@ -197,8 +199,8 @@ fn trim_log_forever() {
 
 /// Frees the start of a long log by punching a hole, so that readers' offsets stay valid.
 fn trim_log(log: &File, trimmed_bytes: &mut u64) -> io::Result<()> {
-    let surplus = log.metadata()?.len().saturating_sub(LOG_BYTES.0);
-    if surplus >= *trimmed_bytes + LOG_BYTES.1 {
+    let surplus = log.metadata()?.len().saturating_sub(LOG_RETAINED_BYTES);
+    if surplus >= *trimmed_bytes + LOG_TRIM_BYTES_MIN {
         fallocate(log, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, surplus)?;
         *trimmed_bytes = surplus;
     }
@@ -233,7 +235,8 @@ mod tests {
     fn trimming_frees_start_of_log_and_keeps_end() {
         let log = tempfile::tempfile().unwrap();
         let mut trimmed_bytes = 0;
-        for (bytes, expected) in [(1 << 20, 0), (LOG_BYTES.0 + (1 << 19), 0), (LOG_BYTES.0 * 2, LOG_BYTES.0)]
+        for (bytes, expected) in
+            [(1 << 20, 0), (LOG_RETAINED_BYTES + (1 << 19), 0), (LOG_RETAINED_BYTES * 2, LOG_RETAINED_BYTES)]
         {
             log.write_all_at(&[b'a'; 1 << 16], bytes - (1 << 16)).unwrap();
             trim_log(&log, &mut trimmed_bytes).unwrap();
@@ -242,7 +245,7 @@ mod tests {
         let mut end = [0; 3];
         let metadata = log.metadata().unwrap();
         log.read_exact_at(&mut end, metadata.len() - 3).unwrap();
-        assert_eq!((&end, metadata.len()), (b"aaa", LOG_BYTES.0 * 2));
+        assert_eq!((&end, metadata.len()), (b"aaa", LOG_RETAINED_BYTES * 2));
         assert!(metadata.blocks() * 512 < 1 << 18, "{} blocks", metadata.blocks());
     }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    lease::{Lease, boot, since_boot},
+    lease::{Lease, boot_id, since_boot},
     protocol::{INCOMING, RELEASED},
 };
 
@@ -24,7 +24,12 @@ pub(super) struct Watchdog {
 impl Watchdog {
     /// Watches the lease in `file`, which PlasmaVMC renews periodically.
     pub(super) fn new(file: &Path) -> io::Result<Self> {
-        Ok(Self { file: file.to_owned(), boot_id: boot()?, deadline: Duration::ZERO, may_be_incoming: true })
+        Ok(Self {
+            file: file.to_owned(),
+            boot_id: boot_id()?,
+            deadline: Duration::ZERO,
+            may_be_incoming: true,
+        })
     }
 
     /// Whether the guest must be stopped.
@@ -65,11 +70,11 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         write("another boot ID", now + hour);
         assert!(watchdog.is_expired());
-        write(&boot().unwrap(), now + hour);
+        write(&boot_id().unwrap(), now + hour);
         assert!(!watchdog.is_expired());
         fs::write(&file, "{").unwrap();
         assert!(!watchdog.is_expired());
-        write(&boot().unwrap(), now);
+        write(&boot_id().unwrap(), now);
         assert!(watchdog.is_expired());
     }
 }

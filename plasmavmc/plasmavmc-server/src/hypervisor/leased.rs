@@ -15,7 +15,7 @@ use super::{
     Hypervisor,
     folder::{GuestDir, create_private_dir, write_json},
     guest::Guest,
-    lease::{Lease, boot},
+    lease::{Lease, boot_id},
     protocol::INCOMING,
 };
 
@@ -49,7 +49,7 @@ impl Hypervisor {
         let inner = Arc::clone(&self.0);
         let write_file = move || {
             let until_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
-            write_json(&inner.lease_path, &Lease { boot: boot()?, until_ms })
+            write_json(&inner.lease_path, &Lease { boot: boot_id()?, until_ms })
         };
         spawn_blocking(write_file).await?
     }

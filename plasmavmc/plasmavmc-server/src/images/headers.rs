@@ -106,7 +106,7 @@ pub(super) fn resolve_kind(detected: Detected, declared: Option<Kind>) -> Result
         }
         (Detected::Archive(name) | Detected::Compressed(name), _) => Err(InvalidImage::Archive(name)),
         (Detected::Image(detected), Some(declared)) if detected != declared => {
-            Err(InvalidImage::FormatMismatch { found: detected, named: declared })
+            Err(InvalidImage::FormatMismatch { found: detected, declared })
         }
         (Detected::Image(detected), _) => Ok(detected),
     }

@@ -6,8 +6,8 @@ use super::headers::Kind;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidImage {
     /// The detected format differs from the declared one.
-    #[error("the image looks like {found}, but {named} was given; name the right format, or none")]
-    FormatMismatch { found: Kind, named: Kind },
+    #[error("the image looks like {found}, but {declared} was given; name the right format, or none")]
+    FormatMismatch { found: Kind, declared: Kind },
     /// An archive in a format that is not unpacked automatically.
     #[error("this is an archive ({0}); take the image out of it first, and import that")]
     Archive(&'static str),
@@ -42,8 +42,8 @@ pub(crate) enum InvalidImage {
     #[error("a kernel has one initrd; concatenate both into one file")]
     MultipleInitrds,
     /// The upload does not match the declared checksum.
-    #[error("the image has the SHA-256 {found}, and {named} was named; fetch it again")]
-    DigestMismatch { found: String, named: String },
+    #[error("the image has the SHA-256 {found}, and {declared} was named; fetch it again")]
+    DigestMismatch { found: String, declared: String },
     /// The declared checksum is malformed.
     #[error("{0:?} is not a SHA-256 digest, which has 64 hexadecimal digits")]
     InvalidDigest(String),

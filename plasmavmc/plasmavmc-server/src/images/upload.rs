@@ -107,7 +107,7 @@ impl Uploaded {
         let found = &self.image.sha256;
         match &declared.sha256 {
             Some(declared) if declared != found => {
-                Err(InvalidImage::DigestMismatch { found: found.clone(), named: declared.clone() })
+                Err(InvalidImage::DigestMismatch { found: found.clone(), declared: declared.clone() })
             }
             _ => Ok(()),
         }

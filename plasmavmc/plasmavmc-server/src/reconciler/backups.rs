@@ -155,14 +155,13 @@ impl Reconciler {
     async fn run_schedule(self, instance: Arc<Instance>, schedule: BackupSchedule) -> String {
         let project = instance.project();
         let id = instance.id;
-        let began_unix_ms = unix_ms();
+        let started_unix_ms = unix_ms();
         let result = self.back_up((project, id), &schedule.target, Some(schedule.keep), &|_, _| ()).await;
         let error = result
             .err()
             .map(|status| status.message().to_owned())
-            .inspect(|why| tracing::warn!(instance = %id, why, "a scheduled backup has failed"));
-        let change =
-            RecordBackupAttempt { id, started_unix_ms: began_unix_ms, error: error.unwrap_or_default() };
+            .inspect(|reason| tracing::warn!(instance = %id, why = reason, "a scheduled backup has failed"));
+        let change = RecordBackupAttempt { id, started_unix_ms, error: error.unwrap_or_default() };
         if let Ok(((), version)) = self.services.editor.edit(project, &self.services.author, &change).await {
             let mut plans = self.plans.clone();
             let plan_updated = plans.wait_for(|plan| plan.version >= version);

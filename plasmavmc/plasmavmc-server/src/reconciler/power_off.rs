@@ -21,7 +21,7 @@ struct RecordPowerOff<'a> {
 }
 
 impl Change for RecordPowerOff<'_> {
-    type Output = ();
+    type Made = ();
     type Error = CommitError;
 
     async fn decide(&self, transaction: &mut Transaction<'_>) -> Result<(), CommitError> {

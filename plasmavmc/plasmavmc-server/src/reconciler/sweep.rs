@@ -119,10 +119,10 @@ impl Sweeper {
     }
 
     fn log_failure(&self, what: &str, result: Result<(), Failure>) {
-        if let Err(Failure { reason: why, .. }) = result {
+        if let Err(Failure { reason, .. }) = result {
             tracing::warn!(
                 what,
-                %why,
+                why = %reason,
                 "garbage collection failed, and will be retried"
             );
         }

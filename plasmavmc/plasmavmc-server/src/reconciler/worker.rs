@@ -123,13 +123,13 @@ impl Worker {
     /// Updates the observed state if the guest has exited on its own.
     async fn detect_exit(&mut self) {
         let (Some(run), Some(guest)) = (&self.observed.run, &self.guest) else { return };
-        let Some(ending) = guest.wait_for_exit().now_or_never() else { return };
+        let Some(exit) = guest.wait_for_exit().now_or_never() else { return };
         self.observed.history.is_clean = guest.exited_in_sync().await;
-        tracing::info!(instance = %self.id, ?ending, "a guest has exited");
+        tracing::info!(instance = %self.id, ending = ?exit, "a guest has exited");
         let record = self.instance.as_ref().map(|instance| instance.record());
         let desired = record.map_or((0, run.restarts), |record| (record.generation, record.restarts));
         let now = Instant::now();
-        self.observed.on_guest_exit(ending, desired, now);
+        self.observed.on_guest_exit(exit, desired, now);
         self.services.metrics.record_exit(&self.observed, now);
     }
 

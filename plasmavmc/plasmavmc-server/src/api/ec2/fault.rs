@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn errors_map_to_ec2_codes() {
-        let missing = EditError::Missing { kind: Kind::Instance, named: "web".to_owned() };
+        let missing = EditError::Missing { kind: Kind::Instance, id_or_name: "web".to_owned() };
         let (status, document) = Fault::from(missing).render("7");
         assert_eq!(status, StatusCode::BAD_REQUEST);
         let expected = "<Response><Errors><Error><Code>InvalidInstanceID.NotFound</Code><Message>there is no instance \

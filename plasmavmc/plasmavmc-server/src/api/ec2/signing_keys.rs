@@ -119,9 +119,9 @@ impl SigningKeys {
                 Ok(identity)
             }
             (Err(status), _) => {
-                let why = self.describe_failure(&status);
-                tracing::warn!(why, "could not look up the owner of an access key");
-                let message = format!("LightningSTOR could not look up the access key: {why}");
+                let reason = self.describe_failure(&status);
+                tracing::warn!(why = reason, "could not look up the owner of an access key");
+                let message = format!("LightningSTOR could not look up the access key: {reason}");
                 Err(Fault::new(fault::Code::Unavailable, message))
             }
         }

@@ -100,7 +100,7 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
     let devices = selection.take_filter("attachment.device");
     call.validate_and_authorize(Action::Read)?;
     let candidates = selection.candidates::<Volume>(&call).await?;
-    let (page, next_token) = selection.of(candidates)?;
+    let (page, next_token) = selection.select(candidates)?;
     let owners = page.iter().map(|volume| volume.instance_id.clone()).filter(|id| !id.is_empty());
     let instances: Vec<InstanceView> = fetch_by_ids(&call, owners.collect()).await?;
     let zones = Zones::load(&call).await?;
@@ -230,7 +230,7 @@ pub(super) async fn modifications(mut call: Call) -> Result<Xml, Fault> {
     let selection = Selection::parse(&mut call.form, "VolumeId")?;
     call.validate_and_authorize(Action::Read)?;
     let candidates = selection.candidates::<Volume>(&call).await?;
-    let (page, next_token) = selection.of(candidates)?;
+    let (page, next_token) = selection.select(candidates)?;
     Ok(Xml::default()
         .list("volumeModificationSet", page.iter().map(modification))
         .optional_text("nextToken", &next_token))

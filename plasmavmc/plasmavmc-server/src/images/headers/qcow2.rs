@@ -2,12 +2,13 @@
 
 use super::{DISK_BYTES_MAX, InvalidImage, read_array, read_u32_be};
 
-/// Bits of the `incompatible_features` field.
+// Bits of the `incompatible_features` field.
 const CORRUPT: u64 = 1 << 1;
 const EXTERNAL_DATA_FILE: u64 = 1 << 2;
 /// The dirty bit, the compression type (zstd) and extended L2 entries (subclusters).
 const SUPPORTED_FEATURES: u64 = 1 | 1 << 3 | 1 << 4;
-/// The following limits are QEMU's own.
+
+// QEMU's own limits.
 const CLUSTER_BITS: std::ops::RangeInclusive<u32> = 9..=21;
 const L1_TABLE_BYTES_MAX: u64 = 32 << 20;
 const REFCOUNT_TABLE_BYTES_MAX: u64 = 8 << 20;

@@ -101,8 +101,7 @@ fn declared_format_must_be_compatible_with_content() {
     let kernel = file_with(1024, &[(0x202, b"HdrS")]);
     let archive = file_with(512, &[(257, b"ustar")]);
     let fixed = file_with(4096, &[(3584, b"conectix"), (3647, &[2])]);
-    let mismatch =
-        |detected, declared| Err(InvalidImage::FormatMismatch { found: detected, named: declared });
+    let mismatch = |detected, declared| Err(InvalidImage::FormatMismatch { found: detected, declared });
     for (file, declared, expected) in [
         (&zeros, None, Ok(Kind::Raw)),
         (&zeros, Some(Kind::Qcow2), mismatch(Kind::Raw, Kind::Qcow2)),

@@ -58,8 +58,8 @@ impl Job<'_> {
         let node = self.services.node.as_str();
         let other_disks = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
         let mut replica_nodes = other_disks.filter_map(|other| instance.volumes.get(&other)?.twin.as_deref());
-        let near = instance.record().destination.as_deref().or_else(|| replica_nodes.next());
-        let change = PlaceReplica { id, node, preferred_node: near };
+        let preferred_node = instance.record().destination.as_deref().or_else(|| replica_nodes.next());
+        let change = PlaceReplica { id, node, preferred_node };
         let (volume, _) =
             self.services.editor.edit(instance.project(), &self.services.author, &change).await?;
         let replica_node = volume.twin.ok_or_else(state_changed)?;

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{
     Next, Step, batch, has_powered_itself_off, hotplug_steps, plan_shutdown, preparation_steps, single,
-    snapshots,
+    snapshots::snapshot_steps,
 };
 use crate::{
     hypervisor::MirrorState,

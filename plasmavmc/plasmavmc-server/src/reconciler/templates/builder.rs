@@ -140,9 +140,9 @@ impl TemplateBuilder {
         self.templates().state().booting.remove(&id);
         match result {
             Ok(()) => self.report_state(id, TemplateState::Ready, String::new()).await,
-            Err(Failure { reason: why, .. }) => {
-                tracing::warn!(template = %id, %why, "could not build a template");
-                self.report_state(id, TemplateState::Failed, why).await;
+            Err(Failure { reason, .. }) => {
+                tracing::warn!(template = %id, why = %reason, "could not build a template");
+                self.report_state(id, TemplateState::Failed, reason).await;
             }
         }
     }

@@ -102,14 +102,14 @@ impl Worker {
 
     /// Starts tracking a started or adopted guest. An adopted guest may already have exited.
     async fn track_guest(&mut self, guest: Guest, is_adopted: bool) {
-        let ending = guest.wait_for_exit().now_or_never().filter(|_| is_adopted);
+        let exit = guest.wait_for_exit().now_or_never().filter(|_| is_adopted);
         let is_paused =
             is_adopted && matches!(guest.activity().await, Ok(Activity::Paused | Activity::IoError));
         let spec = guest.spec();
         let now = Instant::now();
         let is_paused = is_paused || (!is_adopted && spec.begins_paused);
         let is_fresh = !is_adopted && spec.begins_paused && self.observed.history.is_clean;
-        self.observed.history.is_clean &= ending == Some(GuestExit::SwitchedOff);
+        self.observed.history.is_clean &= exit == Some(GuestExit::SwitchedOff);
         if self.persisted_history.as_ref().is_some_and(|history| history.is_clean) || is_fresh {
             // Clear `is_clean` in the journal before attaching replicas, or a new process would assume that
             // they match the disks.
@@ -129,12 +129,12 @@ impl Worker {
             awaited_migration: guest.awaited_migration(),
             ..Run::new(spec, is_paused, now)
         });
-        match ending {
+        match exit {
             None => observed.nics.extend(spec.nics.iter().map(|nic| (nic.port, nic.clone()))),
-            Some(ending) if observed.history.runs => {
-                tracing::info!(instance = %self.id, ?ending, "a guest exited while it was not being monitored");
+            Some(exit) if observed.history.runs => {
+                tracing::info!(instance = %self.id, ending = ?exit, "a guest exited while it was not being monitored");
                 // Attribute the exit to the last applied generation, not to the currently desired one.
-                observed.on_guest_exit(ending, (observed.history.generation, spec.restarts), now);
+                observed.on_guest_exit(exit, (observed.history.generation, spec.restarts), now);
                 self.services.metrics.record_exit(observed, now);
             }
             Some(_handled) => observed.run = None,
@@ -209,9 +209,9 @@ impl Worker {
         for outcome in self.execute(&[step]).await.into_iter().flatten() {
             match outcome {
                 Ok(output) => self.apply_output(step, output).await,
-                Err(Failure { reason: why, .. }) => {
-                    tracing::info!(instance = %self.id, ?step, %why, "a disk has no replica on another node yet");
-                    self.observed.replication.fail(why, Instant::now());
+                Err(Failure { reason, .. }) => {
+                    tracing::info!(instance = %self.id, ?step, why = %reason, "a disk has no replica on another node yet");
+                    self.observed.replication.fail(reason, Instant::now());
                 }
             }
         }
