@@ -10,8 +10,9 @@ use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash},
     mem,
     net::IpAddr,
-    sync::{Mutex, PoisonError},
 };
+
+use parking_lot::Mutex;
 
 /// The number of independently locked shards.
 const SHARDS: usize = 32;
@@ -59,7 +60,7 @@ impl<V: Copy> ClientTable<V> {
     pub(crate) fn update<T>(&self, address: IpAddr, default: V, change: impl FnOnce(&mut V) -> T) -> T {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(address);
         let shard = usize::try_from(hash % SHARDS as u64).unwrap_or(0);
-        self.0[shard].lock().unwrap_or_else(PoisonError::into_inner).update(address, default, change)
+        self.0[shard].lock().update(address, default, change)
     }
 }
 

@@ -1,13 +1,10 @@
 //! The state that a process hands to its successor on the same node: the addresses that it assigned to
 //! interfaces, and its BGP sessions.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use fiberlb_bgp::Handover;
+use parking_lot::Mutex;
 use photon_runtime::Takeover;
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +38,7 @@ impl HandoverFile {
 
     /// Updates the state for the successor.
     pub(super) fn write(&self, change: impl FnOnce(&mut HandoverState)) {
-        // Poisoning is harmless, because each change replaces a whole field.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         change(&mut state);
         // Serializing addresses and numbers cannot fail.
         self.takeover.note(serde_json::to_string(&*state).unwrap_or_default());

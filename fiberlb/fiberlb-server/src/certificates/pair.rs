@@ -1,8 +1,8 @@
 //! Assembles a leaf certificate, its intermediates and its private key from uploaded files.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use photon_runtime::pki::sha256_hex;
 use rustls::pki_types::CertificateDer;
-use sha2::{Digest as _, Sha256};
 use x509_parser::{
     certificate::X509Certificate,
     extensions::{GeneralName, ParsedExtension},
@@ -115,7 +115,7 @@ impl CertificateInfo {
         let chain = read_chain(pem);
         let Some(leaf) = chain.first() else { return Self::default() };
         let Ok((_, certificate)) = parse_x509_certificate(leaf) else { return Self::default() };
-        let fingerprint = Sha256::digest(leaf).iter().map(|byte| format!("{byte:02x}")).collect();
+        let fingerprint = sha256_hex(leaf);
         Self {
             dns_names: dns_names(&certificate),
             not_before_unix_s: certificate.validity().not_before.timestamp(),

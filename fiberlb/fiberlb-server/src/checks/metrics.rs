@@ -1,12 +1,9 @@
 //! Metrics of member health for each pool.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use fiberlb_balance::{Report, State};
+use parking_lot::RwLock;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -42,12 +39,12 @@ impl HealthMetrics {
     pub(super) fn update_pool<'a>(&self, pool: Uuid, reports: impl Iterator<Item = Report<'a, Target>>) {
         let mut counts = [0; STATES.len()];
         reports.for_each(|report| counts[index(report.state)] += 1);
-        self.pools.write().unwrap_or_else(PoisonError::into_inner).insert(pool, counts);
+        self.pools.write().insert(pool, counts);
     }
 
     /// Removes pools that are not in the plan.
     pub(super) fn retain(&self, plan: &Plan) {
-        let mut pools = self.pools.write().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = self.pools.write();
         pools.retain(|id, _| plan.pools.contains_key(id));
     }
 }
@@ -60,7 +57,7 @@ impl Collector for HealthMetrics {
         let name = "fiberlb_members";
         let help = "Pool members by health state";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (pool, counts) in &*self.pools.read().unwrap_or_else(PoisonError::into_inner) {
+        for (pool, counts) in &*self.pools.read() {
             let pool = pool.to_string();
             for (state, count) in STATES.iter().zip(counts).filter(|(_, count)| **count > 0) {
                 let labels = [("pool", pool.as_str()), ("state", *state)];

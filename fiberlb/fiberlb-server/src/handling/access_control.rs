@@ -6,9 +6,11 @@ use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr},
     ptr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 use crate::{cidr::Cidr, client_table::ClientTable, metadata::handling::HandlingRecord};
 
@@ -107,7 +109,7 @@ impl AccessControl {
             return Some(ClientPermit::default());
         }
         let client = client_key(client);
-        let mut connections = self.counters.connections();
+        let mut connections = self.counters.connections.lock();
         let count = connections.entry(client).or_default();
         if *count >= self.connections_max.saturating_mul(HARD_LIMIT_FACTOR) {
             return None;
@@ -135,16 +137,12 @@ impl ClientCounters {
             connections: Mutex::default(),
         }
     }
-
-    fn connections(&self) -> MutexGuard<'_, HashMap<IpAddr, u32>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ClientPermit {
     fn drop(&mut self) {
         let Some((counters, client)) = &self.counter else { return };
-        let mut connections = counters.connections();
+        let mut connections = counters.connections.lock();
         if let Some(count) = connections.get_mut(client) {
             *count -= 1;
             if *count == 0 {
@@ -225,7 +223,7 @@ mod tests {
         let second = access_control(Some(&first), 2);
         assert!(admit(&second, "10.0.0.1").unwrap().is_over_limit, "counts survive a change of limits");
         drop((within_limit, over_limit));
-        assert!(first.counters.connections().is_empty());
+        assert!(first.counters.connections.lock().is_empty());
         let neighbours = ["fd00::1", "fd00::2"].map(|client| admit(&first, client).unwrap().is_over_limit);
         assert_eq!(neighbours, [false; 2], "each permit is dropped before the next connection");
         let _permit = admit(&first, "fd00::1");

@@ -4,13 +4,9 @@
 //! scrape sums over the workers, and omits listeners that are no longer served. [`crate::stats`] reads the
 //! same counters for the cluster-wide totals.
 
-use std::{
-    array,
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{array, collections::BTreeMap, fmt, sync::Arc};
 
+use parking_lot::RwLock;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -74,7 +70,7 @@ const FAMILIES: [Family; 5] = [
 impl Scoreboard {
     /// Returns a listener's shared connection limit and this worker's counters, creating them if necessary.
     pub(crate) fn listener(&self, id: Uuid, worker: usize) -> (Arc<ConnectionLimit>, Arc<Counters>) {
-        let mut listeners = self.listeners.write().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.write();
         let state = listeners.entry(id).or_default();
         let counters = state.counters.entry(worker).or_default();
         (Arc::clone(&state.connection_limit), Arc::clone(counters))
@@ -82,7 +78,7 @@ impl Scoreboard {
 
     /// The totals of each listener since this process started serving it.
     pub(crate) fn sums(&self) -> BTreeMap<Uuid, TrafficTotals> {
-        let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.read();
         listeners.iter().map(|(id, state)| (*id, state.sums())).collect()
     }
 
@@ -95,7 +91,7 @@ impl Scoreboard {
     pub(super) fn apply_plan(&self, plan: &Plan) {
         let mut served: Vec<Uuid> = plan.listener_ids().collect();
         served.sort_unstable();
-        let mut listeners = self.listeners.write().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.write();
         listeners.retain(|id, _| served.binary_search(id).is_ok());
         self.exports.send_replace(plan.exports.clone());
     }
@@ -121,7 +117,7 @@ impl ListenerState {
 
 impl Collector for Scoreboard {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.read();
         let listeners: Vec<(String, &ListenerState)> =
             listeners.iter().map(|(id, state)| (id.to_string(), state)).collect();
         for (name, help, value) in FAMILIES {

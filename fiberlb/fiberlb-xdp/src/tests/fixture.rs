@@ -1,16 +1,13 @@
 //! The test fixture: the program with one service, run on single frames with `BPF_PROG_TEST_RUN`. No packets
 //! are transmitted.
 
-use std::{
-    net::SocketAddr,
-    sync::{LazyLock, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::LazyLock, time::Duration};
 
 use aya::{
     Ebpf, EbpfLoader, TestRun as _, TestRunOptions, include_bytes_aligned,
     programs::{ProgramError, SchedClassifier, Xdp},
 };
+use parking_lot::Mutex;
 
 use super::frames::{Packet, SYN};
 use crate::{
@@ -60,7 +57,7 @@ pub(super) enum Outcome {
 /// Runs a test for every combination of XDP and TC, IPv4 and IPv6, and TCP and UDP. The service has one
 /// member, on a different port.
 pub(super) fn for_each_variant(test: impl Fn(&mut Site<'_>)) {
-    let Programs { modes, services } = &mut *PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let Programs { modes, services } = &mut *PROGRAMS.lock();
     for (mode, program, tables) in modes {
         for is_ipv6 in [false, true] {
             for transport in [Transport::Tcp, Transport::Udp] {

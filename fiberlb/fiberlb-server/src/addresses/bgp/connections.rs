@@ -8,9 +8,10 @@ use std::{
     io,
     net::{IpAddr, Shutdown, TcpStream as StdStream},
     os::fd::AsFd,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use photon_runtime::Takeover;
 use socket2::SockRef;
 use tokio::net::TcpStream;
@@ -62,7 +63,7 @@ impl Connections {
     /// Whether the successor has the current connection to `router`. It does not have one that was opened
     /// after it started.
     pub(super) fn is_handed_over(&self, router: IpAddr) -> bool {
-        self.open().get(&router).is_some_and(|connection| connection.is_handed_over)
+        self.open.lock().get(&router).is_some_and(|connection| connection.is_handed_over)
     }
 
     /// Unregisters a connection and shuts it down, even if another process shares it.
@@ -72,14 +73,9 @@ impl Connections {
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeMap<IpAddr, RouterConnection>)) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         change(&mut open);
         self.takeover.keep(NAME, &open.values().map(|connection| &*connection.stream).collect::<Vec<_>>());
-    }
-
-    fn open(&self) -> MutexGuard<'_, BTreeMap<IpAddr, RouterConnection>> {
-        // A panic cannot leave the map inconsistent.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
