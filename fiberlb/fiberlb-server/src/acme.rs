@@ -236,9 +236,9 @@ impl OrderProcessor {
 
     /// Orders a certificate unless another process has claimed it. Returns the version of the last change.
     async fn order(&self, due: &DueOrder) -> Result<Version, EditError> {
-        let DueOrder { project, certificate, recorded_unix_ms: noted_unix_ms } = due;
+        let DueOrder { project, certificate, recorded_unix_ms } = due;
         let certificate = *certificate;
-        let observed_due_unix_ms = *noted_unix_ms;
+        let observed_due_unix_ms = *recorded_unix_ms;
         let listeners = self.editor.challenge_listeners(project).await?;
         let claim = Uuid::now_v7();
         let is_answered = !listeners.is_empty();

@@ -14,11 +14,15 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cascade_delete_leaves_no_orphans_despite_concurrent_creates() {
+async fn temporary_store() -> (TempDir, ServiceStore) {
     let dir = TempDir::new().unwrap();
     let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = ServiceStore::over(Arc::new(store));
+    (dir, ServiceStore::over(Arc::new(store)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cascade_delete_leaves_no_orphans_despite_concurrent_creates() {
+    let (_dir, store) = temporary_store().await;
     // Separate editors have separate queues, like two processes.
     let editor = Editor::new(store.clone(), Vec::new());
     let other_editor = Editor::new(store.clone(), Vec::new());
@@ -54,9 +58,7 @@ async fn cascade_delete_leaves_no_orphans_despite_concurrent_creates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dependent_of_unknown_kind_blocks_deletion() {
-    let dir = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = ServiceStore::over(Arc::new(store));
+    let (_dir, store) = temporary_store().await;
     let editor = Editor::new(store.clone(), Vec::new());
     let ada = Author { name: "ada".to_owned(), is_operator: true };
     let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
@@ -78,9 +80,7 @@ async fn dependent_of_unknown_kind_blocks_deletion() {
 /// new member.
 #[tokio::test(flavor = "multi_thread")]
 async fn replacing_a_member_bumps_project_record_version() {
-    let dir = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = ServiceStore::over(Arc::new(store));
+    let (_dir, store) = temporary_store().await;
     let editor = Editor::new(store.clone(), Vec::new());
     let ada = Author { name: "ada".to_owned(), is_operator: true };
     let member = |address: &str| MemberSpec {
@@ -106,9 +106,7 @@ async fn replacing_a_member_bumps_project_record_version() {
 /// The deletion needs several commits, and other changes can run between them.
 #[tokio::test(flavor = "multi_thread")]
 async fn partly_deleted_load_balancer_rejects_new_children() {
-    let dir = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
-    let store = ServiceStore::over(Arc::new(store));
+    let (_dir, store) = temporary_store().await;
     let editor = Editor::new(store.clone(), Vec::new());
     let other_editor = Editor::new(store.clone(), Vec::new());
     let ada = Author { name: "ada".to_owned(), is_operator: true };
