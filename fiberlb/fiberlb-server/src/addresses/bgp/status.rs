@@ -40,6 +40,7 @@ impl SessionStatus {
     /// Reports an established session. `missing` explains why some addresses cannot be advertised.
     pub(super) fn succeed(&mut self, missing: Option<MissingCapability>) {
         let message = missing.map_or_else(|| "up".to_owned(), |missing| format!("up, but {missing}"));
+        self.is_explained = false;
         self.report(true, message);
     }
 
@@ -105,5 +106,8 @@ mod tests {
         assert!(reported().0 && reported().1.starts_with("up, but the peer does not accept IPv6"));
         status.succeed(None);
         assert_eq!(reported(), (true, "up".to_owned()));
+        // The reason does not outlive a successful session.
+        status.fail(Failure::Closed);
+        assert_eq!(reported(), (false, "down: the peer closed the connection".to_owned()));
     }
 }
