@@ -89,9 +89,7 @@ impl Change for CreateBalancer<'_> {
                 compatibility.map_err(|error| within(error.into()))?;
             }
         }
-        for (pool, address, member) in std::mem::take(&mut transaction.new_members) {
-            transaction.ensure_no_loop(id, pool, address, &member).await?;
-        }
+        transaction.ensure_no_new_loops(id).await?;
         Ok((id, CreatedBalancer { record, listeners, certificates }))
     }
 }

@@ -44,6 +44,7 @@ impl Change for CreateDefaultPool<'_> {
             ListenerRecord { pool: Some(id), stamp: transaction.restamp(&listener.stamp), ..listener };
         let key = keys::object(Kind::Listener, transaction.project, self.listener);
         transaction.records.replace(key, version, &listener)?;
+        transaction.ensure_no_new_loops(balancer).await?;
         Ok((id, record))
     }
 }
@@ -119,7 +120,7 @@ impl Change for ReplaceMembers<'_> {
             };
             result.map_err(|error| error.within("members", index))?;
         }
-        Ok(())
+        transaction.ensure_no_new_loops(record.balancer).await
     }
 }
 

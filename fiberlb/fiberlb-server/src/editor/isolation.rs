@@ -126,6 +126,14 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
+    /// Applies [`Self::ensure_no_loop`] to all members that this transaction has added.
+    pub(super) async fn ensure_no_new_loops(&mut self, balancer: Uuid) -> Result<(), EditError> {
+        for (pool, address, member) in std::mem::take(&mut self.new_members) {
+            self.ensure_no_loop(balancer, pool, address, &member).await?;
+        }
+        Ok(())
+    }
+
     /// Rejects a member that is a listener of its own pool. Longer loops are bounded by the project's
     /// connection limit.
     pub(super) async fn ensure_no_loop(

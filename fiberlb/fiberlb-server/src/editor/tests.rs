@@ -1,4 +1,4 @@
-//! Tests of concurrent changes to the same resources.
+//! Tests of changes that are concurrent or span several resources.
 
 use std::time::Duration;
 
@@ -144,4 +144,29 @@ async fn partly_deleted_load_balancer_rejects_new_children() {
     }
     while !editor.edit("shop", &ada, &delete).await.unwrap().0 {}
     assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_reject_load_balancer_as_its_own_member() {
+    let (_dir, store) = temporary_store().await;
+    let editor = Editor::new(store, Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
+    let address = Some("10.0.0.200".to_owned());
+    let listeners = vec![ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() }];
+    let balancer =
+        LoadBalancerSpec { vip_address: address.clone(), listeners, ..LoadBalancerSpec::default() };
+    editor.edit("shop", &ada, &CreateBalancer { spec: &balancer }).await.unwrap();
+    let listener = editor.objects::<ListenerRecord>(Kind::Listener, "shop").await.unwrap().remove(0).id;
+    let members = vec![MemberSpec { address, protocol_port: Some(80), ..MemberSpec::default() }];
+    let looping = PoolSpec { members, ..PoolSpec::default() };
+
+    let create = CreateDefaultPool { listener, spec: &looping };
+    let error = editor.edit("shop", &ada, &create).await.unwrap_err();
+    assert!(error.to_string().ends_with("this is the load balancer itself"), "{error}");
+
+    let create = CreateDefaultPool { listener, spec: &PoolSpec::default() };
+    let ((pool, _), _) = editor.edit("shop", &ada, &create).await.unwrap();
+    let replace = ReplaceMembers { pool, specs: &looping.members, is_additive: false };
+    let error = editor.edit("shop", &ada, &replace).await.unwrap_err();
+    assert!(error.to_string().ends_with("this is the load balancer itself"), "{error}");
 }
