@@ -19,6 +19,8 @@ use super::{
 use crate::{metadata::keys::Kind, quota::QuotaUsage};
 
 const KIND: &str = "quota";
+/// Octavia quotas that are accepted but have no limit of their own here.
+const IGNORED_QUOTAS: [&str; 4] = ["healthmonitor", "health_monitor", "l7policy", "l7rule"];
 
 /// Renders a quota. A pool has at most one monitor, so both share a limit. Policies and rules are limited per
 /// listener, not per project.
@@ -101,10 +103,16 @@ pub(super) async fn update(
         Ok::<_, Fault>(limit.map(quota_to_limit))
     };
     let mut limits = LimitProjectRequest { project, ..LimitProjectRequest::default() };
-    limits.load_balancers_max = read_limit("load_balancer", Kind::Balancer)?;
+    // Clients use both spellings.
+    let legacy_limit = read_limit("load_balancer", Kind::Balancer)?;
+    limits.load_balancers_max = read_limit("loadbalancer", Kind::Balancer)?.or(legacy_limit);
     limits.listeners_max = read_limit("listener", Kind::Listener)?;
     limits.pools_max = read_limit("pool", Kind::Pool)?;
     limits.members_max = read_limit("member", Kind::Member)?;
+    for name in IGNORED_QUOTAS {
+        fields.take(name);
+    }
+    fields.end()?;
     let quota = octavia.set_limits(&context, limits).await?;
     Ok(Answer(StatusCode::ACCEPTED, json!({ KIND: quota })))
 }

@@ -157,3 +157,16 @@ async fn errors_use_octavia_format() {
     let (status, _) = api.request(&api.editor, "POST", "loadbalancers", balancer(json!({}))).await;
     assert_eq!(status, StatusCode::FORBIDDEN, "the quota is used up");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_update_rejects_only_unknown_fields() {
+    let api = TestApi::new().await;
+    let known = json!({ "quota": { "loadbalancer": 3, "healthmonitor": 3, "l7rule": -1 } });
+    let (status, _) = api.request(&api.operator, "PUT", "quotas/default", known).await;
+    assert_eq!(status, StatusCode::ACCEPTED);
+
+    let misspelt = json!({ "quota": { "loadbalancer": 4, "listeners": 4 } });
+    let (status, _) = api.request(&api.operator, "PUT", "quotas/default", misspelt).await;
+    assert_eq!(status, StatusCode::BAD_REQUEST);
+    assert_eq!(api.get("quotas/default").await["quota"]["load_balancer"], 3);
+}
