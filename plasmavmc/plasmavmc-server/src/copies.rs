@@ -119,8 +119,8 @@ impl Copies {
         let Writer { volume, instance, epoch, node, is_new, .. } = writer;
         let Files { node: local_node, editor, .. } = &self.files;
         let owning_project = editor.owning_project(*instance).await.map_err(EditError::from)?;
-        let project = owning_project
-            .ok_or_else(|| Status::failed_precondition("there is no such instance any more"))?;
+        let project =
+            owning_project.ok_or_else(|| Status::failed_precondition("the instance no longer exists"))?;
         let owner: Stored<InstanceRecord> = editor.get(Kind::Instance, &project, *instance).await?;
         let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, &project, *volume).await?;
         let owner = owner.record;

@@ -107,7 +107,7 @@ pub(crate) enum EditError {
     InstanceOff,
     #[error("a running instance cannot shrink; stop it first, and start it again afterwards")]
     ShrinkWhileRunning,
-    #[error("the instance boots from volume {volume}, which goes with it")]
+    #[error("the instance boots from volume {volume}, which is deleted with it")]
     BootVolume { volume: Uuid },
     #[error("the instance does not have volume {volume}")]
     NotAttached { volume: Uuid },

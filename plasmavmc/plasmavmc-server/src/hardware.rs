@@ -84,7 +84,7 @@ impl Hardware {
             (Some(node), _) if self.has_tpm && !node.has_tpm => install("swtpm"),
             (Some(node), Some(model)) if model != HOST_CPU && !node.cpu_models.contains(model) => {
                 let models: Vec<_> = node.cpu_models.iter().map(String::as_str).collect();
-                Err(format!("it has no CPU model {model:?}, but auto, host, {}", models.join(", ")))
+                Err(format!("it has no CPU model {model:?}; available: auto, host, {}", models.join(", ")))
             }
             _ => Ok(()),
         }
@@ -95,7 +95,7 @@ impl Hardware {
         match self.cpu_features.difference(&to.cpu_features).next() {
             Some(feature) => Err(format!("its CPU lacks {feature}")),
             None if self.cpu_model.as_deref() == Some(HOST_CPU) => {
-                Err("the CPU model host belongs to one node".to_owned())
+                Err("the CPU model host cannot be live-migrated".to_owned())
             }
             None if to.qemu_version < from.qemu_version => Err("its QEMU is older".to_owned()),
             None => Ok(()),

@@ -120,7 +120,7 @@ impl Hosts {
             timeout(INITIAL_SYNC_TIMEOUT, synced_count.wait_for(|count| *count >= PREFIXES.len())).await;
         match synced {
             Ok(Ok(_count)) => Ok(lock(&self.0.inventory)),
-            _ => Err(StoreError::unavailable("the nodes are not known yet")),
+            _ => Err(StoreError::unavailable("the node list has not been loaded yet")),
         }
     }
 }

@@ -136,7 +136,7 @@ impl Hypervisor {
     /// explains what to fix.
     pub(crate) async fn probe(node: &NodeConfig, data_dir: &Path) -> Result<Self, StartError> {
         if !geteuid().is_root() {
-            let reason = "virtual machines need root, as each one runs as a user of its own; without [node], only the API is served";
+            let reason = "virtual machines need root, as each one runs as a separate user; without [node], only the API is served";
             return Err(StartError::new(reason));
         }
         let (machine_types, accelerator) =

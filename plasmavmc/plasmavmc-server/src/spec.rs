@@ -63,7 +63,11 @@ impl InvalidField {
 
 /// Formats text for an error message: quoted, or only as a length if it is too long.
 pub(crate) fn quoted(text: &str) -> String {
-    if text.len() > TEXT_BYTES_MAX { format!("a text of {} bytes", text.len()) } else { format!("{text:?}") }
+    if text.len() > TEXT_BYTES_MAX {
+        format!("a string of {} bytes", text.len())
+    } else {
+        format!("{text:?}")
+    }
 }
 
 /// Validates an optional resource name. A name that parses as an ID is rejected, because lookups would never

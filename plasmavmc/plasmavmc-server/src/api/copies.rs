@@ -18,9 +18,9 @@ const KEY_BYTES: usize = 32;
 
 impl Api {
     fn local_reconciler(&self) -> Result<&Reconciler, Status> {
-        self.reconciler
-            .as_ref()
-            .ok_or_else(|| Status::failed_precondition("there are no volumes here; this process has no node"))
+        self.reconciler.as_ref().ok_or_else(|| {
+            Status::failed_precondition("this process serves only the API and stores no volumes")
+        })
     }
 }
 

@@ -47,7 +47,7 @@ impl Guests for Api {
         };
         let plan = reconciler.plan();
         if plan.version == Version::ABSENT {
-            return Err(Status::unavailable("this node does not know its instances yet"));
+            return Err(Status::unavailable("this node has not loaded its instances yet"));
         }
         let guest = plan.instance_by_port(port).map(|instance| self.guest_metadata(instance)).transpose()?;
         Ok(Response::new(DescribeGuestResponse { guest }))

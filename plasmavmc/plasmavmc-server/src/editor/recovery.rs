@@ -173,7 +173,7 @@ impl Transaction<'_, '_> {
         let is_live = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
         for Stored { id, version, record, .. } in snapshots {
             if is_live(record.state) {
-                let error = format!("it was at node {lost_node}, which was lost");
+                let error = format!("it was stored on node {lost_node}, which was lost");
                 let record = SnapshotRecord { state: SnapshotState::Failed, error, ..record };
                 self.replace((Kind::Snapshot, id), version, &record)?;
             }

@@ -179,7 +179,7 @@ fn put<E: Entity>(
             records.remove(name);
         }
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "a node runs a newer version than this process, which places nothing on it");
+            tracing::warn!(error = %chain(&error), "not scheduling on a node that runs a newer version than this process");
             records.remove(name);
         }
     }

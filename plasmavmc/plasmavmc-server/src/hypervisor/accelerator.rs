@@ -99,7 +99,7 @@ fn required_group(group: u32, mode: u32) -> Result<Option<u32>, String> {
         // Membership in root's group would grant too much else.
         (false, true) if group != 0 => Ok(Some(group)),
         _ => Err(format!(
-            "only root may use {DEVICE}, and guests are other users; give it to the group kvm, with mode 0660"
+            "only root may use {DEVICE}, but guests run unprivileged; assign it to the group kvm, with mode 0660"
         )),
     }
 }

@@ -42,9 +42,9 @@ pub(crate) enum HypervisorError {
     /// The guest may not have booted yet.
     #[error("the guest has not released {0}; it may still use it")]
     DeviceNotReleased(Uuid),
-    #[error("the guest has no port left for another device; it gets more when it is started again")]
+    #[error("the guest has no free PCIe port for another device; restart it to add more")]
     NoFreeSlot,
-    #[error("the guest has no agent that answers; install and start qemu-guest-agent there")]
+    #[error("the guest agent is not responding; install and start qemu-guest-agent in the guest")]
     NoAgent,
     #[error("the guest has not written {:?} to its console within {} s", .0, .1.as_secs())]
     ReadyTimeout(String, Duration),

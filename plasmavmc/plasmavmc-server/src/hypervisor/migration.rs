@@ -134,7 +134,7 @@ impl Guest {
         match reply["status"].as_str() {
             Some("completed") => Ok(None),
             None | Some("failed" | "cancelled") => Err(HypervisorError::Migration(
-                reply["error-desc"].as_str().unwrap_or("QEMU has given up").to_owned(),
+                reply["error-desc"].as_str().unwrap_or("QEMU aborted the migration").to_owned(),
             )),
             Some(_active) => Ok(Some(MigrationProgress::deserialize(&reply["ram"]).unwrap_or_default())),
         }

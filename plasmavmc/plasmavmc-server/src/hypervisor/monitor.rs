@@ -244,7 +244,7 @@ async fn serve(
                 Err(_busy) => sleep(RECONNECT_DELAY).await,
             }
         };
-        tracing::warn!(folder = %dir.path().display(), %error, "the connection to a guest's process was lost for a moment");
+        tracing::warn!(folder = %dir.path().display(), %error, "the connection to a guest's process was interrupted");
         // Avoid a busy loop if QEMU keeps disconnecting.
         sleep(RECONNECT_DELAY).await;
     }

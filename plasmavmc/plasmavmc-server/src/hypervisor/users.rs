@@ -36,7 +36,7 @@ impl Users {
         }
         let taken: BTreeSet<u32> = assigned.values().copied().collect();
         let free = (self.first..self.first.saturating_add(UID_COUNT)).find(|user| !taken.contains(user));
-        let user = free.ok_or_else(|| io::Error::other("all users for virtual machines are taken"))?;
+        let user = free.ok_or_else(|| io::Error::other("all UIDs for virtual machines are in use"))?;
         assigned.insert(guest, user);
         let result = write_json(&self.file, &*assigned);
         if result.is_err() {

@@ -6,30 +6,30 @@ use super::headers::Kind;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidImage {
     /// The detected format differs from the declared one.
-    #[error("the image looks like {found}, but {declared} was given; name the right format, or none")]
+    #[error("the image looks like {found}, but {declared} was given; specify the correct format, or omit it")]
     FormatMismatch { found: Kind, declared: Kind },
     /// An archive in a format that is not unpacked automatically.
-    #[error("this is an archive ({0}); take the image out of it first, and import that")]
+    #[error("this is an archive ({0}); extract the image and import that")]
     Archive(&'static str),
     /// The image has a backing file, which tools would follow.
     #[error(
-        "the image has a backing file{}; merge both where they are: qemu-img convert -O qcow2 FILE NEW.qcow2",
+        "the image has a backing file{}; flatten it first: qemu-img convert -O qcow2 FILE NEW.qcow2",
         name_suffix(.0)
     )]
     BackingFile(String),
     /// The image's data is in other files.
     #[error(
-        "the image only names the files that have its data; put them into one, where they are: qemu-img convert -O qcow2 \
+        "the image stores its data in external files; merge them first: qemu-img convert -O qcow2 \
          FILE NEW.qcow2"
     )]
     ExternalData,
     #[error("the image is encrypted; decrypt it first")]
     Encrypted,
     /// Contains the unknown bits of qcow2's incompatible features.
-    #[error("the image needs features of qcow2 that are not known here ({0:#x})")]
+    #[error("the image needs unsupported qcow2 features ({0:#x})")]
     Features(u64),
     /// The virtual disk exceeds the maximum volume size.
-    #[error("the image is of a disk of {0} bytes, and volumes have at most 64 TiB")]
+    #[error("the image's virtual size is {0} bytes, but volumes are limited to 64 TiB")]
     TooLarge(u64),
     /// The image's structure is inconsistent.
     #[error("the image is damaged: {0}; fetch it again, or try: qemu-img check -r all FILE")]
@@ -37,17 +37,17 @@ pub(crate) enum InvalidImage {
     #[error("the image is empty")]
     Empty,
     /// An initrd was sent with an image that is not a kernel.
-    #[error("{0} starts without an initrd, which only a Linux kernel has")]
+    #[error("{0} cannot have an initrd; only a Linux kernel can")]
     UnexpectedInitrd(Kind),
     #[error("a kernel has one initrd; concatenate both into one file")]
     MultipleInitrds,
     /// The upload does not match the declared checksum.
-    #[error("the image has the SHA-256 {found}, and {declared} was named; fetch it again")]
+    #[error("the image has the SHA-256 {found}, but {declared} was expected; fetch it again")]
     DigestMismatch { found: String, declared: String },
     /// The declared checksum is malformed.
     #[error("{0:?} is not a SHA-256 digest, which has 64 hexadecimal digits")]
     InvalidDigest(String),
-    #[error("the image is cut short: it has {found} bytes, and its tables name {needed}; fetch it again")]
+    #[error("the image is cut short: it has {found} bytes, but its tables require {needed}; fetch it again")]
     Truncated { found: u64, needed: u64 },
     #[error(
         "this is text and not a disk, perhaps the error page of a download; if it is a raw disk, name that format"

@@ -53,7 +53,7 @@ impl Storage {
                 OpenError::Address(address) => format!("{address:?}"),
                 error => error.to_string(),
             };
-            ConfigError::invalid("images.endpoint", object, "an address of S3, such as http://127.0.0.1:9000")
+            ConfigError::invalid("images.endpoint", object, "an S3 endpoint, such as http://127.0.0.1:9000")
         })?;
         Ok(Self { s3, bucket: config.bucket.clone(), pending_uploads: Mutex::default() })
     }

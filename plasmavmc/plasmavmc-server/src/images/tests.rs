@@ -123,12 +123,12 @@ async fn invalid_images_are_rejected_without_leftovers() {
     let undeclared = spec(ImageFormat::Unspecified);
     for (spec, data, expected) in [
         (&undeclared, fixture.read("backed"), "has a backing file, \"other.raw\""),
-        (&undeclared, fixture.read("split"), "only names the files"),
+        (&undeclared, fixture.read("split"), "stores its data in external files"),
         (&undeclared, fixture.read("parent"), "has a backing file, \"other.vmdk\""),
-        (&undeclared, fixture.read("flat.vmdk"), "only names the files"),
+        (&undeclared, fixture.read("flat.vmdk"), "stores its data in external files"),
         (&undeclared, broken, "is damaged"),
         (&undeclared, Vec::new(), "is empty"),
-        (&wrong_digest, vec![1; 512], "and 0000"),
+        (&wrong_digest, vec![1; 512], "but 0000"),
         (&short_digest, vec![1; 512], "64 hexadecimal digits"),
         (&spec(ImageFormat::Qcow2), vec![1; 512], "looks like a raw disk, but qcow2 was given"),
     ] {

@@ -53,7 +53,7 @@ pub(crate) struct Tool<'a> {
 /// An error from running a sandboxed program.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ToolError {
-    #[error("{0} is not installed where this was tried")]
+    #[error("{0} is not installed on the node")]
     Missing(&'static str),
     /// Spawning or waiting for the process failed.
     #[error("{program} cannot be run")]

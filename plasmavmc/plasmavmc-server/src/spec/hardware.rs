@@ -15,7 +15,7 @@ pub(crate) fn merge_hardware(
     let enum_to_flag = |field, value: i32, true_value: i32, current| match value {
         0 => Ok(current),
         1 | 2 => Ok(value == true_value),
-        unknown => Err(InvalidField::new(field, unknown, "a value of its enumeration")),
+        unknown => Err(InvalidField::new(field, unknown, "a defined enum value")),
     };
     let hardware = Hardware {
         firmware: match v1::Firmware::try_from(requested.firmware) {
@@ -24,7 +24,7 @@ pub(crate) fn merge_hardware(
             Ok(v1::Firmware::Uefi) => Firmware::Uefi,
             Ok(v1::Firmware::SecureBoot) => Firmware::SecureBoot,
             Err(_unknown) => {
-                return Err(InvalidField::new("firmware", requested.firmware, "a value of its enumeration"));
+                return Err(InvalidField::new("firmware", requested.firmware, "a defined enum value"));
             }
         },
         has_tpm: requested.has_tpm || current.has_tpm,

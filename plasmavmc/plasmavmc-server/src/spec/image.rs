@@ -34,6 +34,6 @@ mod tests {
             "name: nothing is not accepted; accepted: a name"
         );
         let long = ImageSpec { kernel_arguments: "x".repeat(2_048), ..named("linux") };
-        assert!(error_message(validate_image(&long)).starts_with("kernel_arguments: a text of 2048 bytes"));
+        assert!(error_message(validate_image(&long)).starts_with("kernel_arguments: a string of 2048 bytes"));
     }
 }

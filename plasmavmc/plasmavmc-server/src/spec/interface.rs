@@ -26,7 +26,7 @@ fn validate_interface(spec: &InterfaceSpec) -> Result<(), InvalidField> {
     let InterfaceSpec { network, port, address, security_groups } = spec;
     let describes_new_port = !network.is_empty() || !address.is_empty() || !security_groups.is_empty();
     if describes_new_port && !port.is_empty() {
-        let accepted = "a port alone, which has its network, address and security groups already";
+        let accepted = "only a port, which already determines the network, address and security groups";
         return Err(InvalidField::new("port", quoted(port), accepted));
     }
     match address.parse::<IpAddr>() {

@@ -34,7 +34,7 @@ pub(super) fn normalize_public_key(text: &str) -> Result<String, InvalidField> {
     let key = &from_rfc_4716(text).unwrap_or_else(|| text.replace('\t', " "));
     // Never echo the input: a user who picks the wrong file sends the private key.
     let invalid_key = || {
-        let found = format!("a text of {} bytes", key.len());
+        let found = format!("a string of {} bytes", key.len());
         InvalidField::new(
             "public_key",
             found,
@@ -112,7 +112,7 @@ mod tests {
             "ssh-dss AAAAB3NzaC1kc3M=",
         ] {
             let message = error_message(import(input));
-            let expected = format!("public_key: a text of {} bytes is not accepted", input.trim().len());
+            let expected = format!("public_key: a string of {} bytes is not accepted", input.trim().len());
             assert!(message.starts_with(&expected) && !message.contains("b3Blb"), "{message}");
         }
     }

@@ -14,7 +14,7 @@ pub(crate) fn new_template(
     image: &ImageRecord,
 ) -> Result<TemplateRecord, InvalidField> {
     if image.format == Format::Iso {
-        let accepted = "one that boots by itself: a disk with a system, or a kernel";
+        let accepted = "a bootable disk image or a kernel";
         return Err(InvalidField::new("image", quoted(&image.name), accepted));
     }
     let cpus = request.cpus;
@@ -45,19 +45,19 @@ pub(crate) fn apply_template(
         [("cpus", request.cpus, cpus), ("memory_mib", request.memory_mib, memory_mib)]
     {
         if requested != 0 && requested != inherited {
-            let accepted = format!("{inherited}, as its template has; it can be changed afterwards");
+            let accepted = format!("{inherited}, as set by its template; it can be changed afterwards");
             return Err(InvalidField::new(field, requested, accepted));
         }
     }
     if request.disk_bytes != 0 {
-        let accepted = "0: it has the disk of its template, which can be made larger afterwards";
+        let accepted = "0: the disk comes from the template, and can be enlarged afterwards";
         return Err(InvalidField::new("disk_bytes", request.disk_bytes, accepted));
     }
     if request.hardware.is_some() {
         return Err(InvalidField::new(
             "hardware",
-            "a choice",
-            "none: it has that of its template, which can be changed afterwards",
+            "a value",
+            "none: the hardware comes from the template, and can be changed afterwards",
         ));
     }
     Ok(InstanceRecord { template: Some(id), hardware: template.hardware.clone(), cpus, memory_mib, ..base })

@@ -6,7 +6,7 @@ use super::{examples::error_message, *};
 fn error_names_field_value_and_accepted_values() {
     assert!(
         error_message(validate_text("description", &"x".repeat(300)))
-            .starts_with("description: a text of 300 bytes")
+            .starts_with("description: a string of 300 bytes")
     );
     assert_eq!(
         error_message(validate_name("a\nb").map_err(|invalid| invalid.in_list("disks", 2))),

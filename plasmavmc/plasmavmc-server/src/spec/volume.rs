@@ -39,7 +39,7 @@ pub(crate) fn update_volume(
 ) -> Result<VolumeRecord, InvalidField> {
     let size_bytes = match request.size_bytes {
         Some(requested) if requested < current.size_bytes => {
-            let accepted = format!("{} and more, as it has that already", current.size_bytes);
+            let accepted = format!("at least its current size, {}", current.size_bytes);
             return Err(InvalidField::new("size_bytes", requested, accepted));
         }
         Some(requested) => validate_size("size_bytes", requested, 0)?,
@@ -160,6 +160,6 @@ mod tests {
         assert_eq!(update_volume(&tagged, record.clone()).unwrap().tags["team"], "shop");
         assert_eq!(update_volume(&resize_to(Some(2 * GIB)), record.clone()).unwrap().size_bytes, 2 * GIB);
         let message = error_message(update_volume(&resize_to(Some(GIB - 512)), record));
-        assert!(message.ends_with("1073741824 and more, as it has that already"), "{message}");
+        assert!(message.ends_with("at least its current size, 1073741824"), "{message}");
     }
 }

@@ -131,7 +131,7 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
     let candidates = selection.candidates::<InstanceView>(&call).await?;
     let (mut views, next_token) = selection.select(candidates)?;
     if let Err(status) = networks::add_groups(&call, &mut views).await {
-        tracing::warn!(why = status.message(), "instances are described without their security groups");
+        tracing::warn!(why = status.message(), "describing instances without their security groups");
     }
     let account = call.account(call.project());
     let reservations = views.iter().map(|view| view.reservation(&account));

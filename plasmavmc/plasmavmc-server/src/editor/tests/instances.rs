@@ -53,7 +53,7 @@ async fn rejected_launch_gives_reason_and_writes_nothing() {
     for (request, reason) in [
         (web.clone(), r#"the project already has an instance "web""#),
         (from_image("fedora"), r#"there is no image "fedora" in the project"#),
-        (from_image(&"x".repeat(5_000)), "there is no image a text of 5000 bytes in the project"),
+        (from_image(&"x".repeat(5_000)), "there is no image a string of 5000 bytes in the project"),
         (
             CreateInstanceRequest { key_pairs: vec!["bob".to_owned()], ..new() },
             "there is no key pair \"bob\"",

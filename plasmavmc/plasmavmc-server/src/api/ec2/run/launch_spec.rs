@@ -106,7 +106,7 @@ fn disk_bytes(form: &mut Form) -> Result<u64, Fault> {
     for mut mapping in form.list("BlockDeviceMapping")? {
         let device = mapping.text("DeviceName");
         if !ROOT_DEVICES.contains(&device.as_str()) {
-            let accepted = format!("{ROOT_DEVICE} alone; other disks are volumes, which can be attached");
+            let accepted = format!("only {ROOT_DEVICE}; attach other disks as volumes");
             return Err(mapping.invalid_value("DeviceName", &device, &accepted));
         }
         let mut ebs = mapping.nested("Ebs");
