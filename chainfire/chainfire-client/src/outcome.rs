@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn local_outcome(code: Code, source: impl StdError + Send + Sync + 'static) -> Outcome {
-        let mut status = Status::new(code, "words");
+        let mut status = Status::new(code, "message");
         status.set_source(Arc::new(source));
         classify_status(&status, "http://n", RequestInfo { revision: 0, read_only: false })
     }
@@ -168,7 +168,7 @@ mod tests {
             assert!(matches!(server_outcome(Code::Unavailable, text), Outcome::Unknown), "{text}");
         }
         for code in [Code::Unknown, Code::Cancelled, Code::DeadlineExceeded, Code::Internal, Code::Aborted] {
-            assert!(matches!(server_outcome(code, "words"), Outcome::Unknown), "{code:?}");
+            assert!(matches!(server_outcome(code, "message"), Outcome::Unknown), "{code:?}");
         }
     }
 

@@ -85,15 +85,15 @@ mod tests {
 
     fn classify_detail(code: Code, kind: Kind) -> Outcome {
         let details = ErrorDetail { kind: Some(kind) }.encode_to_vec().into();
-        from_status(&Status::with_details(code, "words", details), "http://n")
+        from_status(&Status::with_details(code, "message", details), "http://n")
     }
 
     fn classify_code(code: Code) -> Outcome {
-        from_status(&Status::new(code, "words"), "http://n")
+        from_status(&Status::new(code, "message"), "http://n")
     }
 
     fn classify_local(code: Code, source: impl StdError + Send + Sync + 'static) -> Outcome {
-        let mut status = Status::new(code, "words");
+        let mut status = Status::new(code, "message");
         status.set_source(Arc::new(source));
         from_status(&status, "http://n")
     }

@@ -28,7 +28,7 @@ const ROW_OVERHEAD_BYTES: usize = 16;
 /// The pending changes of consecutive log entries.
 pub(crate) struct Batch<'a> {
     engine: &'a Engine,
-    recents: &'a mut RecentWrites,
+    recent_writes: &'a mut RecentWrites,
     /// Opened on the first miss in the recent-writes cache.
     version_reader: Option<VersionReader<'a>>,
     /// The version and value of each Strong record written in this batch, or `None` if it was deleted.
@@ -53,10 +53,10 @@ pub(crate) struct CommittedBatch {
 }
 
 impl<'a> Batch<'a> {
-    pub(crate) fn new(engine: &'a Engine, recents: &'a mut RecentWrites, table: Table) -> Self {
+    pub(crate) fn new(engine: &'a Engine, recent_writes: &'a mut RecentWrites, table: Table) -> Self {
         Self {
             engine,
-            recents,
+            recent_writes,
             version_reader: None,
             records: BTreeMap::new(),
             versions: Vec::new(),
@@ -77,7 +77,7 @@ impl<'a> Batch<'a> {
             return Ok(None);
         }
         if family == RAW
-            && let Some(row) = self.recents.raw(key)
+            && let Some(row) = self.recent_writes.raw(key)
         {
             return Ok(Some(row.clone()));
         }
@@ -215,7 +215,7 @@ impl<'a> Batch<'a> {
             return Ok(pending.as_ref().map(|(version, value)| Current::new(*version, value)));
         }
         if !self.in_removed_namespace(CAS, &record)
-            && let Some(current) = self.recents.strong.get(&record)
+            && let Some(current) = self.recent_writes.strong.get(&record)
         {
             return Ok(Some(current));
         }
@@ -349,14 +349,14 @@ impl<'a> Batch<'a> {
     /// Updates the recent-writes cache for later batches.
     fn update_cache(&mut self, write_succeeded: bool) {
         if !write_succeeded || !self.removed.is_empty() {
-            self.recents.clear();
+            self.recent_writes.clear();
             return;
         }
         for (key, record) in std::mem::take(&mut self.records) {
-            self.recents.strong.set(key, record.map(|(version, value)| Current::new(version, &value)));
+            self.recent_writes.strong.set(key, record.map(|(version, value)| Current::new(version, &value)));
         }
         if let Some(rows) = self.overlays.remove(RAW) {
-            self.recents.set_raw(rows);
+            self.recent_writes.set_raw(rows);
         }
     }
 }

@@ -289,20 +289,21 @@ mod tests {
 
     #[test]
     fn strong_cache_uses_capacity_left_by_raw_cache() {
-        let mut recents = RecentWrites::new(1 << 20);
+        let mut recent_writes = RecentWrites::new(1 << 20);
         let strong = Current::new(1, b"v");
-        let fill = |recents: &RecentWrites| {
-            (0..20_000_u32).for_each(|key| recents.strong.set(key.to_be_bytes().into(), Some(strong)));
-            recents.strong.bytes()
+        let fill = |recent_writes: &RecentWrites| {
+            (0..20_000_u32).for_each(|key| recent_writes.strong.set(key.to_be_bytes().into(), Some(strong)));
+            recent_writes.strong.bytes()
         };
-        let bytes_without_raw = fill(&recents);
-        recents.set_raw((0..2_000_u32).map(|key| (key.to_be_bytes().into(), Some(vec![1; 300].into()))));
-        let bytes_with_raw = fill(&recents);
+        let bytes_without_raw = fill(&recent_writes);
+        recent_writes
+            .set_raw((0..2_000_u32).map(|key| (key.to_be_bytes().into(), Some(vec![1; 300].into()))));
+        let bytes_with_raw = fill(&recent_writes);
         assert!(
-            bytes_with_raw < bytes_without_raw && recents.bytes() <= (1 << 20) + (1 << 16),
+            bytes_with_raw < bytes_without_raw && recent_writes.bytes() <= (1 << 20) + (1 << 16),
             "{bytes_with_raw} of {bytes_without_raw}"
         );
-        recents.clear();
-        assert_eq!(fill(&recents), bytes_without_raw);
+        recent_writes.clear();
+        assert_eq!(fill(&recent_writes), bytes_without_raw);
     }
 }

@@ -141,15 +141,15 @@ impl Region {
         install::wipe_unfinished(&engine, id)?;
         let table = read_table(&engine, id)?;
         let applied = read_applied(&engine, id)?;
-        let recents = RecentWrites::new(engine.recent_bytes_max);
+        let recent_writes = RecentWrites::new(engine.recent_bytes_max);
         Ok(Self(Arc::new(Inner {
             flushed: AtomicU64::new(applied.index),
             table: RwLock::new(table),
             applied: RwLock::new(applied),
             format: AtomicU32::new(format::read(&engine, id)?),
             installs: AtomicU64::new(0),
-            version_cache: Arc::clone(&recents.strong),
-            writer: Mutex::new(recents),
+            version_cache: Arc::clone(&recent_writes.strong),
+            writer: Mutex::new(recent_writes),
             listener: RwLock::new(None),
             engine,
             id,
@@ -189,12 +189,12 @@ impl Region {
         applied: Applied,
         mut apply: impl FnMut(&mut Transaction<'_>, u64, &Bytes) -> Result<T, EngineError>,
     ) -> Result<Vec<Option<T>>, EngineError> {
-        let mut recents = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let applied_index = self.applied().index;
         if applied.index < applied_index {
             return Ok(entries.iter().map(|_| None).collect());
         }
-        let batch = Batch::new(&self.0.engine, &mut recents, self.table());
+        let batch = Batch::new(&self.0.engine, &mut recent_writes, self.table());
         let mut transaction = Transaction { batch, region: self.0.id, format: self.format() };
         let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -324,8 +324,8 @@ impl Region {
 
     /// Returns the memory used by the recent-writes cache.
     pub fn recent_cache_bytes(&self) -> u64 {
-        let recents = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        u64::try_from(recents.bytes()).unwrap_or(u64::MAX)
+        let recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        u64::try_from(recent_writes.bytes()).unwrap_or(u64::MAX)
     }
 
     /// A counter that changes with each snapshot installation. Callers must then discard anything cached from

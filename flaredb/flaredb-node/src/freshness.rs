@@ -19,7 +19,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message reported by a node that restarts after it was removed from the cluster.
 pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, and delete its data directory \
-                           or add it anew under another id and with an empty one";
+                           or add it again with a new id and an empty data directory";
 
 /// The message reported by a node that started with an empty data directory and may have lost state that its
 /// peers rely on.

@@ -32,7 +32,7 @@ fn check_config_reports_startup_problems() {
         cloud.write("node1/identity.json", text)
     };
     let cases: [(&str, Change); 5] = [
-        ("cannot be made", |cloud, config| config.node.data_dir = cloud.path("tokens.toml/data")),
+        ("cannot be created", |cloud, config| config.node.data_dir = cloud.path("tokens.toml/data")),
         ("auth.tokens_file", |cloud, config| config.auth.tokens_file = Some(cloud.path("nothing"))),
         // A documentation address, which is not assigned to any host.
         ("cannot listen on", |_, config| config.server.listen = "192.0.2.1:7001".parse().unwrap()),
@@ -77,7 +77,7 @@ fn disk_that_is_mounted_read_only_fails_check() {
     assert!(mount.args(["-o", "remount,ro"]).arg(disk.path()).status().unwrap().success());
     config.node.data_dir = disk.path().join("data");
     let (is_valid, output) = check_config(&cloud, &config, 1_024);
-    assert!(!is_valid && output.contains("cannot be made: Read-only file system"), "{output}");
+    assert!(!is_valid && output.contains("cannot be created: Read-only file system"), "{output}");
 }
 
 #[test]
@@ -88,5 +88,5 @@ fn unknown_env_var_warning_precedes_config_error() {
     let (first, rest) = output.split_once('\n').unwrap();
     let warning = "environment variable FLAREDB_NODE_ID is not read; did you mean FLAREDB__NODE__ID?";
     assert_eq!(first, format!("warning: {warning}"));
-    assert!(rest.contains("flaredb is not configured right"), "{rest}");
+    assert!(rest.contains("flaredb has an invalid configuration"), "{rest}");
 }

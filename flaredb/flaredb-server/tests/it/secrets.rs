@@ -77,7 +77,10 @@ fn token_passed_as_tokens_file_is_recognized() {
     let line = format!("serve --check-config {NODE_SETTINGS} --set auth.tokens_file={}", file.display());
     let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
     let text = run_and_capture(&args, ("PHOTON_CONFIG", "/nowhere/contexts.toml"));
-    assert!(text.contains("ada.token: it holds a token; expected the list of all, tokens.toml"), "{text}");
+    assert!(
+        text.contains("ada.token: the file contains a single token; expected the token list, tokens.toml"),
+        "{text}"
+    );
 }
 
 #[test]
