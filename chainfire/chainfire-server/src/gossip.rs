@@ -9,7 +9,7 @@ mod transitions;
 use std::{
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -17,6 +17,7 @@ use chainfire_gossip::{
     Config, ConfigError as TimingError, Event, Handle, Identity, Metadata, MetadataError, Metrics, Node,
     NodeId, Sockets, Start,
 };
+use parking_lot::{RwLock, RwLockReadGuard};
 use photon_runtime::{Condition, ConfigError, Context, config::check_address};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
@@ -127,7 +128,7 @@ impl Gossip {
     ) {
         while let Some(event) = events.recv().await {
             let members = self.members();
-            self.transitions.write().unwrap_or_else(PoisonError::into_inner).observe(&members, now_ms());
+            self.transitions.write().observe(&members, now_ms());
             let alive = members.iter().filter(|member| member.is_active()).count();
             condition.ok_with(format!("{alive} of {} other nodes are alive", members.len()));
             self.log(event);
@@ -153,7 +154,7 @@ impl Gossip {
     }
 
     fn transitions(&self) -> RwLockReadGuard<'_, Transitions> {
-        self.transitions.read().unwrap_or_else(PoisonError::into_inner)
+        self.transitions.read()
     }
 }
 

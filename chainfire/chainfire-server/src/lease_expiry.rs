@@ -6,10 +6,7 @@
 //! as a new leader would before expiring any.
 
 use std::{
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -21,6 +18,7 @@ use chainfire_store::{
     refusal,
 };
 use futures::future::join;
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout},
@@ -75,10 +73,6 @@ impl LeaseExpiry {
 
     fn now(&self) -> Duration {
         self.start.elapsed()
-    }
-
-    fn leader_state(&self) -> MutexGuard<'_, Option<LeaderState>> {
-        self.leader_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Renews a lease and returns its TTL, or 0 if it does not exist. Fails unless this node is confirmed as
@@ -138,7 +132,7 @@ impl LeaseExpiry {
 
     /// Runs `work` on the deadlines if they belong to `term`.
     fn in_term<T>(&self, term: u64, work: impl FnOnce(&mut Deadlines, Duration) -> T) -> Option<T> {
-        let mut state = self.leader_state();
+        let mut state = self.leader_state.lock();
         let now = self.now();
         let state = state.as_mut().filter(|state| state.term == term);
         state.map(|state| work(&mut state.deadlines, now))
@@ -158,12 +152,12 @@ impl LeaseExpiry {
     }
 
     fn begin(&self, term: u64) {
-        *self.leader_state() = Some(LeaderState { term, deadlines: Deadlines::default() });
+        *self.leader_state.lock() = Some(LeaderState { term, deadlines: Deadlines::default() });
         self.updates.send_replace(());
     }
 
     fn end(&self) {
-        *self.leader_state() = None;
+        *self.leader_state.lock() = None;
         self.updates.send_replace(());
     }
 

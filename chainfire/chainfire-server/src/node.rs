@@ -2,7 +2,7 @@
 
 use std::{
     ops::Deref,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicI64},
+    sync::{Arc, atomic::AtomicI64},
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use chainfire_store::{
 };
 use flaredb_node::{Admission, Host, Hosted, Identity, OpenError, Settings};
 use flaredb_raft::{Connector, Leadership};
+use parking_lot::Mutex;
 use photon_runtime::client::Endpoint;
 use photon_runtime::{Context, Tasks};
 use prost::Message as _;
@@ -117,7 +118,7 @@ impl Peers {
 
     /// Returns the cached channel to the leader, replacing it if the endpoint changed.
     pub(crate) fn leader(&self, endpoint: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut cached = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.leader.lock();
         if let Some((_, channel)) = cached.as_ref().filter(|(cached_endpoint, _)| cached_endpoint == endpoint)
         {
             return Ok(channel.clone());

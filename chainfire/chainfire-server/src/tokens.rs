@@ -12,7 +12,6 @@ mod uses;
 
 use std::{
     borrow::Cow,
-    sync::{Mutex, PoisonError},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -21,6 +20,7 @@ use chainfire_store::{
     Auth,
     internal::{Caller, TokenKey, command::Request},
 };
+use parking_lot::Mutex;
 use ring::hmac;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -118,7 +118,7 @@ impl Tokens {
         let nonce = Nonce::try_from(unhex(token.nonce)?).ok()?;
         // If the issuer's clock is ahead, the age is zero.
         let age = wall_clock().saturating_sub(Duration::from_millis(token.issued_ms.parse().ok()?));
-        let mut uses = self.uses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.uses.lock();
         uses.extend(nonce, age, self.lifetime, self.start.elapsed()).then(|| token.user.into_owned())
     }
 }

@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -12,6 +12,7 @@ use std::{
 use flaredb_engine::{NamespaceId, NamespaceInfo, Region};
 use flaredb_node::{Disk, FreeSpace, Mib};
 use flaredb_proto::v1::{flare_request::Command, write::Op};
+use parking_lot::Mutex;
 
 use crate::status::RequestError;
 
@@ -103,7 +104,7 @@ impl Budget {
         if spare >= headroom {
             return Ok(());
         }
-        let mut blocked_at_bytes = self.blocked_at_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocked_at_bytes = self.blocked_at_bytes.lock();
         let largest = blocked_at_bytes.entry(namespace.id.0).or_default();
         if *bytes < *largest && spare >= headroom / 2 {
             return Ok(());

@@ -10,13 +10,11 @@
 //! back does not reject current timestamps.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 /// How far in the future a caller's timestamp may be.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_millis(500);
 
@@ -103,7 +101,7 @@ impl Clock {
     /// Records the current cluster time, or `None` if no majority of clocks agrees.
     pub(crate) fn set_cluster_time(&self, wall_ms: Option<u64>) {
         let cluster_time = wall_ms.map(|wall_ms| ClusterTime { sampled_at: Instant::now(), wall_ms });
-        *self.cluster_time.lock().unwrap_or_else(PoisonError::into_inner) = cluster_time;
+        *self.cluster_time.lock() = cluster_time;
         if let Some(wall_ms) = wall_ms {
             // Rewind the clock if a wrong wall clock pushed it ahead; otherwise it would stay ahead until the
             // process restarts.
@@ -114,7 +112,7 @@ impl Clock {
 
     /// Returns `wall_ms`, or the cluster time if the two differ by more than the allowed skew.
     fn correct_for_skew(&self, wall_ms: u64) -> u64 {
-        let cluster_time = *self.cluster_time.lock().unwrap_or_else(PoisonError::into_inner);
+        let cluster_time = *self.cluster_time.lock();
         cluster_time.map_or(wall_ms, |cluster_time| {
             let now_ms = cluster_time.wall_ms.saturating_add(millis(cluster_time.sampled_at.elapsed()));
             if wall_ms.abs_diff(now_ms) <= SKEW_MAX_MS { wall_ms } else { now_ms }

@@ -6,11 +6,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use flaredb_proto::CLIENT_HEADER;
+use parking_lot::Mutex;
 use photon_runtime::{Principal, principal};
 use tonic::Request;
 
@@ -66,7 +66,7 @@ impl Clients {
         let caller =
             tonic_caller(request).filter(|_| ClientKind::from_request(request) == ClientKind::Generic);
         let Some(caller) = caller else { return };
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.0.lock();
         if streams.len() >= REDIRECTED_STREAMS_MAX {
             streams.pop_front();
         }
@@ -81,7 +81,7 @@ impl Clients {
             return kind;
         }
         let Some(caller) = tonic_caller(request) else { return kind };
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.0.lock();
         streams.retain(|(_, time)| time.elapsed() < FALLBACK_WINDOW);
         let Some(index) = streams.iter().position(|(principal, _)| principal == caller) else { return kind };
         streams.remove(index);
