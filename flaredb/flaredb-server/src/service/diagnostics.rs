@@ -64,10 +64,9 @@ fn files_max(limit: u64) -> u64 {
 /// Times overwriting and syncing a small file in place, as a log with preallocated files does. Returns
 /// microseconds in ascending order.
 fn time_syncs(dir: &Path) -> io::Result<Vec<u64>> {
-    let path = dir.join("examine.tmp");
-    let result = File::create(&path).and_then(|mut file| time_file_syncs(&mut file));
-    fs::remove_file(&path)?;
-    let mut times_us = result?;
+    // The file is unnamed, so concurrent calls do not share it and a crash does not leave it behind.
+    let mut file = tempfile::tempfile_in(dir)?;
+    let mut times_us = time_file_syncs(&mut file)?;
     times_us.sort_unstable();
     Ok(times_us)
 }
@@ -106,5 +105,15 @@ mod tests {
         let times_us = time_syncs(dir.path()).unwrap();
         assert!(!times_us.is_empty() && times_us.is_sorted());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn concurrent_sync_measurements_succeed() {
+        let dir = tempfile::tempdir().unwrap();
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| time_syncs(dir.path()).unwrap());
+            }
+        });
     }
 }
