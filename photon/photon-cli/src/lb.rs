@@ -3,16 +3,16 @@
 //! A command that changes something waits until every node has applied the change, and shows which nodes are
 //! pending. `photon lb show` prints the status that each node reports for a load balancer.
 
+mod acme;
 mod address_pool;
 mod balancer;
 mod certificate;
 mod check;
-mod clients;
+mod client_options;
 mod condition;
-mod convert;
+mod errors;
 pub(crate) mod forward;
 mod https;
-mod issue;
 mod listener;
 mod logs;
 mod member;
@@ -27,9 +27,9 @@ mod rows;
 mod show;
 mod site;
 mod stats;
-mod streams;
 mod target;
 mod tls;
+mod transport;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -208,5 +208,5 @@ pub(crate) fn check_response<T>(
     result: Result<Response<T>, Status>,
     error_context: impl FnOnce() -> String,
 ) -> Result<T> {
-    convert::TRANSLATION.check_response(result, error_context)
+    errors::TRANSLATION.check_response(result, error_context)
 }

@@ -7,9 +7,9 @@
 
 mod access;
 mod address_group;
-mod convert;
 mod defaults;
 mod encryption;
+mod errors;
 mod floating_ip;
 mod flows;
 mod graph;
@@ -241,5 +241,5 @@ fn check_response<T>(
     result: Result<Response<T>, Status>,
     error_context: impl FnOnce() -> String,
 ) -> Result<T> {
-    convert::TRANSLATION.check_response(result, error_context)
+    errors::TRANSLATION.check_response(result, error_context)
 }

@@ -4,7 +4,7 @@
 //! Processes are probed concurrently, and an unreachable one still gets a row. FlareDB and ChainFire report
 //! their cluster members, so members that are missing from the context are shown too.
 
-mod machines;
+mod discovery;
 mod probe;
 mod quorum;
 mod report;
@@ -172,7 +172,7 @@ pub(crate) async fn probe_cloud(context: &context::Context, timeout_s: u64) -> R
         let message = "the context has no endpoints: photon context update NAME --flaredb-endpoint URL …";
         return Err(Misuse(message.to_owned()).into());
     }
-    let targets = machines::discover_processes(targets, &context.ca);
+    let targets = discovery::discover_processes(targets, &context.ca);
     let probing = probe_all(&credentials, targets, Duration::from_secs(timeout_s));
     let responses =
         operator::with_progress(probing, || "not all processes have answered yet".to_owned()).await;

@@ -5,6 +5,7 @@ mod bucket;
 mod clear;
 pub(crate) mod disk;
 mod doctor;
+mod field_case;
 mod import;
 mod key;
 mod local_cloud;
@@ -16,7 +17,6 @@ mod progress;
 mod quota;
 mod replication;
 mod size;
-mod spellings;
 pub(crate) mod upload;
 mod usage;
 

@@ -5,15 +5,15 @@
 
 mod backup;
 mod console;
-mod convert;
 pub(crate) mod details;
+mod errors;
 mod exec;
 mod group;
 mod hardware;
 mod instance;
 mod key;
 mod launch;
-mod moves;
+mod migration;
 pub(crate) mod node;
 mod operation;
 mod orphan;
@@ -147,7 +147,7 @@ enum VmCommand {
     Power(power::PowerCommand),
     /// Migrate an instance with its disks and snapshots to another node, without a restart.
     #[command(after_help = MOVE_EXAMPLES)]
-    Move(moves::Move),
+    Move(migration::Move),
     /// Change an instance's vCPUs or memory, or grow its disk.
     Resize(instance::Resize),
     /// Change the name, description, tags, hardware or CD of an instance.
@@ -228,7 +228,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::List { node } => instance::list(&node, &session).await,
         VmCommand::Show { instance } => instance::show(&instance, &session).await,
         VmCommand::Power(command) => power::run(command, &session).await,
-        VmCommand::Move(args) => moves::run(args, &session).await,
+        VmCommand::Move(args) => migration::run(args, &session).await,
         VmCommand::Resize(args) => instance::resize(args, &session).await,
         VmCommand::Update(args) => instance::update(args, &session).await,
         VmCommand::Delete(args) => instance::delete(args, &session).await,
@@ -260,5 +260,5 @@ pub(crate) fn check_response<T>(
     response: Result<Response<T>, Status>,
     error_context: impl FnOnce() -> String,
 ) -> Result<T> {
-    convert::TRANSLATION.check_response(response, error_context)
+    errors::TRANSLATION.check_response(response, error_context)
 }

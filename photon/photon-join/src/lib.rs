@@ -29,6 +29,7 @@ pub mod backends;
 mod client;
 mod config;
 mod credentials;
+mod deprecated;
 mod records;
 mod server;
 mod token;
@@ -48,6 +49,8 @@ pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
 pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
 
 // Aliases for names from earlier releases.
+#[allow(deprecated, reason = "keeps the released paths")]
+pub use self::deprecated::{ask, reached_at};
 #[doc(hidden)]
 pub use self::{CredentialError as PapersError, CredentialStore as Credential, JoinError as AskError};
 

@@ -11,7 +11,7 @@ use photon_runtime::output::remark;
 use crate::{
     Options, backends, deployment,
     files::{PUBLIC_MODE, read, write},
-    machine::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
+    node::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
     paths::Paths,
     plan::{self, plan},
     preflight, readiness, recovery,

@@ -14,9 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::{PUBLIC_MODE, write};
 
-// Alias for a name from earlier releases.
+// Aliases for names from earlier releases.
 #[doc(hidden)]
 pub use self::ExitHistory as Ends;
+#[allow(deprecated, reason = "keeps the released paths")]
+pub use crate::deprecated::of_cloud;
 
 /// Initial and maximum restart delay. Each consecutive crash doubles the delay.
 const BACKOFF_BOUNDS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));

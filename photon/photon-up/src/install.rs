@@ -26,8 +26,8 @@ use crate::{
     files::{PUBLIC_MODE, create_private_dir, write},
     layout::{Layout, Process},
     paths::Paths,
-    screen,
-    starting::ReadinessWait,
+    startup_wait::ReadinessWait,
+    summary,
     units::{self, BACKUP_TIMER, GUESTS_UNIT, MIGRATION_UNIT, PROMOTION_UNIT, TARGET, USER},
 };
 
@@ -99,7 +99,7 @@ pub(crate) fn run(
     if is_worker {
         run_command("systemctl", &["enable", "--quiet", "--now", PROMOTION_UNIT])?;
     }
-    Ok(screen::show(
+    Ok(summary::show(
         &deployment,
         started.elapsed(),
         "`photon down` stops everything, and `photon logs` shows the logs.",

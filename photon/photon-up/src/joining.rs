@@ -23,7 +23,7 @@ use crate::{
     Options,
     deployment::lock,
     exits::now_ms,
-    machine::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
+    node::{LocalNode, NodeRole, is_initialized, resolve_node_name, validate_address},
     paths::Paths,
     preflight, recovery,
 };

@@ -8,10 +8,10 @@ mod configs;
 mod credentials;
 mod dns;
 mod endpoints;
-mod hosts;
 mod join;
-mod listens;
-mod nets;
+mod listen_addresses;
+mod plasmavmc;
+mod prismnet;
 mod storage;
 mod stores;
 #[cfg(test)]
@@ -25,9 +25,9 @@ use std::{
 pub use self::{
     balancers::Balancer,
     dns::Dns,
-    hosts::{FIRST_USER, Host, QEMU, USERS},
     join::JoinService,
-    nets::Net,
+    plasmavmc::{FIRST_USER, Host, QEMU, USERS},
+    prismnet::Net,
     storage::Storage,
     stores::{Agent, Database, Member},
 };

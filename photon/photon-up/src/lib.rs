@@ -15,6 +15,7 @@ pub mod admin;
 pub mod backends;
 mod binaries;
 mod deployment;
+mod deprecated;
 pub mod exits;
 mod files;
 mod guests;
@@ -22,8 +23,8 @@ mod install;
 mod joining;
 pub mod layout;
 pub mod logs;
-mod machine;
 mod membership;
+mod node;
 mod paths;
 mod plan;
 mod ports;
@@ -33,12 +34,12 @@ mod promotion;
 mod readiness;
 pub mod recovery;
 pub mod schedule;
-mod screen;
 mod signals;
-mod starting;
+mod startup_wait;
 pub mod stop;
+mod summary;
 mod supervisor;
-mod unit;
+mod unit_hooks;
 mod units;
 
 use std::{env, net::IpAddr, path::PathBuf, sync::mpsc::Receiver, time::Instant};
@@ -51,12 +52,12 @@ use nix::sys::{
 };
 use photon_join::JoinToken;
 
-pub use self::{binaries::Servers, unit::UnitEvent};
+pub use self::{binaries::Servers, unit_hooks::UnitEvent};
 use crate::{
     backends::{Backends, Cluster},
     deployment::Deployment,
     paths::Paths,
-    starting::ReadinessWait,
+    startup_wait::ReadinessWait,
     supervisor::Supervisor,
 };
 
@@ -153,7 +154,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         if !is_ready {
             return Ok(());
         }
-        screen::show(&deployment, started.elapsed(), "Ctrl-C stops everything.")?;
+        summary::show(&deployment, started.elapsed(), "Ctrl-C stops everything.")?;
         schedule::start(&paths, &deployment)?;
         backends.follow_migrations()?;
         promotion::watch(&mut deployment, &mut supervisor, &signals)

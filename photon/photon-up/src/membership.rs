@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::{
     binaries::Binaries,
-    machine::{LocalNode, NodeRole},
+    node::{LocalNode, NodeRole},
     paths::Paths,
     signals,
 };

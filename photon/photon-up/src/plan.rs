@@ -9,7 +9,7 @@ use crate::{
     backends::Backends,
     files::{PUBLIC_MODE, write},
     layout::{Balancer, Database, Dns, FIRST_USER, Host, JoinService, Layout, Member, Net, QEMU, Storage},
-    machine::LocalNode,
+    node::LocalNode,
     paths::Paths,
 };
 

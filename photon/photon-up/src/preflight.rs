@@ -8,9 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use photon_runtime::output::remark;
 
-use crate::{
-    Options, exits::now_s, files::read, layout::Layout, machine::LocalNode, paths::Paths, plan, ports,
-};
+use crate::{Options, exits::now_s, files::read, layout::Layout, node::LocalNode, paths::Paths, plan, ports};
 
 /// Checks the ports and the configuration directory of a new node.
 pub(crate) fn check(paths: &Paths, node: Option<&LocalNode>, options: &Options) -> Result<()> {

@@ -24,7 +24,7 @@ use crate::{
     exits::now_s,
     files::{PUBLIC_MODE, create_private_dir, write},
     layout::Layout,
-    machine::{self, LocalNode},
+    node::{self, LocalNode},
     paths::Paths,
     plan::layout,
     preflight,
@@ -73,8 +73,8 @@ impl Recovery {
     pub fn rebuild(workspace: &Workspace, backup: &Rebuild<'_>) -> Result<Self> {
         let paths = &workspace.paths;
         let node = backup.node.map(|(name, address)| {
-            let name = machine::resolve_node_name(Some(name))?;
-            let address = machine::validate_address(address)?;
+            let name = node::resolve_node_name(Some(name))?;
+            let address = node::validate_address(address)?;
             anyhow::Ok(LocalNode::first(name, address))
         });
         let node = node.transpose()?;

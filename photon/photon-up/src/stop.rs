@@ -20,7 +20,7 @@ use rustix::{
 
 use crate::{
     deployment, guests, install,
-    machine::is_initialized,
+    node::is_initialized,
     paths::Paths,
     plan::plan,
     signals::KEEP_GUESTS,

@@ -20,7 +20,7 @@ use super::{
     change::{Change, NameArgs, State, Wait, WriteOptions},
     check::CheckArgs,
     check_response,
-    clients::{WebOptions, persistence},
+    client_options::{WebOptions, persistence},
     collect_pages,
     https::Identity,
     listener,
@@ -28,9 +28,9 @@ use super::{
     pool::Algorithm,
     rows::BalancerRow,
     show,
-    streams::{self, BackendProtocol, ProxyProtocolArgs},
     target::{self, Target},
     tls::PoolTlsArgs,
+    transport::{self, BackendProtocol, ProxyProtocolArgs},
 };
 use crate::outcome::report;
 
@@ -160,7 +160,7 @@ impl Create {
             ..
         } = self;
         let mut listeners: Vec<_> =
-            listen.iter().map(|port| streams::listener_spec(*port, &name, &listen)).collect();
+            listen.iter().map(|port| transport::listener_spec(*port, &name, &listen)).collect();
         let certificate = identity.apply(&name, &listen, &mut listeners)?;
         // UDP has no access log. If all ports are UDP, pass the option on so that the server rejects it.
         let is_all_udp = listen.iter().all(|port| port.is_udp());
@@ -181,7 +181,7 @@ impl Create {
         };
         Ok(LoadBalancerSpec {
             listeners,
-            pools: streams::pool_specs(pool, protocol, &listen),
+            pools: transport::pool_specs(pool, protocol, &listen),
             certificates: certificate.into_iter().collect(),
             vip_address: address.map(|address| address.to_string()),
             address_pool: address_pool.unwrap_or_default(),

@@ -19,9 +19,9 @@ use tonic::Code;
 
 use super::{
     Session,
+    acme::{self, AcmeRow},
     change::{Wait, WriteOptions},
     check_response, collect_pages, https,
-    issue::{self, AcmeRow},
 };
 use crate::outcome::report;
 
@@ -78,7 +78,7 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Certificate name or ID.
     #[arg(value_name = "CERTIFICATE")]
-    named: String,
+    name_or_id: String,
     /// New certificate file.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
@@ -120,7 +120,7 @@ impl AlternativeSource {
         let crl = self.crl.as_deref().map(https::read_file);
         let ca = ca.transpose()?;
         let crl = crl.transpose()?;
-        let acme = issue::spec(self.acme);
+        let acme = acme::spec(self.acme);
         Ok(CertificateSpec { ca, crl, acme, ..spec.unwrap_or_default() })
     }
 }
@@ -241,7 +241,7 @@ async fn list(session: &Session) -> Result<()> {
 }
 
 async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { named: name_or_id, certificate, key, source, name, description, write_options } = args;
+    let Update { name_or_id, certificate, key, source, name, description, write_options } = args;
     let files = source.read(certificate.as_deref(), key.as_deref())?;
     let wait_for_acme = files.acme.is_some() && !write_options.wait.no_wait;
     let request = UpdateCertificateRequest {

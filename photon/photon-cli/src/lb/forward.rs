@@ -12,8 +12,8 @@ use super::{
     change::Wait,
     https::Protocol,
     parse::{self, Port},
-    streams,
     target::{self, Target},
+    transport,
 };
 
 /// Arguments of `photon vm forward`.
@@ -55,7 +55,7 @@ pub(crate) async fn run(args: Forward, session: &Session) -> Result<()> {
         protocol: Protocol::to_proto(node_port.protocol),
         timeout_client_data_ms: idle_ms,
         timeout_member_data_ms: idle_ms,
-        ..streams::listener_spec(node_port, &name, &[node_port])
+        ..transport::listener_spec(node_port, &name, &[node_port])
     };
     let pool =
         PoolSpec { name: Some(name.clone()), ..target::pool(&[Target::Instance(instance, guest_port)]) };
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: Forward, session: &Session) -> Result<()> {
         name: Some(name.clone()),
         vip_address: address.map(|address| address.to_string()),
         listeners: vec![listener],
-        pools: streams::pool_specs(pool, None, &[node_port]),
+        pools: transport::pool_specs(pool, None, &[node_port]),
         ..LoadBalancerSpec::default()
     };
     balancer::submit(spec, false, wait, session).await?;

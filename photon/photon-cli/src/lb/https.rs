@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use fiberlb_proto::v1::{CertificateNames, CertificateSpec, ListenerProtocol, ListenerSpec};
 
-use super::{issue, parse::Port};
+use super::{acme, parse::Port};
 use crate::failure::Misuse;
 
 /// This port defaults to plain HTTP even if the load balancer has a certificate.
@@ -91,7 +91,7 @@ impl Identity {
             }),
             None if has_certificate => Some(CertificateSpec {
                 name: Some(name.to_owned()),
-                acme: issue::spec(self.acme),
+                acme: acme::spec(self.acme),
                 ..CertificateSpec::default()
             }),
             _ => None,

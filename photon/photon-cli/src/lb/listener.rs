@@ -14,7 +14,7 @@ use super::{
     Session,
     change::{Change, NameArgs, State, Wait, WriteOptions},
     check_response,
-    clients::{ClientOptions, WebOptions},
+    client_options::{ClientOptions, WebOptions},
     collect_pages,
     https::{ListenerCertificates, Protocol},
     name_or_id,
@@ -22,8 +22,8 @@ use super::{
     pool,
     rewrite::RewriteArgs,
     rows::ListenerRow,
-    streams::{KernelPath, Proxies},
     tls::ListenerTlsArgs,
+    transport::{KernelPath, Proxies},
 };
 use crate::outcome::report;
 

@@ -182,14 +182,14 @@ pub(super) async fn run(command: PolicyCommand, session: &Session) -> Result<()>
 
 /// Finds a listener by name or ID. A load balancer is accepted instead if it has exactly one listener or,
 /// with `http_only`, exactly one plain HTTP listener.
-async fn resolve_listener(name_or_id: &str, http_only: bool, session: &Session) -> Result<Listener> {
-    let request = GetListenerRequest { project: session.project(), listener: name_or_id.to_owned() };
+async fn resolve_listener(reference: &str, http_only: bool, session: &Session) -> Result<Listener> {
+    let request = GetListenerRequest { project: session.project(), listener: reference.to_owned() };
     let response = session.client.listeners().get_listener(session.request(request)).await;
     let not_found = match response {
         Err(status) if status.code() == Code::NotFound => status,
-        response => return check_response(response, || format!("could not find listener {name_or_id}")),
+        response => return check_response(response, || format!("could not find listener {reference}")),
     };
-    let listeners = listener::list_all(session, name_or_id).await.unwrap_or_default().into_iter();
+    let listeners = listener::list_all(session, reference).await.unwrap_or_default().into_iter();
     let mut candidates: Vec<Listener> =
         listeners.filter(|listener| !http_only || listener.protocol() == ListenerProtocol::Http).collect();
     match (candidates.pop(), candidates.is_empty()) {
@@ -200,10 +200,10 @@ async fn resolve_listener(name_or_id: &str, http_only: bool, session: &Session) 
                 .chain([&last])
                 .map(|listener| name_or_id(&listener.name, &listener.id))
                 .collect();
-            Err(Misuse(format!("{name_or_id} has several listeners; name one of: {}", names.join(", ")))
+            Err(Misuse(format!("{reference} has several listeners; name one of: {}", names.join(", ")))
                 .into())
         }
-        (None, _) => check_response(Err(not_found), || format!("could not find listener {name_or_id}")),
+        (None, _) => check_response(Err(not_found), || format!("could not find listener {reference}")),
     }
 }
 

@@ -14,12 +14,12 @@ use super::{
     change::{Change, NameArgs, State, Wait, WriteOptions},
     check::CheckArgs,
     check_response,
-    clients::persistence,
+    client_options::persistence,
     collect_pages, parse,
     rows::PoolRow,
-    streams::{BackendProtocol, ProxyProtocolArgs},
     target::{self, Target},
     tls::PoolTlsArgs,
+    transport::{BackendProtocol, ProxyProtocolArgs},
 };
 use crate::outcome::report;
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{
     change::state,
-    clients, name_or_id,
+    client_options, name_or_id,
     rewrite::RewriteRow,
     tls::{ListenerTlsRow, PoolTlsRow},
 };
@@ -212,7 +212,7 @@ impl From<SessionPersistence> for PersistenceRow {
     fn from(persistence: SessionPersistence) -> Self {
         Self {
             r#type: persistence.r#type().as_str_name().trim_start_matches("SESSION_PERSISTENCE_TYPE_"),
-            summary: clients::format_persistence(&persistence),
+            summary: client_options::format_persistence(&persistence),
             cookie_name: persistence.cookie_name,
         }
     }

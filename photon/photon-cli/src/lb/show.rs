@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     NotApplied, Session,
     change::Wait,
-    check_response, convert,
+    check_response, errors,
     rows::{BalancerRow, FindingRow, ListenerRow, MemberRow, PoolRow},
 };
 
@@ -147,7 +147,7 @@ impl BalancerView {
     }
 
     fn empty_pool_row(&self, pool: &PoolRow) -> StatusRow {
-        let hint = convert::TRANSLATION
+        let hint = errors::TRANSLATION
             .command(&self.project, &["member", "add", &pool.display_name(), "ADDRESS:PORT"]);
         StatusRow {
             what: "no member".to_owned(),

@@ -23,13 +23,13 @@ use super::{
     change::Wait,
     check::CheckArgs,
     check_response,
-    clients::WebOptions,
+    client_options::WebOptions,
     https::Identity,
     listener, name_or_id,
     parse::{self, Port},
-    streams,
     target::{self, Target},
     tls::PoolTlsArgs,
+    transport,
 };
 use crate::outcome::report;
 
@@ -133,7 +133,7 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     let numbers: &[u16] = if options.https_only { &[443] } else { &[443, 80] };
     let ports: Vec<Port> = numbers.iter().map(|&number| Port { number, protocol: None }).collect();
     let mut listeners: Vec<_> =
-        ports.iter().map(|port| streams::listener_spec(*port, &name, &ports)).collect();
+        ports.iter().map(|port| transport::listener_spec(*port, &name, &ports)).collect();
     let identity = Identity::for_hosts(options.certificate, options.key, &options.hosts);
     let uses_acme = identity.uses_acme();
     let mut certificate = identity.apply(&name, &ports, &mut listeners)?;

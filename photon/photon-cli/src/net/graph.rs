@@ -3,9 +3,9 @@
 mod cards;
 #[cfg(test)]
 mod examples;
-mod picture;
 mod svg;
 mod text;
+mod topology;
 mod tree;
 
 use std::{fs, path::PathBuf};
@@ -18,7 +18,7 @@ use tonic::Code;
 
 use self::{
     cards::Cards,
-    picture::{ResourceLists, Topology},
+    topology::{ResourceLists, Topology},
 };
 use super::{Session, check_response, floating_ip, network, port, router, subnet};
 use crate::outcome::report;
@@ -33,15 +33,15 @@ pub(super) struct Graph {
 
 /// Draws a project's networks, or those of all projects for an operator who omits `--project`.
 pub(super) async fn run(Graph { svg }: Graph, session: &Session) -> Result<()> {
-    let picture = Topology::from(fetch_resources(session).await?);
-    let cards = Cards::from(&picture);
+    let topology = Topology::from(fetch_resources(session).await?);
+    let cards = Cards::from(&topology);
     match (svg, session.output) {
         (Some(file), _) => {
             let name = file.display();
             fs::write(&file, svg::draw(&cards)).with_context(|| format!("{name} cannot be written"))?;
             Ok(report(&format!("drew {name}"))?)
         }
-        (None, Output::Json) => Ok(line(&serde_json::to_string_pretty(&picture)?)?),
+        (None, Output::Json) => Ok(line(&serde_json::to_string_pretty(&topology)?)?),
         (None, Output::Table) if cards.cards.is_empty() => {
             let hint = session.command(&["create", "NAME", "--subnet", "CIDR"]);
             Ok(line(&format!("there are no networks; create one: {hint}"))?)

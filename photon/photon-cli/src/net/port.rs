@@ -58,7 +58,7 @@ pub(super) struct Create {
     network: String,
     /// Port name.
     #[arg(value_name = "NAME", conflicts_with = "name")]
-    called: Option<String>,
+    positional_name: Option<String>,
     /// Port name, as an alternative to the positional argument.
     #[arg(long)]
     name: Option<String>,
@@ -147,14 +147,7 @@ impl Settings {
 /// Runs a `photon net port` subcommand.
 pub(super) async fn run(command: PortCommand, session: &Session) -> Result<()> {
     match command {
-        PortCommand::Create(Create {
-            network,
-            called: positional_name,
-            name,
-            no_port_security,
-            settings,
-            wait,
-        }) => {
+        PortCommand::Create(Create { network, positional_name, name, no_port_security, settings, wait }) => {
             let port_security_enabled = no_port_security.then_some(false);
             let spec = PortSpec { name: name.or(positional_name), port_security_enabled, ..settings.spec() };
             let port = create(&network, spec, None, session).await?;

@@ -10,7 +10,7 @@ use prismnet_proto::v1::{Finding, GetNetworkRequest, GetPortStatusRequest, GetPo
 use serde::Serialize;
 
 use super::{
-    Session, check_response, convert, group,
+    Session, check_response, errors, group,
     names::Names,
     network::{self, NetworkRow},
     port::{self, row::PortRow},
@@ -105,7 +105,7 @@ impl PortDetails {
         if self.port.is_network_owned() {
             Some((true, "it belongs to a router or a floating IP".to_owned()))
         } else if self.port.is_detached() {
-            let hint = convert::TRANSLATION
+            let hint = errors::TRANSLATION
                 .command(&self.project, &["plug", &self.port.display_name(), "--namespace", "NAMESPACE"]);
             Some((false, format!("it is not plugged in; to plug it in: {hint}")))
         } else if self.findings.is_empty() {

@@ -2,7 +2,7 @@
 //! own resources.
 
 mod budgets;
-mod machines;
+mod compute;
 mod metadata;
 mod networks;
 
@@ -15,7 +15,7 @@ use prismnet_proto::v1 as prismnet;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use self::{budgets::Budgets, machines::ComputeQuotas, metadata::MetadataLimits, networks::NetworkQuotas};
+use self::{budgets::Budgets, compute::ComputeQuotas, metadata::MetadataLimits, networks::NetworkQuotas};
 use crate::storage::parse_size;
 use crate::{
     connect::{FiberLb, FlashDns, LightningStor, PlasmaVmc, PrismNet},
@@ -162,7 +162,7 @@ impl ProjectUsage {
     }
 
     fn add_compute(&mut self, project: plasmavmc::Project) {
-        let quotas = machines::quota_usage(&project);
+        let quotas = compute::quota_usage(&project);
         self.add(project.id, project.name, project.is_closed, &quotas);
         for quota in project.stocks {
             self.add_metadata("vm", &quota.resource, quota.used, quota.limit);

@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::{
     clear::{Versions, clear},
+    field_case::DualCaseFields,
     format_timestamp,
     local_cloud::{Cloud, with_s3},
-    spellings::DualCaseFields,
 };
 use crate::{connect::LightningStor, outcome::report};
 

@@ -3,10 +3,10 @@
 //! An object is written as the path `BUCKET/KEY`. A bare bucket, or a path that ends with a slash, is treated
 //! as a directory.
 
+mod content_type;
 mod fetch;
 mod files;
 mod get;
-mod kinds;
 mod names;
 mod presign;
 mod put;
@@ -22,9 +22,9 @@ use serde::Serialize;
 
 use super::{
     clear::{Versions, clear},
+    field_case::DualCaseFields,
     format_timestamp,
     local_cloud::{Cloud, with_s3},
-    spellings::DualCaseFields,
 };
 use crate::{connect::LightningStor, outcome::report};
 

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tonic::Request;
 
-use super::{Session, check_response, convert};
+use super::{Session, check_response, errors};
 use crate::{failure::Misuse, storage::parse_size};
 
 /// Ctrl-], as in telnet and virsh.
@@ -58,7 +58,7 @@ pub(super) async fn log(Log { instance, follow, last }: Log, session: &Session) 
     let mut output = check_response(response, error_context)?;
     let print = async {
         while let Some(chunk) =
-            output.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+            output.message().await.map_err(|status| errors::TRANSLATION.explain(status))?
         {
             bytes(&chunk.data)?;
         }
@@ -128,7 +128,7 @@ pub(super) async fn open(instance: &str, session: &Session) -> Result<()> {
     });
     let show = async {
         while let Some(chunk) =
-            output.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+            output.message().await.map_err(|status| errors::TRANSLATION.explain(status))?
         {
             bytes(&chunk.data)?;
         }

@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{
-    Session, check_response, moves, name_or_id,
+    Session, check_response, migration, name_or_id,
     parse::{GIB, MIB, format_size},
     volume,
 };
@@ -138,7 +138,7 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
         NodeCommand::Cordon { node } => cordon(node, false, session).await,
         NodeCommand::Drain { node } => {
             cordon(node.clone(), false, session).await?;
-            moves::drain(&node, session).await
+            migration::drain(&node, session).await
         }
         NodeCommand::Uncordon { node } => cordon(node, true, session).await,
         NodeCommand::Remove { node } => {

@@ -12,7 +12,7 @@ use plasmavmc_proto::v1::{Instance, Operation, OperationState, WatchOperationReq
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use super::{NotApplied, Session, convert};
+use super::{NotApplied, Session, errors};
 
 /// How long after the last update a failing watch is still retried.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -95,7 +95,7 @@ async fn watch_to_completion(
     while is_in_progress(&operation) {
         match watch_once(&mut operation, &mut last_update, progress, session).await {
             Err(status) if !is_outcome_unknown(&status) || last_update.elapsed() > RECONNECT_TIMEOUT => {
-                return Err(convert::TRANSLATION.explain(status).into());
+                return Err(errors::TRANSLATION.explain(status).into());
             }
             Err(_transient) => progress.0.set_message("waiting for PlasmaVMC to answer"),
             Ok(()) => {}

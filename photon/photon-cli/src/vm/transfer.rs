@@ -7,7 +7,7 @@ use photon_runtime::WholeFile;
 use plasmavmc_proto::v1::{ExportVolumeRequest, MoveVolumeRequest, TransferUpdate};
 use tonic::{Response, Status, Streaming};
 
-use super::{Session, check_response, convert};
+use super::{Session, check_response, errors};
 use crate::{failure::Misuse, outcome::report, storage::Progress};
 
 /// Waits for a transfer to finish and returns the ID of its result. Writes received data to `file`, if given.
@@ -21,7 +21,7 @@ pub(crate) async fn wait_for_transfer(
     let mut length = 0;
     let receive = async {
         while let Some(update) =
-            updates.message().await.map_err(|status| convert::TRANSLATION.explain(status))?
+            updates.message().await.map_err(|status| errors::TRANSLATION.explain(status))?
         {
             if !update.result_id.is_empty() {
                 file.map_or(Ok(()), |file| file.set_len(length))?;

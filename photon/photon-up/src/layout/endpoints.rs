@@ -35,7 +35,7 @@ mod tests {
     use photon_runtime::feature_level;
 
     use crate::{
-        machine::{LocalNode, NodeRole},
+        node::{LocalNode, NodeRole},
         paths::Paths,
         plan,
     };

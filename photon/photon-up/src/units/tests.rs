@@ -10,7 +10,7 @@ use expect_test::expect_file;
 use super::*;
 use crate::{
     binaries::Servers,
-    machine::{LocalNode, NodeRole},
+    node::{LocalNode, NodeRole},
     paths::Paths,
     plan,
 };

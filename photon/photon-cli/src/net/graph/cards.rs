@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::picture::{GraphNetwork, GraphPort, GraphRouter, NodeDrops, Topology};
+use super::topology::{GraphNetwork, GraphPort, GraphRouter, NodeDrops, Topology};
 
 /// A list of ports or floating IPs is truncated if it is longer than this.
 const LINES_MAX: usize = 12;
@@ -36,31 +36,31 @@ pub(super) struct Cards {
 }
 
 impl From<&Topology> for Cards {
-    fn from(picture: &Topology) -> Self {
+    fn from(topology: &Topology) -> Self {
         let mut cards = Self::default();
         let is_outer = |net: &&GraphNetwork| net.is_external || !net.physical.is_empty();
-        if picture.networks.iter().any(|net| is_outer(&net)) {
+        if topology.networks.iter().any(|net| is_outer(&net)) {
             let outside = cards.add(Card { title: "outside".to_owned(), ..Card::default() });
-            let outer = picture.networks.iter().filter(is_outer);
+            let outer = topology.networks.iter().filter(is_outer);
             let mut edge = Edge::from([outside]);
             edge.extend(outer.map(|net| cards.place_network(net, 1)));
             cards.edges.push(edge);
         }
-        for router in &picture.routers {
-            let index = cards.add(router_card(router, picture));
+        for router in &topology.routers {
+            let index = cards.add(router_card(router, topology));
             let mut edge = Edge::from([index]);
             let network_ids = router.outside.iter().map(|(network, _)| network).chain(&router.networks);
             let network_ids: BTreeSet<&String> = network_ids.collect();
-            for net in picture.networks.iter().filter(|net| network_ids.contains(&net.id)) {
+            for net in topology.networks.iter().filter(|net| network_ids.contains(&net.id)) {
                 edge.insert(cards.place_network(net, 1));
             }
             cards.edges.push(edge);
         }
-        for net in &picture.networks {
+        for net in &topology.networks {
             cards.place_network(net, 0);
         }
-        if !picture.machines.is_empty() {
-            cards.add(drops_card(&picture.machines));
+        if !topology.machines.is_empty() {
+            cards.add(drops_card(&topology.machines));
         }
         cards
     }
@@ -83,9 +83,9 @@ impl Cards {
     }
 }
 
-fn router_card(router: &GraphRouter, picture: &Topology) -> Card {
+fn router_card(router: &GraphRouter, topology: &Topology) -> Card {
     let outside = router.outside.as_ref().map(|(id, address)| {
-        let name = picture.networks.iter().find(|net| net.id == *id).map_or(id, |net| &net.name);
+        let name = topology.networks.iter().find(|net| net.id == *id).map_or(id, |net| &net.name);
         format!("router, at {address} in {name}")
     });
     let note = outside.unwrap_or_else(|| "router".to_owned());

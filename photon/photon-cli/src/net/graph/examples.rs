@@ -4,7 +4,7 @@ use prismnet_proto::v1::{
     Binding, DroppedPackets, FixedIp, FloatingIp, Machine, Network, Port, Router, RouterInterface, Subnet,
 };
 
-use super::picture::{ResourceLists, Topology};
+use super::topology::{ResourceLists, Topology};
 
 /// Returns a topology in which router `edge` connects `shop` and `db` to the external network `office`. A
 /// second router is attached to `db`, and `alone` is isolated. The shared network `unused` is filtered out.

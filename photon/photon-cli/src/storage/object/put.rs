@@ -13,8 +13,9 @@ use photon_runtime::operator::Misuse;
 use tokio::{fs::File, io::AsyncReadExt as _};
 
 use super::{
+    content_type,
     files::{self, Source},
-    kinds, names,
+    names,
 };
 use crate::{
     connect::LightningStor,
@@ -83,7 +84,7 @@ async fn store_all(s3: &S3, bucket: &str, sources: &[Source], progress: &Progres
 async fn store(s3: &S3, bucket: &str, source: &Source, progress: &Progress) -> Result<()> {
     let Source { path, key, bytes } = source;
     let at = ObjectRef::new(bucket, key);
-    let headers = kinds::headers(key);
+    let headers = content_type::headers(key);
     let result = match *bytes {
         Some(bytes) if bytes <= PART_BYTES => {
             upload_single(s3, at, &headers, &PartSource::File { path, range: 0..bytes }, progress).await

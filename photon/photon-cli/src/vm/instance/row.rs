@@ -11,8 +11,8 @@ use crate::{
     service::{name_or_id, names::Names},
     vm::{
         backup::ScheduleRow,
-        convert,
         details::{Detail, detail_lines, tags},
+        errors,
         hardware::HardwareRow,
         parse::{MIB, format_size},
     },
@@ -145,8 +145,8 @@ impl InstanceRow {
             since => format!("{} since {} (UTC)", self.state(), format_utc(since)),
         };
         let hint = match self.state {
-            "OFF" => convert::TRANSLATION.command(project, &["start", &self.display_name()]),
-            "FAILED" => convert::TRANSLATION.command(project, &["log", &self.display_name()]),
+            "OFF" => errors::TRANSLATION.command(project, &["start", &self.display_name()]),
+            "FAILED" => errors::TRANSLATION.command(project, &["log", &self.display_name()]),
             "UNKNOWN" => "photon vm node list".to_owned(),
             _ => String::new(),
         };

@@ -84,19 +84,19 @@ impl Session {
     /// out.
     pub(super) async fn wait_until_issued(
         &self,
-        name_or_id: &str,
+        reference: &str,
         old_fingerprint: &str,
     ) -> Result<(Certificate, Result<()>)> {
         let progress_message = || "waiting for the CA to issue the certificate".to_owned();
         let poll = timeout(
             ISSUE_TIMEOUT,
-            with_progress(self.poll_order(name_or_id, old_fingerprint), progress_message),
+            with_progress(self.poll_order(reference, old_fingerprint), progress_message),
         );
         let (certificate, outcome) = match poll.await {
             Ok(result) => result?,
             Err(_elapsed) => {
                 let reason = format!("the CA did not issue it within {} s", ISSUE_TIMEOUT.as_secs());
-                (self.certificate(name_or_id).await?, Err(reason))
+                (self.certificate(reference).await?, Err(reason))
             }
         };
         let Err(reason) = outcome else {
