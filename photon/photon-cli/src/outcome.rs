@@ -1,11 +1,9 @@
 //! Result messages of commands that print no rows: plain lines, or a single `{"message": …}` object with
 //! `--output json`.
 
-use std::{
-    io,
-    sync::{Mutex, OnceLock, PoisonError},
-};
+use std::{io, sync::OnceLock};
 
+use parking_lot::Mutex;
 use photon_runtime::output::{Output, line};
 
 /// The buffered messages. Initialized only for JSON output.
@@ -14,7 +12,7 @@ static BUFFERED_MESSAGES: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
 /// Prints a result message, or buffers it if the output format is JSON.
 pub(crate) fn report(message: &str) -> io::Result<()> {
     let Some(buffer) = BUFFERED_MESSAGES.get() else { return line(message) };
-    buffer.lock().unwrap_or_else(PoisonError::into_inner).push(message.to_owned());
+    buffer.lock().push(message.to_owned());
     Ok(())
 }
 
@@ -28,7 +26,7 @@ pub(crate) fn run_with_format(
     }
     let buffer = BUFFERED_MESSAGES.get_or_init(Mutex::default);
     let result = command();
-    let message = buffer.lock().unwrap_or_else(PoisonError::into_inner).join("\n");
+    let message = buffer.lock().join("\n");
     if !message.is_empty() {
         line(&serde_json::to_string_pretty(&serde_json::json!({ "message": message }))?)?;
     }

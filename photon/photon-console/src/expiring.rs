@@ -1,13 +1,9 @@
 //! A bounded table of expiring values keyed by random codes. Holds sessions, login links and download links.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, time::Duration};
 
 use lightningstor_sigv4::hex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -33,7 +29,7 @@ impl<T: Clone> Expiring<T> {
 
     /// Returns the new entry's code.
     pub(crate) fn insert(&self, owner: &str, value: T) -> Result<String, Status> {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         let now = Instant::now();
         entries.retain(|_, entry| entry.expires > now);
         let owned = entries.iter().filter(|(_, entry)| entry.owner == owner);
@@ -51,15 +47,19 @@ impl<T: Clone> Expiring<T> {
     }
 
     pub(crate) fn get(&self, code: &str) -> Option<T> {
-        self.lock().get(code).filter(|entry| entry.expires > Instant::now()).map(|entry| entry.value.clone())
+        self.entries
+            .lock()
+            .get(code)
+            .filter(|entry| entry.expires > Instant::now())
+            .map(|entry| entry.value.clone())
     }
 
     pub(crate) fn take(&self, code: &str) -> Option<T> {
-        self.lock().remove(code).filter(|entry| entry.expires > Instant::now()).map(|entry| entry.value)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Entry<T>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries
+            .lock()
+            .remove(code)
+            .filter(|entry| entry.expires > Instant::now())
+            .map(|entry| entry.value)
     }
 }
 

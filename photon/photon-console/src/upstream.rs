@@ -1,12 +1,6 @@
 //! Connections to the services, with failover to the other nodes of the roster.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
@@ -20,6 +14,7 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
+use parking_lot::Mutex;
 use photon_runtime::{
     ClientTls, Secret, StartError,
     client::BearerToken,
@@ -108,7 +103,7 @@ impl Upstream {
 
     pub(crate) async fn send(&self, service: &str, request: Request<Body>) -> Result<Response> {
         let response = self.http.request(request).await.map_err(|error| {
-            self.lock_address_cache().remove(service);
+            self.address_cache.lock().remove(service);
             let outcome = if error.is_connect() { "" } else { "; a change may have been made" };
             Status::unavailable(format!("{service} does not answer: {}{outcome}", chain(&error)))
         })?;
@@ -132,7 +127,8 @@ impl Upstream {
     async fn locate(&self, service: &str) -> Result<SocketAddr> {
         let local = self.local_address(service)?;
         if let Some((address, _)) = self
-            .lock_address_cache()
+            .address_cache
+            .lock()
             .get(service)
             .filter(|(_, cached_at)| cached_at.elapsed() < ADDRESS_CACHE_TTL)
         {
@@ -147,7 +143,7 @@ impl Upstream {
         }
         while let Some(probe_result) = probes.next().await {
             if let Some(address) = probe_result {
-                self.lock_address_cache().insert(service.to_owned(), (address, Instant::now()));
+                self.address_cache.lock().insert(service.to_owned(), (address, Instant::now()));
                 return Ok(address);
             }
         }
@@ -169,10 +165,6 @@ impl Upstream {
 
     fn nodes(&self) -> Vec<RosterNode> {
         self.roster.as_deref().and_then(|file| Roster::read(file).ok()).unwrap_or_default().machines
-    }
-
-    fn lock_address_cache(&self) -> MutexGuard<'_, AddressCache> {
-        self.address_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

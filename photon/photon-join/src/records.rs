@@ -1,8 +1,9 @@
 //! Cached access to the node records in FlareDB. A lookup costs one read while no record changes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use metadata_store::Version;
+use parking_lot::Mutex;
 use photon_projects::{EditError, Editor, Machine};
 use photon_runtime::roster::{Roster, RosterNode};
 
@@ -24,12 +25,12 @@ impl Records {
     /// Returns all nodes, reflecting every change acknowledged before the call.
     pub(crate) async fn nodes(&self) -> Result<Arc<[Machine]>, EditError> {
         let version = self.editor.machines_version().await?;
-        let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.cache.lock().clone();
         if let Some((_, nodes)) = cached.filter(|(cached_version, _)| *cached_version == version) {
             return Ok(nodes);
         }
         let nodes: Arc<[Machine]> = self.editor.machines().await?.into();
-        *self.cache.lock().unwrap_or_else(PoisonError::into_inner) = Some((version, Arc::clone(&nodes)));
+        *self.cache.lock() = Some((version, Arc::clone(&nodes)));
         Ok(nodes)
     }
 }

@@ -78,7 +78,7 @@ impl ExitHistory {
 
 /// Returns the Unix time in seconds.
 pub(crate) fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    now_ms() / 1_000
 }
 
 /// Returns the Unix time in milliseconds.

@@ -1,9 +1,6 @@
 //! `photon net flows`: flow logs of allowed and denied traffic.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
 use clap::Args;
@@ -191,7 +188,7 @@ async fn fetch_flows(request: &ListFlowsRequest, session: &Session) -> Result<Li
 
 /// Returns the Unix time in milliseconds that lies `since` before now.
 fn unix_ms_ago(since: Duration) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = Duration::from_millis(photon_records::unix_ms());
     i64::try_from(now.saturating_sub(since).as_millis()).unwrap_or(i64::MAX)
 }
 
