@@ -2,11 +2,9 @@
 //! file is renamed into place only after the checksum has been verified.
 
 use std::{
-    ffi::OsString,
     fs, io,
     ops::Range,
     path::{Path, PathBuf},
-    process,
 };
 
 use anyhow::{Context as _, Result};
@@ -17,6 +15,7 @@ use tokio::{
     fs::File,
     io::{AsyncSeekExt as _, AsyncWriteExt as _},
 };
+use uuid::Uuid;
 
 use crate::storage::{
     progress::Progress,
@@ -141,9 +140,8 @@ impl<'a> Object<'a> {
 impl<'a> PartialFile<'a> {
     /// Creates a temporary file next to `to`, and any missing parent directories.
     fn create(to: &'a Path) -> io::Result<Self> {
-        let mut name = OsString::from(".");
-        name.push(to.file_name().unwrap_or_default());
-        name.push(format!(".{}.part", process::id()));
+        // Not derived from the final name, which may already have the maximum length.
+        let name = format!(".photon-{}.part", Uuid::new_v4().simple());
         let partial = Self { path: to.with_file_name(name), to };
         to.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(&partial.path)?;
@@ -188,5 +186,13 @@ mod tests {
         partial.persist().unwrap();
         assert_eq!(fs::read_to_string(&to).unwrap(), "abcd");
         assert_eq!(fs::read_dir(dir.path().join("new")).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn longest_file_name_is_accepted() {
+        let dir = tempfile::tempdir().unwrap();
+        let to = dir.path().join("a".repeat(255));
+        PartialFile::create(&to).unwrap().persist().unwrap();
+        assert!(to.exists());
     }
 }
