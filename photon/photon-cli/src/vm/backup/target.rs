@@ -1,6 +1,6 @@
 //! `photon vm backup target`: manages the S3 destinations of instance backups.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use lightningstor_client::Account;
 use photon_runtime::output::Row;
@@ -52,6 +52,15 @@ impl Row for TargetRow {
     }
 }
 
+/// Rejects temporary credentials: a target stores no session token, and is used indefinitely.
+fn require_permanent_key(account: Account) -> Result<Account> {
+    ensure!(
+        account.session_token.is_none(),
+        Misuse("a backup target needs a permanent key, but AWS_SESSION_TOKEN is set".to_owned())
+    );
+    Ok(account)
+}
+
 pub(super) async fn run(command: TargetCommand, session: &Session) -> Result<()> {
     let mut backups = session.client.backups();
     match command {
@@ -59,7 +68,8 @@ pub(super) async fn run(command: TargetCommand, session: &Session) -> Result<()>
             let Location::Remote { bucket, key: prefix, .. } = Location::parse(&location, &s3)? else {
                 return Err(Misuse("expected s3://BUCKET/PATH".to_owned()).into());
             };
-            let Account { endpoint, region, access_key, secret_key, .. } = s3.account(&location)?;
+            let Account { endpoint, region, access_key, secret_key, .. } =
+                require_permanent_key(s3.account(&location)?)?;
             let ca_pem = s3
                 .ca
                 .map(std::fs::read_to_string)
@@ -99,5 +109,24 @@ pub(super) async fn run(command: TargetCommand, session: &Session) -> Result<()>
             })?;
             Ok(report(&format!("deleted {name}"))?)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn temporary_key_is_rejected() {
+        let account = |session_token| Account {
+            endpoint: String::new(),
+            region: String::new(),
+            access_key: "key".to_owned(),
+            secret_key: "secret".to_owned(),
+            session_token,
+        };
+        assert!(require_permanent_key(account(None)).is_ok());
+        let error = require_permanent_key(account(Some("token".to_owned()))).unwrap_err();
+        assert!(error.is::<Misuse>());
     }
 }
