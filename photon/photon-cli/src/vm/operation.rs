@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 
 use super::{NotApplied, Session, errors};
 
-/// How long after the last update a failing watch is still retried.
+/// How long a failing watch is retried.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Extra time after an operation's deadline for its result to arrive.
@@ -29,6 +29,25 @@ pub(crate) struct Wait {
     /// Do not wait for the operation to finish.
     #[arg(long)]
     pub(crate) no_wait: bool,
+}
+
+/// Consecutive failures of a watch. They are timed from the first failure, because a healthy watch is silent
+/// while the operation stays in one phase.
+#[derive(Default)]
+struct Outage {
+    started: Option<Instant>,
+}
+
+impl Outage {
+    /// Records a failure at `now`, and returns true if the watch should be reopened.
+    fn allows_retry(&mut self, now: Instant) -> bool {
+        let started = *self.started.get_or_insert(now);
+        now - started <= RECONNECT_TIMEOUT
+    }
+
+    fn end(&mut self) {
+        self.started = None;
+    }
 }
 
 /// Progress display: a spinner on a terminal, otherwise an occasional line of text.
@@ -91,10 +110,10 @@ async fn watch_to_completion(
     progress: &ProgressDisplay,
     session: &Session,
 ) -> Result<Operation> {
-    let mut last_update = Instant::now();
+    let mut outage = Outage::default();
     while is_in_progress(&operation) {
-        match watch_once(&mut operation, &mut last_update, progress, session).await {
-            Err(status) if !is_outcome_unknown(&status) || last_update.elapsed() > RECONNECT_TIMEOUT => {
+        match watch_once(&mut operation, &mut outage, progress, session).await {
+            Err(status) if !is_outcome_unknown(&status) || !outage.allows_retry(Instant::now()) => {
                 return Err(errors::TRANSLATION.explain(status).into());
             }
             Err(_transient) => progress.0.set_message("waiting for PlasmaVMC to answer"),
@@ -109,7 +128,7 @@ async fn watch_to_completion(
 
 async fn watch_once(
     operation: &mut Operation,
-    last_update: &mut Instant,
+    outage: &mut Outage,
     progress: &ProgressDisplay,
     session: &Session,
 ) -> Result<(), Status> {
@@ -118,7 +137,7 @@ async fn watch_once(
     while let Some(update) = updates.message().await? {
         progress.0.set_message(progress_message(&update));
         *operation = update;
-        *last_update = Instant::now();
+        outage.end();
         if !is_in_progress(operation) {
             break;
         }
@@ -209,5 +228,16 @@ mod tests {
         assert_eq!(result_for(OperationState::Failed).unwrap_err().to_string(), "the guest has no disk");
         let superseded = result_for(OperationState::Superseded).unwrap_err();
         assert_eq!(superseded.downcast_ref::<Status>().map(Status::code), Some(Code::Aborted));
+    }
+
+    #[test]
+    fn reconnect_timeout_starts_at_first_failure() {
+        let mut outage = Outage::default();
+        let first_failure = Instant::now() + RECONNECT_TIMEOUT * 2;
+        assert!(outage.allows_retry(first_failure));
+        assert!(outage.allows_retry(first_failure + RECONNECT_TIMEOUT));
+        assert!(!outage.allows_retry(first_failure + RECONNECT_TIMEOUT * 2));
+        outage.end();
+        assert!(outage.allows_retry(first_failure + RECONNECT_TIMEOUT * 3));
     }
 }
