@@ -14,7 +14,7 @@ mod image_gc;
 mod images;
 mod instances;
 mod key_pairs;
-mod machines;
+mod nodes;
 mod operations;
 mod peers;
 mod projects;

@@ -6,7 +6,6 @@
 
 mod attachments;
 mod capacity;
-mod copies;
 mod disks;
 mod groups;
 mod hardware;
@@ -14,14 +13,15 @@ mod host_names;
 mod images;
 mod instances;
 mod key_pairs;
-mod machines;
 mod moves;
+mod nodes;
 mod orphans;
 mod power;
 mod projects;
 mod read;
 mod recovery;
 mod removal;
+mod replicas;
 mod requests;
 mod rollback;
 mod schedules;
@@ -43,19 +43,19 @@ pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, ReleaseVolume, SetVolumeNode},
-    copies::{PlaceReplica, SetInSyncReplica},
     groups::{CreateGroup, DeleteGroup},
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     instances::{CreateInstance, Created, UpdateInstance},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
-    machines::{CordonNode, RemoveNode},
     moves::{CompleteMove, MoveInstance},
+    nodes::{CordonNode, RemoveNode},
     orphans::{AdoptVolume, DiscardVolume},
     power::{PowerAction, SetPower},
     projects::{CloseProject, LimitProject},
     recovery::{EndLease, RecoverInstance, Recovery, SyncLeaseMode},
     removal::{DeleteInstance, PurgeInstance},
+    replicas::{PlaceReplica, SetInSyncReplica},
     rollback::{FailedChange, RollBack},
     schedules::{RecordBackupAttempt, ScheduleBackups},
     snapshots::{

@@ -25,8 +25,8 @@ mod error;
 mod examples;
 mod exports;
 mod files;
-mod folder;
 mod guest;
+mod guest_dir;
 mod guest_spec;
 mod kvm;
 mod launch;
@@ -39,10 +39,10 @@ mod memory;
 mod migration;
 mod mirrors;
 mod monitor;
-mod parts;
 mod peripherals;
 #[path = "guard/protocol.rs"]
 mod protocol;
+mod qemu_json;
 mod qga;
 mod qmp;
 mod record;
@@ -74,7 +74,7 @@ use uuid::Uuid;
 use self::{
     accelerator::Accelerator,
     files::OpenFiles,
-    folder::{DEPARTING, FROZEN, GuestDir},
+    guest_dir::{DEPARTING, FROZEN, GuestDir},
     launch::Guard,
     limits::{Limits, ProcessLimits},
     machine_types::MachineTypes,
@@ -150,7 +150,7 @@ impl Hypervisor {
         );
         let guests_dir = data_dir.join("guests");
         fs::create_dir_all(data_dir)?;
-        folder::create_private_dir(&guests_dir)?;
+        guest_dir::create_private_dir(&guests_dir)?;
         Ok(Self(Arc::new(HypervisorInner {
             qemu: node.qemu.clone(),
             capabilities: capabilities::probe(node, &accelerator).await?,

@@ -10,12 +10,12 @@
 //!   only after their header has been checked.
 
 mod archive;
+mod cache;
 mod conversion;
-mod copies;
 mod fetch;
 pub(crate) mod files;
 pub(crate) mod headers;
-mod refusal;
+mod invalid;
 mod storage;
 pub(crate) mod tools;
 mod truncation;
@@ -39,10 +39,10 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-pub(crate) use self::refusal::InvalidImage;
+pub(crate) use self::invalid::InvalidImage;
 use self::{
+    cache::ImageCache,
     conversion::{ConvertedImage, convert_upload},
-    copies::ImageCache,
     headers::Kind,
     storage::Storage,
     tools::ToolError,

@@ -22,7 +22,6 @@
 mod api;
 mod backups;
 mod config;
-mod copies;
 mod deletions;
 mod desired_state;
 mod editor;
@@ -38,6 +37,7 @@ mod plan;
 mod progress;
 mod quota;
 mod reconciler;
+mod replicas;
 mod reports;
 mod seed;
 mod server;

@@ -3,10 +3,10 @@
 //! Ports are created before their instance and deleted after its guest has exited. Ports leaked by a crash in
 //! between are found by their device owner and device ID ([`orphans::OrphanPort`]).
 
+mod bindings;
 pub(crate) mod device;
 mod lookup;
 mod orphans;
-mod plugs;
 mod ports;
 
 use std::{error::Error as _, str::FromStr, time::Duration};

@@ -7,10 +7,10 @@
 //! Guests keep running when this process exits, and the next process adopts them. Only one process manages
 //! them at a time, and it reports no status until it has found them all.
 
+mod assignment;
 mod backoff;
 mod backups;
 mod claims;
-mod copies;
 mod failover;
 mod guests;
 mod host_shutdown;
@@ -18,11 +18,11 @@ mod incoming;
 mod job;
 mod journal;
 mod lease;
-mod live_read;
 mod messages;
 pub(crate) mod metrics;
 mod observed;
 mod power_off;
+mod replication;
 mod run;
 mod steps;
 mod sweep;
@@ -62,7 +62,6 @@ use self::{
 use crate::{
     backups::Targets,
     config::{Config, NodeConfig},
-    copies::{Copies, Tunnels},
     desired_state::DesiredState,
     editor::{Author, Editor},
     hypervisor::{Guest, Hypervisor},
@@ -73,6 +72,7 @@ use crate::{
     },
     networks::Networks,
     plan::Plan,
+    replicas::{Copies, Tunnels},
     reports::{self, Reports},
     volumes::Volumes,
 };

@@ -3,7 +3,7 @@
 //! The disk is identical at every start, and cloud-init applies it once per instance ID.
 
 mod network;
-mod text;
+mod yaml;
 
 use std::io::{self, Cursor, ErrorKind, Write as _};
 
@@ -12,7 +12,7 @@ use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::{network::Network, text::to_yaml};
+use self::{network::Network, yaml::to_yaml};
 use crate::metadata::records::{FirstBootRecord, NicRecord};
 
 /// The volume label that cloud-init searches for.

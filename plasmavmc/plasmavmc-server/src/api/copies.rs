@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::{Api, Caller};
 use crate::{
-    copies::{Writer, hex},
     reconciler::Reconciler,
+    replicas::{Writer, hex},
 };
 
 const KEY_BYTES: usize = 32;

@@ -175,4 +175,4 @@ fn dispatch(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault>
 }
 
 #[cfg(test)]
-pub(super) mod storage;
+pub(super) mod fake_storage;

@@ -3,10 +3,10 @@
 
 mod consoles;
 mod ec2;
+mod fixture;
 mod images;
 mod instances;
 mod metrics;
-mod node;
 mod operations;
 
 use std::{sync::Arc, time::Duration};
@@ -23,7 +23,7 @@ use plasmavmc_proto::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use self::node::{MEMBERS, TestServer};
+use self::fixture::{MEMBERS, TestServer};
 use crate::metadata::{keys, records::GuestState};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

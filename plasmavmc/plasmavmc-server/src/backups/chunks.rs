@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use super::{ManifestDisk, Repository, repository::CONCURRENCY};
 use crate::{
-    copies::hex,
     images::files::run_blocking,
     progress::Progress,
+    replicas::hex,
     volumes::{CHUNK_BYTES, NbdDisk, StagedVolume},
 };
 

@@ -3,8 +3,8 @@
 mod groups;
 mod images;
 mod instances;
-mod machines;
 mod moves;
+mod nodes;
 mod projects;
 mod recovery;
 mod removal;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, copies::ensure_on_node, transaction::Transaction};
+use super::{Change, EditError, replicas::ensure_on_node, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use uuid::Uuid;
 
-use super::{GUARD_EXIT_TIMEOUT, Guest, Hypervisor, HypervisorError, folder::GuestDir};
+use super::{GUARD_EXIT_TIMEOUT, Guest, Hypervisor, HypervisorError, guest_dir::GuestDir};
 
 impl Hypervisor {
     /// Adopts a guest that is still running or has exited unobserved. Returns `None` if there is no such

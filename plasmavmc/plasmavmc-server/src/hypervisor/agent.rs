@@ -14,8 +14,8 @@ use tracing::warn;
 use super::{
     Activity,
     error::HypervisorError,
-    folder::{AGENT, FROZEN},
     guest::Guest,
+    guest_dir::{AGENT, FROZEN},
     qga::{
         GuestExec, GuestExecStatus, GuestFsfreezeFreeze, GuestFsfreezeThaw, GuestPing, GuestSetTime,
         GuestSync, ProcessStatus,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{
     accelerator::Accelerator,
     guest_spec::{Boot, GuestSpec},
-    parts, peripherals,
+    peripherals, qemu_json,
     record::{PORTS_PER_DEVICE, PciSlots, Record},
 };
 
@@ -72,7 +72,7 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
     args.add("-name", format!("guest={}.{}", spec.id, spec.epoch));
     args.add("-uuid", spec.id.to_string());
     args.add("-sandbox", SANDBOX);
-    args.add("-object", format!("throttle-group,id={}", parts::UNLIMITED));
+    args.add("-object", format!("throttle-group,id={}", qemu_json::UNLIMITED));
     let backend = if is_clone { ",memory-backend=memory" } else { "" };
     args.add(
         "-machine",
@@ -172,7 +172,7 @@ impl CommandLine {
             let function = slot % PORTS_PER_DEVICE;
             self.device(&json!({
                 "driver": "pcie-root-port",
-                "id": parts::slot_name(slot),
+                "id": qemu_json::slot_name(slot),
                 "addr": format!("{device:x}.{function}"),
                 "multifunction": function == 0,
                 "chassis": slot + 1,
@@ -186,7 +186,7 @@ impl CommandLine {
         for (disk, (volume, base)) in spec.disks.iter().zip(&files.disks) {
             let volume = self.file(*volume);
             let base = base.map(|base| self.file(base));
-            for node in parts::nodes(disk, &volume, base.as_deref(), files.has_direct_io) {
+            for node in qemu_json::nodes(disk, &volume, base.as_deref(), files.has_direct_io) {
                 self.add("-blockdev", node.to_string());
             }
             let slot = slots.slot_of(disk.id).unwrap_or_default();
@@ -194,14 +194,14 @@ impl CommandLine {
             let devices = match &spec.hardware {
                 _ if spec.is_firmware(disk.id) => continue,
                 Some(hardware) if hardware.has_sata_disks => vec![peripherals::sata_disk(disk.id, index)],
-                Some(_) => parts::disk_devices(disk, slot, Some(index + peripherals::FIRST_DISK), true),
-                None => parts::disk_devices(disk, slot, Some(index + 1), false),
+                Some(_) => qemu_json::disk_devices(disk, slot, Some(index + peripherals::FIRST_DISK), true),
+                None => qemu_json::disk_devices(disk, slot, Some(index + 1), false),
             };
             devices.iter().for_each(|device| self.device(device));
             index += 1;
         }
         if let Some(seed) = files.seed {
-            let (node, device) = parts::seed_parts(&self.file(seed), slots.seed());
+            let (node, device) = qemu_json::seed_parts(&self.file(seed), slots.seed());
             self.add("-blockdev", node.to_string());
             self.device(&device);
         }
@@ -210,11 +210,11 @@ impl CommandLine {
     fn nics(&mut self, spec: &GuestSpec, slots: &PciSlots, files: &Files) {
         for (index, (nic, file)) in spec.nics.iter().zip(&files.nics).enumerate() {
             let vhost = files.vhosts.get(index).map(RawFd::to_string);
-            let netdev = parts::netdev(nic.port, &file.to_string(), vhost);
+            let netdev = qemu_json::netdev(nic.port, &file.to_string(), vhost);
             self.add("-netdev", netdev.to_string());
             self.device(&match &spec.hardware {
                 Some(hardware) if hardware.has_e1000 => peripherals::e1000(nic, index),
-                _ => parts::nic_device(nic, slots.slot_of(nic.port).unwrap_or_default()),
+                _ => qemu_json::nic_device(nic, slots.slot_of(nic.port).unwrap_or_default()),
             });
         }
     }

@@ -19,7 +19,7 @@ pub(super) use self::reseed::PROGRAM;
 use self::reseed::message;
 use super::{
     Guest, GuestSpec, Hypervisor, HypervisorError,
-    folder::{CLONE, GuestDir},
+    guest_dir::{CLONE, GuestDir},
     record::PciSlots,
     template::Template,
     wire::LineSocket,

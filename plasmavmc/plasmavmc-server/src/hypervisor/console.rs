@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use super::{
-    folder::{CONSOLE, GuestDir},
+    guest_dir::{CONSOLE, GuestDir},
     protocol::LOG,
 };
 

@@ -17,7 +17,7 @@ use super::{
     guest::Guest,
     guest_spec::{Disk, GuestSpec, Nic},
     monitor::Monitor,
-    parts::{self, BlockRole},
+    qemu_json::{self, BlockRole},
     qmp::{AddFd, BlockResize, BlockdevDel, DeviceDel, Getfd, NetdevDel, QomList, RemoveFd},
     record::Record,
 };
@@ -44,7 +44,7 @@ impl Guest {
         let monitor = self.monitor();
         let slot = self.history().last().seats.seed();
         let fd_set = monitor.add_fd(files::seed(self.dir(), data)?.into()).await?;
-        let (node, device) = parts::seed_parts(&format!("/dev/fdset/{fd_set}"), slot);
+        let (node, device) = qemu_json::seed_parts(&format!("/dev/fdset/{fd_set}"), slot);
         let added = monitor.execute(AddNode(node)).await;
         monitor.execute(RemoveFd { fdset_id: fd_set }).await?;
         added?;
@@ -55,7 +55,7 @@ impl Guest {
     pub(crate) async fn remove_disk(&self, id: Uuid) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         if self.spec().has_device(id) {
-            self.monitor().unplug(&parts::disk_name(id), id).await?;
+            self.monitor().unplug(&qemu_json::disk_name(id), id).await?;
             self.monitor().delete_block_nodes(id).await?;
             return self.record_removal(id);
         }
@@ -68,13 +68,13 @@ impl Guest {
         let _guard = self.lock_devices().await;
         if self.is_disk_smaller_than(id, bytes).await? {
             let size = i64::try_from(bytes).unwrap_or(i64::MAX);
-            self.monitor().execute(BlockResize { node_name: parts::node_name(id), size }).await?;
+            self.monitor().execute(BlockResize { node_name: qemu_json::node_name(id), size }).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn is_disk_smaller_than(&self, id: Uuid, bytes: u64) -> Result<bool, HypervisorError> {
-        let name = parts::node_name(id);
+        let name = qemu_json::node_name(id);
         let nodes = self.monitor().execute(QueryBlockNodes::all()).await?;
         Ok(nodes.iter().any(|node| node.name == name && node.bytes() < bytes))
     }
@@ -93,7 +93,7 @@ impl Guest {
     pub(crate) async fn remove_nic(&self, port: Uuid) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         if self.spec().has_device(port) {
-            self.monitor().unplug(&parts::nic_name(port), port).await?;
+            self.monitor().unplug(&qemu_json::nic_name(port), port).await?;
             self.monitor().delete_netdev(port).await?;
             self.record_removal(port)?;
         }
@@ -142,14 +142,14 @@ impl Monitor {
             None => None,
         };
         let name = |fd_set: i64| format!("/dev/fdset/{fd_set}");
-        let nodes = parts::nodes(disk, &name(volume), base.map(name).as_deref(), is_direct);
+        let nodes = qemu_json::nodes(disk, &name(volume), base.map(name).as_deref(), is_direct);
         let added = self.add_nodes(nodes).await;
         // QEMU has duplicated the descriptors by now.
         for fd_set in [Some(volume), base].into_iter().flatten() {
             self.execute(RemoveFd { fdset_id: fd_set }).await?;
         }
         added?;
-        for device in parts::disk_devices(disk, slot, None, is_tuned) {
+        for device in qemu_json::disk_devices(disk, slot, None, is_tuned) {
             self.execute(AddDevice(device)).await?;
         }
         Ok(())
@@ -169,14 +169,14 @@ impl Monitor {
 
     async fn add_nic(&self, nic: &Nic, slot: u16, has_vhost: bool) -> Result<(), HypervisorError> {
         self.delete_netdev(nic.port).await?;
-        let name = parts::netdev_name(nic.port);
+        let name = qemu_json::netdev_name(nic.port);
         self.execute_with_fd(Getfd { fdname: name.clone() }, files::tap(&nic.device, false)?).await?;
         let vhost = has_vhost.then(|| format!("vhost-{}", nic.port));
         if let Some(fdname) = vhost.clone() {
             self.execute_with_fd(Getfd { fdname }, files::vhost()?).await?;
         }
-        self.execute(AddNetdev(parts::netdev(nic.port, &name, vhost))).await?;
-        self.execute(AddDevice(parts::nic_device(nic, slot))).await?;
+        self.execute(AddNetdev(qemu_json::netdev(nic.port, &name, vhost))).await?;
+        self.execute(AddDevice(qemu_json::nic_device(nic, slot))).await?;
         Ok(())
     }
 
@@ -199,7 +199,7 @@ impl Monitor {
         self.cancel_mirror_job(disk).await?;
         let open_nodes = self.execute(QueryBlockNodes::all()).await?;
         let parts = BlockRole::ALL.map(|part| part.name(disk));
-        for node_name in [parts::node_name(disk)].into_iter().chain(parts) {
+        for node_name in [qemu_json::node_name(disk)].into_iter().chain(parts) {
             if open_nodes.iter().any(|node| node.name == node_name) {
                 self.execute(BlockdevDel { node_name }).await?;
             }
@@ -209,7 +209,7 @@ impl Monitor {
 
     /// Deletes an interface's network backend, if it exists.
     async fn delete_netdev(&self, port: Uuid) -> Result<(), HypervisorError> {
-        match self.execute(NetdevDel { id: parts::netdev_name(port) }).await {
+        match self.execute(NetdevDel { id: qemu_json::netdev_name(port) }).await {
             Err(error) if !is_device_not_found(&error) => Err(error),
             _ => Ok(()),
         }

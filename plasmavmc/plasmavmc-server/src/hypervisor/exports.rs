@@ -20,11 +20,11 @@ use uuid::Uuid;
 use super::{
     Hypervisor, HypervisorInner,
     error::HypervisorError,
-    folder::{GuestDir, create_key_dir},
+    guest_dir::{GuestDir, create_key_dir},
     guest_spec::Disk,
     limits::ProcessLimits,
-    parts::NBD_EXPORT_NAME,
     protocol::GuardConfig,
+    qemu_json::NBD_EXPORT_NAME,
 };
 use crate::images::tools::{GROUP, grant_tool_access};
 

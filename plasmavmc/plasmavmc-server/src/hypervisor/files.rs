@@ -16,7 +16,7 @@ use rustix::fs::OpenOptionsExt as _;
 use super::{
     arguments::{Files, SharedMemory},
     error::HypervisorError,
-    folder::{AGENT, CLONE, CONSOLE, GuestDir, MONITOR},
+    guest_dir::{AGENT, CLONE, CONSOLE, GuestDir, MONITOR},
     guest_spec::{Boot, Disk, GuestSpec},
     memory::Memory,
     protocol::LOG,
@@ -42,7 +42,7 @@ pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, Hyperviso
     opened.map(OwnedFd::from).map_err(|error| HypervisorError::File(path.to_owned(), error))
 }
 
-/// Opens a disk's own file for the block nodes that `parts::nodes` returns for the same `is_direct`.
+/// Opens a disk's own file for the block nodes that `qemu_json::nodes` returns for the same `is_direct`.
 ///
 /// QEMU 9.1 and newer reject a descriptor whose `O_DIRECT` flag differs from the node's `cache.direct`.
 pub(super) fn volume(disk: &Disk, is_direct: bool) -> Result<OwnedFd, HypervisorError> {

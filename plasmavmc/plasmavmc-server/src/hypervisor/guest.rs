@@ -15,13 +15,13 @@ use uuid::Uuid;
 use super::{
     console::Console,
     error::HypervisorError,
-    folder::GuestDir,
+    guest_dir::GuestDir,
     guest_spec::GuestSpec,
     limits::Limits,
     monitor::Monitor,
-    parts,
     peripherals::BIOS_LOG,
     protocol::{GuestExit, INCOMING},
+    qemu_json,
     qmp::{Cont, QueryFdsets, QueryStatus, QueryUuid, Quit, RemoveFd, RunState, Stop, SystemPowerdown},
     record::{History, Record},
     tpm,
@@ -83,7 +83,9 @@ impl Guest {
         let spec = record.order.clone();
         record.retain(|id| {
             spec.is_firmware(id)
-                || [parts::disk_name(id), parts::nic_name(id)].iter().any(|name| devices.contains(name))
+                || [qemu_json::disk_name(id), qemu_json::nic_name(id)]
+                    .iter()
+                    .any(|name| devices.contains(name))
         });
         let (exit_sender, exit) = watch::channel(None);
         tasks.spawn(watch_exit(Arc::clone(&dir), limits.clone(), record.order.id, exit_sender));

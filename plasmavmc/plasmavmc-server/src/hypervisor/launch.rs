@@ -13,7 +13,7 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::{folder::GuestDir, protocol::GuardConfig};
+use super::{guest_dir::GuestDir, protocol::GuardConfig};
 
 /// The guard executable and its leading arguments.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Hypervisor,
-    folder::{GuestDir, create_private_dir, write_json},
     guest::Guest,
+    guest_dir::{GuestDir, create_private_dir, write_json},
     lease::{Lease, boot_id},
     protocol::INCOMING,
 };

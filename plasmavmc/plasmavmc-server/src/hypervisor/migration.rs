@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::{
     Guest, GuestExit, GuestSpec, Hypervisor, HypervisorError,
     commands::QueryBlockNodes,
-    folder::{CLONE, DEPARTING, GuestDir},
+    guest_dir::{CLONE, DEPARTING, GuestDir},
     protocol::{INCOMING, LOG},
     qmp::{QueryChardev, QueryStatus, RunState},
     record::Record,

@@ -14,10 +14,10 @@ use uuid::Uuid;
 use super::{
     commands::{AddNode, AddObject, QueryBlockNodes, Reopen},
     error::HypervisorError,
-    folder::create_key_dir,
     guest::Guest,
+    guest_dir::create_key_dir,
     monitor::Monitor,
-    parts::{self, BlockRole},
+    qemu_json::{self, BlockRole},
     qmp::{
         AddFd, AddfdInfo, BlockJobCancel, BlockdevDel, BlockdevMirror, Cont, Getfd, JobDismiss, JobStatus,
         ObjectDel, QueryJobs, QueryStatus, RemoveFd, Stop, XBlockdevChange,
@@ -60,7 +60,7 @@ impl Guest {
         let failed = self.monitor().failed_nodes().borrow().clone();
         let state_of = |disk: Uuid| {
             let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
-            let job = jobs.iter().find(|job| job.id == parts::job_name(disk));
+            let job = jobs.iter().find(|job| job.id == qemu_json::job_name(disk));
             match job.map(|job| (job.status, percent(job.current_progress, job.total_progress))) {
                 _ if has(BlockRole::Barrier) || failed.contains(&BlockRole::Replica.name(disk)) => {
                     MirrorState::Failed
@@ -95,8 +95,8 @@ impl Guest {
         let _guard = self.lock_devices().await;
         self.open_replica(disk, target).await?;
         let mirror_job = BlockdevMirror {
-            job_id: parts::job_name(disk),
-            device: parts::node_name(disk),
+            job_id: qemu_json::job_name(disk),
+            device: qemu_json::node_name(disk),
             target: BlockRole::Replica.name(disk),
             sync: "full",
             copy_mode: "write-blocking",
@@ -184,13 +184,13 @@ impl Guest {
         monitor.close_replica(disk).await?;
         let key = create_key_dir(self.dir().path(), &target.key)?;
         let AddfdInfo { fd, fdset_id } = monitor.execute_with_fd(AddFd {}, key).await?;
-        let added = monitor.execute(AddObject(parts::psk_credentials(disk, fd))).await;
+        let added = monitor.execute(AddObject(qemu_json::psk_credentials(disk, fd))).await;
         // QEMU has read the key by now.
         monitor.execute(RemoveFd { fdset_id }).await?;
         added?;
         let fdname = BlockRole::Replica.name(disk);
         monitor.execute_with_fd(Getfd { fdname: fdname.clone() }, target.connection).await?;
-        monitor.execute(AddNode(parts::replica_node(disk, &fdname))).await?;
+        monitor.execute(AddNode(qemu_json::replica_node(disk, &fdname))).await?;
         Ok(())
     }
 }
@@ -216,20 +216,20 @@ impl Monitor {
     /// must be paused.
     async fn switch_backend(&self, disk: Uuid, backend: BlockRole) -> Result<(), HypervisorError> {
         let nodes = self.execute(QueryBlockNodes::all()).await?;
-        let top = parts::node_name(disk);
+        let top = qemu_json::node_name(disk);
         let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
         let bytes = nodes.iter().find(|node| node.name == top).map_or(0, |node| node.bytes());
         if !has(BlockRole::Barrier) {
-            self.execute(AddNode(parts::barrier_node(disk, bytes))).await?;
+            self.execute(AddNode(qemu_json::barrier_node(disk, bytes))).await?;
         }
-        self.execute(Reopen::with_options(parts::top_node(disk, BlockRole::Barrier))).await?;
+        self.execute(Reopen::with_options(qemu_json::top_node(disk, BlockRole::Barrier))).await?;
         if has(BlockRole::Quorum) {
             self.execute(BlockdevDel { node_name: BlockRole::Quorum.name(disk) }).await?;
         }
         if backend == BlockRole::Quorum {
-            self.execute(AddNode(parts::quorum_node(disk))).await?;
+            self.execute(AddNode(qemu_json::quorum_node(disk))).await?;
         }
-        self.execute(Reopen::with_options(parts::top_node(disk, backend))).await?;
+        self.execute(Reopen::with_options(qemu_json::top_node(disk, backend))).await?;
         self.execute(BlockdevDel { node_name: BlockRole::Barrier.name(disk) }).await?;
         Ok(())
     }
@@ -248,7 +248,7 @@ impl Monitor {
         };
         // Ignore errors, because an earlier attempt may have done any of these steps. A real failure surfaces
         // at the flush.
-        drop(self.execute(AddNode(parts::null_node(disk, quorum.bytes()))).await);
+        drop(self.execute(AddNode(qemu_json::null_node(disk, quorum.bytes()))).await);
         drop(self.execute(change(Some(BlockRole::Null), None)).await);
         drop(self.execute(change(None, Some(REPLICA_CHILD))).await);
         Ok(())
@@ -257,14 +257,14 @@ impl Monitor {
     /// Completes a synchronized mirror job while the guest is paused. On return, all data is durable on the
     /// replica's node.
     async fn complete_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        self.execute(BlockJobCancel { device: parts::job_name(disk), force: false }).await?;
+        self.execute(BlockJobCancel { device: qemu_json::job_name(disk), force: false }).await?;
         let error = self.dismiss_mirror_job(disk).await?;
         error.map_or(Ok(()), |reason| Err(HypervisorError::Mirror(reason)))
     }
 
     /// Cancels a disk's mirror job, if it has one.
     pub(super) async fn cancel_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        let device = parts::job_name(disk);
+        let device = qemu_json::job_name(disk);
         if self.execute(QueryJobs {}).await?.iter().any(|job| job.id == device) {
             // The job may already have finished.
             drop(self.execute(BlockJobCancel { device, force: true }).await);
@@ -275,7 +275,7 @@ impl Monitor {
 
     /// Waits for a mirror job to conclude and dismisses it. Returns the job's error, if any.
     async fn dismiss_mirror_job(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
-        let id = parts::job_name(disk);
+        let id = qemu_json::job_name(disk);
         let start = Instant::now();
         while start.elapsed() < JOB_FINISH_TIMEOUT {
             let jobs = self.execute(QueryJobs {}).await?;
@@ -303,7 +303,7 @@ impl Monitor {
     /// Deletes a replica's TLS credentials and clears its failure flag.
     pub(super) async fn delete_replica_key(&self, disk: Uuid) -> Result<(), HypervisorError> {
         self.clear_failure(&BlockRole::Replica.name(disk));
-        match self.execute(ObjectDel { id: parts::key_name(disk) }).await {
+        match self.execute(ObjectDel { id: qemu_json::key_name(disk) }).await {
             // QEMU rejects the command if the object does not exist.
             Ok(_) | Err(HypervisorError::CommandFailed(..)) => Ok(()),
             Err(error) => Err(error),

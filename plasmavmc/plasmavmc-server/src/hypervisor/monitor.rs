@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     error::HypervisorError,
-    folder::{GuestDir, MONITOR},
+    guest_dir::{GuestDir, MONITOR},
     qmp::{DeviceDeleted, Getfd, QmpCapabilities, QuorumReportBad},
     wire::{self, LineSocket},
 };

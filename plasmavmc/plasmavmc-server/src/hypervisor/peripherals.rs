@@ -8,7 +8,7 @@ use super::{
     Format, GuestSpec, Nic,
     accelerator::Accelerator,
     arguments::{CommandLine, Files},
-    parts,
+    qemu_json,
 };
 use crate::hardware::{BASE_CPU, Firmware, HOST_CPU, Hardware, SATA_DISKS_MAX};
 
@@ -25,7 +25,7 @@ pub(super) fn machine_options(spec: &GuestSpec) -> String {
     let Some(hardware) = &spec.hardware else { return "sata=off,smm=off".to_owned() };
     let smm = if hardware.firmware == Firmware::SecureBoot { "on" } else { "off" };
     let flash =
-        hardware.firmware_volume.map(|id| format!(",pflash0=firmware,pflash1={}", parts::node_name(id)));
+        hardware.firmware_volume.map(|id| format!(",pflash0=firmware,pflash1={}", qemu_json::node_name(id)));
     format!("sata=on,smm={smm}{}", flash.unwrap_or_default())
 }
 
@@ -42,28 +42,28 @@ pub(super) fn cpu(spec: &GuestSpec, accelerator: &Accelerator) -> String {
 
 pub(super) fn sata_disk(id: Uuid, port: usize) -> Value {
     json!({
-        "driver": "ide-hd", "id": parts::disk_name(id), "bus": format!("ide.{port}"), "drive": parts::node_name(id),
-        "serial": parts::serial(id), "werror": "stop", "bootindex": FIRST_DISK + port,
+        "driver": "ide-hd", "id": qemu_json::disk_name(id), "bus": format!("ide.{port}"), "drive": qemu_json::node_name(id),
+        "serial": qemu_json::serial(id), "werror": "stop", "bootindex": FIRST_DISK + port,
     })
 }
 
 pub(super) fn e1000(nic: &Nic, index: usize) -> Value {
     json!({
-        "driver": "e1000", "id": parts::nic_name(nic.port), "netdev": parts::netdev_name(nic.port), "mac": nic.mac,
+        "driver": "e1000", "id": qemu_json::nic_name(nic.port), "netdev": qemu_json::netdev_name(nic.port), "mac": nic.mac,
         "romfile": "", "addr": format!("{:x}", FIRST_E1000_SLOT + index),
     })
 }
 
 /// Returns a read-only raw block node.
 pub(super) fn read_only_node(name: &str, file: &str) -> Value {
-    let mut node = parts::format_node(Format::Raw, file, true, &Value::Null);
+    let mut node = qemu_json::format_node(Format::Raw, file, true, &Value::Null);
     node["node-name"] = name.into();
     node
 }
 
 impl CommandLine {
     pub(super) fn peripherals(&mut self, hardware: &Hardware, files: &Files) {
-        self.add("-object", format!("iothread,id={}", parts::IO_THREAD));
+        self.add("-object", format!("iothread,id={}", qemu_json::IO_THREAD));
         // There are more root ports than I/O port windows, and virtio needs no such window.
         self.add("-global", "pcie-root-port.io-reserve=0");
         // The VNC server has no listener. Client connections are passed in over QMP.

@@ -7,7 +7,7 @@ use super::{
     error::HypervisorError,
     guest::Guest,
     guest_spec::Disk,
-    parts,
+    qemu_json,
     qmp::{BlockdevSnapshotDeleteInternalSync, Transaction, TransactionAction},
 };
 
@@ -47,6 +47,6 @@ impl Guest {
     /// Returns the block node names of the writable disks.
     fn writable_nodes(&self) -> impl Iterator<Item = String> {
         let is_writable = |disk: &&Disk| !disk.is_read_only;
-        self.spec().disks.iter().filter(is_writable).map(|disk| parts::node_name(disk.id))
+        self.spec().disks.iter().filter(is_writable).map(|disk| qemu_json::node_name(disk.id))
     }
 }

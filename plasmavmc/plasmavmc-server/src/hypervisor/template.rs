@@ -26,7 +26,7 @@ use super::{
     clone::{PROGRAM, WAIT_SCRIPT},
     commands::QueryMigration,
     console::Console,
-    folder::{CLONE, read_json, write_json},
+    guest_dir::{CLONE, read_json, write_json},
     memory::{self, Memory},
     monitor::Monitor,
     qmp::{

@@ -1,7 +1,7 @@
 //! Tests against real QEMU, which require root. The guests run no operating system.
 
+mod adoption;
 mod direct_io;
-mod found;
 mod migration;
 mod mirrors;
 mod templates;
@@ -40,7 +40,7 @@ impl Fixture {
         let machine_types = MachineTypes::probe(&qemu).await.unwrap();
         let temp_dir = TempDir::new().unwrap();
         let guests_dir = temp_dir.path().join("guests");
-        folder::create_private_dir(&guests_dir).unwrap();
+        guest_dir::create_private_dir(&guests_dir).unwrap();
         let test_binary = env::current_exe().unwrap();
         let test = ["hypervisor::tests::guard", "--exact", "--ignored", "--nocapture"].map(Into::into);
         let arguments =

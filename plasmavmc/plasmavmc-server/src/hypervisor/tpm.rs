@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    GuestSpec, HypervisorError, HypervisorInner, folder::GuestDir, limits::ProcessLimits,
+    GuestSpec, HypervisorError, HypervisorInner, guest_dir::GuestDir, limits::ProcessLimits,
     protocol::GuardConfig,
 };
 use crate::images::tools::{GROUP, grant_tool_access};

@@ -9,7 +9,7 @@ use std::{
 
 use uuid::Uuid;
 
-use super::folder::{read_json, write_json};
+use super::guest_dir::{read_json, write_json};
 
 const UID_COUNT: u32 = 65_536;
 

@@ -8,7 +8,7 @@ use super::{
     ImageError, archive,
     files::{available_bytes, read_range, run_blocking, temp_file},
     headers::{Detected, HEAD_BYTES, Kind, Qcow2, TAIL_BYTES, TAR, check, check_vhdx, detect, resolve_kind},
-    refusal::InvalidImage,
+    invalid::InvalidImage,
     tools::{QEMU_IMG, STDOUT, Tool, ToolError, stdin_as},
     truncation,
     upload::Uploaded,

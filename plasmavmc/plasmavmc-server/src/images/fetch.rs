@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     ImageError,
-    copies::{Parts, seal},
+    cache::{Parts, seal},
     files::run_blocking,
     storage::Storage,
     writer::{Writer, WrittenFile},

@@ -12,7 +12,7 @@ use std::fmt;
 
 pub(crate) use self::qcow2::Qcow2;
 pub(super) use self::vhdx::check as check_vhdx;
-use super::refusal::InvalidImage;
+use super::invalid::InvalidImage;
 
 /// How much of the start of a file is inspected. ISO 9660 has its signature after 32 KiB.
 pub(crate) const HEAD_BYTES: usize = 64 << 10;

@@ -15,7 +15,7 @@ use super::{
     ImageError, UploadChunk,
     files::temp_file,
     headers::{HEAD_BYTES, Kind, check_upload_start},
-    refusal::InvalidImage,
+    invalid::InvalidImage,
     writer::{Writer, WrittenFile},
 };
 

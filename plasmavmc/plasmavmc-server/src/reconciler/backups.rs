@@ -13,12 +13,12 @@ use uuid::Uuid;
 use super::Reconciler;
 use crate::{
     backups::{FORMAT, Lock, Manifest, ManifestDisk, Repository, Uploader},
-    copies::hex,
     editor::{EditError, RecordBackupAttempt},
     metadata::{backups::BackupSchedule, records::DiskRecord},
     plan::Instance,
     progress::Progress,
     quota::Quota,
+    replicas::hex,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

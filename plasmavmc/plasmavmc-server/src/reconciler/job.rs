@@ -1,11 +1,11 @@
 //! Executes one step for an instance. The choice of steps and their retries are handled elsewhere.
 
-mod begin;
-mod copies;
+mod cleanup;
+mod first_start;
 mod lease;
-mod leave;
 mod migration;
 mod prepare;
+mod replicas;
 mod snapshots;
 
 use std::{sync::Arc, time::Duration};
@@ -30,13 +30,13 @@ use super::{
 };
 use crate::{
     backups::Targets,
-    copies::{Copies, Tunnels},
     editor::{Author, Editor, FailedChange, ReleaseVolume, RollBack},
     hypervisor::{Guest, Hypervisor, HypervisorError},
     images::Images,
     metadata::records::{InstanceRecord, NicRecord, Power},
     networks::Networks,
     plan::Instance,
+    replicas::{Copies, Tunnels},
     reports::Reports,
     volumes::Volumes,
 };

@@ -9,8 +9,8 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    copies::ReplicationState,
     journal::History,
+    replication::ReplicationState,
     run::{Crash, Run},
     steps::Step,
 };

@@ -4,7 +4,7 @@
 //! current content come first. A guest that must stop is stopped before any other change is applied.
 
 mod moves;
-mod ready;
+mod prepare;
 mod snapshots;
 
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use self::{
-    ready::{disk_steps, may_need_resize, preparation_steps, unplug_steps},
+    prepare::{disk_steps, may_need_resize, preparation_steps, unplug_steps},
     snapshots::{pending_restore, snapshot_steps},
 };
 use super::{observed::ObservedState, run::Run};
@@ -279,7 +279,7 @@ fn hotplug_steps(instance: &Instance, observed: &ObservedState, run: &Run) -> Ve
     steps.extend(run.nics.iter().filter(|id| !is_desired(id)).map(|id| Step::RemoveNic(*id)));
     steps.extend(unplug_steps(record, observed));
     if run.cdrom.is_some_and(|inserted| inserted != record.cdrom) {
-        steps.push(ready::iso_step(record, observed).unwrap_or(Step::ChangeCdrom(record.cdrom)));
+        steps.push(prepare::iso_step(record, observed).unwrap_or(Step::ChangeCdrom(record.cdrom)));
     }
     // Run quick steps first, so that slow preparations do not delay them.
     let (slow, quick): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.is_preparation());

@@ -15,13 +15,13 @@ use uuid::Uuid;
 
 use super::{backoff::Failure, job::NodeServices};
 use crate::{
-    copies::ReleaseTimes,
     deletions,
     metadata::{
         ServiceStore,
         keys::{self, Kind},
     },
     plan::Plan,
+    replicas::ReleaseTimes,
 };
 
 /// Interval between full sweeps. Also the minimum age at which a port without an instance is deleted.

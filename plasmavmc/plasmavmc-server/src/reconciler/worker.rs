@@ -1,7 +1,7 @@
 //! The reconciliation loop of one instance. On every event it compares the desired and observed state,
 //! executes the next steps and reports the status.
 
-mod work;
+mod execute;
 
 use std::{
     future::pending,
@@ -16,10 +16,10 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use uuid::Uuid;
 
 use super::{
+    assignment::Assignment,
     backoff::Backoff,
     job::NodeServices,
     journal::History,
-    live_read::Assignment,
     messages,
     observed::ObservedState,
     steps::{Next, Step, has_powered_itself_off, next},

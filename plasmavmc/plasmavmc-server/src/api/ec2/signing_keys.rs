@@ -168,7 +168,7 @@ impl SigningKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ec2::storage::FakeStorage;
+    use crate::api::ec2::fake_storage::FakeStorage;
 
     fn scope() -> Scope {
         Scope { date: "20130524".to_owned(), region: "us-east-1".to_owned(), service: "ec2".to_owned() }

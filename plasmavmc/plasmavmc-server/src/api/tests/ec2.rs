@@ -1,7 +1,7 @@
 //! Tests of the EC2 API. Signed requests go straight to the router, without a listening port.
 
+mod authorization;
 mod lifecycle;
-mod rights;
 
 use axum::{
     Router,
@@ -15,7 +15,7 @@ use tower::ServiceExt as _;
 use super::*;
 use crate::{
     Ec2Config,
-    api::ec2::storage::{FakeStorage, secret},
+    api::ec2::fake_storage::{FakeStorage, secret},
 };
 
 const HOST: &str = "127.0.0.1:8773";

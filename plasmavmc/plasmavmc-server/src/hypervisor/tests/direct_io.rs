@@ -33,7 +33,7 @@ async fn descriptor_flags_match_the_block_node() {
             fcntl_getfl(file).unwrap().contains(OFlags::DIRECT)
         };
         let (volume_fd, base) = fds.disks[0];
-        let nodes = parts::nodes(&guest.disks[0], "own", Some("base"), fds.has_direct_io);
+        let nodes = qemu_json::nodes(&guest.disks[0], "own", Some("base"), fds.has_direct_io);
 
         assert_eq!(nodes[0]["file"]["cache"]["direct"] == true, expected, "{guest:?}");
         assert_eq!(is_direct(volume_fd), expected, "{guest:?}");

@@ -10,7 +10,7 @@ impl Fixture {
         let shared = Memory { file: memory.try_clone().unwrap(), is_template: true };
         let guest = self.hypervisor.start_with_memory(spec, Some(shared)).await.unwrap();
         let dir = self.temp_dir.path().join("template");
-        folder::create_private_dir(&dir).unwrap();
+        guest_dir::create_private_dir(&dir).unwrap();
         assert!(self.hypervisor.load_template(spec, &dir).await.unwrap().is_none());
         self.hypervisor.save_template(&guest, memory, &dir).await.unwrap();
         self.hypervisor.load_template(spec, &dir).await.unwrap().unwrap()

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use super::{Job, state_changed};
 use crate::{
     editor::SyncLeaseMode,
-    reconciler::{backoff::Failure, live_read::Assignment, observed::StepOutput},
+    reconciler::{assignment::Assignment, backoff::Failure, observed::StepOutput},
 };
 
 /// How long the start of an unleased instance waits for an unavailable store.

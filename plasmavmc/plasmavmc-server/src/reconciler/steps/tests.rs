@@ -1,7 +1,7 @@
 //! Tests of the step planner: individual cases, and convergence from random states under random failures.
 
 mod cases;
-mod copies;
+mod replication;
 mod sequences;
 
 use std::{path::PathBuf, sync::Arc};

@@ -30,8 +30,8 @@ use tokio::{
 };
 
 use super::{
-    parts::PSK_USERNAME,
     protocol::{ENDED, GUARD, GUEST, GuestExit, RELEASED},
+    qemu_json::PSK_USERNAME,
     record::Record,
 };
 

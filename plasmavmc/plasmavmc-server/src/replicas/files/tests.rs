@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    copies::ReleaseTimes,
     editor::{AdoptVolume, Author, CreateVolume, DeleteVolume},
     hosts::Hosts,
     metadata::{NAMESPACE, ServiceStore, records::HostRecord},
+    replicas::ReleaseTimes,
 };
 
 const PROJECT: &str = "shop";
