@@ -82,7 +82,8 @@ async fn deregister(TargetNode { node, context, timeout_s, .. }: &TargetNode<'_>
 /// Marks a node's disks as gone, so that the other disks rebuild their data immediately. Removing a disk is
 /// left to the operator, because it may hold the last copy of some data.
 async fn mark_disks_gone(node: &Machine, storage: &LightningStor) -> Result<()> {
-    for id in drain::disk_ids(node, storage).await? {
+    for disk in drain::node_disks(node, storage).await? {
+        let id = disk.id;
         let request = DrainDiskRequest { id: id.clone(), is_gone: true, ..DrainDiskRequest::default() };
         storage.disks().drain_disk(storage.request(request)).await?;
         remark(&format!(
