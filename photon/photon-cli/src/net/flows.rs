@@ -124,6 +124,29 @@ impl Row for FlowRow {
     }
 }
 
+/// The gaps in the flow log that were already reported, so that `--follow` does not repeat its warnings.
+#[derive(Default)]
+struct ReportedGaps {
+    lost_records: u64,
+    unanswered: Vec<String>,
+}
+
+impl ReportedGaps {
+    /// Returns a warning for each new gap. `lost_records` is the total since the nodes started.
+    fn new_warnings(&mut self, lost_records: u64, unanswered: Vec<String>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if lost_records > self.lost_records {
+            warnings
+                .push(format!("{lost_records} flow records were dropped because too many arrived at once"));
+        }
+        for node in unanswered.iter().filter(|node| !self.unanswered.contains(node)) {
+            warnings.push(format!("node {node} did not return its flows"));
+        }
+        *self = Self { lost_records, unanswered };
+        warnings
+    }
+}
+
 /// Keeps the latest record of each flow, sorted by start time.
 fn latest_per_flow(records: Vec<FlowRecord>) -> Vec<FlowRecord> {
     let mut flows = BTreeMap::new();
@@ -150,6 +173,7 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
         ..ListFlowsRequest::default()
     };
     let mut records = Vec::new();
+    let mut gaps = ReportedGaps::default();
     loop {
         let ListFlowsResponse { records: page, positions, has_more, lost_records, unanswered } =
             fetch_flows(&request, session).await?;
@@ -164,19 +188,17 @@ pub(super) async fn run(args: Flows, session: &Session) -> Result<()> {
         if has_more {
             continue;
         }
+        let warnings = gaps.new_warnings(lost_records, unanswered);
+        let print_warnings = || warnings.iter().for_each(|warning| remark(warning));
         if follow {
+            print_warnings();
             sleep(POLL_INTERVAL).await;
             continue;
         }
         let rows: Vec<_> =
             latest_per_flow(records).into_iter().map(|record| FlowRow::new(record, &ports)).collect();
         session.output.rows(&rows)?;
-        if lost_records > 0 {
-            remark(&format!("{lost_records} flow records were dropped because too many arrived at once"));
-        }
-        for node in unanswered {
-            remark(&format!("node {node} did not return its flows"));
-        }
+        print_warnings();
         return Ok(());
     }
 }
@@ -226,5 +248,17 @@ mod tests {
         let states: Vec<_> = rows.iter().map(|row| (row.flow_id.as_str(), row.state())).collect();
         assert_eq!(states, [("a", "began".to_owned()), ("b", "ended".to_owned())]);
         assert_eq!(rows[0].summary(), "tcp:443 from 10.0.0.6");
+    }
+
+    #[test]
+    fn each_gap_is_reported_once() {
+        let mut gaps = ReportedGaps::default();
+        let unanswered = || vec!["n2".to_owned()];
+        assert_eq!(gaps.new_warnings(0, unanswered()), ["node n2 did not return its flows"]);
+        assert_eq!(
+            gaps.new_warnings(3, unanswered()),
+            ["3 flow records were dropped because too many arrived at once"]
+        );
+        assert!(gaps.new_warnings(3, unanswered()).is_empty());
     }
 }
