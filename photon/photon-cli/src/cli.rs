@@ -161,6 +161,12 @@ pub(crate) struct Cli {
     command: Command,
 }
 
+impl Cli {
+    pub(crate) fn is_dns_command(&self) -> bool {
+        matches!(self.command, Command::Dns(_))
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start and supervise all cloud services on this host.

@@ -26,11 +26,11 @@ pub(crate) struct Unhealthy {
 pub(crate) struct GuestExit(pub(crate) i32);
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
-pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
+pub(crate) fn report(error: &anyhow::Error, is_dns_command: bool) -> ExitCode {
     if let Some(GuestExit(code)) = find_cause(error) {
         return u8::try_from(*code).unwrap_or(u8::MAX).into();
     }
-    photon_runtime::operator::report(error.as_ref(), next_step(error), exit_code(error))
+    photon_runtime::operator::report(error.as_ref(), next_step(error, is_dns_command), exit_code(error))
 }
 
 fn find_cause<E: Error + 'static>(error: &anyhow::Error) -> Option<&E> {
@@ -96,7 +96,7 @@ fn exit_for_edit_error(error: &EditError) -> Option<Exit> {
     }
 }
 
-fn next_step(error: &anyhow::Error) -> Option<&'static str> {
+fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
     let status = find_cause::<Status>(error)?;
     Some(match status.code() {
         Code::Unauthenticated => "check the token of your context: photon context show",
@@ -110,8 +110,10 @@ fn next_step(error: &anyhow::Error) -> Option<&'static str> {
         Code::Unknown => "the outcome is unknown: check before you retry",
         // Only `Aborted` means a concurrent change. Other conflicts carry their own advice.
         Code::Aborted => "it was changed concurrently: show it again, then decide",
-        // Storage and load balancer errors already name the `photon` command to run.
-        Code::NotFound if !status.message().contains("photon ") => "list them with: photon dns zone list",
+        // Some errors already name the `photon` command to run.
+        Code::NotFound if is_dns_command && !status.message().contains("photon ") => {
+            "list them with: photon dns zone list"
+        }
         _ => return None,
     })
 }
@@ -128,7 +130,7 @@ mod tests {
 
     #[test]
     fn concurrency_hint_only_for_aborted() {
-        let next = |status| next_step(&wrap_status(status));
+        let next = |status| next_step(&wrap_status(status), false);
         assert_eq!(next(Status::failed_precondition("www.example.org. A exists already")), None);
         let conflict_hint = next(Status::aborted("expected version 3, found 4"));
         assert!(conflict_hint.is_some_and(|next| next.starts_with("it was changed concurrently")));
@@ -136,9 +138,10 @@ mod tests {
 
     #[test]
     fn dns_hint_is_omitted_for_other_services() {
-        let next = |message: &str| next_step(&wrap_status(Status::not_found(message)));
+        let next = |message: &str| next_step(&wrap_status(Status::not_found(message)), true);
         assert!(next("example.org.: does not exist").is_some_and(|next| next.contains("dns")));
         assert_eq!(next("there is no disk \"7\"; `photon storage disk list` shows all"), None);
+        assert_eq!(next_step(&wrap_status(Status::not_found("there is no key")), false), None);
     }
 
     #[test]

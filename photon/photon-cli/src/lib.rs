@@ -50,8 +50,9 @@ pub fn main(servers: Servers) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return failure::usage(&error),
     };
+    let is_dns_command = cli.is_dns_command();
     match outcome::run_with_format(cli.output, || cli::run(cli, servers)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => failure::report(&error),
+        Err(error) => failure::report(&error, is_dns_command),
     }
 }
