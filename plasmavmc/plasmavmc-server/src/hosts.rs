@@ -5,16 +5,12 @@
 
 mod inventory;
 
-use std::{
-    collections::BTreeMap,
-    fmt, mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, mem, sync::Arc, time::Duration};
 
 use metadata_store::{
     Event, Follow, MetadataStore as _, Page, Record, Revision, StoreError, Update, Version,
 };
+use parking_lot::{Mutex, MutexGuard};
 use plasmavmc_placement::{PlacementRequest, Refusals, Resources};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
@@ -77,7 +73,7 @@ impl Hosts {
 
     /// Returns a cached node without waiting.
     pub(crate) fn get(&self, node: &str) -> Option<Host> {
-        lock(&self.0.inventory).all().get(node).cloned()
+        self.0.inventory.lock().all().get(node).cloned()
     }
 
     /// Chooses a node based on the cached state.
@@ -91,7 +87,7 @@ impl Hosts {
 
     /// Updates the cache with a reservation record that the caller has just read.
     pub(crate) fn update_reserved(&self, node: &str, version: Version, record: ReservedRecord) {
-        lock(&self.0.inventory).update_reserved(node, version, record);
+        self.0.inventory.lock().update_reserved(node, version, record);
     }
 
     /// Reloads all node records from the store.
@@ -105,7 +101,7 @@ impl Hosts {
                 listing.extend(records);
                 token = next;
                 if token.is_none() {
-                    lock(&self.0.inventory).apply_listing(prefix, revision, &listing);
+                    self.0.inventory.lock().apply_listing(prefix, revision, &listing);
                     break;
                 }
             }
@@ -119,7 +115,7 @@ impl Hosts {
         let synced =
             timeout(INITIAL_SYNC_TIMEOUT, synced_count.wait_for(|count| *count >= PREFIXES.len())).await;
         match synced {
-            Ok(Ok(_count)) => Ok(lock(&self.0.inventory)),
+            Ok(Ok(_count)) => Ok(self.0.inventory.lock()),
             _ => Err(StoreError::unavailable("the node list has not been loaded yet")),
         }
     }
@@ -131,11 +127,6 @@ impl fmt::Debug for Hosts {
     }
 }
 
-fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
-    // A half-applied update is harmless, because the cache is only a hint.
-    inventory.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 async fn watch_prefix(mut follow: Follow, inventory: Arc<Mutex<Inventory>>, count: watch::Sender<usize>) {
     let mut listing: Vec<Record> = Vec::new();
     let mut is_synced: bool = false;
@@ -144,14 +135,14 @@ async fn watch_prefix(mut follow: Follow, inventory: Arc<Mutex<Inventory>>, coun
             Update::Page(Page { records, revision, next, .. }) => {
                 listing.extend(records);
                 if next.is_none() {
-                    lock(&inventory).apply_listing(follow.prefix(), revision, &mem::take(&mut listing));
+                    inventory.lock().apply_listing(follow.prefix(), revision, &mem::take(&mut listing));
                     if !mem::replace(&mut is_synced, true) {
                         count.send_modify(|count| *count += 1);
                     }
                 }
             }
             Update::Revision(Revision { version, events }) => {
-                let mut inventory = lock(&inventory);
+                let mut inventory = inventory.lock();
                 for Event { key, value, .. } in events {
                     inventory.apply(&key, version, value.as_deref());
                 }

@@ -19,10 +19,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 use self::files::Files;
-pub(crate) use self::{
-    retention::ReleaseTimes,
-    tunnels::{Tunnels, hex},
-};
+pub(crate) use self::{retention::ReleaseTimes, tunnels::Tunnels};
 use crate::{
     editor::{EditError, Editor, Stored},
     hypervisor::{Disk, Hypervisor},

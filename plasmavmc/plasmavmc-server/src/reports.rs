@@ -6,13 +6,10 @@
 
 mod host;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, Page, StoreError, Version, Write, decode, encode};
+use parking_lot::Mutex;
 use photon_records::{Machine, unix_ms};
 use photon_runtime::errors::chain;
 use tokio::{
@@ -58,7 +55,7 @@ struct Shared {
 impl Reports {
     /// Sets an instance's status. `since_unix_ms` is filled in when the status is written.
     pub(crate) fn set_status(&self, instance: Uuid, guest: GuestRecord) {
-        let mut latest = self.latest();
+        let mut latest = self.0.latest.lock();
         let previous = latest.get(&instance).and_then(Option::as_ref);
         if previous == Some(&guest) {
             return;
@@ -71,7 +68,7 @@ impl Reports {
 
     /// Updates the message and progress of an instance's current operation.
     pub(crate) fn progress(&self, instance: Uuid, reason: &str, percent: u8) {
-        let previous = self.latest().get(&instance).cloned().flatten();
+        let previous = self.0.latest.lock().get(&instance).cloned().flatten();
         if let Some(previous) = previous {
             self.set_status(instance, GuestRecord { reason: reason.to_owned(), percent, ..previous });
         }
@@ -79,12 +76,12 @@ impl Reports {
 
     /// Returns the number of instances whose latest status is `state`.
     pub(crate) fn count(&self, state: GuestState) -> u64 {
-        self.latest().values().flatten().map(|guest| u64::from(guest.state == state)).sum()
+        self.0.latest.lock().values().flatten().map(|guest| u64::from(guest.state == state)).sum()
     }
 
     /// Queues the deletion of an instance's status.
     pub(crate) fn forget(&self, instance: Uuid) {
-        self.latest().insert(instance, None);
+        self.0.latest.lock().insert(instance, None);
         self.0.changed.notify_one();
     }
 
@@ -111,13 +108,13 @@ impl Reports {
         let mut stored = read_stored(node, store).await?;
         let resync_at = Instant::now() + RESYNC_INTERVAL;
         loop {
-            let batch = next_batch(&self.latest(), &stored, unix_ms());
+            let batch = next_batch(&self.0.latest.lock(), &stored, unix_ms());
             if !batch.is_empty() {
                 commit_batch(node, &batch, store).await?;
                 mark_stored(&mut stored, batch);
                 continue;
             }
-            self.latest().retain(|id, guest| guest.is_some() || stored.contains_key(id));
+            self.0.latest.lock().retain(|id, guest| guest.is_some() || stored.contains_key(id));
             // Return periodically so that the stored statuses are read again: a restore of the store may have
             // brought back old ones.
             let next_change = timeout_at(resync_at, self.wait_for_change());
@@ -136,11 +133,6 @@ impl Reports {
                 () = sleep(BATCH_DELAY) => {}
             }
         }
-    }
-
-    fn latest(&self) -> MutexGuard<'_, LatestStatuses> {
-        // Ignore poisoning: no panic can leave a record half updated.
-        self.0.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -21,9 +21,10 @@ use std::{
     fs::{self, File},
     io::{self, ErrorKind},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use photon_runtime::WholeFile;
 use uuid::Uuid;
 
@@ -116,7 +117,7 @@ impl Volumes {
         let task = run_blocking(move || {
             let new_file = WholeFile::create(&path)?;
             io::copy(&mut &content, &mut new_file.file()?)?;
-            let _guard = rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = rename_lock.lock();
             publish(new_file, &path, &link, target.as_deref())
         });
         Ok(task.await?)
@@ -252,7 +253,7 @@ impl Volumes {
         let link = self.link_path(id);
         let rename_lock = Arc::clone(&self.rename_lock);
         let task = run_blocking(move || {
-            let _guard = rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = rename_lock.lock();
             publish(new_file, &path, &link, target.as_deref())
         });
         Ok(task.await?)

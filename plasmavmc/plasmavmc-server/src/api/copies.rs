@@ -1,6 +1,7 @@
 //! The peer API for volume replicas on this node.
 
 use futures::stream::{self, BoxStream};
+use lightningstor_sigv4::hex;
 use plasmavmc_proto::v1::{
     CloseCopyRequest, CloseCopyResponse, OpenCopyRequest, OpenCopyResponse, ReceiveGuestRequest,
     ReceiveGuestResponse, ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server,
@@ -9,10 +10,7 @@ use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::{Api, Caller};
-use crate::{
-    reconciler::Reconciler,
-    replicas::{Writer, hex},
-};
+use crate::{reconciler::Reconciler, replicas::Writer};
 
 const KEY_BYTES: usize = 32;
 

@@ -2,13 +2,12 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use lightningstor_sigv4::hex;
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 use uuid::Uuid;
@@ -17,7 +16,6 @@ use super::{ManifestDisk, Repository, repository::CONCURRENCY};
 use crate::{
     images::files::run_blocking,
     progress::Progress,
-    replicas::hex,
     volumes::{CHUNK_BYTES, NbdDisk, StagedVolume},
 };
 
@@ -112,7 +110,7 @@ impl<'a> Uploader<'a> {
 
     /// Charges a chunk to the quota. Returns false if the target has it, or this backup already uploads it.
     fn reserve(&self, chunk: u128) -> Result<bool, Status> {
-        let mut added = self.added.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut added = self.added.lock();
         if self.stored.binary_search(&chunk).is_ok() || !added.insert(chunk) {
             return Ok(false);
         }

@@ -1,12 +1,9 @@
 //! Chooses host names before instances exist, because their ports are created first under the same names.
 
-use std::{
-    collections::BTreeSet,
-    ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, ops::Deref, sync::Arc};
 
 use metadata_store::Scan;
+use parking_lot::Mutex;
 use plasmavmc_proto::v1::{CreateInstanceRequest, create_instance_request::Source};
 use tokio::sync;
 
@@ -50,13 +47,6 @@ struct ReservedNamesInner {
     names: Mutex<BTreeSet<String>>,
 }
 
-impl ReservedNames {
-    fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        // A panic cannot leave the set half updated.
-        self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Deref for HostName {
     type Target = str;
 
@@ -68,7 +58,7 @@ impl Deref for HostName {
 impl Drop for HostName {
     fn drop(&mut self) {
         if let Some((reserved_names, key)) = &self.reservation {
-            reserved_names.names().remove(key);
+            reserved_names.0.names.lock().remove(key);
         }
     }
 }
@@ -125,7 +115,7 @@ impl Editor {
         let _guard = self.reserved_names.0.search_lock.lock().await;
         // Read the reservations before the store: a name could be committed and released between the two
         // reads.
-        let mut taken = self.reserved_names.names().clone();
+        let mut taken = self.reserved_names.0.names.lock().clone();
         let scan = Scan { begins: stem.to_owned(), ..Scan::under(key("")) };
         taken.extend(scan_keys(self.store(), scan).await?);
         let mut number = 1_u32;
@@ -134,7 +124,7 @@ impl Editor {
         }
         let name = format!("{stem}{number}");
         let key = key(&name);
-        self.reserved_names.names().insert(key.clone());
+        self.reserved_names.0.names.lock().insert(key.clone());
         Ok(HostName { name, reservation: Some((self.reserved_names.clone(), key)) })
     }
 }

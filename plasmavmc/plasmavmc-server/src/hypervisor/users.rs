@@ -4,9 +4,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::guest_dir::{read_json, write_json};
@@ -30,7 +30,7 @@ impl Users {
 
     /// Returns a guest's UID, allocating one on first use.
     pub(super) fn get_or_assign(&self, guest: Uuid) -> io::Result<u32> {
-        let mut assigned = self.lock_assigned();
+        let mut assigned = self.assigned.lock();
         if let Some(user) = assigned.get(&guest) {
             return Ok(*user);
         }
@@ -46,7 +46,7 @@ impl Users {
     }
 
     pub(super) fn release(&self, guest: Uuid) -> io::Result<()> {
-        let mut assigned = self.lock_assigned();
+        let mut assigned = self.assigned.lock();
         match assigned.remove(&guest) {
             Some(_) => write_json(&self.file, &*assigned),
             None => Ok(()),
@@ -55,12 +55,7 @@ impl Users {
 
     /// Returns all guests that have a UID.
     pub(super) fn guest_ids(&self) -> BTreeSet<Uuid> {
-        self.lock_assigned().keys().copied().collect()
-    }
-
-    /// Ignores poisoning, because an interrupted update can at worst leak a UID.
-    fn lock_assigned(&self) -> MutexGuard<'_, BTreeMap<Uuid, u32>> {
-        self.assigned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.assigned.lock().keys().copied().collect()
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -18,6 +18,7 @@ use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared, WeakShared},
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -83,7 +84,7 @@ impl ImageCache {
         parts: &Parts,
         storage: Option<Arc<Storage>>,
     ) -> (Shared<FetchFuture>, watch::Receiver<u8>) {
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         if let Some(request) = requests.get_mut(&id) {
             request.requested_at = Instant::now();
             if let Some(download) = request.download.as_ref().and_then(WeakShared::upgrade) {
@@ -136,7 +137,7 @@ impl ImageCache {
         if !self.dir.try_exists()? {
             return Ok(Vec::new());
         }
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         requests
             .retain(|_, request| request.requested_at.elapsed() < EVICTION_GRACE || request.is_in_flight());
         let mut evicted = Vec::new();
@@ -155,10 +156,6 @@ impl ImageCache {
             }
         }
         Ok(evicted)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, RecentRequest>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,18 +1,13 @@
 //! Image storage: a bucket with one prefix per image id.
 
-use std::{
-    collections::HashMap,
-    fs::File,
-    io,
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, fs::File, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_client::{
     Account, Data, ObjectRef, OpenError, Part, S3, S3Error, Trusted, Upload, with_retries,
 };
+use parking_lot::Mutex;
 use photon_runtime::ConfigError;
 use uuid::Uuid;
 
@@ -61,20 +56,20 @@ impl Storage {
     /// Uploads one of an image's files. After a failure, [`Self::delete`] aborts the unfinished upload.
     pub(super) async fn put(&self, id: Uuid, name: &str, source: &WrittenFile) -> Result<(), S3Error> {
         let upload = self.start_upload(&key(id, name)).await?;
-        self.lock_pending_uploads().insert(id, upload.clone());
+        self.pending_uploads.lock().insert(id, upload.clone());
         let parts = self.upload_parts(&upload, source).await?;
         self.s3.complete(&upload, &parts).await?;
-        self.lock_pending_uploads().remove(&id);
+        self.pending_uploads.lock().remove(&id);
         Ok(())
     }
 
     /// Deletes an image's objects and aborts any unfinished upload.
     pub(super) async fn delete(&self, id: Uuid) -> Result<(), S3Error> {
-        let pending = self.lock_pending_uploads().get(&id).cloned();
+        let pending = self.pending_uploads.lock().get(&id).cloned();
         if let Some(upload) = pending {
             match self.s3.abandon(&upload).await {
                 Err(error) if !error.is_missing() => return Err(error),
-                _ => drop(self.lock_pending_uploads().remove(&id)),
+                _ => drop(self.pending_uploads.lock().remove(&id)),
             }
         }
         for name in OBJECT_NAMES {
@@ -121,10 +116,6 @@ impl Storage {
             }
         });
         stream::iter(parts).buffered(UPLOAD_CONCURRENCY).try_collect().await
-    }
-
-    fn lock_pending_uploads(&self) -> MutexGuard<'_, HashMap<Uuid, Upload>> {
-        self.pending_uploads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

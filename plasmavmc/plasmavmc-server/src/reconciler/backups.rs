@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use lightningstor_sigv4::hex;
 use photon_records::unix_ms;
 use tokio::{
     task::JoinSet,
@@ -18,7 +19,6 @@ use crate::{
     plan::Instance,
     progress::Progress,
     quota::Quota,
-    replicas::hex,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

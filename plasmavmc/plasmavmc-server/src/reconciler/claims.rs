@@ -1,10 +1,8 @@
 //! Claims on the instances and snapshots that this process is transferring.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 #[derive(Debug, Clone, Default)]
@@ -17,13 +15,13 @@ pub(super) struct Claim(Claims, Uuid);
 impl Claims {
     /// Claims `id`, or returns `None` if it is already claimed.
     pub(super) fn try_claim(&self, id: Uuid) -> Option<Claim> {
-        let is_free = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+        let is_free = self.0.lock().insert(id);
         is_free.then(|| Claim(self.clone(), id))
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }

@@ -1,10 +1,8 @@
 //! A shared registry of this node's guests.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::hypervisor::Guest;
@@ -16,28 +14,23 @@ pub(super) struct Guests(Arc<Mutex<BTreeMap<Uuid, Guest>>>);
 
 impl Guests {
     pub(super) fn get(&self, id: Uuid) -> Option<Guest> {
-        self.lock().get(&id).cloned()
+        self.0.lock().get(&id).cloned()
     }
 
     pub(super) fn all(&self) -> Vec<Guest> {
-        self.lock().values().cloned().collect()
+        self.0.lock().values().cloned().collect()
     }
 
     pub(super) fn put(&self, id: Uuid, guest: Guest) {
-        self.lock().insert(id, guest);
+        self.0.lock().insert(id, guest);
     }
 
     pub(super) fn remove(&self, id: Uuid) {
-        self.lock().remove(&id);
+        self.0.lock().remove(&id);
     }
 
     /// Drops all handles, so that another process can adopt the guests.
     pub(super) fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Guest>> {
-        // Ignore poisoning: no operation leaves the map half updated.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clear();
     }
 }

@@ -11,10 +11,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{self, Notify, watch};
 use uuid::Uuid;
 
@@ -144,8 +145,7 @@ impl Templates {
     }
 
     fn state(&self) -> MutexGuard<'_, CacheState> {
-        // Ignore poisoning: no operation leaves the state half updated.
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

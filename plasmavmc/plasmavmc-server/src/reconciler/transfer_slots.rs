@@ -3,11 +3,9 @@
 //! An export lasts as long as its client wants. Each project therefore has one reserved slot, and
 //! competes with the others only for the shared ones.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
@@ -35,7 +33,7 @@ impl TransferSlots {
     }
 
     fn reserved(&self, project: &str) -> Arc<Semaphore> {
-        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserved = self.reserved.lock();
         // Permits and waiters hold the other references.
         reserved.retain(|_, slot| Arc::strong_count(slot) > 1);
         let slot = reserved.entry(project.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lightningstor_sigv4::hex;
 use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
 use photon_runtime::{
     ClientTls, Context,
@@ -86,9 +87,4 @@ async fn connect(host: &str, port: u16) -> std::io::Result<std::net::TcpStream> 
     connection.set_nonblocking(false)?;
     setsockopt(&connection, TcpUserTimeout, &TCP_USER_TIMEOUT_MS)?;
     Ok(connection)
-}
-
-/// Encodes bytes as lowercase hex, the format in which QEMU reads keys.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

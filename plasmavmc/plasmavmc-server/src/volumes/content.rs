@@ -5,7 +5,6 @@ use std::{
     io::{self, ErrorKind, Write as _},
     os::unix::fs::PermissionsExt as _,
     path::PathBuf,
-    sync::PoisonError,
 };
 
 use photon_runtime::WholeFile;
@@ -97,7 +96,7 @@ impl Volumes {
         staged.file().await?;
         let volumes = self.clone();
         run_blocking(move || {
-            let _guard = volumes.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = volumes.rename_lock.lock();
             files::publish(staged.new_file, &volumes.path(staged.id), &volumes.link_path(staged.id), None)
         })
         .await

@@ -6,7 +6,6 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::PoisonError,
 };
 
 use metadata_store::Version;
@@ -92,7 +91,7 @@ impl Volumes {
         (from, from_link): (&Path, &Path),
         (to, to_link): (&Path, &Path),
     ) -> io::Result<()> {
-        let _guard = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.rename_lock.lock();
         if !from.try_exists()? || to.try_exists()? {
             return Ok(());
         }

@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     error::Error as _,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,6 +14,7 @@ use lightningstor_proto::v1::{
     GetSigningKeyRequest, GetSigningKeyResponse, access_keys_client::AccessKeysClient,
 };
 use lightningstor_sigv4::{Scope, SigningKey};
+use parking_lot::Mutex;
 use photon_runtime::{
     ClientTls, ConfigError, Context, MemberRole, Principal, client::ClientError, errors::chain,
 };
@@ -90,7 +91,7 @@ impl SigningKeys {
     /// Returns the access key's owner and the key that verifies its signatures.
     pub(super) async fn find(&self, access_key: &str, scope: &Scope) -> Result<SigningIdentity, Fault> {
         let cache_key = (access_key.to_owned(), scope.clone());
-        let entry = self.lock_cache().get(&cache_key).cloned();
+        let entry = self.0.cache.lock().get(&cache_key).cloned();
         if let Some(entry) =
             entry.as_ref().filter(|entry| entry.checked_at.elapsed() < self.0.refresh_interval)
         {
@@ -107,7 +108,7 @@ impl SigningKeys {
                 Ok(identity)
             }
             (Err(status), _) if status.code() == Code::NotFound => {
-                self.lock_cache().remove(&cache_key);
+                self.0.cache.lock().remove(&cache_key);
                 let message =
                     format!("There is no access key {access_key}; see all: photon storage key list");
                 Err(Fault::new(fault::Code::AuthFailure, message))
@@ -140,7 +141,7 @@ impl SigningKeys {
     }
 
     fn insert(&self, cache_key: CacheKey, entry: CacheEntry) {
-        let mut cache = self.lock_cache();
+        let mut cache = self.0.cache.lock();
         if cache.len() >= CACHE_ENTRIES_MAX {
             cache.retain(|_, entry| entry.confirmed_at.elapsed() < DAY);
         }
@@ -148,11 +149,6 @@ impl SigningKeys {
             cache.clear();
         }
         cache.insert(cache_key, entry);
-    }
-
-    fn lock_cache(&self) -> MutexGuard<'_, HashMap<CacheKey, CacheEntry>> {
-        // A panic cannot leave the cache half updated.
-        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Describes a failed call to LightningSTOR.

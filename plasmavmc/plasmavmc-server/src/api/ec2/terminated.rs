@@ -7,12 +7,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use metadata_store::{Event, Follow, Page, Revision, Update, decode};
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
 use uuid::Uuid;
 
@@ -50,19 +51,14 @@ impl Terminated {
         let mut follow = Follow::new(Arc::new(store), keys::collection_prefix(Kind::Instance, None));
         loop {
             let update = follow.next().await;
-            self.lock_history().apply(update, Instant::now());
+            self.0.lock().apply(update, Instant::now());
         }
     }
 
     /// Returns a project's deleted and deleting instances. Callers should prefer the live record if one still
     /// exists.
     pub(super) fn in_project(&self, project: &str) -> Vec<(Uuid, Arc<InstanceRecord>)> {
-        self.lock_history().in_project(project, Instant::now())
-    }
-
-    fn lock_history(&self) -> MutexGuard<'_, History> {
-        // A panic cannot leave the history half updated.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().in_project(project, Instant::now())
     }
 }
 
