@@ -317,7 +317,12 @@ impl Transaction<'_, '_> {
                 reserved.volumes.extend(&sizes_gib);
             };
             match self.schedule(&request, add_reservation).await {
-                Err(EditError::Unschedulable(reason)) => last_refusals = Some(reason),
+                Err(EditError::Unschedulable(refusals)) => {
+                    // A set without the requested node yields no reasons, and must not hide the real one.
+                    if last_refusals.is_none() || !refusals.reasons().is_empty() {
+                        last_refusals = Some(refusals);
+                    }
+                }
                 result => return result,
             }
         }

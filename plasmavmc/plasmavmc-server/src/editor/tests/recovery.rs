@@ -258,3 +258,22 @@ async fn first_of_completion_and_rollback_wins() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn move_to_full_replica_node_reports_shortage() {
+    let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
+    let editor = cloud.editor();
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &recoverable()).await;
+    cloud.set_replicas(&editor, &record, &[]).await;
+    let place = PlaceReplica { id: record.disks[0].volume, node: "host-1", preferred_node: Some("host-2") };
+    edit(&editor, "shop", &place).await.unwrap();
+    let whole_node = CreateInstanceRequest { cpus: 4, machine: "host-2".to_owned(), ..from_image("debian") };
+    launch_ok(&editor, "shop", &whole_node).await;
+    let move_to = |node| MoveInstance { id, node: Some(node), timeout_s: 0, mode: MoveMode::Unspecified };
+
+    let error = edit_error(&editor, "shop", &move_to("host-2")).await;
+
+    assert!(error.starts_with("host-2 has too few processors"), "{error}");
+    assert_eq!(edit_error(&editor, "shop", &move_to("host-9")).await, r#"there is no node "host-9""#);
+}
