@@ -50,6 +50,27 @@ impl Transaction<'_, '_> {
         }
     }
 
+    /// Returns the candidates that can provide an instance's hardware. Fails if all of them are rejected.
+    pub(super) fn capable_nodes(
+        &self,
+        record: &InstanceRecord,
+        candidates: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, EditError> {
+        let mut capable = BTreeSet::new();
+        let mut rejection = None;
+        for node in candidates {
+            let Some(host) = self.hosts.get(node) else { continue };
+            match check_node(record, &host.record) {
+                Ok(()) => drop(capable.insert(node.clone())),
+                Err(reason) => rejection = Some(EditError::Unsupported { node: node.clone(), reason }),
+            }
+        }
+        match rejection {
+            Some(rejection) if capable.is_empty() => Err(rejection),
+            _ => Ok(capable),
+        }
+    }
+
     /// Whether a node's release supports hardware options and the features introduced with them.
     pub(super) fn is_upgraded(&self, node: &str) -> bool {
         self.hosts.get(node).is_some_and(|host| host.record.capabilities.is_some())

@@ -55,10 +55,11 @@ impl Change for RecoverInstance<'_> {
         let can_fail_over = |record: &InstanceRecord| record.recovers && record.is_leased && !record.is_going;
         let entry = entry.filter(|(_, record)| record.machine == lost_node && can_fail_over(record));
         let Some((version, record)) = entry else { return Ok(Recovery::NotMoved) };
-        let disks = transaction.failover_disks(&record, lost_node).await?;
+        let mut disks = transaction.failover_disks(&record, lost_node).await?;
         if disks.nodes.is_empty() {
             return Ok(Recovery::NotMoved);
         }
+        disks.nodes = transaction.capable_nodes(&record, &disks.nodes)?;
         let node = transaction.reschedule((id, &record), &disks, lost_node).await?;
         transaction.ensure_lease_if(true, &node).await?;
         for (volume, version, before) in disks.volumes {

@@ -9,7 +9,7 @@ use super::{Change, EditError, disks::node_mismatch, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
-        records::{ReservedRecord, VolumeRecord},
+        records::{InstanceRecord, ReservedRecord, VolumeRecord},
     },
     quota::gib,
 };
@@ -46,13 +46,23 @@ impl Change for PlaceReplica<'_> {
         let others: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
         // Prefer another zone, because nodes in one zone may fail together.
         let is_in_other_zone = |name: &&String| hosts.get(*name).is_some_and(|host| host.record.zone != zone);
-        let other_zones = others.iter().filter(is_in_other_zone).cloned().collect();
+        let other_zones: BTreeSet<String> = others.iter().filter(is_in_other_zone).cloned().collect();
         let preferred_node = preferred_node
             .filter(|preferred_node| is_alive(preferred_node))
             .map(str::to_owned)
             .into_iter()
             .collect();
-        let preferences: [BTreeSet<String>; 3] = [preferred_node, other_zones, others];
+        // Failover needs a node that can run the instance. A replica elsewhere still protects the data.
+        let capable = match record.instance {
+            Some(instance) => {
+                let (_, instance): (_, InstanceRecord) = transaction.object(Kind::Instance, instance).await?;
+                transaction.capable_nodes(&instance, &others).unwrap_or_default()
+            }
+            None => BTreeSet::new(),
+        };
+        let incapable = &others - &capable;
+        let preferences: [BTreeSet<String>; 5] =
+            [preferred_node, &capable & &other_zones, capable, &incapable & &other_zones, incapable];
         let replica_node = transaction.schedule_replica(id, gib(record.size_bytes), &preferences).await?;
         if let Some(previous) = record.twin.as_ref().filter(|previous| **previous != replica_node) {
             transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;

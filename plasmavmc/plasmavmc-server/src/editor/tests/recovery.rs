@@ -1,9 +1,10 @@
 //! Tests of failover, leases, replicas and move completion.
 
-use plasmavmc_proto::v1::{CreateVolumeRequest, MoveMode};
+use plasmavmc_proto::v1::{CreateVolumeRequest, Firmware, Hardware, MoveMode};
 
 use super::*;
 use crate::{
+    hardware::Capabilities,
     hosts::total_reserved,
     metadata::records::{LeaseRecord, VolumeRecord},
 };
@@ -276,4 +277,35 @@ async fn move_to_full_replica_node_reports_shortage() {
 
     assert!(error.starts_with("host-2 has too few processors"), "{error}");
     assert_eq!(edit_error(&editor, "shop", &move_to("host-9")).await, r#"there is no node "host-9""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_placement_and_failover_respect_hardware() {
+    let cloud = Cloud::new(&[]).await;
+    for (name, zone, has_uefi) in [("host-1", "a", true), ("host-2", "a", true), ("host-3", "b", false)] {
+        let host = HostRecord {
+            capacity: Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 },
+            zone: zone.to_owned(),
+            capabilities: Some(Capabilities { has_uefi, ..Capabilities::default() }),
+            ..HostRecord::default()
+        };
+        let writes = vec![Write::Put { key: keys::host(name), value: encode(&host).unwrap() }];
+        cloud.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
+    }
+    let editor = cloud.editor();
+    create_debian_image(&editor, "shop").await;
+    let hardware = Hardware { firmware: Firmware::Uefi.into(), ..Hardware::default() };
+    let request = CreateInstanceRequest { hardware: Some(hardware), ..recoverable() };
+    let (id, record) = launch_ok(&editor, "shop", &request).await;
+    cloud.set_replicas(&editor, &record, &[]).await;
+    let place = PlaceReplica { id: record.disks[0].volume, node: "host-1", preferred_node: None };
+    assert_eq!(edit(&editor, "shop", &place).await.unwrap().twin.as_deref(), Some("host-2"));
+
+    cloud.set_lease_owner("host-1", "host-2").await;
+    let recover = RecoverInstance { id, lost_node: "host-1", owner: "host-2" };
+    cloud.set_replicas(&editor, &record, &["host-3"]).await;
+    let error = edit_error(&editor, "shop", &recover).await;
+    assert!(error.starts_with("node host-3 cannot run the instance"), "{error}");
+    cloud.set_replicas(&editor, &record, &["host-2", "host-3"]).await;
+    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::MovedTo("host-2".to_owned()));
 }
