@@ -1,7 +1,8 @@
 //! Backs up this node's instances, on demand and on schedule.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use lightningstor_sigv4::hex;
 use photon_records::unix_ms;
 use tokio::{
@@ -156,7 +157,10 @@ impl Reconciler {
         let project = instance.project();
         let id = instance.id;
         let started_unix_ms = unix_ms();
-        let result = self.back_up((project, id), &schedule.target, Some(schedule.keep), &|_, _| ()).await;
+        let backup = Box::pin(self.back_up((project, id), &schedule.target, Some(schedule.keep), &|_, _| ()));
+        // A panic counts as a failed attempt. Otherwise the project would stay busy forever.
+        let result = AssertUnwindSafe(backup).catch_unwind().await;
+        let result = result.unwrap_or_else(|_panic| Err(Status::internal("internal error")));
         let error = result
             .err()
             .map(|status| status.message().to_owned())

@@ -3,8 +3,9 @@
 //! Watches the leases of other nodes. When a node stops renewing its lease, its recoverable instances are
 //! restarted elsewhere.
 
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use metadata_store::{
     Commit, Event, Follow, MetadataStore as _, Page, Record, Revision, StoreError, Update, Version, decode,
     encode,
@@ -131,7 +132,9 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
     );
     let mut last_reason = String::new();
     loop {
-        match services.evacuate(&failed_node).await {
+        // A panic counts as a failed attempt. Otherwise the node would stay in `recovering_nodes` forever.
+        let result = AssertUnwindSafe(services.evacuate(&failed_node)).catch_unwind().await;
+        match result.unwrap_or_else(|_panic| Err(Failure::transient("internal error"))) {
             Ok(true) => return failed_node,
             Ok(false) => {}
             Err(Failure { reason, .. }) if reason == last_reason => {}
