@@ -30,6 +30,8 @@ pub(crate) enum AddressError {
     Taken(IpAddr),
     #[error("address pool {0} has no address left")]
     Exhausted(String),
+    #[error("could not find a free internal address for the load balancer; try again")]
+    NoFreeAlias,
     #[error("address pool {0} already exists")]
     Exists(String),
     #[error("the range overlaps address pool {0}")]

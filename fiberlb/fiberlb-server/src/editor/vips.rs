@@ -70,7 +70,7 @@ impl Transaction<'_, '_> {
             self.records.create(keys::alias(alias), &UseRecord {})?;
             return Ok(Some((id, BalancerRecord { address: Some(alias), vip: Some(vip), ..record })));
         }
-        Err(AddressError::Exhausted("of aliases".to_owned()).into())
+        Err(AddressError::NoFreeAlias.into())
     }
 }
 
