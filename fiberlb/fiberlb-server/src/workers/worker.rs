@@ -143,6 +143,7 @@ impl Worker {
                 .chain(&self.closed)
                 .for_each(|frontend| frontend.check_down_members());
         }
+        self.routes.retries.retain(|_, budget| Rc::strong_count(budget) > 1);
         self.routes.log_buffers.retain(|_, buffer| {
             buffer.flush();
             Rc::strong_count(buffer) > 1
@@ -271,5 +272,28 @@ impl Routes {
             retries,
             counters,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::ProcessLimit;
+
+    #[tokio::test]
+    async fn tick_drops_unused_retry_budgets() {
+        let (failing, _reports) = mpsc::channel(1);
+        let (_checker, health_changes) = watch::channel(());
+        let context = WorkerContext::new(failing, ProcessLimit::new(1));
+        let mut worker =
+            Worker::new(0, 0, Scoreboard::default(), LogQueue::default(), context, health_changes);
+        let budget = Rc::clone(worker.routes.retries.entry("shop".to_owned()).or_default());
+
+        worker.tick();
+        assert_eq!(worker.routes.retries.len(), 1);
+
+        drop(budget);
+        worker.tick();
+        assert!(worker.routes.retries.is_empty());
     }
 }
