@@ -97,7 +97,7 @@ impl Api {
         let known_nodes = self.nodes.all().await?;
         match names.iter().find(|name| !known_nodes.contains_key(*name)) {
             Some(unknown) => {
-                let accepted = "names of load balancer nodes; see photon lb machine list";
+                let accepted = "names of load balancer nodes; see photon lb node list";
                 Err(Invalid::new("machines", quoted(unknown), accepted).into())
             }
             None => Ok(names),

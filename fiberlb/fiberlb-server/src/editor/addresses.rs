@@ -219,7 +219,7 @@ struct EditAddressPools<'a> {
 }
 
 impl Change for EditAddressPools<'_> {
-    type Output = ();
+    type Made = ();
     type Error = EditError;
 
     async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {

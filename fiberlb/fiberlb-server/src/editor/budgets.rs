@@ -80,7 +80,7 @@ impl Transaction<'_, '_> {
 
     /// Returns `limit` once all nodes are upgraded. Until then, default limits do not apply.
     fn default_limit(&self, limit: u64) -> u64 {
-        if self.editor.metadata.is_active(&self.held) { limit } else { u64::MAX }
+        if self.editor.metadata.is_active(&self.usage) { limit } else { u64::MAX }
     }
 
     pub(super) async fn charge_order(&mut self) -> Result<(), EditError> {

@@ -86,7 +86,7 @@ impl Transport {
         session: ClientConnection,
         buffers: &Rc<BufferPool>,
     ) -> Self {
-        let tls = Secure::to_member(stream, session, buffers);
+        let tls = TlsStream::for_member(stream, session, buffers);
         Self::from_stream(Stream::Tls(Box::new(tls)), buffers)
     }
 

@@ -135,12 +135,11 @@ fn action(
     };
     Ok(match kind {
         Reject => ActionRecord::Reject,
-        RedirectToUrl => ActionRecord::RedirectToUrl {
-            url: self::validate_url("redirect_url", url.or(current.url))?,
-            status,
-        },
+        RedirectToUrl => {
+            ActionRecord::RedirectToUrl { url: validate_url("redirect_url", url.or(current.url))?, status }
+        }
         RedirectPrefix => ActionRecord::RedirectPrefix {
-            prefix: self::validate_url("redirect_prefix", prefix.or(current.prefix))?,
+            prefix: validate_url("redirect_prefix", prefix.or(current.prefix))?,
             status,
         },
         RedirectToPool => {

@@ -193,7 +193,7 @@ fn versions_and_ciphers(
 ) -> Result<TlsOptionsRecord, Invalid> {
     Ok(TlsOptionsRecord {
         versions: match versions {
-            Some(requested) => self::parse_versions(&requested.versions)?,
+            Some(requested) => parse_versions(&requested.versions)?,
             None => current.versions,
         },
         ciphers: match names {
