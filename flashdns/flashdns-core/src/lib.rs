@@ -18,6 +18,7 @@
 mod answer;
 mod catalog;
 mod cookie;
+mod deprecated;
 pub mod dnssec;
 mod hash;
 mod labels;

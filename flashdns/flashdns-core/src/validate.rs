@@ -11,6 +11,8 @@ mod note;
 use std::collections::{BTreeMap, HashSet};
 
 pub use self::note::{NOTES_MAX, Note, lame_name_servers, notes, notes_on, relative_owner_note};
+#[allow(deprecated, reason = "released names stay available")]
+pub use crate::deprecated::completed;
 use crate::{
     Change, Name, RrSet, Zone,
     present::{data_is_valid, data_text, type_name},

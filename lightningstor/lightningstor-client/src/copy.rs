@@ -13,6 +13,8 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES},
 };
 
+#[allow(deprecated, reason = "released names stay available")]
+pub use crate::deprecated::kept;
 use crate::{
     Data, Meter, ObjectDownload, ObjectRef, S3, S3Error,
     multipart::{self, Content, part_bytes, ranges},

@@ -17,6 +17,7 @@
 mod checksum;
 mod connection;
 pub mod copy;
+mod deprecated;
 mod endpoint;
 mod error;
 mod lists;
@@ -33,7 +34,7 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -41,10 +42,13 @@ use std::{
 
 use http::{HeaderMap, Response};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
 use time::OffsetDateTime;
 use tokio::time::sleep;
 
+#[allow(deprecated, reason = "released names stay available")]
+pub use self::deprecated::{At, Found, patiently};
 pub use self::{
     checksum::Crc,
     connection::{OpenError, Trusted},
@@ -147,11 +151,11 @@ impl S3 {
     /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is
     /// unchanged.
     pub fn set_credentials(&self, account: Account) {
-        *lock(&self.account) = Arc::new(account);
+        *self.account.lock() = Arc::new(account);
     }
 
     fn account(&self) -> Arc<Account> {
-        Arc::clone(&lock(&self.account))
+        Arc::clone(&self.account.lock())
     }
 
     /// Sends a small request with retries, and buffers the response.
@@ -190,7 +194,7 @@ impl S3 {
     }
 
     fn endpoint_for(&self, bucket: &str) -> BucketEndpoint {
-        let redirects = lock(&self.redirects);
+        let redirects = self.redirects.lock();
         redirects.get(bucket).or_else(|| redirects.get("")).unwrap_or(&self.default_endpoint).clone()
     }
 
@@ -206,7 +210,7 @@ impl S3 {
         let document = Element::parse(&document).unwrap_or_default();
         match endpoint.redirect_target(spec.bucket, &head.headers, &document) {
             Some(redirect) => {
-                lock(&self.redirects).insert(spec.bucket.to_owned(), redirect);
+                self.redirects.lock().insert(spec.bucket.to_owned(), redirect);
                 S3Error::Elsewhere
             }
             None => S3Error::from_response(head.status, &document),
@@ -219,11 +223,6 @@ impl BufferedResponse {
         let document = Element::parse(&self.text);
         document.ok_or_else(|| S3Error::Strange("it is not XML".to_owned()))
     }
-}
-
-/// Locks a mutex, ignoring poisoning: a panic cannot leave the guarded values inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs an operation, retrying transient errors with exponential backoff.

@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -17,9 +17,10 @@ use futures::{
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use lightningstor_sigv4::Digest;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{S3Error, STALL_TIMEOUT, checksum, lock};
+use crate::{S3Error, STALL_TIMEOUT, checksum};
 
 /// Size limit of a buffered response. A listing of 1,000 keys is far smaller.
 const TEXT_BYTES_MAX: usize = 64 << 20;
@@ -49,13 +50,13 @@ impl Watchdog {
     }
 
     fn reset(&self) {
-        *lock(&self.0) = Instant::now();
+        *self.0.lock() = Instant::now();
     }
 
     /// Completes when the transfer has stalled.
     pub(crate) async fn expired(&self) {
         loop {
-            let deadline = *lock(&self.0) + STALL_TIMEOUT;
+            let deadline = *self.0.lock() + STALL_TIMEOUT;
             if deadline <= Instant::now() {
                 return;
             }

@@ -9,7 +9,6 @@ use tokio::time::timeout;
 use crate::{
     Crc, Data, ObjectRef, S3, S3Error,
     checksum::{self, CRC64},
-    lock,
     objects::{MD5, text},
     request::RequestSpec,
 };
@@ -49,7 +48,7 @@ impl S3 {
         spec.query.push(("uploads", ""));
         let id = self.send_with_retry(&spec, "").await?.xml()?.child_text("UploadId").to_owned();
         let upload = Upload { bucket: at.bucket.to_owned(), key: at.key.to_owned(), id };
-        lock(&self.active_uploads).push(upload.clone());
+        self.active_uploads.lock().push(upload.clone());
         Ok(upload)
     }
 
@@ -101,7 +100,7 @@ impl S3 {
         if response.name == "Error" {
             return Err(S3Error::from_response(StatusCode::INTERNAL_SERVER_ERROR, &response));
         }
-        lock(&self.active_uploads).retain(|active| active != upload);
+        self.active_uploads.lock().retain(|active| active != upload);
         let part_crcs: Option<Vec<_>> = parts.iter().map(|part| Some((part.crc?, part.bytes))).collect();
         let value = checksum::parse(response.child_text("ChecksumCRC64NVME"));
         let object_crc = value.map(|value| Crc { algorithm: crc_fast::CrcAlgorithm::Crc64Nvme, value });
@@ -115,13 +114,13 @@ impl S3 {
     ///
     /// If the server is unreachable, the upload remains until a lifecycle rule aborts it.
     pub async fn abandon(&self, upload: &Upload) -> Result<(), S3Error> {
-        lock(&self.active_uploads).retain(|active| active != upload);
+        self.active_uploads.lock().retain(|active| active != upload);
         self.send_with_retry(&upload.request_spec(Method::DELETE), "").await.map(drop)
     }
 
     /// Aborts every unfinished upload of this client, including those of other tasks.
     pub async fn abort_all_uploads(&self) {
-        let uploads = mem::take(&mut *lock(&self.active_uploads));
+        let uploads = mem::take(&mut *self.active_uploads.lock());
         let abort_all = async {
             for upload in &uploads {
                 drop(self.abandon(upload).await);
