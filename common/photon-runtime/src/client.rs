@@ -18,7 +18,7 @@ use tonic::{
 };
 
 use crate::{
-    service::BoxError,
+    errors::BoxError,
     token::{MalformedToken, Token},
 };
 

@@ -1,8 +1,21 @@
-//! Formats an error and its chain of causes on one line.
+//! Shared error types, and the formatting of an error with its chain of causes on one line.
 //!
 //! Messages never repeat their source, so the joined chain has no duplicates.
 
-use std::{error::Error, fmt};
+use std::{error::Error, fmt, io, net::SocketAddr};
+
+/// Any error that can cross threads.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// A port cannot be bound.
+#[derive(Debug, thiserror::Error)]
+#[error("{key}: cannot listen on {address}")]
+pub(crate) struct BindError {
+    pub(crate) key: &'static str,
+    pub(crate) address: SocketAddr,
+    #[source]
+    pub(crate) source: io::Error,
+}
 
 /// Shows an error with all its sources, outermost first, joined by `: `.
 ///

@@ -24,14 +24,8 @@ use tokio::time::timeout;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 pub use self::gate::FeatureGate;
+pub use crate::levels::{CURRENT, PROJECT_ISOLATION};
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
-
-/// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = PROJECT_ISOLATION;
-
-/// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
-/// tunnel encryption.
-pub const PROJECT_ISOLATION: u32 = 2;
 
 /// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per
 /// line.

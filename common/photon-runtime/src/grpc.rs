@@ -46,7 +46,7 @@ pub(crate) use self::{
     router::{Router, RouterError},
 };
 use self::{json::JsonPaths, service::Handler};
-use crate::service::BoxError;
+use crate::errors::BoxError;
 
 /// The gRPC services of a port. Health and reflection are added automatically.
 ///

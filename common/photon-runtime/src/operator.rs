@@ -24,6 +24,7 @@ pub use self::{
     wait::{cancel_on_signal, with_progress},
 };
 use crate::output;
+pub use crate::spelling::nearest;
 
 #[allow(deprecated, reason = "released names keep their paths")]
 pub use crate::deprecated::{Alone, Given, Reach, ReachError, told, unless_ended, unreached};
@@ -49,11 +50,4 @@ pub fn manual(dir: &Path, command: Command) -> io::Result<()> {
         let message = format!("cannot write the manual to {}: {error}", dir.display());
         io::Error::new(error.kind(), message)
     })
-}
-
-/// Returns the candidate closest to `word`, if `word` is plausibly a misspelling of it.
-pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let distance = |name: &str| strsim::damerau_levenshtein(word, name);
-    let nearest = candidates.into_iter().min_by_key(|name| distance(name))?;
-    (distance(nearest) <= nearest.len().max(6) / 3).then_some(nearest)
 }

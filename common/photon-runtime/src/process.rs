@@ -4,7 +4,7 @@
 //! effects. Shutdown reports NOT_SERVING, stops accepting connections, waits for in-flight calls, and then
 //! stops the tasks. Each step gets the remainder of `server.drain_timeout_ms`.
 
-use std::{io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use tokio::{
@@ -20,6 +20,7 @@ use crate::{
     auth::Authenticator,
     config::{CommonRef, HasCommon as _, ServerConfig},
     connections::Connections,
+    errors::{BindError, BoxError},
     grpc::{
         self, ConcurrencyLimit, Dispatcher, DrainOutcome, GrpcMetrics, GrpcServer, ListenerConfig, Router,
         RouterError,
@@ -28,8 +29,9 @@ use crate::{
     metrics::Metrics,
     open_files,
     roster::TrustedKeys,
-    service::{BoxError, Context, Service, StartError, Started},
+    service::{Context, Service, Started},
     shutdown::{Shutdown, TaskFailure},
+    start_error::StartError,
     takeover::Takeover,
     tasks::Tasks,
     tls::{Tls, wait_for_renewal},
@@ -50,16 +52,6 @@ pub struct Process {
     drain_timeout: Duration,
     abort: CancellationToken,
     drain_outcome: oneshot::Receiver<DrainOutcome>,
-}
-
-/// A port cannot be bound.
-#[derive(Debug, thiserror::Error)]
-#[error("{key}: cannot listen on {address}")]
-pub(crate) struct BindError {
-    pub(crate) key: &'static str,
-    pub(crate) address: SocketAddr,
-    #[source]
-    pub(crate) source: io::Error,
 }
 
 /// The reason for an unclean shutdown.

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use crate::service::BoxError;
+use crate::errors::BoxError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u64 = 64 << 10;

@@ -14,7 +14,7 @@ use crate::{
     config::{
         ConfigError, HasCommon as _, Sources, check_address, load, misspelled_variable_warnings, schema,
     },
-    errors::chain,
+    errors::{BoxError, chain},
     exit::end_process,
     open_files,
     operator::{Exit, Shell, completions, manual, usage},
@@ -22,7 +22,8 @@ use crate::{
     process::Process,
     ready_probe,
     secret::hide,
-    service::{BoxError, Service, StartError},
+    service::Service,
+    start_error::StartError,
     takeover::{reload_signal, spawn_successors},
     telemetry,
     tls::Tls,

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::service::BoxError;
+use crate::errors::BoxError;
 
 /// A handle to observe or request the process's shutdown. Clones share the state.
 #[derive(Debug, Clone, Default)]

@@ -17,7 +17,10 @@ use futures::{FutureExt as _, future::BoxFuture};
 use tokio::task::AbortHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{errors::chain, service::BoxError, shutdown::Shutdown};
+use crate::{
+    errors::{BoxError, chain},
+    shutdown::Shutdown,
+};
 
 /// Spawns and joins tasks. Clones share the same set.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::service::BoxError;
+use crate::errors::BoxError;
 
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]

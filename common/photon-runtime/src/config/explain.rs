@@ -7,7 +7,7 @@ use figment::{
 };
 
 use super::{ConfigError, Origin, layer::variable_for, syntax::parse_hex_id};
-use crate::{operator::nearest, secret};
+use crate::{secret, spelling::nearest};
 
 /// Converts a deserialization error. `found` is the value at the error's path, if any.
 pub(super) fn explain(error: Error, origin: Option<Origin>, found: Option<Value>) -> ConfigError {

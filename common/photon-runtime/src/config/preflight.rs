@@ -8,7 +8,7 @@ use std::{
 
 use nix::unistd::{AccessFlags, access};
 
-use crate::{process::BindError, service::StartError};
+use crate::{errors::BindError, start_error::StartError};
 
 /// Checks that `address`, the value of the setting `key`, is local and can be bound. An address in use
 /// passes, because the service itself may be running.

@@ -9,7 +9,7 @@ use http_body::Body as HttpBody;
 use tonic::body::Body;
 use tower::{Service, ServiceExt as _};
 
-use crate::service::BoxError;
+use crate::errors::BoxError;
 
 /// A type-erased service.
 pub(super) trait Handler: Send + Sync {

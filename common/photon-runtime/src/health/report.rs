@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 
 use super::Readiness;
-use crate::{feature_level, version};
+use crate::{levels, version};
 
 /// The metadata key of the JSON report in `grpc.health.v1.Health/Check` responses for the whole process.
 pub const PROCESS_METADATA: &str = "photon-process-bin";
@@ -33,7 +33,7 @@ impl ProcessInfo {
             "node": self.node,
             "version": version::NUMBER,
             "commit": version::commit(),
-            "feature_level": feature_level::CURRENT,
+            "feature_level": levels::CURRENT,
             "grpc": self.grpc,
             "draining": readiness.draining,
             "conditions": readiness.conditions,

@@ -14,7 +14,7 @@ use super::{
     listener::{TakeoverListener, connect_to_predecessor},
     lock,
 };
-use crate::{service::BoxError, shutdown::Shutdown, systemd};
+use crate::{errors::BoxError, shutdown::Shutdown, systemd};
 
 /// How long the old process may take to hand over its sockets.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);

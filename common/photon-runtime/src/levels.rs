@@ -1,0 +1,8 @@
+//! The numbers of the [feature levels](crate::feature_level).
+
+/// The feature level of this build. Raise it with each change that must wait for all nodes.
+pub const CURRENT: u32 = PROJECT_ISOLATION;
+
+/// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
+/// tunnel encryption.
+pub const PROJECT_ISOLATION: u32 = 2;
