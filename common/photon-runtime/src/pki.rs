@@ -9,10 +9,10 @@ mod certified;
 mod proof;
 
 use std::{
-    fs::OpenOptions,
+    fs::{OpenOptions, Permissions},
     io::{self, Write as _},
     net::IpAddr,
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown},
     path::Path,
     time::Duration,
 };
@@ -224,6 +224,8 @@ pub fn write_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut partial = path.as_os_str().to_owned();
     partial.push(".partial");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+    // `mode` applies only to a new file, not to a leftover one.
+    file.set_permissions(Permissions::from_mode(0o600))?;
     if let Ok(old) = std::fs::metadata(path) {
         // The process that reads the file may run as another user. Only root can change the owner, so ignore
         // a failure.
@@ -242,8 +244,6 @@ impl std::fmt::Debug for Issued {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
     use super::*;
@@ -286,6 +286,17 @@ mod tests {
         std::fs::write(&path, "old and longer").unwrap();
         write_private(&path, b"new").unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"new");
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn write_private_resets_mode_of_leftover_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let leftover = dir.path().join("ca.key.partial");
+        std::fs::write(&leftover, "old").unwrap();
+        std::fs::set_permissions(&leftover, Permissions::from_mode(0o644)).unwrap();
+        let path = dir.path().join("ca.key");
+        write_private(&path, b"new").unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
 }
