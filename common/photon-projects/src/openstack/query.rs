@@ -54,7 +54,8 @@ fn percent_decode(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
-        let code = tail.get(..2).and_then(|code| std::str::from_utf8(code).ok());
+        let digits = tail.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+        let code = digits.and_then(|code| std::str::from_utf8(code).ok());
         let code = code.and_then(|code| u8::from_str_radix(code, 16).ok()).filter(|_| *first == b'%');
         bytes.push(code.unwrap_or(if *first == b'+' { b' ' } else { *first }));
         rest = if code.is_some() { &tail[2..] } else { tail };
@@ -80,5 +81,10 @@ mod tests {
         assert!(query.is("router:external") && !query.is("alone"));
         assert_eq!((query.get("odd"), query.get("alone"), query.get("none")), (Some("%zz"), Some(""), None));
         assert_eq!(query.without(&["name", "odd", "alone"]), "limit=2&router:external=True&");
+    }
+
+    #[test]
+    fn sign_is_not_part_of_an_escape() {
+        assert_eq!(percent_decode("%+5"), "% 5");
     }
 }
