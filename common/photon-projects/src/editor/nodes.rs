@@ -19,7 +19,7 @@ const VOTERS_MAX: usize = 5;
 const KEYS_MAX: usize = 1_000;
 /// How long an expired join token is retained, so that it is reported as expired rather than unknown.
 const EXPIRED_TOKEN_RETENTION: Duration = Duration::from_secs(24 * 3_600);
-/// Maximum join tokens examined for pruning in one commit.
+/// Maximum join tokens pruned in one commit.
 const PRUNE_BATCH_MAX: usize = 100;
 
 impl Editor {
@@ -57,11 +57,15 @@ impl Editor {
         let record = JoinTokenRecord { uses: spec.uses, expires_unix_ms, voter: spec.voter };
         let mut change = Change::default();
         change.create(records::join_token(secret_sha256), &record)?;
-        for entry in self.scan_all(records::JOIN_TOKENS).await?.into_iter().take(PRUNE_BATCH_MAX) {
+        let mut expired_keys = Vec::new();
+        for entry in self.scan_all(records::JOIN_TOKENS).await? {
             let token: JoinTokenRecord = entry.decode()?;
             if token.expires_unix_ms.saturating_add(millis(EXPIRED_TOKEN_RETENTION)) < now_ms {
-                change.delete_unchecked(entry.key);
+                expired_keys.push(entry.key);
             }
+        }
+        for key in expired_keys.into_iter().take(PRUNE_BATCH_MAX) {
+            change.delete_unchecked(key);
         }
         self.0.commit(change.into()).await?;
         Ok(())

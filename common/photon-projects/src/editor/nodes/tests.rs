@@ -122,3 +122,22 @@ async fn node_numbers_are_not_reused() {
     assert!(matches!(editor.remove_machine("m2", None).await, Err(EditError::Missing { .. })));
     assert_eq!(editor.join("a", &new_node(2)).await.unwrap().0.number, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_token_is_pruned_after_many_valid_ones() {
+    let (_dir, editor) = editor().await;
+    let valid = JoinTokenRecord { uses: 1, expires_unix_ms: unix_ms() + millis(HOUR), voter: false };
+    let expired = JoinTokenRecord { uses: 1, expires_unix_ms: 1, voter: false };
+    let mut change = Change::default();
+    for index in 0..PRUNE_BATCH_MAX {
+        change.create(records::join_token(&format!("a{index}")), &valid).unwrap();
+    }
+    change.create(records::join_token("z"), &expired).unwrap();
+    editor.0.commit(change.into()).await.unwrap();
+
+    editor.create_join_token("b", SINGLE_USE).await.unwrap();
+
+    let remaining = editor.scan_all(records::JOIN_TOKENS).await.unwrap();
+    assert_eq!(remaining.len(), PRUNE_BATCH_MAX + 1);
+    assert!(remaining.iter().all(|entry| entry.key != records::join_token("z")));
+}
