@@ -12,8 +12,8 @@ mod field;
 mod file;
 mod generate;
 mod lexer;
-mod naming;
 mod octets;
+mod relative_names;
 mod types;
 
 pub(crate) use self::data::{has_names, names};
@@ -23,7 +23,7 @@ pub use self::{
         FILE_BYTES_MAX, FILE_RECORDS_MAX, FileError, FileNote, Included, ZoneFile, export, parse_file,
         parse_files, parse_files_within, set_lines,
     },
-    naming::{typed_mailbox, typed_name, typed_owner},
+    relative_names::{typed_mailbox, typed_name, typed_owner},
 };
 use crate::rtype;
 

@@ -28,13 +28,13 @@ use tonic::{Request, Response, Status};
 pub(crate) use self::{record_sets::RecordSetsApi, zones::ZonesApi};
 use crate::{
     clock,
-    directory::Directory,
     editor::{Editor, ZoneName},
     plan::Author,
     primary::{Primary, notify::Notifier},
     project_locks::ProjectLocks,
     responder::Responder,
     secrets::Secrets,
+    served_zones::Directory,
     serving_status::ServingStatus,
     text,
 };

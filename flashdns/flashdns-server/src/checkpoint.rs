@@ -23,8 +23,8 @@ use metadata_store::Version;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    directory::ZoneVersion,
     metadata::{records::ZoneRecord, settings::Settings},
+    served_zones::ZoneVersion,
 };
 
 const MAGIC: &[u8; 8] = b"FDNSCKP1";

@@ -12,11 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock,
-    directory::ServedZone,
     editor::EditError,
     metadata::settings::{Owner, Settings},
     plan::Author,
     primary::Primary,
+    served_zones::ServedZone,
 };
 
 const PERIOD: Duration = Duration::from_secs(5);

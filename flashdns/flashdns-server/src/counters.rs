@@ -4,11 +4,12 @@
 //! sums over all workers. A scrape is not an atomic snapshot, but no count is lost.
 
 use std::sync::{
-    Arc, PoisonError, RwLock,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
 use flashdns_core::Outcome;
+use parking_lot::RwLock;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -115,13 +116,13 @@ impl CounterRegistry {
     /// Registers a worker for `transport` (`udp` or `tcp`) and returns its counters.
     pub(crate) fn register_worker(&self, transport: &'static str) -> Arc<Counters> {
         let counters = Arc::new(Counters::default());
-        let mut workers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut workers = self.0.write();
         workers.push((transport, Arc::clone(&counters)));
         counters
     }
 
     fn total(&self, transport: &str) -> Tally {
-        let workers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let workers = self.0.read();
         let mut total = Tally::default();
         for (_, counters) in workers.iter().filter(|(worker_transport, _)| *worker_transport == transport) {
             total.merge(&counters.read());

@@ -10,12 +10,12 @@ use flashdns_core::{
 
 use crate::{
     clock,
-    directory::ServedZone,
     metadata::{
         records::Id,
         settings::{Dnssec, DnssecKey, KeyState, Role},
     },
     secrets::{SecretError, Secrets},
+    served_zones::ServedZone,
 };
 
 /// Signatures are backdated for resolvers whose clocks are behind.

@@ -25,7 +25,6 @@
 //! Recursion, classes other than IN, and acting as a secondary. The only local storage is a checkpoint, which
 //! is a cache.
 
-mod adopt;
 mod api;
 mod checkpoint;
 mod client;
@@ -33,10 +32,10 @@ mod clock;
 mod config;
 mod conflicts;
 mod counters;
-mod directory;
 mod dnssec;
 pub mod editor;
 pub mod import;
+mod import_filter;
 mod informer;
 mod listen;
 pub mod metadata;
@@ -47,6 +46,7 @@ mod project_locks;
 mod readiness;
 mod responder;
 mod secrets;
+mod served_zones;
 mod server;
 mod serving_status;
 pub mod sweep;

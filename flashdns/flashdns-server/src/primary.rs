@@ -20,11 +20,11 @@ use tokio::sync::Semaphore;
 
 use crate::{
     clock,
-    directory::{Directory, ServedZone},
     editor::Editor,
     metadata::settings::TsigKey,
     responder::Responder,
     secrets::Secrets,
+    served_zones::{Directory, ServedZone},
     serving_status::ServingStatus,
 };
 

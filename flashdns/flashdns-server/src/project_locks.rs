@@ -1,11 +1,9 @@
 //! Per-project locks, taken before waiting for a shared resource, so that each project has at most one waiter
 //! in that resource's queue.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 #[derive(Debug, Clone, Default)]
@@ -18,7 +16,7 @@ impl ProjectLocks {
     }
 
     fn entry(&self, project: &str) -> Arc<AsyncMutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(project.to_owned()).or_default())
     }

@@ -7,13 +7,14 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use metadata_store::Version;
+use parking_lot::Mutex;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -97,12 +98,12 @@ impl ServingStatus {
 
     /// The status of one zone by its key.
     pub(crate) fn zone(&self, key: &str) -> Option<ZoneStatus> {
-        lock(&self.0.zones).get(key).cloned()
+        self.0.zones.lock().get(key).cloned()
     }
 
     /// Updates the status of zones. `None` removes a zone.
     pub(crate) fn update_zones(&self, updates: impl IntoIterator<Item = (String, Option<ZoneStatus>)>) {
-        let mut zones = lock(&self.0.zones);
+        let mut zones = self.0.zones.lock();
         for (key, status) in updates {
             match status {
                 Some(status) => zones.insert(key, status),
@@ -116,7 +117,7 @@ impl ServingStatus {
 
     /// Whether a zone is missing because it has not been signed yet.
     pub(crate) fn awaits_first_signing(&self) -> bool {
-        lock(&self.0.zones).values().any(|zone| zone.awaits_first_signing)
+        self.0.zones.lock().values().any(|zone| zone.awaits_first_signing)
     }
 
     /// Records contact with the store, and that all revisions up to `version` are applied.
@@ -153,24 +154,24 @@ impl ServingStatus {
     }
 
     fn record_contact(&self) {
-        *lock(&self.0.contact) = Contact { synced_at: Some(Instant::now()), reached: true, error: None };
+        *self.0.contact.lock() = Contact { synced_at: Some(Instant::now()), reached: true, error: None };
     }
 
     /// Records that the zones are served from a checkpoint of the given age.
     pub(crate) fn record_checkpoint(&self, version: Version, age: Duration) {
         self.record_saved(version);
         self.0.applied.send_replace(version);
-        lock(&self.0.contact).synced_at = Instant::now().checked_sub(age);
+        self.0.contact.lock().synced_at = Instant::now().checked_sub(age);
     }
 
     /// Records the error that interrupted the watch on the store.
     pub(crate) fn record_error(&self, error: String) {
-        lock(&self.0.contact).error = Some(error);
+        self.0.contact.lock().error = Some(error);
     }
 
     /// How fresh the served zones are.
     pub(crate) fn freshness(&self) -> Freshness {
-        let contact = lock(&self.0.contact);
+        let contact = self.0.contact.lock();
         let Contact { synced_at, reached, error } = &*contact;
         Freshness {
             age: synced_at.map(|synced_at| synced_at.elapsed()),
@@ -180,18 +181,13 @@ impl ServingStatus {
     }
 
     pub(crate) fn zone_count(&self) -> usize {
-        lock(&self.0.zones).len()
+        self.0.zones.lock().len()
     }
 
     /// The revision that is served.
     pub(crate) fn applied(&self) -> Version {
         *self.0.applied.borrow()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every change under these locks is one assignment, so a panic elsewhere left nothing half done.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Collector for ServingStatus {
@@ -207,7 +203,7 @@ impl Collector for ServingStatus {
             gauge_value(self.applied().0),
         )?;
         gauge("flashdns_saved_revision", "Revision of the last checkpoint", gauge_value(self.saved().0))?;
-        let expiry_s = lock(&self.0.zones).values().filter_map(|zone| zone.signatures_expire_s).min();
+        let expiry_s = self.0.zones.lock().values().filter_map(|zone| zone.signatures_expire_s).min();
         gauge(
             "flashdns_signature_expiry_timestamp_seconds",
             "When the first served DNSSEC signature expires; 0 without signed zones",

@@ -13,9 +13,9 @@ use flashdns_core::{
 };
 
 use crate::{
-    adopt::{AdoptError, Apex, ApexRecords, adopt},
     editor::ZoneName,
     import::ZoneFile,
+    import_filter::{AdoptError, Apex, ApexRecords, adopt},
     metadata::records::{RecordSetRecord, SoaRecord},
 };
 

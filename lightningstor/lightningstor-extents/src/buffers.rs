@@ -27,7 +27,7 @@ const SPARE_BYTES_MAX: usize = 20 << 20;
 /// The process-wide pool.
 pub(crate) static BUFFER_POOL: BufferPool = BufferPool::new();
 
-/// Idle buffers, by size class.
+/// Idle buffers, by size class. The mutexes are `std`'s, so that [`Buffer`] stays `UnwindSafe`.
 pub(crate) struct BufferPool([Mutex<Vec<Vec<u8>>>; SIZE_CLASSES.len()]);
 
 /// A buffer that returns to the pool when dropped.

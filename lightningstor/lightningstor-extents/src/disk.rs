@@ -10,13 +10,14 @@ use std::{
     io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard},
+    sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
     time::Instant,
 };
 
 use bytes::Bytes;
 use nix::fcntl::Flock;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
@@ -189,7 +190,7 @@ impl Disk {
     /// Removes blocks from the in-memory index only, for a failed disk that cannot record deletions. They
     /// reappear when the disk is reopened.
     pub fn forget(&self, ids: &[BlockId]) {
-        let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.index.write();
         ids.iter().for_each(|id| index.delete(*id));
     }
 
@@ -266,7 +267,7 @@ impl Disk {
     }
 
     fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.0.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.index.read()
     }
 }
 

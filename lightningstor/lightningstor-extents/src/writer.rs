@@ -4,10 +4,11 @@ use std::{
     collections::HashSet,
     io,
     path::PathBuf,
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::{
@@ -132,10 +133,7 @@ impl Writer {
             self.append_tombstones(&ids).and_then(|tombstone_extent| self.sync().map(|()| tombstone_extent));
         match result {
             Ok(tombstone_extent) => {
-                self.index
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .add_tombstones(tombstone_extent, ids.len());
+                self.index.write().add_tombstones(tombstone_extent, ids.len());
             }
             Err(error) => tracing::warn!(%error, "could not record incomplete blocks"),
         }
@@ -172,7 +170,7 @@ impl Writer {
 
     /// Applies synced changes to the index.
     fn apply(&self, changes: Vec<Change>) {
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.write();
         for change in changes {
             match change {
                 Change::Put(id, location) => index.put(id, location),
@@ -240,7 +238,7 @@ impl Writer {
     }
 
     fn read_index<T>(&self, read: impl FnOnce(&Index) -> T) -> T {
-        read(&self.index.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.index.read())
     }
 
     /// Appends a record, which is durable after the next sync. A record that eventually `frees_space` may use
@@ -315,7 +313,7 @@ impl Writer {
         let extent = Extent::create(&self.dir, number)?;
         sync_dir(&self.dir)?;
         let state = ExtentState::empty(extent.clone());
-        self.index.write().unwrap_or_else(PoisonError::into_inner).extents.insert(number, state);
+        self.index.write().extents.insert(number, state);
         let output = extent.output(&self.dir);
         Ok(ActiveExtent { extent, output, end: 1, reserved: 1, is_reserved: false })
     }
@@ -335,7 +333,7 @@ impl Writer {
     }
 
     fn set_extent_end(&self, extent: u32, end: u32) {
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.write();
         if let Some(state) = index.extents.get_mut(&extent) {
             state.end = end;
         }
@@ -368,7 +366,7 @@ impl Writer {
             None => std::fs::remove_file(file),
         };
         result.and_then(|()| sync_dir(&self.dir)).map_err(|error| self.fail(error))?;
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.write();
         index.remove(extent, dead);
         index.damaged_files.extend(damaged_path);
         Ok(())

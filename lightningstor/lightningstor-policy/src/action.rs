@@ -3,8 +3,8 @@
 
 use crate::{
     error::{PolicyError, PolicyErrorKind},
+    evaluation::{Evaluation, StepBudget},
     json::Json,
-    question::{Evaluation, StepBudget},
     resource::Resources,
     wildcard::{self, Case, Symbol},
 };

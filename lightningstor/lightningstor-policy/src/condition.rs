@@ -2,11 +2,11 @@
 
 use crate::{
     error::{PolicyError, PolicyErrorKind, WithPath as _},
+    evaluation::Evaluation,
     json::Json,
     key,
     operator::{Comparison, Operator, SetQualifier},
     policy::Version,
-    question::Evaluation,
     value::Value,
 };
 

@@ -50,6 +50,7 @@
 mod action;
 mod condition;
 mod error;
+mod evaluation;
 mod json;
 mod key;
 mod network;
@@ -57,7 +58,6 @@ mod operator;
 mod policy;
 mod principal;
 mod public;
-mod question;
 mod request;
 mod resource;
 mod statement;

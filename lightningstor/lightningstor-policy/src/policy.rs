@@ -2,8 +2,8 @@
 
 use crate::{
     error::{PolicyError, PolicyErrorKind},
+    evaluation::Evaluation,
     json::Json,
-    question::Evaluation,
     request::Request,
     statement::{Effect, Statement},
 };

@@ -2,9 +2,9 @@
 
 use crate::{
     error::{PolicyError, PolicyErrorKind},
+    evaluation::{Evaluation, StepBudget},
     json::Json,
     policy::Version,
-    question::{Evaluation, StepBudget},
     template::Template,
     wildcard::{self, Case},
 };

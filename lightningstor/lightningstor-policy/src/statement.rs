@@ -4,10 +4,10 @@ use crate::{
     action::Actions,
     condition::Condition,
     error::{PolicyError, PolicyErrorKind, WithPath as _},
+    evaluation::Evaluation,
     json::Json,
     policy::Version,
     principal::Principals,
-    question::Evaluation,
     resource::Resources,
 };
 

@@ -5,9 +5,9 @@
 
 use crate::{
     error::PolicyErrorKind,
+    evaluation::Evaluation,
     key,
     policy::Version,
-    question::Evaluation,
     request::Request,
     wildcard::{self, Case, Symbol},
 };

@@ -2,9 +2,9 @@
 
 mod conditions;
 mod elements;
+mod invalid;
 mod public;
 mod random;
-mod refused;
 
 use crate::{Context, Decision, Policy, Principal, Request};
 

@@ -5,10 +5,10 @@ use time::{Date, OffsetDateTime, Time, format_description::well_known::Iso8601};
 
 use crate::{
     error::PolicyErrorKind,
+    evaluation::Evaluation,
     network::Network,
     operator::{Comparison, Order},
     policy::Version,
-    question::Evaluation,
     template::Template,
     wildcard::Case,
 };

@@ -2,7 +2,7 @@
 
 use std::str::Chars;
 
-use crate::question::StepBudget;
+use crate::evaluation::StepBudget;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Symbol {

@@ -1,19 +1,19 @@
 //! The control API for access keys, buckets and disks.
 //!
-//! A project's resources are available to its members and to operators ([`owned`]). Everything else is for
-//! operators only ([`authorize_operator()`]), except the signing keys that other services request
+//! A project's resources are available to its members and to operators ([`visibility`]). Everything else is
+//! for operators only ([`authorize_operator()`]), except the signing keys that other services request
 //! ([`signing_keys`]).
 
 mod buckets;
 mod budgets;
 mod disks;
 mod doctor;
-mod owned;
 mod projects;
 mod replication;
 mod sessions;
 mod signing_keys;
 mod system;
+mod visibility;
 
 use lightningstor_proto::v1::{
     self, AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
@@ -25,7 +25,7 @@ use photon_projects::{Project, Projects, SYSTEM_PROJECT};
 use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Response, Status};
 
-use self::owned::Caller;
+use self::visibility::Caller;
 pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, system::SystemApi};
 use crate::{
     S3Config, access_keys, clock,
@@ -250,7 +250,7 @@ impl AccessKeys for Api {
         let is_visible = |entry: &Record| Ok(is_listed(&caller, &entry.decode::<AccessKeyRecord>()?.project));
         let store = &self.objects.store;
         let page = parse_page(page_size, page_token)?;
-        let page = owned::page(store, keys::ACCESS_KEYS, page, is_visible).await;
+        let page = visibility::page(store, keys::ACCESS_KEYS, page, is_visible).await;
         let (entries, next_page_token) = page.map_err(|error| store_status(&error))?;
         let key = |entry: &Record| {
             let id = &entry.key[keys::ACCESS_KEYS.len()..];

@@ -12,7 +12,7 @@ mod restore;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use crate::placement::{CodeError, ErasureCode, Slot};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use lightningstor_extents::{DataId, DiskId};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -156,22 +157,22 @@ impl Blocks {
         tokio::pin!(straggler_timer);
         loop {
             tokio::select! {
-                            next = writes.next() => match next {
-                                Some((_, Ok(()))) => {
-                                    acks += 1;
-                                    if acks == quorum {
-                                        straggler_timer.as_mut().reset(Instant::now() + STRAGGLER_TIMEOUT);
-                                    }
-                                }
-                                Some((shard, Err(error))) => {
-            is_full |= error == DiskError::NoSpace;
-                                    last_error = Some(error);
-                                    writes.extend(spares.pop().map(|disk| write(disk, shard)));
-                                }
-                                None => break,
-                            },
-                            () = &mut straggler_timer => break,
+                next = writes.next() => match next {
+                    Some((_, Ok(()))) => {
+                        acks += 1;
+                        if acks == quorum {
+                            straggler_timer.as_mut().reset(Instant::now() + STRAGGLER_TIMEOUT);
                         }
+                    }
+                    Some((shard, Err(error))) => {
+                        is_full |= error == DiskError::NoSpace;
+                        last_error = Some(error);
+                        writes.extend(spares.pop().map(|disk| write(disk, shard)));
+                    }
+                    None => break,
+                },
+                () = &mut straggler_timer => break,
+            }
         }
         // A disk that is down will catch up. A full one will not, so the block would stay without redundancy.
         if is_full && acks < targets.len() && acks <= block.code.data_shards() {
@@ -206,13 +207,13 @@ impl Blocks {
 
     /// Records that disks may have missed a write in `group`.
     fn add_repair_hints(&self, disks: impl Iterator<Item = DiskId>, group: usize) {
-        let mut hints = self.repair_hints.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hints = self.repair_hints.lock();
         disks.for_each(|disk| hints.entry(disk).or_default().extend([group]));
     }
 
     /// Prompts disks to repair the groups in which they missed writes. Hints for unresponsive disks are kept.
     pub(crate) async fn send_repair_hints(&self) {
-        let hints = std::mem::take(&mut *self.repair_hints.lock().unwrap_or_else(PoisonError::into_inner));
+        let hints = std::mem::take(&mut *self.repair_hints.lock());
         for (disk, groups) in hints {
             let numbers: Vec<_> = groups.iter().copied().collect();
             if self.disks.is_unresponsive(disk) || self.disks.request_repair(disk, &numbers).await.is_err() {

@@ -9,14 +9,11 @@ mod activation;
 mod footprint;
 mod limits;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
 use metadata_store::{MetadataStore as _, StoreError, Version};
+use parking_lot::Mutex;
 use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::{Budget, BudgetPermit, feature_level::FeatureGate};
 use tokio::time::Instant;
@@ -76,20 +73,20 @@ pub(crate) struct Reservation {
 
 impl Reservation {
     fn new(project: Arc<Project>, growth: Footprint) -> Self {
-        lock(&project.local).in_flight += growth.non_negative();
+        project.local.lock().in_flight += growth.non_negative();
         Self { project, growth }
     }
 
     /// Releases the reservation after a failed commit. One that is merely dropped counts as used, since its
     /// commit may still succeed.
     pub(crate) fn cancel(self) {
-        lock(&self.project.local).committed += -self.growth;
+        self.project.local.lock().committed += -self.growth;
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut local = lock(&self.project.local);
+        let mut local = self.project.local.lock();
         local.in_flight += -self.growth.non_negative();
         local.committed += self.growth;
     }
@@ -97,7 +94,7 @@ impl Drop for Reservation {
 
 impl Project {
     fn unmeasured(&self) -> Footprint {
-        let local = lock(&self.local);
+        let local = self.local.lock();
         local.committed + local.in_flight
     }
 }
@@ -129,9 +126,9 @@ impl Budgets {
         let used = match *measurement {
             Some((updated_at, used)) if is_safe(used) || updated_at.elapsed() < CACHE_TTL => used,
             _ => {
-                let included = lock(&project.local).committed;
+                let included = project.local.lock().committed;
                 let used = Box::pin(self.measure(id)).await?;
-                lock(&project.local).committed += -included;
+                project.local.lock().committed += -included;
                 *measurement = Some((Instant::now(), used));
                 used
             }
@@ -177,7 +174,7 @@ impl Budgets {
     /// The limits in force. One request refreshes them while the others use the cached ones.
     pub(crate) async fn limits(&self, id: &str) -> Result<Limits, StoreError> {
         let project = self.project(id);
-        let cached = match &mut *lock(&project.settings) {
+        let cached = match &mut *project.settings.lock() {
             Some((updated_at, limits, quota)) if updated_at.elapsed() < CACHE_TTL => Some((*limits, *quota)),
             Some((updated_at, ..)) if updated_at.elapsed() < 2 * CACHE_TTL => {
                 *updated_at = Instant::now();
@@ -203,7 +200,7 @@ impl Budgets {
         let quota = self.store.get(&keys::project_quota(id), Version::ABSENT).await?;
         let quota: Quota = quota.map(|record| record.decode()).transpose()?.unwrap_or_default();
         let project = self.project(id);
-        let previous = lock(&project.settings).replace((Instant::now(), limits, quota));
+        let previous = project.settings.lock().replace((Instant::now(), limits, quota));
         if previous.is_some_and(|(_, old_limits, old_quota)| old_limits != limits || old_quota != quota) {
             *project.measured.lock().await = None;
         }
@@ -254,14 +251,10 @@ impl Budgets {
     }
 
     fn project(&self, id: &str) -> Arc<Project> {
-        let mut projects = lock(&self.projects);
+        let mut projects = self.projects.lock();
         match projects.get(id) {
             Some(project) => Arc::clone(project),
             None => Arc::clone(projects.entry(id.to_owned()).or_default()),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

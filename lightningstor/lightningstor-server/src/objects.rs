@@ -5,7 +5,6 @@
 //! atomically.
 
 mod buckets;
-mod history;
 mod listing;
 mod quotas;
 mod recovery;
@@ -15,6 +14,7 @@ mod settings;
 mod sharing;
 mod upload_listing;
 mod uploads;
+mod version_listing;
 mod versions;
 
 use std::{ops::Range, sync::Arc};
@@ -27,11 +27,11 @@ use photon_runtime::SealingError;
 
 use self::replace::NewHead;
 pub(crate) use self::{
-    history::{VersionPage, VersionQuery},
     listing::{Listing, ListingPage, Start, common_prefix},
     sealing::Encryption,
     upload_listing::UploadQuery,
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
+    version_listing::{VersionPage, VersionQuery},
 };
 use crate::{
     blocks::BlockError,

@@ -11,9 +11,9 @@
 //! - A row without an allowance is unlimited. It is written only by a commit that verifies that no quota
 //!   exists.
 
+mod allowances;
 mod projects;
 mod recently_full;
-mod shares;
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ use metadata_store::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::shares::{Step, next_step, stale_allowances};
+use self::allowances::{Step, next_step, stale_allowances};
 pub(crate) use self::{projects::ProjectQuotas, recently_full::RecentlyFull};
 use crate::{
     budgets::Footprint,

@@ -8,7 +8,7 @@ mod scrub;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use crate::placement::{ErasureCode, GROUPS};
 use futures::{TryStreamExt as _, stream};
 use lightningstor_extents::{BlockId, DiskId};
 use metadata_store::StoreError;
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -80,7 +81,7 @@ impl SkippedErrors {
             Err(error @ (RepairError::Block(_) | RepairError::Listing { .. })) => error,
             result => return result,
         };
-        let mut skipped = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut skipped = self.0.lock();
         skipped.0 += 1;
         if skipped.0 > SKIPPED_MAX {
             return Err(error);
@@ -91,7 +92,7 @@ impl SkippedErrors {
 
     /// Returns the first skipped error, if any.
     fn into_result(self) -> Result<(), RepairError> {
-        let (_, first) = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let (_, first) = self.0.into_inner();
         first.map_or(Ok(()), Err)
     }
 }

@@ -1,10 +1,8 @@
 //! Throttles background work in favour of requests.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// A limit in bytes per second, shared by all its users.
@@ -23,7 +21,7 @@ impl Throttle {
     pub(crate) async fn take(&self, bytes: usize) {
         let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s as f64);
         let start_at = {
-            let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut next = self.next.lock();
             let start_at = (*next).max(Instant::now());
             *next = start_at + duration;
             start_at

@@ -8,8 +8,9 @@
 use super::{
     field::{Field, Reason, TokenReader},
     lexer::{Token, tokenize},
-    naming::NameContext,
-    octets, type_name, types,
+    octets,
+    relative_names::NameContext,
+    type_name, types,
 };
 use crate::{Name, rdata::is_well_formed, rtype};
 

@@ -14,7 +14,7 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr},
 };
 
-use super::{lexer::Token, naming::NameContext, octets, types};
+use super::{lexer::Token, octets, relative_names::NameContext, types};
 use crate::{Name, name::wire_length};
 
 /// The message of a parse error.

@@ -27,7 +27,7 @@ use super::{
     field::{Reason, parse_duration},
     generate::{GENERATED_MAX, Range, expand_template},
     lexer::{EntryStart, Lexer, Token},
-    naming::NameContext,
+    relative_names::NameContext,
     type_name,
 };
 use crate::{Name, RrSet, Zone, rdata, rtype};

@@ -2,7 +2,7 @@
 
 use flashdns_core::Transport;
 
-use crate::ask::{SOA, catalog, check, check_all, query, render, reply};
+use crate::helpers::{SOA, catalog, check, check_all, query, render, reply};
 
 #[test]
 fn answer_is_authoritative_and_has_whole_rrset() {

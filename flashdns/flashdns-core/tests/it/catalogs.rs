@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use flashdns_core::{Catalog, Change, Lookahead, Name, Transport};
 
-use crate::ask::{catalog, query, render, reply, with_edns, zone};
+use crate::helpers::{catalog, query, render, reply, with_edns, zone};
 
 fn name(text: &str) -> Name {
     text.parse().unwrap()

@@ -1,6 +1,6 @@
 //! CNAME (RFC 1034 §3.6.2) and DNAME (RFC 6672) chains.
 
-use crate::ask::{SOA, check, check_all};
+use crate::helpers::{SOA, check, check_all};
 
 #[test]
 fn cname_is_followed_within_zone() {
@@ -150,12 +150,12 @@ fn dname_result_of_255_octets_is_accepted() {
 #[test]
 fn dname_loop_terminates() {
     let zones = [("example", "d DNAME d.d\n")];
-    let reply = crate::ask::reply(
-        &crate::ask::catalog(&zones),
-        &crate::ask::query("x.d.example A"),
+    let reply = crate::helpers::reply(
+        &crate::helpers::catalog(&zones),
+        &crate::helpers::query("x.d.example A"),
         flashdns_core::Transport::Tcp,
     );
-    let rendered = crate::ask::render(&reply.unwrap());
+    let rendered = crate::helpers::render(&reply.unwrap());
     assert_eq!(rendered.matches("CNAME").count(), 16, "{rendered}");
     assert_eq!(rendered.matches("DNAME").count(), 1, "{rendered}");
 }

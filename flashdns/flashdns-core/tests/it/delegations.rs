@@ -2,7 +2,7 @@
 
 use flashdns_core::Transport;
 
-use crate::ask::{SOA, catalog, check, check_all, query, render, reply};
+use crate::helpers::{SOA, catalog, check, check_all, query, render, reply};
 
 const ZONE: &str = "sub NS ns1.sub\nsub NS ns.other\nsub NS out.org.\nsub DS 1 13 2 00\nns1.sub A 192.0.2.1\nns1.sub AAAA \
                     2001:db8::1\nother NS ns.other\nns.other A 192.0.2.2\nhidden.sub TXT no\n";

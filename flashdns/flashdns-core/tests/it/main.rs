@@ -7,19 +7,19 @@
 )]
 
 mod answers;
-mod ask;
 mod catalogs;
 mod chains;
 mod delegations;
 mod foreign_files;
-mod forms;
+mod helpers;
 mod malformed;
+mod packet_invariants;
 mod packets;
 mod projects;
 mod properties;
 mod rate_limits;
+mod rdata_round_trips;
 mod signing;
-mod survive;
 mod texts;
 mod tsig;
 mod updates;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flashdns_core::{Name, present};
 
 use crate::{
-    ask::{query, with_edns},
-    survive::{Harness, check_packet},
+    helpers::{query, with_edns},
+    packet_invariants::{Harness, check_packet},
 };
 
 const RANDOM_PACKETS: u64 = 250_000;

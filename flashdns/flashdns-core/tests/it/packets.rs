@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flashdns_core::{Catalog, Identity, Transport};
 
-use crate::ask::{catalog, query, render, reply, with_edns};
+use crate::helpers::{catalog, query, render, reply, with_edns};
 
 const UDP: Transport = Transport::Udp { limit: 1232 };
 const ZONE: &str = "www A 192.0.2.1\n";

@@ -7,7 +7,7 @@ use flashdns_core::{
     present::{Included, parse_files_within},
 };
 
-use crate::ask::{catalog, query, render, reply, with_edns, zone};
+use crate::helpers::{catalog, query, render, reply, with_edns, zone};
 
 /// Queries as a guest of `project`, a one-byte ID, and renders the reply.
 fn query_as_project(catalog: &Catalog, question: &str, project: Option<u8>) -> String {

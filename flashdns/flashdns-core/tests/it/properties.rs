@@ -3,7 +3,7 @@
 use flashdns_core::{Catalog, Change, Name, RrSet, Transport, Zone, present, rtype};
 use proptest::prelude::*;
 
-use crate::ask::{ZONE_HEADER, query, reply};
+use crate::helpers::{ZONE_HEADER, query, reply};
 
 const TYPES: [(&str, &str); 7] = [
     ("A", "192.0.2.1"),

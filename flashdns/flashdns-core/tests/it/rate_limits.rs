@@ -2,7 +2,7 @@
 
 use flashdns_core::{Catalog, Client, CookieSecret, RateLimiter, Transport, answer_client};
 
-use crate::ask::{catalog, query, render, with_edns};
+use crate::helpers::{catalog, query, render, with_edns};
 
 // The example of RFC 9018 appendix A.1.
 const SECRET: CookieSecret = CookieSecret(0xe5e9_73e5_a6b2_a43f_48e7_dc84_9e37_bfcf_u128.to_be_bytes());

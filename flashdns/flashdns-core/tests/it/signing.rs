@@ -10,7 +10,7 @@ use flashdns_core::{
 };
 use proptest::prelude::*;
 
-use crate::ask::{query, render, reply, with_edns, zone};
+use crate::helpers::{query, render, reply, with_edns, zone};
 
 fn signer() -> Signer {
     let ksk = Key::new(&[1; 32], true).unwrap();

@@ -7,7 +7,7 @@ use flashdns_core::{
 };
 use proptest::prelude::*;
 
-use crate::ask::zone;
+use crate::helpers::zone;
 
 fn key(secret: u8) -> Option<Key> {
     Key::new("key".parse().unwrap(), "hmac-sha256", &[secret; 32])

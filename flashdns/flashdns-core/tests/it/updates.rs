@@ -7,7 +7,7 @@ use flashdns_core::{
     update::{Grant, evaluate},
 };
 
-use crate::ask::zone;
+use crate::helpers::zone;
 
 fn name(text: &str) -> Name {
     Name::parse_in(text, &"example".parse().unwrap()).unwrap()

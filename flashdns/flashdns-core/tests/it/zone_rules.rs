@@ -2,7 +2,7 @@
 
 use flashdns_core::{Change, Name, RrSet, Zone, present, validate};
 
-use crate::ask::{ZONE_HEADER, zone};
+use crate::helpers::{ZONE_HEADER, zone};
 
 fn apex() -> Name {
     "example".parse().unwrap()

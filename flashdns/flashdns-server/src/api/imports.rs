@@ -11,10 +11,10 @@ use tonic::Status;
 
 use super::{Api, ImportPermit, settings, status, tsig_keys, zone_name};
 use crate::{
-    adopt::{Apex, ApexRecords},
     client, clock,
     editor::{EditError, Stored, ZoneName},
     import::{self, Progress, ZoneFile},
+    import_filter::{Apex, ApexRecords},
     plan::{self, Author},
     text::{self, ImportInput, TextError},
 };

@@ -16,11 +16,11 @@ use tonic::Status;
 use super::{generate, rollover::Step};
 use crate::{
     client, clock,
-    directory::{Directory, ServedZone},
     editor::Editor,
     metadata::settings::Settings,
     plan::Author,
     secrets::Secrets,
+    served_zones::{Directory, ServedZone},
 };
 
 const PERIOD: Duration = Duration::from_millis(500);

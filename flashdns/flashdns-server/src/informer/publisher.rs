@@ -13,11 +13,11 @@ use tokio::task::{self, JoinError, JoinSet};
 
 use super::state::{State, ZoneUpdates};
 use crate::{
-    directory::{Directory, ServedZone, ZoneVersion},
     dnssec,
     metadata::settings::{Dnssec, Settings},
     responder::Responder,
     secrets::Secrets,
+    served_zones::{Directory, ServedZone, ZoneVersion},
     serving_status::{ServingStatus, ZoneStatus},
 };
 

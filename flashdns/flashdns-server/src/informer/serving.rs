@@ -9,13 +9,13 @@ use flashdns_core::{Change, Name, RrSet, Zone, rtype};
 use metadata_store::Version;
 
 use crate::{
-    directory::ZoneVersion,
     metadata::{
         keys,
         records::{Id, ZoneRecord},
         settings::Settings,
     },
     plan,
+    served_zones::ZoneVersion,
     serving_status::ZoneStatus,
     text,
 };

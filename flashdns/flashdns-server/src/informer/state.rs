@@ -17,12 +17,12 @@ use photon_runtime::errors::chain;
 use super::serving::{self, ZoneState};
 use crate::{
     checkpoint::{Checkpoint, SavedZone},
-    directory::ZoneVersion,
     metadata::{
         decode_value, keys,
         records::{Id, RecordSetRecord, ZoneRecord},
         settings::Settings,
     },
+    served_zones::ZoneVersion,
     serving_status::ZoneStatus,
     text,
 };
@@ -261,7 +261,7 @@ impl State {
     }
 
     fn unreadable_zone(&mut self, key: &str, reason: &str) {
-        tracing::warn!(key, reason, "could not read the zone; serving its previous version");
+        tracing::warn!(key, why = reason, "could not read the zone; serving its previous version");
         if let Some(zone) = self.zones.get_mut(key) {
             zone.fail(format!("the zone's record cannot be read: {reason}"));
         }

@@ -6,19 +6,20 @@
 use std::{
     collections::HashMap,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::Primary;
 use crate::{
     client,
-    directory::ServedZone,
     metadata::{records::Id, settings::Secondary},
+    served_zones::ServedZone,
 };
 
 const PERIOD: Duration = Duration::from_millis(200);
@@ -43,12 +44,8 @@ pub(crate) struct Progress {
 pub(crate) struct Notifier(Arc<Mutex<HashMap<Target, Progress>>>);
 
 impl Notifier {
-    fn targets(&self) -> MutexGuard<'_, HashMap<Target, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn progress(&self, zone: Id, secondary: &Secondary) -> Progress {
-        self.targets().get(&(zone, secondary.clone())).cloned().unwrap_or_default()
+        self.0.lock().get(&(zone, secondary.clone())).cloned().unwrap_or_default()
     }
 
     pub(crate) async fn run(self, primary: Primary, listen: Vec<SocketAddr>, shutdown: CancellationToken) {
@@ -71,7 +68,7 @@ impl Notifier {
 
     /// Marks up to `limit` notifications as in flight, and forgets removed secondaries.
     fn due(&self, primary: &Primary, limit: usize) -> Vec<(Arc<ServedZone>, Target)> {
-        let mut targets = self.targets();
+        let mut targets = self.0.lock();
         let mut due = Vec::new();
         let mut previous = std::mem::take(&mut *targets);
         for zone in primary.directory.all() {
@@ -101,7 +98,7 @@ impl Notifier {
             Ok(key) => client::notify(*address, sources, &current.zone, key).await,
             Err(error) => Err(error.into()),
         };
-        let mut targets = self.targets();
+        let mut targets = self.0.lock();
         let Some(progress) = targets.get_mut(&target) else { return };
         progress.in_flight = false;
         let Err(error) = result.map_err(|error| format!("{error:#}")) else {

@@ -10,7 +10,7 @@ use flashdns_core::{
 };
 
 use super::{PROJECT_TRANSFERS_MAX, Primary, Responses, project_permit, single_response};
-use crate::{directory::ServedZone, plan};
+use crate::{plan, served_zones::ServedZone};
 
 /// Maximum total size of the records in one message, unless a single record is larger.
 const MESSAGE_BYTES: usize = 16 << 10;

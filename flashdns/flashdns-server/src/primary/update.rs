@@ -16,10 +16,10 @@ use photon_runtime::errors::chain;
 use super::{PROJECT_UPDATES_MAX, Primary, project_permit};
 use crate::{
     clock,
-    directory::ServedZone,
     editor::{ATTEMPTS_MAX, EditError, ZoneName, back_off},
     metadata::settings::TsigKey,
     plan::{self, Author, Basis, Precondition, SetChange},
+    served_zones::ServedZone,
     text::{self, TextError},
 };
 

@@ -3,8 +3,10 @@
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::Mutex;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Clients(Arc<Mutex<HashMap<IpAddr, usize>>>);
@@ -21,7 +23,7 @@ impl Clients {
             IpAddr::V4(_) => address,
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64).into(),
         };
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let count = counts.entry(client).or_default();
         if *count >= limit {
             return None;
@@ -33,7 +35,7 @@ impl Clients {
 
 impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
-        let mut counts = self.clients.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.clients.0.lock();
         if let Some(count @ 2..) = counts.remove(&self.client) {
             counts.insert(self.client, count - 1);
         }

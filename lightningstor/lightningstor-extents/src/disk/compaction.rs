@@ -3,9 +3,10 @@
 use std::{
     collections::HashMap,
     io,
-    sync::{MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::MutexGuard;
 
 use super::{Disk, body_bytes};
 use crate::{
@@ -56,7 +57,7 @@ impl Disk {
     /// Writes the summary of one sealed extent that lacks it, to speed up the next start. Returns false if no
     /// extent does. Performs blocking I/O.
     pub fn summarize(&self) -> bool {
-        let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.index.write();
         let mut sealed = index.extents.values_mut().rev().skip(1);
         let Some(state) = sealed.find(|state| !state.is_summarized) else { return false };
         state.is_summarized = true;
@@ -71,7 +72,7 @@ impl Disk {
     /// Takes an extent with newly dead blocks, if the disk is short of space.
     fn take_punch_candidate(&self) -> Option<Extent> {
         self.usage().ok().filter(|usage| usage.is_short)?;
-        let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.index.write();
         let state =
             index.extents.values_mut().find(|state| state.dead() >= state.punched + PUNCHED_PAGES_MIN)?;
         state.punched = state.dead();
@@ -151,7 +152,7 @@ impl Disk {
 
     /// Returns the extents to skip because of a recent read error.
     fn failed_compactions(&self) -> MutexGuard<'_, HashMap<u32, Instant>> {
-        let mut failures = self.0.failed_compactions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.0.failed_compactions.lock();
         failures.retain(|_, since| since.elapsed() < RETRY_DELAY);
         failures
     }

@@ -28,7 +28,7 @@ impl Disk {
     /// cache, exceeds 1 MiB or cannot be read; the caller then falls back to [`read`](Self::read).
     pub fn read_cached(&self, id: BlockId, range: Range<usize>) -> Option<Bytes> {
         // A large deletion can hold the index lock for a while.
-        let index = self.0.index.try_read().ok()?;
+        let index = self.0.index.try_read()?;
         let (extent, location) = find(&index, id).ok()?;
         drop(index);
         let bytes = range.end.min(location.bytes as usize).saturating_sub(range.start);
@@ -101,7 +101,7 @@ mod tests {
         let disk = disk_with_block(dir.path(), 10).await.0;
         for index in 1..=200 {
             disk.write(BlockId { index, ..ID }, Bytes::from_static(b"small")).await.unwrap();
-            assert!(disk.0.index.try_read().is_ok(), "the index is locked after write {index}");
+            assert!(disk.0.index.try_read().is_some(), "the index is locked after write {index}");
         }
     }
 

@@ -12,9 +12,8 @@ use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Response, Status};
 
 use super::{
-    is_listed,
-    owned::{self, Caller},
-    parse_page, store_status,
+    is_listed, parse_page, store_status,
+    visibility::{self, Caller},
 };
 use crate::{
     acl::Ownership,
@@ -82,7 +81,7 @@ impl BucketsApi {
         let store = &self.objects.store;
         let page = parse_page(page_size, page_token)?;
         let is_visible = |entry: &Record| Ok(is_included(&entry.decode::<BucketRecord>()?.project));
-        let page = owned::page(store, keys::BUCKETS, page, is_visible).await;
+        let page = visibility::page(store, keys::BUCKETS, page, is_visible).await;
         let (records, next_page_token) = page.map_err(|error| store_status(&error))?;
         let mut buckets = Vec::with_capacity(records.len());
         for entry in &records {

@@ -4,7 +4,7 @@ use lightningstor_proto::v1::{Budget, GetBudgetRequest, SetBudgetRequest, budget
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, owned::Caller, store_status};
+use super::{Api, store_status, visibility::Caller};
 use crate::budgets::{DEFAULT_RETENTION_DAYS, Limits};
 
 impl Api {

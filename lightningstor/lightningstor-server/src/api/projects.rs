@@ -9,7 +9,7 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, commit_status, owned::Caller, store_status};
+use super::{Api, commit_status, store_status, visibility::Caller};
 use crate::{commits::CommitError, quotas::Quota};
 
 impl Api {

@@ -5,7 +5,7 @@ use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, key_action, new_key_id, new_secret, owned::Caller};
+use super::{Api, key_action, new_key_id, new_secret, visibility::Caller};
 use crate::{
     catalog::SessionClaims,
     clock,

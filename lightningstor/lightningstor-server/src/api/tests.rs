@@ -318,7 +318,8 @@ async fn pagination_skips_hidden_records() {
     let mut token = None;
     loop {
         let is_visible = |record: &Record| Ok(record.key.ends_with(['1', '4', '6']));
-        let (records, next) = owned::page(&store, keys::ACCESS_KEYS, (1, token), is_visible).await.unwrap();
+        let (records, next) =
+            visibility::page(&store, keys::ACCESS_KEYS, (1, token), is_visible).await.unwrap();
         pages.push(records.into_iter().map(|record| record.key).collect::<Vec<_>>());
         if next.is_empty() {
             break;

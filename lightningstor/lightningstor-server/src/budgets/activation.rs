@@ -13,7 +13,7 @@ use photon_runtime::{Condition, Context};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{Budgets, Limits, lock};
+use super::{Budgets, Limits};
 use crate::{
     clock,
     metadata::{keys, records::BucketRecord},
@@ -41,7 +41,7 @@ impl Entity for ActivationRecord {
 
 impl Budgets {
     pub(super) fn effective_limits(&self, id: &str, mut limits: Limits, quota: Quota) -> Limits {
-        let activation = lock(&self.activation);
+        let activation = self.activation.lock();
         let is_active = activation.is_stored || self.gate.is_open();
         if !is_active || activation.legacy_projects.contains(id) {
             limits.requests.get_or_insert(u64::MAX);
@@ -53,7 +53,8 @@ impl Budgets {
         limits
     }
 
-    /// Starts a task that periodically reloads the activation state, since a restore can bring back older records.
+    /// Starts a task that periodically reloads the activation state, since a restore can bring back older
+    /// records.
     pub(crate) fn start_activation(self: Arc<Self>, context: &Context) {
         let notice = context.health.notice("budgets");
         let shutdown = context.tasks.shutdown();
@@ -87,7 +88,7 @@ impl Budgets {
     /// requests, returns the command that sets its limit.
     pub(crate) async fn refresh_activation(&self) -> Result<Option<String>, StoreError> {
         let is_stored = self.store.get(keys::BUDGETS_ACTIVE, Version::ABSENT).await?.is_some();
-        lock(&self.activation).is_stored = is_stored;
+        self.activation.lock().is_stored = is_stored;
         let buckets = scan_all(&self.store, &Scan::under(keys::BUCKETS), |record| {
             let bucket: BucketRecord = record.decode()?;
             let is_legacy = !bucket.has_request_limit && bucket.project != SYSTEM_PROJECT;
@@ -95,7 +96,7 @@ impl Budgets {
         })
         .await?;
         let projects: BTreeSet<String> = buckets.iter().flatten().cloned().collect();
-        lock(&self.activation).legacy_projects.clone_from(&projects);
+        self.activation.lock().legacy_projects.clone_from(&projects);
         // A store without buckets may be the target of a restore or migration.
         if !self.gate.is_open() || buckets.is_empty() {
             return Ok(None);

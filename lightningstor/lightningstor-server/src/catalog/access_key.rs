@@ -1,11 +1,9 @@
 //! A decrypted access key for verifying requests.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use lightningstor_sigv4::{Scope, SigningKey};
+use parking_lot::Mutex;
 use photon_runtime::Secret;
 
 use crate::metadata::records::{KeyScope, Owner};
@@ -40,7 +38,7 @@ impl AccessKey {
 
     /// Returns the signing key for a credential scope.
     pub(crate) fn signing_key(&self, scope: &Scope) -> SigningKey {
-        let mut cache = self.signing_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.signing_keys.lock();
         if let Some(key) = cache.get(scope) {
             return key.clone();
         }
@@ -69,7 +67,7 @@ mod tests {
             let region = "us-east-1".to_owned();
             let service = "s3".to_owned();
             key.signing_key(&Scope { date: format!("201305{day}"), region, service });
-            assert!(key.signing_keys.lock().unwrap().len() <= DAYS_MAX, "{day}");
+            assert!(key.signing_keys.lock().len() <= DAYS_MAX, "{day}");
         }
         assert!(!format!("{key:?}").contains("hunter2"), "{key:?}");
     }

@@ -1,11 +1,9 @@
 //! A cache of decoded records, valid until they change.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::HashMap;
 
 use metadata_store::{Record, Version};
+use parking_lot::Mutex;
 
 /// The cache is cleared after decoding this many bytes of records.
 const BYTES_MAX: usize = 16 << 20;
@@ -34,13 +32,13 @@ impl<T: Clone> DecodeCache<T> {
         record: &Record,
         decode: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        if let Some((version, value)) = self.state().entries.get(&record.key)
+        if let Some((version, value)) = self.0.lock().entries.get(&record.key)
             && *version == record.version
         {
             return Ok(value.clone());
         }
         let value = decode()?;
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.bytes += record.value.len();
         if state.bytes > BYTES_MAX {
             state.entries.clear();
@@ -52,11 +50,7 @@ impl<T: Clone> DecodeCache<T> {
 
     /// Evicts a deleted record.
     pub(super) fn forget(&self, key: &str) {
-        self.state().entries.remove(key);
-    }
-
-    fn state(&self) -> MutexGuard<'_, CacheState<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().entries.remove(key);
     }
 }
 
@@ -94,7 +88,7 @@ mod tests {
         for number in 0..40 {
             let record = record(&number.to_string(), 1, 1 << 20);
             cache.get_or_decode(&record, || Ok::<_, Infallible>(number)).unwrap();
-            assert!(cache.state().entries.len() <= 16, "{number}");
+            assert!(cache.0.lock().entries.len() <= 16, "{number}");
         }
     }
 }

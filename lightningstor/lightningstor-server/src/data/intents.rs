@@ -4,15 +4,11 @@
 //! commit therefore creates spare intents for the next ones. An unused spare expires like the intent of an
 //! upload that sent nothing.
 
-use std::{
-    collections::VecDeque,
-    iter,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, iter, sync::Arc, time::Duration};
 
 use lightningstor_extents::DataId;
 use metadata_store::{Compare, Version, Write};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -95,7 +91,7 @@ impl WriteIntents {
 
     /// Returns a committed intent with a new data ID.
     pub(super) async fn take(&self) -> Result<WriteIntent, CommitError> {
-        let spares = match self.pool().take() {
+        let spares = match self.pool.lock().take() {
             Ok(intent) => return Ok(intent),
             Err(spares) => spares,
         };
@@ -108,7 +104,7 @@ impl WriteIntents {
         let version = self.commits.commit(Change { writes, ..Change::default() }).await?;
         let intent =
             |data| WriteIntent { data, key: keys::garbage(due_s, data), version, created_at: Instant::now() };
-        self.pool().spare.extend(spares.into_iter().map(intent));
+        self.pool.lock().spare.extend(spares.into_iter().map(intent));
         Ok(intent(data_id))
     }
 
@@ -126,10 +122,6 @@ impl WriteIntents {
         let version = self.commits.commit(change).await?;
         *intent = WriteIntent { data: intent.data, key, version, created_at: Instant::now() };
         Ok(())
-    }
-
-    fn pool(&self) -> MutexGuard<'_, IntentPool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -222,7 +214,7 @@ mod tests {
     async fn each_upload_gets_a_distinct_stored_intent() {
         let cluster = TestCluster::new(1, ErasureCode::Copies).await;
         let intents = WriteIntents::new(cluster.commits.clone());
-        intents.pool().upload_starts.extend([Instant::now() + RENEW_INTERVAL; SPARE_BATCH_SIZE]);
+        intents.pool.lock().upload_starts.extend([Instant::now() + RENEW_INTERVAL; SPARE_BATCH_SIZE]);
         let mut issued = Vec::new();
         for _ in 0..SPARE_BATCH_SIZE * 2 {
             issued.push(intents.take().await.unwrap());

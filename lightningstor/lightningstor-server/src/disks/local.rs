@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeSet, HashMap},
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use lightningstor_extents::{BlockId, DataId, Disk, DiskId};
 use lightningstor_proto::v1::DiskUsage;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{BlockPage, DiskError, readers::Readers};
@@ -180,7 +181,7 @@ impl LocalDisk {
 
     pub(super) async fn delete(&self, data: &[DataId]) -> Result<u64, DiskError> {
         {
-            let mut deletions = self.recent_deletions();
+            let mut deletions = self.recent_deletions.lock();
             let now = Instant::now();
             deletions.retain(|_, since| now.duration_since(*since) < DELETION_TTL);
             deletions.extend(data.iter().map(|data| (*data, now)));
@@ -202,11 +203,7 @@ impl LocalDisk {
     }
 
     pub(crate) fn was_deleted(&self, data: DataId) -> bool {
-        self.recent_deletions().contains_key(&data)
-    }
-
-    fn recent_deletions(&self) -> MutexGuard<'_, HashMap<DataId, Instant>> {
-        self.recent_deletions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent_deletions.lock().contains_key(&data)
     }
 }
 
@@ -219,20 +216,20 @@ impl RepairWork {
 
 impl RepairQueue {
     pub(crate) fn add(&self, groups: &[usize]) {
-        self.pending().groups.extend(groups);
+        self.pending.lock().groups.extend(groups);
         self.added.notify_one();
     }
 
     /// Returns true if the block was not already queued.
     fn add_damaged(&self, block: BlockId) -> bool {
-        let is_new = self.pending().damaged.insert(block);
+        let is_new = self.pending.lock().damaged.insert(block);
         self.added.notify_one();
         is_new
     }
 
     /// Takes all pending work.
     pub(crate) fn take(&self) -> RepairWork {
-        std::mem::take(&mut *self.pending())
+        std::mem::take(&mut *self.pending.lock())
     }
 
     /// Waits for pending work, and takes it.
@@ -244,9 +241,5 @@ impl RepairQueue {
             }
             self.added.notified().await;
         }
-    }
-
-    fn pending(&self) -> MutexGuard<'_, RepairWork> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,13 +3,14 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use lightningstor_proto::v1::{DiskUsage, PingRequest, peers_client::PeersClient};
+use parking_lot::Mutex;
 use photon_dial::Dialer;
 use photon_runtime::Tls;
 use tonic::{Response, Status, transport::Channel};
@@ -66,7 +67,7 @@ impl Peers {
     /// Returns a client for the peer at `address`.
     pub(super) fn client(&self, address: &Arc<str>) -> Result<Peer, DiskError> {
         let channel = {
-            let mut states = self.states();
+            let mut states = self.0.states.lock();
             match states.get(address) {
                 Some(state) => state.channel.clone(),
                 None => {
@@ -93,7 +94,7 @@ impl Peers {
         match tokio::time::timeout(PING_TIMEOUT, ping).await {
             Ok(response) => {
                 let response = response.ok()?;
-                self.states().get_mut(address)?.disks = Some(response.disks);
+                self.0.states.lock().get_mut(address)?.disks = Some(response.disks);
                 let peer_unix_ms = Some(response.unix_ms).filter(|peer_unix_ms| *peer_unix_ms > 0);
                 Some(peer_unix_ms.map_or(0, |peer_unix_ms| clock::unix_ms().saturating_sub(peer_unix_ms)))
             }
@@ -126,7 +127,7 @@ impl Peers {
 
     /// The disk usage that a peer last reported.
     pub(super) fn disks(&self, address: &str) -> Option<Vec<DiskUsage>> {
-        self.states().get(address)?.disks.clone()
+        self.0.states.lock().get(address)?.disks.clone()
     }
 
     /// Whether the peer failed to respond to the last request.
@@ -136,20 +137,16 @@ impl Peers {
 
     /// When the peer stopped responding.
     pub(crate) fn unresponsive_since(&self, address: &str) -> Option<Instant> {
-        self.states().get(address)?.unresponsive_since
+        self.0.states.lock().get(address)?.unresponsive_since
     }
 
     fn record_liveness(&self, address: &str, has_responded: bool) {
-        if let Some(state) = self.states().get_mut(address) {
+        if let Some(state) = self.0.states.lock().get_mut(address) {
             state.unresponsive_since = match has_responded {
                 true => None,
                 false => state.unresponsive_since.or_else(|| Some(Instant::now())),
             };
         }
-    }
-
-    fn states(&self) -> MutexGuard<'_, HashMap<Arc<str>, PeerState>> {
-        self.0.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

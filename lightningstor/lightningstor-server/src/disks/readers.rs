@@ -4,10 +4,11 @@
 //! pool, so that the other disks stay readable.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::DiskError;
@@ -44,11 +45,11 @@ impl Readers {
     ) -> Result<T, DiskError> {
         let shutdown_error = || DiskError::Unreachable("the process is shutting down".to_owned());
         let permit = Arc::clone(&self.0.permits).acquire_owned().await.map_err(|_closed| shutdown_error())?;
-        *self.last_progress() = Instant::now();
+        *self.0.last_progress.lock() = Instant::now();
         let readers = self.clone();
         let task = spawn_blocking(move || {
             let result = read();
-            *readers.last_progress() = Instant::now();
+            *readers.0.last_progress.lock() = Instant::now();
             drop(permit);
             result
         });
@@ -57,11 +58,7 @@ impl Readers {
 
     /// Whether another read would queue behind a stalled disk.
     pub(super) fn is_stalled(&self) -> bool {
-        self.0.permits.available_permits() == 0 && self.last_progress().elapsed() >= STALL_TIMEOUT
-    }
-
-    fn last_progress(&self) -> MutexGuard<'_, Instant> {
-        self.0.last_progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.permits.available_permits() == 0 && self.0.last_progress.lock().elapsed() >= STALL_TIMEOUT
     }
 }
 
@@ -82,7 +79,7 @@ mod tests {
         pub(in crate::disks) async fn stall(&self) -> OwnedSemaphorePermit {
             let all = u32::try_from(THREADS).unwrap();
             let threads = Arc::clone(&self.0.permits).acquire_many_owned(all).await.unwrap();
-            *self.last_progress() = Instant::now().checked_sub(STALL_TIMEOUT).unwrap();
+            *self.0.last_progress.lock() = Instant::now().checked_sub(STALL_TIMEOUT).unwrap();
             threads
         }
     }
@@ -101,7 +98,7 @@ mod tests {
             reads.spawn(async move {
                 let read = move || {
                     started_reads.fetch_add(1, Ordering::Relaxed);
-                    receiver.lock().unwrap().recv().unwrap_err();
+                    receiver.lock().recv().unwrap_err();
                 };
                 readers.read(read).await.unwrap();
             });

@@ -113,8 +113,8 @@ impl Runner {
             return projects;
         }
         let buckets = self.objects.all_buckets().await.inspect_err(|error| {
-tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying in the next run");
-});
+            tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying in the next run");
+        });
         for bucket in buckets.unwrap_or_default() {
             if bucket.record.lifecycle.iter().any(|rule| rule.is_enabled) {
                 projects.entry(bucket.record.project.clone()).or_default().push(bucket);

@@ -3,7 +3,7 @@
 use metadata_store::{MetadataStore as _, Scan};
 use uuid::Uuid;
 
-use super::{ObjectError, Objects, Upload, common_prefix, history::key_after_prefix};
+use super::{ObjectError, Objects, Upload, common_prefix, version_listing::key_after_prefix};
 use crate::{catalog::Bucket, metadata::keys};
 
 /// The parameters of a multipart upload listing.

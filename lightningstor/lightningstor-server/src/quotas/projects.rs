@@ -4,14 +4,11 @@
 //! in between. In-flight writes, and other processes' writes in that interval, can therefore exceed the
 //! quota.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
 use metadata_store::{MetadataStore as _, StoreError, Version};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{BucketUsage, Quota, QuotaExceeded};
@@ -117,7 +114,7 @@ impl ProjectQuotas {
     }
 
     fn cached(&self, project: &str) -> Arc<tokio::sync::Mutex<Cached>> {
-        let mut projects = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut projects = self.cached.lock();
         Arc::clone(projects.entry(project.to_owned()).or_default())
     }
 }

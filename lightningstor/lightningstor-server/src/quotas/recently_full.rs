@@ -5,10 +5,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 /// How long a bucket is checked early after a rejection.
@@ -20,12 +21,8 @@ const BUCKETS_MAX: usize = 1_000;
 pub(crate) struct RecentlyFull(Arc<Mutex<HashMap<Uuid, Instant>>>);
 
 impl RecentlyFull {
-    fn entries(&self) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn record_rejection(&self, bucket: Uuid) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         entries.retain(|_, rejected_at| rejected_at.elapsed() < ENTRY_TTL);
         if entries.len() < BUCKETS_MAX {
             entries.insert(bucket, Instant::now());
@@ -33,6 +30,6 @@ impl RecentlyFull {
     }
 
     pub(crate) fn contains(&self, bucket: Uuid) -> bool {
-        self.entries().get(&bucket).is_some_and(|rejected_at| rejected_at.elapsed() < ENTRY_TTL)
+        self.0.lock().get(&bucket).is_some_and(|rejected_at| rejected_at.elapsed() < ENTRY_TTL)
     }
 }

@@ -22,7 +22,7 @@ mod request_body;
 mod subresources;
 mod tags;
 mod times;
-mod unset;
+mod unconfigured;
 mod uploads;
 mod versions;
 mod writes;
@@ -40,7 +40,7 @@ pub(super) use self::{
 };
 use self::{
     subresources::{refuse_misrouted_list, refuse_parameters, refuse_subresource},
-    unset::{not_configured, unset},
+    unconfigured::{not_configured, unset},
 };
 use super::{
     access::{Access, authorized_bucket},

@@ -12,7 +12,7 @@ use aws_sigv4::{
 };
 use aws_smithy_runtime_api::{client::identity::Identity, http::Headers};
 
-use crate::sent::{ACCESS_KEY, SECRET_KEY, TestRequest, may_24};
+use crate::helpers::{ACCESS_KEY, SECRET_KEY, TestRequest, may_24};
 
 /// Names and values.
 type Pairs = Vec<(String, String)>;

@@ -2,7 +2,7 @@
 
 use lightningstor_sigv4::Digest;
 
-use crate::sent::{ACCESS_KEY, TestRequest, check, endpoint, may_24, receive, signer};
+use crate::helpers::{ACCESS_KEY, TestRequest, check, endpoint, may_24, receive, signer};
 
 /// An unsigned request, its body, and the published signature.
 const SIGNED: [(&str, &str, &str); 4] = [

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lightningstor_sigv4::{AuthError, Form, Request, SigningKey, authenticate_form};
 use time::{Duration, OffsetDateTime};
 
-use crate::sent::{ACCESS_KEY, Rejection, SECRET_KEY, endpoint, key, may_24};
+use crate::helpers::{ACCESS_KEY, Rejection, SECRET_KEY, endpoint, key, may_24};
 
 /// Returns `fields` plus the signature fields for `policy`. `$SIGNING` in the policy expands to the
 /// conditions for those fields.

@@ -2,10 +2,10 @@
 #![expect(clippy::panic, clippy::unwrap_used, reason = "a failing test panics")]
 
 mod aws;
+mod ec2;
 mod examples;
 mod forms;
+mod helpers;
 mod payloads;
 mod random;
-mod sent;
-mod uncovered;
-mod whole;
+mod tampering;

@@ -4,7 +4,7 @@ use lightningstor_sigv4::{Body, CHUNK_BYTES_MAX, Code, Digest};
 
 use crate::{
     aws::{Aws, signature},
-    sent::{TestRequest, check, may_24, receive},
+    helpers::{TestRequest, check, may_24, receive},
 };
 
 /// Builds an upload request and its signed chunks.

@@ -11,7 +11,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _}
 
 use crate::{
     aws::{Aws, signature},
-    sent::{TestRequest, may_24, receive},
+    helpers::{TestRequest, may_24, receive},
 };
 
 const CASES: u64 = 3000;

@@ -256,7 +256,7 @@ pub(super) async fn copy_object(
             let digest = received.digests.stored.value.clone();
             let summary = objects.put(to, &input.key, received, new_details, &condition).await?;
             let details = Details { checksum: digest.into(), ..Details::default() };
-            Head { summary: summary, details, inline: Bytes::new() }
+            Head { summary, details, inline: Bytes::new() }
         }
     };
     let mut result = CopyObjectResult {

@@ -92,7 +92,7 @@ pub(super) async fn list_objects(
     let last = last_key.max(page.prefixes.last().cloned());
     let next_marker = last.filter(|_| is_truncated && listing.delimiter.is_some());
     let owner = acls::owner(&bucket.record.project);
-    let contents = page.objects.into_iter().map(|summary| object_to_dto(summary, encoding, Some(&owner)));
+    let contents = page.objects.into_iter().map(|object| object_to_dto(object, encoding, Some(&owner)));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsOutput {
         name: Some(input.bucket),
@@ -131,7 +131,7 @@ pub(super) async fn list_objects_v2(
     let page = list_page(&codec.objects, &bucket, &listing).await?;
     let key_count = page.objects.len() + page.prefixes.len();
     let owner = (input.fetch_owner == Some(true)).then(|| acls::owner(&bucket.record.project));
-    let contents = page.objects.into_iter().map(|summary| object_to_dto(summary, encoding, owner.as_ref()));
+    let contents = page.objects.into_iter().map(|object| object_to_dto(object, encoding, owner.as_ref()));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsV2Output {
         name: Some(input.bucket),

@@ -7,7 +7,7 @@ use time::{Duration, OffsetDateTime};
 use crate::{
     aws::{Aws, signature},
     forms,
-    sent::{Rejection, TestRequest, may_24, receive},
+    helpers::{Rejection, TestRequest, may_24, receive},
 };
 
 /// Columns: the original request, the changes (separated by ` ~ `), the expected S3 error code, and the

@@ -1,13 +1,11 @@
 //! The served zones that have settings, for transfers, updates, NOTIFY and key rollover. Only the publisher
 //! writes here.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
+use parking_lot::RwLock;
 
 use crate::{
     editor::ZoneName,
@@ -84,15 +82,15 @@ pub(crate) struct Directory(Arc<RwLock<HashMap<Name, Arc<ServedZone>>>>);
 
 impl Directory {
     pub(crate) fn get(&self, zone: &Name) -> Option<Arc<ServedZone>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(zone).cloned()
+        self.0.read().get(zone).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<ServedZone>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.0.read().values().cloned().collect()
     }
 
     pub(crate) fn set(&self, name: Name, zone: Option<Arc<ServedZone>>) {
-        let mut zones = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut zones = self.0.write();
         match zone.filter(|zone| !zone.current.settings.is_empty()) {
             Some(zone) => zones.insert(name, zone),
             None => zones.remove(&name),

@@ -3,7 +3,7 @@
 use lightningstor_sigv4::{Digest, Endpoint, SigningKey, authenticate_whole};
 use time::Duration;
 
-use crate::sent::{ACCESS_KEY, SECRET_KEY, TestRequest, may_24, signer};
+use crate::helpers::{ACCESS_KEY, SECRET_KEY, TestRequest, may_24, signer};
 
 const CALL: &str = "Action=DescribeInstances&Version=2016-11-15&InstanceId.1=i-1";
 /// Captured from botocore 1.45.
