@@ -41,7 +41,7 @@ const LOG_PATTERNS: LogPatterns = LogPatterns {
     failed: |line, node| line.contains(FAILED) && mentions(line, node),
     any_failed: FAILED,
 };
-const FAILED: &str = "a node failed, by what is heard";
+const FAILED: &str = "gossip reports that a node failed";
 
 fn mentions(line: &str, node: &Node) -> bool {
     line.contains(&format!("\"name\":\"{}\"", node.name))

@@ -56,5 +56,5 @@ refused operator as ada token list
 
 token=$(api "$operator" Tokens/CreateJoinToken '{}' | jq -er .token)
 photon token revoke --join "$(photon -o json token list --join | jq -r '.[0].id')"
-refused 'not known' on pc up --data pc --name pc --join "$token"
+refused 'unknown join token' on pc up --data pc --name pc --join "$token"
 photon down --data n1

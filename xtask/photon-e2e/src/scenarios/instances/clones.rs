@@ -52,7 +52,7 @@ async fn check_clones(dir: PathBuf, disk: PathBuf) -> Result<()> {
     api.follow_console_until("early", READY, BOOT_TIMEOUT).await?;
     let boot_time = start.elapsed();
     let reason = api.instance("early").await?.reason;
-    ensure!(reason.contains("has booted"), "expected a normal boot, but the reason is {reason:?}");
+    ensure!(reason.contains("was booted"), "expected a normal boot, but the reason is {reason:?}");
     wait_for_template(&api).await?;
 
     let start = Instant::now();

@@ -75,7 +75,7 @@ async fn pause_compact_and_resume(
     let pages = pages.load(Ordering::SeqCst);
     ensure!(pages >= PAGES, "{pages} pages were copied, so the compaction did not force a new copy");
     verify_copy(&control).await?;
-    expect_error(control.pause().await, "a move that is moved cannot be paused")?;
+    expect_error(control.pause().await, "a migration that is moved cannot be paused")?;
     control.roll_back().await?;
     join_migrator(&mut migrator).await.map(drop)
 }

@@ -51,7 +51,7 @@ fi
 eventually test ! -e "data/plasmavmc/volumes/$volume.qcow2"
 
 head -c -1 "$backup" > damaged
-refused 'damaged or cut short' photon restore damaged --data data --yes
+refused 'damaged or truncated' photon restore damaged --data data --yes
 refused 'passphrase is wrong' photon restore "$backup" --data data --yes --passphrase-file <(echo 'another horse')
 has first/overwritten new
 

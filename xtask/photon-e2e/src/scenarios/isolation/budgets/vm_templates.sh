@@ -8,7 +8,7 @@ printf '\xb4\x86\xb9\x10\x00\xcd\x15\xba\x04\x06\xb8\x00\x20\xef\xf4%495s\x55\xa
 truncate -s 1M endless.raw brief.raw
 as b image import endless.raw --format raw --name endless
 for project in a b; do as $project image import brief.raw --format raw --name brief; done
-template_has_run() { prints 'guest has ended' as "$1" -o json vm template list; }
+template_has_run() { prints 'guest has exited' as "$1" -o json vm template list; }
 
 # As many as the node builds at a time.
 for name in endless-{1..4}; do as b vm template create "$name" endless --memory 64M --ready never --no-wait; done
