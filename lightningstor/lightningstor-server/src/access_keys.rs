@@ -12,7 +12,7 @@ use crate::{
     commits::{Change, CommitError},
     metadata::{keys, records::AccessKeyRecord},
     objects::Objects,
-    quota_usage::Kind,
+    resource_counts::Kind,
 };
 
 const INTERVAL: Duration = Duration::from_secs(30);

@@ -35,7 +35,7 @@ use crate::{
         records::{AccessKeyRecord, Account, KeyScope},
     },
     objects::Objects,
-    quota_usage::{Kind, QuotaError},
+    resource_counts::{Kind, QuotaError},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;

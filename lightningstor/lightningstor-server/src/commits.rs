@@ -25,8 +25,8 @@ use crate::{
     budgets::{BudgetError, Footprint},
     metadata::{ServiceStore, head::Head, keys},
     metrics::CommitMetrics,
-    quota_usage::QuotaError,
     quotas::{self, AllowanceError, ProjectQuotas, QuotaExceeded, RecentlyFull},
+    resource_counts::QuotaError,
     usage::{Rows, Usage},
 };
 

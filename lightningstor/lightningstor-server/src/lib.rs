@@ -50,6 +50,7 @@ mod quota_usage;
 mod quotas;
 mod repair;
 mod replication;
+mod resource_counts;
 mod s3;
 mod server;
 mod shards;

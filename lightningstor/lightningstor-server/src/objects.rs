@@ -6,6 +6,7 @@
 
 mod buckets;
 mod listing;
+pub(crate) mod outbox;
 mod quotas;
 mod recovery;
 mod replace;

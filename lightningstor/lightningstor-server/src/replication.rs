@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    queue::{Backlog, track},
+    queue::Backlog,
     supervisor::Supervisor,
     target::{SEALING_PURPOSE, Target},
 };

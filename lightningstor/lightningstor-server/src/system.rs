@@ -26,7 +26,7 @@ use crate::{
         records::{AccessKeyRecord, Account, BucketRecord, Owner},
     },
     objects::{ObjectError, Objects},
-    quota_usage::Kind,
+    resource_counts::Kind,
 };
 
 /// Marks a key that exists only for PlasmaVMC. `photon up` sets it.

@@ -17,7 +17,7 @@ use crate::{
         encode_replacement, keys,
         records::{BucketRecord, Owner, Versioning},
     },
-    quota_usage::Kind,
+    resource_counts::Kind,
     system,
 };
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use metadata_store::{Compare, Found, MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use uuid::Uuid;
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_for_new_version};
+use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_for_new_version, outbox};
 use crate::{
     catalog::Bucket,
     clock,
@@ -19,7 +19,6 @@ use crate::{
         keys,
         records::{NullVersionRecord, Versioning},
     },
-    replication,
     system::is_system_object,
 };
 
@@ -110,7 +109,7 @@ impl Objects {
                 }
             };
             let mut change = change;
-            replication::track(bucket, key, &mut change)?;
+            outbox::track(bucket, key, &mut change)?;
             // Deleting an object and completing an upload each add at most one record to one that was
             // admitted.
             let is_exempt = new.map_or_else(|| current.is_some(), |new| new.is_prechecked);

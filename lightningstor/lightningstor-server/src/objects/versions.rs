@@ -2,7 +2,7 @@
 
 use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Write};
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, replace::HeadRecord};
+use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, outbox, replace::HeadRecord};
 use crate::{
     acl::Acl,
     budgets::Footprint,
@@ -15,7 +15,6 @@ use crate::{
         head::{Details, Head, HeadSummary, HeaderField, SUMMARY_BYTES_MAX, TAGS, VersionId},
         keys,
     },
-    replication,
     tags::{self, Tags},
 };
 
@@ -117,7 +116,7 @@ impl Objects {
     ) -> Result<bool, ObjectError> {
         let current = keys::object(bucket.record.id, key);
         if change.writes.iter().any(|write| write.key() == current) {
-            replication::track(bucket, key, &mut change)?;
+            outbox::track(bucket, key, &mut change)?;
         }
         match self.commit_in(bucket, change).await {
             Ok(()) => Ok(true),

@@ -1,52 +1,18 @@
-//! The durable queue of keys whose last change has not reached the target, and the lag that follows from it.
+//! Measures a replication's backlog and lag from its queue, which [`crate::objects::outbox`] fills.
 
-use metadata_store::{Compare, Entity, MetadataStore as _, StoreError, Write};
-use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use metadata_store::{MetadataStore as _, StoreError};
 
 use super::ReplicationRecord;
 use crate::{
-    catalog::Bucket,
     clock,
-    commits::Change,
     metadata::{ServiceStore, keys},
+    objects::outbox::Entry,
 };
 
 /// The maximum number of entries added or removed per commit.
 pub(super) const BATCH_MAX: usize = 500;
 /// The maximum number of entries read for a status report.
 const COUNTED_MAX: usize = 1_000;
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Entry {
-    pub(super) unix_ms: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) failure: Option<Failure>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Failure {
-    pub(super) error: String,
-    pub(super) retry_unix_ms: u64,
-}
-
-impl Entity for Entry {
-    const KIND: &'static str = "Unreplicated";
-    const SCHEMA: u32 = 1;
-}
-
-pub(super) fn enqueue(replication: Uuid, key: &str) -> Result<Write, StoreError> {
-    let value = metadata_store::encode(&Entry { unix_ms: clock::unix_ms(), failure: None })?;
-    Ok(Write::Put { key: keys::replication_queue(replication) + key, value })
-}
-
-/// Makes an object change conditional on the bucket's version, and queues the key if the bucket is
-/// replicated.
-pub(crate) fn track(bucket: &Bucket, key: &str, change: &mut Change) -> Result<(), StoreError> {
-    change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
-    change.writes.extend(bucket.record.replication.map(|id| enqueue(id, key)).transpose()?);
-    Ok(())
-}
 
 /// How far the target is behind. It is read from the queue, so it is true even if no worker runs.
 #[derive(Debug, Default)]

@@ -12,17 +12,16 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{
-    ReplicationError, ReplicationRecord, Target, load,
-    queue::{BATCH_MAX, Entry, Failure, enqueue},
-    source::LocalObject,
-};
+use super::{ReplicationError, ReplicationRecord, Target, load, queue::BATCH_MAX, source::LocalObject};
 use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
     metadata::{encode_replacement, head::Head, keys},
-    objects::{Listing, Objects, Start},
+    objects::{
+        Listing, Objects, Start,
+        outbox::{Entry, Failure, enqueue},
+    },
 };
 
 const OBJECT_CONCURRENCY: usize = 8;

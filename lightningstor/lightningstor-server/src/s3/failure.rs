@@ -11,7 +11,7 @@ use s3s::{S3Error, S3ErrorCode};
 use super::payload::PayloadError;
 use crate::{
     blocks::BlockError, budgets::BudgetError, catalog::KeyError, commits::CommitError, data::ReceiveError,
-    objects::ObjectError, quota_usage::QuotaError,
+    objects::ObjectError, resource_counts::QuotaError,
 };
 
 fn with_code(code: Code, message: String) -> S3Error {
