@@ -47,7 +47,7 @@ Run these on a voter. Backups do not include the data of large objects or volume
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
     /// Data directory, as passed to `photon up --data`.
-    #[arg(long, value_name = "FOLDER", global = true)]
+    #[arg(long, value_name = "DIR", global = true)]
     data: Option<PathBuf>,
     #[command(subcommand)]
     command: BackupCommand,

@@ -253,7 +253,7 @@ pub(crate) async fn run(
             clusters.migration(service.namespace()?)?.pause().await?;
             let Service { service } = service;
             remark(&format!(
-                "paused; the service works with ChainFire. Continue with photon migrate resume {service}"
+                "paused; the service uses ChainFire. Continue with photon migrate resume {service}"
             ));
             Ok(())
         }
@@ -292,7 +292,7 @@ pub(crate) async fn run(
 fn report_final_phase(phase: Phase) -> Result<()> {
     remark(match phase {
         Phase::Untouched => "the records are in ChainFire, with everything that was written since",
-        Phase::Copying => "the service works with ChainFire again, and the copy was discarded",
+        Phase::Copying => "the service uses ChainFire again, and the copy was discarded",
         _ => "the records are in FlareDB alone; a service that still names ChainFire finds them there",
     });
     Ok(())
@@ -336,7 +336,7 @@ impl Clusters {
         for service in services {
             let name = service.name;
             remark(&match self.count_chainfire_keys(service).await? {
-                0 => format!("{name} works with FlareDB already: nothing to move"),
+                0 => format!("{name} already uses FlareDB: nothing to move"),
                 _ => format!(
                     "{name} has records in both ChainFire and FlareDB; see: photon migrate plan {name}"
                 ),

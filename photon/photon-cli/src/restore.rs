@@ -42,7 +42,7 @@ pub(crate) struct Restore {
     /// A file, or s3://BUCKET/KEY.
     backup: String,
     /// Data directory, as passed to `photon up --data`.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Rebuild this stopped node as the only voter, even if it already has a cloud. Its databases and keys
     /// are moved aside.
@@ -66,7 +66,7 @@ pub(crate) struct Restore {
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Data directory, as passed to `photon up --data`.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Skip confirmation.
     #[arg(long)]

@@ -144,5 +144,5 @@ pub(crate) async fn collect_pages<T>(
 /// Returns the suffix for an error in a batch, which notes that the preceding changes succeeded. Empty if the
 /// first change failed.
 pub(crate) fn partial_success_note(changed_count: usize) -> &'static str {
-    if changed_count == 0 { "" } else { "; those before it were" }
+    if changed_count == 0 { "" } else { "; the preceding ones were" }
 }

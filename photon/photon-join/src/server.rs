@@ -21,7 +21,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 const LIFETIMES_S: RangeInclusive<u64> = 15..=365 * 24 * 3_600;
 /// Error message for a node that has no record. Workers match on part of this text.
 pub(crate) const NODE_REMOVED: &str =
-    "this node was removed from the cloud; to have it back, join it again with a new token";
+    "this node was removed from the cloud; to restore it, join it again with a new token";
 
 /// The service that maintains a node's certificates and roster and, on a voter, admits new nodes.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ pub enum JoinTokenError {
     )]
     Malformed,
     /// The token uses a newer format version.
-    #[error("it is of version {0}, and this program knows version {own}; install the version that the cloud has", own = VERSION)]
+    #[error("the token has version {0}, but this program supports version {own}; install the version that the cloud has", own = VERSION)]
     Version(u8),
 }
 

@@ -37,7 +37,10 @@ pub(crate) fn configure(paths: &Paths, options: &Options) -> Result<()> {
     let pending = read(&paths.data.join(PENDING_ADDRESS_FILE))?.and_then(|address| address.parse().ok());
     let requested_address = options.address.or(pending).map(validate_address).transpose()?;
     let address = requested_address.or_else(|| Some(stored.as_ref()?.address));
-    ensure!(name.is_none() || address.is_some(), "--name is for a node that others reach; add --address");
+    ensure!(
+        name.is_none() || address.is_some(),
+        "--name applies only to a node with an address; add --address"
+    );
     let is_worker = stored.as_ref().is_some_and(|stored| stored.part == NodeRole::Worker);
     ensure!(
         options.tls_san.is_empty() || !is_worker,

@@ -83,7 +83,7 @@ impl Deployment {
         // A full disk must not keep the node from starting.
         if let Err(error) = self.paths.credential_store().complete_names(node_name, self.layout.address) {
             remark(&format!(
-                "the certificates did not get their new names: {:#}",
+                "could not add the new names to the certificates: {:#}",
                 anyhow::Error::from(error)
             ));
         }

@@ -146,7 +146,7 @@ pub(crate) fn check(paths: &Paths, servers: Servers) -> Result<()> {
         Path::new(SYSTEMD_RUNTIME_DIR).exists(),
         "systemd does not run this node; without --install, the cloud runs until you press Ctrl-C"
     );
-    ensure!(servers == Servers::Within, "--install needs a `photon` that has the servers in it");
+    ensure!(servers == Servers::Within, "--install needs a `photon` that was built with the servers");
     check_data_dir(&paths.data)
 }
 
@@ -160,7 +160,9 @@ fn check_data_dir(dir: &Path) -> Result<()> {
         "{path} cannot be in a unit; choose a path of letters, digits, '.', '_' and '-'"
     );
     if let Some(hidden) = HIDDEN_DIRS.iter().find(|hidden| dir.starts_with(hidden)) {
-        bail!("units do not keep data below {hidden}; choose another directory with --data, or leave it out");
+        bail!(
+            "the systemd units cannot access data under {hidden}; choose another directory with --data, or leave it out"
+        );
     }
     Ok(())
 }

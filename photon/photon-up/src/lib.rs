@@ -77,7 +77,7 @@ pub struct Options {
     metadata: Option<Cluster>,
     /// Directory for all data and configuration. Default: /var/lib/photon and /etc/photon for root, otherwise
     /// ~/.local/share/photon.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Address advertised to joining nodes and clients. While the cloud has one node, a later start may add
     /// or change it.

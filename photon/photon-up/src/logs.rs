@@ -32,7 +32,7 @@ pub struct Logs {
     #[arg(long, short = 'n', value_name = "N", default_value_t = 50)]
     lines: u32,
     /// Data directory, as passed to `photon up --data`.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 

@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug, Args)]
 pub struct Down {
     /// Data directory, as passed to `photon up --data`.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Leave instances running, e.g. for an upgrade. Those with --recovers need the node back within 8
     /// seconds.
@@ -80,7 +80,7 @@ impl Down {
             let guest_count = guests::count(&plasmavmc_dir);
             ensure!(
                 guest_count == 0 || self.keep_guests,
-                "{guest_count} instances run without their node; to shut them down, type `photon up` first"
+                "{guest_count} instances are running while the node is stopped; to shut them down, run `photon up` first"
             );
             return Ok("the node was not running");
         };

@@ -131,8 +131,7 @@ fn example_commands(layout: &Layout, photon: &str) -> Vec<String> {
 fn unavailable_features(layout: &Layout) -> impl Iterator<Item = &'static str> {
     let attaches_ports = layout.nets.iter().all(|net| net.has_machine);
     let runs_instances = layout.hosts.iter().all(|host| host.has_machine);
-    let network_note =
-        "Networks can be made, but nothing is plugged into them on this node: that needs root.";
+    let network_note = "Networks can be created, but ports cannot be attached on this node: that needs root.";
     let instance_note = if attaches_ports {
         "Virtual machines do not run on this node: QEMU is not installed (apt-get install qemu-system-x86 qemu-utils)."
     } else {
@@ -185,7 +184,7 @@ mod tests {
             "http://127.0.0.1:9696",
             "https://127.0.0.1:7205",
             "http://127.0.0.1:8773",
-            "nothing is plugged into them on this node: that needs root",
+            "ports cannot be attached on this node: that needs root",
             "do not run on this node: that needs root",
             "Data: /cloud. Ctrl-C stops everything.",
         ] {

@@ -77,8 +77,7 @@ pub(super) fn decrypt(mut ciphertext: impl BufRead, mut out: impl Write, passphr
     let (salt, cost, mut wrapped_key) = parse_header(signed_header).context(INVALID_HEADER)?;
     let file_key =
         wrapping_key(passphrase, &salt, cost)?.open_in_place(nonce(0, false), Aad::empty(), &mut wrapped_key);
-    let file_key =
-        file_key.ok().context("the passphrase is wrong, or the beginning of the file is damaged")?;
+    let file_key = file_key.ok().context("the passphrase is wrong, or the file's header is damaged")?;
     let mac = BASE64.decode(mac).context(INVALID_HEADER)?;
     hmac::verify(&header_key(file_key), signed_header.as_bytes(), &mac).ok().context(INVALID_HEADER)?;
     let mut payload_salt = [0; 16];

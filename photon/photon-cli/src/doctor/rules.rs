@@ -176,7 +176,7 @@ fn check_backup(facts: &[NodeFacts], now_ms: u64) -> Option<Finding> {
         "backup",
         "cloud",
         found,
-        "at a voter: photon backup schedule FOLDER --every 1d --keep 7",
+        "on a voter: photon backup schedule DIR --every 1d --keep 7",
     ))
 }
 

@@ -151,7 +151,7 @@ pub(super) async fn run(args: Import, session: &Session) -> Result<()> {
     let image = progress.display_during(import(spec, &mut sources, &progress, session)).await?;
     let row = ImageRow::from(image);
     session.output.row(&row)?;
-    remark(&format!("To start an instance of it: {}", session.command(&["launch", &row.display_name()])));
+    remark(&format!("To launch an instance from it: {}", session.command(&["launch", &row.display_name()])));
     Ok(())
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "FIRST-LAST", value_parser = range)]
     range: Range,
     /// How the addresses are announced.
-    #[arg(long, value_enum, ignore_case = true, value_name = "HOW", default_value = "arp")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "MODE", default_value = "arp")]
     announce: Announce,
     /// Network interface to assign the addresses to on each node. Required with arp.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]

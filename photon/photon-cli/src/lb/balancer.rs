@@ -75,7 +75,7 @@ pub(super) struct Create {
     algorithm: Option<Algorithm>,
     /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
     /// (app-cookie:JSESSIONID), or by client address (source-ip). Default: none.
-    #[arg(long, value_name = "HOW", value_parser = persistence)]
+    #[arg(long, value_name = "MODE", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     /// Log each HTTP request or TCP connection; see `photon lb logs`.
     #[arg(long)]

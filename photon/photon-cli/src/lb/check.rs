@@ -23,7 +23,7 @@ pub(super) struct CheckArgs {
     /// Health check type: `tcp` (connect), `http:/PATH` or `https:/PATH` (request), `tls` (handshake), `grpc`
     /// (gRPC health service), `udp` (healthy unless datagrams are refused) or `none`. Default: tcp; udp for
     /// UDP members.
-    #[arg(long, value_name = "HOW", value_parser = check)]
+    #[arg(long, value_name = "MODE", value_parser = check)]
     check: Option<Check>,
     /// Check interval in milliseconds. Default: 5000.
     #[arg(long, value_name = "MS")]

@@ -147,7 +147,7 @@ impl ListenerCertificates {
             self.certificate.iter().chain(&self.sni_certificates).find(|name| looks_like_path(name))
         {
             return Err(Misuse(format!(
-                "expected the name of a certificate; to make one of the file: \
+                "expected the name of a certificate; to create one from the file: \
                  photon lb certificate create NAME --certificate {file}"
             ))
             .into());

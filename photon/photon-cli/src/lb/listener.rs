@@ -103,7 +103,7 @@ struct Settings {
     timeout_member_data_ms: Option<u64>,
     /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address
     /// and reply directly to clients (direct). Operators only. Default: none.
-    #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
     kernel_path: Option<KernelPath>,
     /// Log each HTTP request or TCP connection; see `photon lb logs`. Default: false.
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]

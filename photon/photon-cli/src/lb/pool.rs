@@ -67,7 +67,7 @@ pub(super) struct Create {
     algorithm: Option<Algorithm>,
     /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
     /// (app-cookie:JSESSIONID), or by client address (source-ip). Default: none.
-    #[arg(long, value_name = "HOW", value_parser = persistence)]
+    #[arg(long, value_name = "MODE", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
     proxy_protocol: ProxyProtocolArgs,
@@ -89,7 +89,7 @@ pub(super) struct Update {
     algorithm: Option<Algorithm>,
     /// Session persistence: by FiberLB cookie (cookie), combined with an application cookie
     /// (app-cookie:JSESSIONID), by client address (source-ip), or disabled (none).
-    #[arg(long, value_name = "HOW", value_parser = persistence)]
+    #[arg(long, value_name = "MODE", value_parser = persistence)]
     persistence: Option<SessionPersistence>,
     #[command(flatten)]
     proxy_protocol: ProxyProtocolArgs,

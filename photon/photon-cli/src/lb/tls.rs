@@ -26,7 +26,7 @@ enum Authentication {
 #[derive(Debug, Args)]
 pub(super) struct ListenerTlsArgs {
     /// Request a client certificate signed by the client CA: none, optional or mandatory. Default: none.
-    #[arg(long, value_enum, ignore_case = true, value_name = "WHETHER")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
     client_authentication: Option<Authentication>,
     /// Name of the client CA, from `photon lb certificate create NAME --ca FILE`. An empty string clears it.
     #[arg(long, value_name = "NAME")]

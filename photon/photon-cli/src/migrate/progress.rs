@@ -22,7 +22,7 @@ pub(super) struct StatusRow(pub(super) Status);
 
 impl Row for StatusRow {
     const COLUMNS: &'static [&'static str] =
-        &["SERVICE", "PHASE", "COPIED", "CHAINFIRE", "FLAREDB", "A SECOND", "BEHIND", "LEFT", "MOVED BY"];
+        &["SERVICE", "PHASE", "COPIED", "CHAINFIRE", "FLAREDB", "RECORDS/S", "BEHIND", "LEFT", "MOVED BY"];
 
     fn cells(&self) -> Vec<String> {
         let Status { service, phase, paused, source_records, target_records, report, left_ms, .. } = &self.0;
@@ -158,7 +158,7 @@ fn status_message(status: &Status) -> String {
             "moved: FlareDB serves {target_records} records, and ChainFire is kept up to date; end with photon migrate \
              complete {service}, or rollback {service}"
         ),
-        Phase::Returning => "going back to ChainFire".to_owned(),
+        Phase::Returning => "rolling back to ChainFire".to_owned(),
         Phase::Completed => "removing the copies in ChainFire".to_owned(),
     }
 }

@@ -110,7 +110,8 @@ struct FloatingIpRow {
 }
 
 impl Row for FloatingIpRow {
-    const COLUMNS: &'static [&'static str] = &["FLOATING IP", "NETWORK", "PORT", "STANDS FOR", "DESCRIPTION"];
+    const COLUMNS: &'static [&'static str] =
+        &["FLOATING IP", "NETWORK", "PORT", "FIXED ADDRESS", "DESCRIPTION"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -164,7 +165,11 @@ pub(super) async fn run(command: FloatingIpCommand, session: &Session) -> Result
             show(check_response(response, || format!("{address} was not changed"))?, &wait, session).await
         }
         FloatingIpCommand::Release { address, yes, write_options } => {
-            confirm(&format!("This releases {address}, and others may get it."), yes, NonInteractive::Done)?;
+            confirm(
+                &format!("This releases {address}, which may then be allocated to another project."),
+                yes,
+                NonInteractive::Done,
+            )?;
             let project = session.project();
             let expected_version = write_options.if_version;
             let request = DeleteFloatingIpRequest { project, floating_ip: address.clone(), expected_version };

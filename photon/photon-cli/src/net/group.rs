@@ -98,10 +98,10 @@ pub(super) struct Allow {
     traffic: Vec<Traffic>,
     /// Ingress source: a CIDR such as 10.0.0.0/8, group:NAME, addresses:NAME or all. Repeatable. Default:
     /// all.
-    #[arg(long, value_name = "WHOM", value_parser = rule::remote, value_delimiter = ',')]
+    #[arg(long, value_name = "REMOTE", value_parser = rule::remote, value_delimiter = ',')]
     from: Vec<Remote>,
     /// Egress destination.
-    #[arg(long, value_name = "WHOM", value_parser = rule::remote, value_delimiter = ',', conflicts_with = "from")]
+    #[arg(long, value_name = "REMOTE", value_parser = rule::remote, value_delimiter = ',', conflicts_with = "from")]
     to: Vec<Remote>,
     /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]

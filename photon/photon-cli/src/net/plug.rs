@@ -93,7 +93,7 @@ pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
             let port = existing_port.unwrap_or_default();
             let request = PlugPortRequest { project: session.project(), port: port.clone(), binding };
             let response = session.client.ports().plug_port(session.request(request)).await;
-            check_response(response, || format!("port {port} was not plugged in"))?
+            check_response(response, || format!("port {port} was not attached"))?
         }
     };
     session.wait_until_applied(attached_port.version, &wait).await?;
@@ -103,7 +103,7 @@ pub(super) async fn plug(args: Plug, session: &Session) -> Result<()> {
     let status = show::fetch_port_details(&attached_port.id, session).await?;
     session.output.row(&status.port)?;
     let problem = status.failure_message();
-    problem.map_or(Ok(()), |reason| Err(NotApplied(format!("the port is plugged in, but {reason}")).into()))
+    problem.map_or(Ok(()), |reason| Err(NotApplied(format!("the port is attached, but {reason}")).into()))
 }
 
 /// Detaches a port.

@@ -199,7 +199,7 @@ impl RouterRow {
 
 impl Row for RouterRow {
     const COLUMNS: &'static [&'static str] =
-        &["ROUTER", "SUBNETS", "LEADS TO", "ADDRESS THERE", "ROUTES", "STATE", "DESCRIPTION"];
+        &["ROUTER", "SUBNETS", "EXTERNAL NETWORK", "EXTERNAL ADDRESS", "ROUTES", "STATE", "DESCRIPTION"];
 
     fn cells(&self) -> Vec<String> {
         vec![

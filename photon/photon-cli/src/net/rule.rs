@@ -18,8 +18,8 @@ const ICMP: u32 = 1;
 const ICMPV6: u32 = 58;
 /// Protocols that can be given by name. Others must be given by number.
 const PROTOCOLS: [(&str, u32); 4] = [("tcp", 6), ("udp", 17), ("icmp", ICMP), ("icmpv6", ICMPV6)];
-const TRAFFIC_SYNTAX_ERROR: &str = "expected tcp or udp, with ports if you like, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with a type if you \
-                        like, such as icmp:8; all; or the number of a protocol";
+const TRAFFIC_SYNTAX_ERROR: &str = "expected tcp or udp, with optional ports, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with an optional \
+                        type, such as icmp:8; all; or the number of a protocol";
 const ALL: &str = "all";
 
 /// The protocol and ports that a rule matches.

@@ -107,7 +107,7 @@ impl PortDetails {
         } else if self.port.is_detached() {
             let hint = errors::TRANSLATION
                 .command(&self.project, &["plug", &self.port.display_name(), "--namespace", "NAMESPACE"]);
-            Some((false, format!("it is not plugged in; to plug it in: {hint}")))
+            Some((false, format!("not attached; to attach it: {hint}")))
         } else if self.findings.is_empty() {
             Some((false, "no node runs PrismNET".to_owned()))
         } else {
@@ -267,6 +267,6 @@ mod tests {
     #[test]
     fn detached_port_suggests_plug_command() {
         let hint = "photon net plug web-1 --namespace NAMESPACE";
-        assert!(lines(&port(false, None, Vec::new())).contains(&format!("to plug it in: {hint} |")));
+        assert!(lines(&port(false, None, Vec::new())).contains(&format!("to attach it: {hint} |")));
     }
 }

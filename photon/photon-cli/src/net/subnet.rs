@@ -102,7 +102,7 @@ struct Settings {
     #[arg(long = "route", value_name = "CIDR=ADDRESS", value_parser = parse::route, value_delimiter = ',')]
     routes: Vec<Route>,
     /// IPv6 address mode. Default: stateful.
-    #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
     ipv6_mode: Option<Mode>,
 }
 

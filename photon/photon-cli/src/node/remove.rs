@@ -95,6 +95,6 @@ async fn mark_disks_gone(node: &Machine, storage: &LightningStor) -> Result<()> 
 
 fn warn_on_failure<T>(service: &str, node: &str, response: Result<Response<T>, Status>) {
     if let Some(status) = response.err().filter(|status| status.code() != Code::NotFound) {
-        remark(&format!("{}; afterwards, type: photon {service} node remove {node}", status.message()));
+        remark(&format!("{}; afterwards, run: photon {service} node remove {node}", status.message()));
     }
 }

@@ -82,7 +82,7 @@ fn unlimited_or<E>(text: &str, parse: fn(&str) -> Result<u64, E>) -> Result<u64,
 }
 
 impl Row for QuotaRow {
-    const COLUMNS: &'static [&'static str] = &["PROJECT", "WHAT", "HAS", "MAY HAVE"];
+    const COLUMNS: &'static [&'static str] = &["PROJECT", "RESOURCE", "USED", "LIMIT"];
 
     fn cells(&self) -> Vec<String> {
         let count = self.count.map_or_else(|| "-".to_owned(), |count| count.to_string());

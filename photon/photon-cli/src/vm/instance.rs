@@ -151,7 +151,7 @@ pub(super) async fn resize(args: Resize, session: &Session) -> Result<()> {
 async fn grow_boot_disk(instance: &str, bytes: u64, session: &Session) -> Result<()> {
     let record = find(instance, session).await?;
     let boot_disk = record.volumes.into_iter().next();
-    let boot_disk = boot_disk.with_context(|| format!("instance {instance} has no disk that could grow"))?;
+    let boot_disk = boot_disk.with_context(|| format!("instance {instance} has no disk to resize"))?;
     let request = UpdateVolumeRequest {
         project: session.project(),
         volume: boot_disk.volume_id,
@@ -166,7 +166,9 @@ async fn grow_boot_disk(instance: &str, bytes: u64, session: &Session) -> Result
 pub(super) async fn delete(args: Delete, session: &Session) -> Result<()> {
     let Delete { instance, yes, expected, wait } = args;
     confirm(
-        &format!("This deletes instance {instance} with its snapshots, and the disks that were made for it."),
+        &format!(
+            "This deletes instance {instance} with its snapshots, and the disks that were created with it."
+        ),
         yes,
         NonInteractive::Done,
     )?;

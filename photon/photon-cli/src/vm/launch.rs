@@ -151,7 +151,8 @@ impl FirstBoot {
         if data.len() > USER_DATA_BYTES_MAX {
             let file = file.display();
             let limit = format_size(USER_DATA_BYTES_MAX as u64);
-            let message = format!("{file} is too long: at most {limit} are accepted; let it fetch the rest");
+            let message =
+                format!("{file} is too long: at most {limit} are accepted; have the guest download the rest");
             return Err(Misuse(message).into());
         }
         Ok(data)

@@ -100,7 +100,7 @@ impl NodeRow {
 
 impl Row for NodeRow {
     const COLUMNS: &'static [&'static str] =
-        &["NODE", "ZONE", "STATE", "INSTANCES", "CPUS", "MEMORY", "DISK", "ACCELERATOR", "BECAUSE"];
+        &["NODE", "ZONE", "STATE", "INSTANCES", "CPUS", "MEMORY", "DISK", "ACCELERATOR", "REASON"];
 
     fn cells(&self) -> Vec<String> {
         let reserved = &self.reserved;

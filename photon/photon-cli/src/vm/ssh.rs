@@ -60,7 +60,10 @@ pub(super) async fn default_key(networks: &PrismNet) -> Option<String> {
     let defaults = networks.hosts().get_defaults(networks.request(GetDefaultsRequest {})).await;
     let has_default_networks = defaults.ok()?.into_inner().default_networks;
     let key = has_default_networks.then(public_key)?;
-    key.inspect_err(|error| remark(&format!("the instance gets no key for `photon vm ssh`: {error:#}"))).ok()
+    key.inspect_err(|error| {
+        remark(&format!("could not give the instance a key for `photon vm ssh`: {error:#}"))
+    })
+    .ok()
 }
 
 /// Returns the default public key, generating the key pair on first use.

@@ -34,7 +34,7 @@ fn invalid_listener_member_and_check_are_rejected() {
     assert_usage_error(
         "create web --listen 80 --check http:health",
         expect![[r#"
-            error: invalid value 'http:health' for '--check <HOW>': expected tcp, tls, udp, grpc, none, or http: or https: and a path, such as http:/health
+            error: invalid value 'http:health' for '--check <MODE>': expected tcp, tls, udp, grpc, none, or http: or https: and a path, such as http:/health
 
             For more information, try '--help'.
         "#]],

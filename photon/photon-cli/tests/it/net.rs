@@ -39,7 +39,7 @@ fn invalid_subnet_route_and_rule_are_rejected() {
     assert_usage_error(
         "group create web --allow http",
         expect![[r#"
-            error: invalid value 'http' for '--allow <TRAFFIC>': expected tcp or udp, with ports if you like, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with a type if you like, such as icmp:8; all; or the number of a protocol
+            error: invalid value 'http' for '--allow <TRAFFIC>': expected tcp or udp, with optional ports, such as tcp:443 or tcp:8000-8100; icmp or icmpv6, with an optional type, such as icmp:8; all; or the number of a protocol
 
             For more information, try '--help'.
         "#]],

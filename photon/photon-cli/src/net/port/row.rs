@@ -162,7 +162,7 @@ impl PortRow {
 
 impl Row for PortRow {
     const COLUMNS: &'static [&'static str] =
-        &["PORT", "NETWORK", "ADDRESSES", "MAC ADDRESS", "GROUPS", "PLUGGED IN", "STATE"];
+        &["PORT", "NETWORK", "ADDRESSES", "MAC ADDRESS", "GROUPS", "ATTACHED TO", "STATE"];
 
     fn cells(&self) -> Vec<String> {
         vec![

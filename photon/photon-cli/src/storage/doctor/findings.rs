@@ -15,7 +15,7 @@ pub(super) struct Finding {
 }
 
 impl Row for Finding {
-    const COLUMNS: &'static [&'static str] = &["WHERE", "FOUND", "DO"];
+    const COLUMNS: &'static [&'static str] = &["WHERE", "FOUND", "FIX"];
 
     fn cells(&self) -> Vec<String> {
         vec![self.place.clone(), self.found.clone(), self.advice.clone()]

@@ -155,7 +155,7 @@ impl InstanceRow {
             ("why", self.reason.clone()),
             ("next", hint),
             ("node", self.machine.clone()),
-            ("goes to", self.destination.clone()),
+            ("moving to", self.destination.clone()),
             ("processors", self.cpus.to_string()),
             ("memory", self.memory()),
             ("image", self.image.clone()),
