@@ -28,14 +28,16 @@ use tonic::{Request, Response, Status};
 use self::visibility::Caller;
 pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, system::SystemApi};
 use crate::{
-    S3Config, access_keys, clock,
+    S3Config,
+    accounting::resource_counts::{Kind, QuotaError},
+    background::access_keys,
+    clock,
     commits::{Change, CommitError},
     metadata::{
         keys,
         records::{AccessKeyRecord, Account, KeyScope},
     },
     objects::Objects,
-    resource_counts::{Kind, QuotaError},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;

@@ -22,12 +22,14 @@ use uuid::Uuid;
 
 use self::{delay::CommitDelay, group::Group};
 use crate::{
-    budgets::{BudgetError, Footprint},
+    accounting::{
+        budgets::{BudgetError, Footprint},
+        quotas::{self, AllowanceError, ProjectQuotas, QuotaExceeded, RecentlyFull},
+        resource_counts::QuotaError,
+        usage::{Rows, Usage},
+    },
     metadata::{ServiceStore, head::Head, keys},
     metrics::CommitMetrics,
-    quotas::{self, AllowanceError, ProjectQuotas, QuotaExceeded, RecentlyFull},
-    resource_counts::QuotaError,
-    usage::{Rows, Usage},
 };
 
 /// The maximum number of queued changes.

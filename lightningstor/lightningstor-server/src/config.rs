@@ -13,7 +13,7 @@ use photon_runtime::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{data::GRACE_S, placement::ErasureCode};
+use crate::storage::{data::GRACE_S, placement::ErasureCode};
 
 /// The complete server configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]

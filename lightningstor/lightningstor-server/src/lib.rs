@@ -3,11 +3,11 @@
 //! An object's metadata, its *head*, is one record in the metadata store. Small objects are stored inline in
 //! the head, and larger ones on disks. One commit publishes an object. A request passes through `s3`
 //! (authentication and the codec), `objects` (protocol-independent operations), and then `commits` (group
-//! commit of metadata) and `data` (streaming to and from disks). `metadata` defines the keys and records.
+//! commit of metadata) and `storage` (streaming to and from disks). `metadata` defines the keys and records.
 //!
-//! All processes are peers. `cluster` tracks their disks and the placement map, `disks` accesses local and
-//! remote disks, and `blocks` distributes data across them. Each disk restores its own missing blocks
-//! (`repair`). `doctor` finds lost and orphaned data.
+//! `rules` evaluates bucket and object settings, and `accounting` enforces quotas and budgets. `background`
+//! collects garbage, repairs disks and replicates buckets. `api` is the gRPC control API. All processes are
+//! peers.
 //!
 //! To extend the S3 API, start in `s3::codec`. A rule that another protocol would also need belongs in
 //! `objects`.
@@ -22,45 +22,22 @@
 //! - Unsigned requests are denied unless a bucket policy or ACL allows them.
 //! - Unsupported features return S3's `NotImplemented` instead of being ignored.
 
-mod access_keys;
-mod acl;
+mod accounting;
 mod api;
-mod blocks;
-mod budgets;
+mod background;
 mod catalog;
 mod clock;
-mod cluster;
 mod commits;
 mod config;
-mod cors;
-mod data;
-mod digests;
-mod disks;
-mod doctor;
-mod encryption;
-mod hashing;
-mod health;
-mod lifecycle;
-mod locks;
 mod metadata;
 mod metrics;
 mod objects;
-mod placement;
-mod quota_usage;
-mod quotas;
-mod repair;
-mod replication;
-mod resource_counts;
+mod rules;
 mod s3;
 mod server;
-mod shards;
-mod sweep;
-mod system;
-mod tags;
+mod storage;
 #[cfg(test)]
 mod test_cluster;
-mod throttle;
-mod usage;
 
 pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};

@@ -23,9 +23,11 @@ use prometheus_client::{
 use tokio::time::Instant;
 
 use crate::{
-    cluster::View,
-    disks::{Disks, LocalDisk},
     metadata::records::DiskState,
+    storage::{
+        cluster::View,
+        disks::{Disks, LocalDisk},
+    },
 };
 
 /// Latency buckets, from a cached small object to a slow upload of a large one.

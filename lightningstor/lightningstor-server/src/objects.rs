@@ -7,6 +7,7 @@
 mod buckets;
 mod listing;
 pub(crate) mod outbox;
+pub(crate) mod quota_usage;
 mod quotas;
 mod recovery;
 mod replace;
@@ -26,7 +27,6 @@ use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::SealingError;
 
-use self::replace::NewHead;
 pub(crate) use self::{
     listing::{Listing, ListingPage, Start, common_prefix},
     sealing::Encryption,
@@ -34,23 +34,24 @@ pub(crate) use self::{
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
     version_listing::{VersionPage, VersionQuery},
 };
+use self::{quota_usage::QuotaUsage, replace::NewHead};
 use crate::{
-    blocks::BlockError,
-    budgets::Budgets,
+    accounting::{budgets::Budgets, quotas::QuotaExceeded},
     catalog::{Bucket, Catalog},
     clock,
     commits::{Change, CommitError, Commits},
-    data::{DataStore, ReceiveError, ReceivedData},
-    digests::Digests,
-    encryption::{ObjectKey, Sealer},
-    locks::Lock,
     metadata::{
         ServiceStore,
         head::{ChecksumKind, Details, Head, HeadSummary},
         keys,
     },
-    quota_usage::QuotaUsage,
-    quotas::QuotaExceeded,
+    rules::locks::Lock,
+    storage::{
+        blocks::BlockError,
+        data::{DataStore, ReceiveError, ReceivedData},
+        digests::Digests,
+        encryption::{ObjectKey, Sealer},
+    },
 };
 
 /// The limit on optimistic retries. Every conflict means that another writer made progress.

@@ -52,8 +52,8 @@ use crate::{
     catalog::{AccessKey, Catalog},
     clock,
     config::S3Config,
-    cors::{self, CorsRequest},
     objects::Objects,
+    rules::cors::{self, CorsRequest},
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");

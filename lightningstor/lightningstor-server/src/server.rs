@@ -29,29 +29,32 @@ use tokio::{
 };
 
 use crate::{
-    access_keys,
+    accounting::budgets::{Budgets, Defaults},
     api::{Api, BucketsApi, DisksApi, DoctorApi, SystemApi},
-    blocks::Blocks,
-    budgets::{Budgets, Defaults},
+    background::{
+        access_keys,
+        doctor::Doctor,
+        health,
+        lifecycle::Runner,
+        repair::{Repair, scrub},
+        replication::Supervisor,
+        sweep::{Retention, Sweeper},
+        throttle::Throttle,
+    },
     catalog::Catalog,
-    cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController},
     commits::Commits,
     config::{Config, DisksConfig, LifecycleConfig, S3Config},
-    data::DataStore,
-    disks::{Disks, LocalDisk, Peers, PeersApi},
-    doctor::Doctor,
-    hashing::Hashing,
-    health,
-    lifecycle::Runner,
     metadata::{NAMESPACE, ServiceStore, backends},
     metrics::{DiskCollector, RequestMetrics, SweepMetrics},
-    objects::Objects,
-    quota_usage::QuotaUsage,
-    repair::{Repair, scrub},
-    replication::Supervisor,
+    objects::{Objects, quota_usage::QuotaUsage},
     s3::{Metered, S3},
-    sweep::{Retention, Sweeper},
-    throttle::Throttle,
+    storage::{
+        blocks::Blocks,
+        cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController},
+        data::DataStore,
+        disks::{Disks, LocalDisk, Peers, PeersApi},
+        hashing::Hashing,
+    },
 };
 
 const SEALING_KEYS: &str = "sealing_keys_file";

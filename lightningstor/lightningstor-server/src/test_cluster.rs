@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::placement::{ErasureCode, next_map};
+use crate::storage::placement::{ErasureCode, next_map};
 use bytes::Bytes;
 use lightningstor_extents::{DataId, Disk, DiskId, OpenError, Options};
 use metadata_store::EmbeddedStore;
@@ -19,19 +19,22 @@ use uuid::Uuid;
 
 use crate::{
     Config,
-    blocks::{Block, Blocks},
-    budgets::{Budgets, Defaults},
+    accounting::budgets::{Budgets, Defaults},
+    background::{
+        repair::{Repair, scrub},
+        throttle::Throttle,
+    },
     catalog::Catalog,
-    cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController, View},
     commits::Commits,
-    data::DataStore,
-    disks::{Disks, LocalDisk, Peers},
-    hashing::Hashing,
     metadata::{NAMESPACE, ServiceStore},
-    objects::Objects,
-    quota_usage::QuotaUsage,
-    repair::{Repair, scrub},
-    throttle::Throttle,
+    objects::{Objects, quota_usage::QuotaUsage},
+    storage::{
+        blocks::{Block, Blocks},
+        cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController, View},
+        data::DataStore,
+        disks::{Disks, LocalDisk, Peers},
+        hashing::Hashing,
+    },
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -16,12 +16,12 @@ use super::{
     visibility::{self, Caller},
 };
 use crate::{
-    acl::Ownership,
+    accounting::quotas::Quota,
     catalog,
-    disks::Disks,
     metadata::{keys, records::BucketRecord},
     objects::{ObjectError, Objects},
-    quotas::Quota,
+    rules::acl::Ownership,
+    storage::disks::Disks,
 };
 
 /// Implements the `Buckets` gRPC service.

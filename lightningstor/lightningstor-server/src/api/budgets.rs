@@ -5,7 +5,7 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
 use super::{Api, store_status, visibility::Caller};
-use crate::budgets::{DEFAULT_RETENTION_DAYS, Limits};
+use crate::accounting::budgets::{DEFAULT_RETENTION_DAYS, Limits};
 
 impl Api {
     async fn budget(&self, project: &str, limits: Limits) -> Result<Response<Budget>, Status> {

@@ -10,12 +10,14 @@ use tonic::{Request, Response, Status};
 
 use super::{authorize_operator, store_status};
 use crate::{
-    blocks::Blocks,
-    cluster::{KnownDisk, View, failed_disk_advice},
-    health,
+    background::health,
     metadata::{
         keys,
         records::{DiskRecord, DiskState},
+    },
+    storage::{
+        blocks::Blocks,
+        cluster::{KnownDisk, View, failed_disk_advice},
     },
 };
 

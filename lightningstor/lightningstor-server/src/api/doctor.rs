@@ -12,9 +12,11 @@ use tonic::{Request, Response, Status};
 
 use super::{authorize_operator, store_status};
 use crate::{
-    doctor::{CheckProgress, Doctor},
+    background::{
+        doctor::{CheckProgress, Doctor},
+        throttle::Throttle,
+    },
     objects::Objects,
-    throttle::Throttle,
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use super::{Api, commit_status, store_status, visibility::Caller};
-use crate::{commits::CommitError, quotas::Quota};
+use crate::{accounting::quotas::Quota, commits::CommitError};
 
 impl Api {
     /// Returns a project's current usage and quotas.

@@ -14,8 +14,8 @@ use super::{
     store_status,
 };
 use crate::{
+    background::replication::{self, Backlog, REPLICATIONS_MAX, SEALING_PURPOSE, Target},
     catalog::Bucket,
-    replication::{self, Backlog, REPLICATIONS_MAX, SEALING_PURPOSE, Target},
 };
 
 impl BucketsApi {

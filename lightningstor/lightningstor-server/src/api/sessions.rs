@@ -7,10 +7,10 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, key_action, new_key_id, new_secret, visibility::Caller};
 use crate::{
+    background::system,
     catalog::SessionClaims,
     clock,
     metadata::records::{Account, Owner},
-    system,
 };
 
 /// A session outlives the revocation of its creator's token by at most this time.

@@ -15,7 +15,7 @@ use tokio::{
 use tonic::{Request, Response, Status};
 
 use super::{BucketsApi, ID_CHARS, SECRET_CHARS, buckets::object_status, visibility::Caller};
-use crate::system::{self, KEY_COMMENT, State};
+use crate::background::system::{self, KEY_COMMENT, State};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 

@@ -17,10 +17,12 @@ use prost::Message;
 use ring::digest::{SHA256, digest};
 
 use crate::{
-    acl::Acl,
-    encryption::{CryptoError, EncryptionInfo, ObjectKey},
-    locks::Lock,
-    tags::{self, Tags},
+    rules::{
+        acl::Acl,
+        locks::Lock,
+        tags::{self, Tags},
+    },
+    storage::encryption::{CryptoError, EncryptionInfo, ObjectKey},
 };
 
 const FORMAT: u8 = 1;
@@ -185,7 +187,7 @@ pub(crate) struct StoredData {
     pub(crate) code: i32,
 }
 
-/// The stored form of [`crate::placement::ErasureCode`].
+/// The stored form of [`crate::storage::placement::ErasureCode`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum StoredCode {

@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{
-    acl::{Acl, Ownership},
-    cors::CorsRule,
-    encryption::EncryptionInfo,
-    lifecycle::Rule,
-    locks::{BucketLock, Lock},
-    tags::Tags,
+    rules::{
+        acl::{Acl, Ownership},
+        cors::CorsRule,
+        lifecycle::Rule,
+        locks::{BucketLock, Lock},
+        tags::Tags,
+    },
+    storage::encryption::EncryptionInfo,
 };
 
 /// A project's account number, as used in policies.

@@ -8,17 +8,19 @@ use uuid::Uuid;
 
 use super::{ATTEMPTS_MAX, ObjectError, Objects};
 use crate::{
-    budgets::{Footprint, charge_for},
+    accounting::{
+        budgets::{Footprint, charge_for},
+        resource_counts::Kind,
+    },
+    background::system,
     catalog::Bucket,
     clock,
     commits::{Change, CommitError},
-    locks::BucketLock,
     metadata::{
         encode_replacement, keys,
         records::{BucketRecord, Owner, Versioning},
     },
-    resource_counts::Kind,
-    system,
+    rules::locks::BucketLock,
 };
 
 /// Settings up to this size are accepted over budget, because a lifecycle rule may be the remedy.

@@ -6,11 +6,13 @@ use uuid::Uuid;
 
 use super::{ATTEMPTS_MAX, ObjectError, Objects};
 use crate::{
+    accounting::{
+        quotas::{self, BucketUsage, Quota},
+        usage::Usage,
+    },
     catalog::Bucket,
     commits::{Change, CommitError},
     metadata::{keys, records::Versioning},
-    quotas::{self, BucketUsage, Quota},
-    usage::Usage,
 };
 
 /// The number of usage rows deleted per commit. Every process that has ever written to the bucket has rows.

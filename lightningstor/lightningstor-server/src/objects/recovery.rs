@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lightningstor_extents::DataId;
 
 use super::{Condition, NewHead, ObjectError, Objects, PART_NUMBER_MAX};
-use crate::{catalog::Bucket, commits::Change, data::Manifest, metadata::head::Head};
+use crate::{catalog::Bucket, commits::Change, metadata::head::Head, storage::data::Manifest};
 
 /// The maximum length of an object key.
 const KEY_BYTES_MAX: usize = 1_024;

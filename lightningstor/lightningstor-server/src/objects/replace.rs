@@ -9,17 +9,17 @@ use uuid::Uuid;
 
 use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_for_new_version, outbox};
 use crate::{
+    background::system::is_system_object,
     catalog::Bucket,
     clock,
     commits::{Change, CommitError},
-    data::release_data,
-    locks::Lock,
     metadata::{
         head::{Details, Head, HeadDecodeError, HeadSummary, VersionId},
         keys,
         records::{NullVersionRecord, Versioning},
     },
-    system::is_system_object,
+    rules::locks::Lock,
+    storage::data::release_data,
 };
 
 /// A new head, and further changes for the same commit.

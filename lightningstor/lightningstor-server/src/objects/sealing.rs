@@ -7,10 +7,12 @@ use metadata_store::StoreError;
 use super::{ObjectError, Objects};
 use crate::{
     catalog::Bucket,
-    data::{ReceiveError, ReceivedData},
-    digests::Digests,
-    encryption::{EncryptionInfo, ObjectKey, Sealer},
     metadata::head::Head,
+    storage::{
+        data::{ReceiveError, ReceivedData},
+        digests::Digests,
+        encryption::{EncryptionInfo, ObjectKey, Sealer},
+    },
 };
 
 /// The sealing purpose that object keys are bound to.

@@ -4,9 +4,11 @@ use lightningstor_policy::Policy;
 
 use super::ObjectError;
 use crate::{
-    acl::{Acl, Ownership},
-    locks::BucketLock,
     metadata::records::{BucketRecord, Versioning},
+    rules::{
+        acl::{Acl, Ownership},
+        locks::BucketLock,
+    },
 };
 
 impl BucketRecord {

@@ -12,24 +12,28 @@ use proptest::prelude::*;
 
 use super::{Condition, ObjectError, Objects, RequestedObject, RequestedPart, VersionQuery};
 use crate::{
-    blocks::Blocks,
+    accounting::{
+        quotas::Quota,
+        usage::{Row, Usage},
+    },
     catalog::Bucket,
     clock,
     commits::Change,
-    data::DataStore,
-    digests::Digests,
-    disks::{Disks, Peers},
-    hashing::Hashing,
-    locks::{BucketLock, Lock, Mode, Period, Retention},
     metadata::{
         head::{Details, Head, HeadSummary, VersionId},
         keys,
         records::{BucketRecord, UploadRecord, Versioning},
     },
-    placement::ErasureCode,
-    quotas::Quota,
+    rules::locks::{BucketLock, Lock, Mode, Period, Retention},
+    storage::{
+        blocks::Blocks,
+        data::DataStore,
+        digests::Digests,
+        disks::{Disks, Peers},
+        hashing::Hashing,
+        placement::ErasureCode,
+    },
     test_cluster::TestCluster,
-    usage::{Row, Usage},
 };
 
 const BUCKET: &str = "versions";

@@ -14,18 +14,20 @@ use uuid::Uuid;
 pub(crate) use self::completion::{PART_BYTES_MIN, RequestedObject, RequestedPart};
 use super::{Encryption, ObjectError, Objects, UploadQuery};
 use crate::{
-    budgets::{Footprint, charge_for},
+    accounting::{
+        budgets::{Footprint, charge_for},
+        usage::Usage,
+    },
     catalog::Bucket,
     clock,
     commits::{Change, CommitError},
-    data::{GRACE_S, ReceivedData, release_data},
     metadata::{
         encode_replacement,
         head::{ChecksumKind, Details, Head, HeadSummary},
         keys,
         records::{EndedUploadRecord, UploadRecord},
     },
-    usage::Usage,
+    storage::data::{GRACE_S, ReceivedData, release_data},
 };
 
 /// The highest part number.

@@ -4,18 +4,20 @@ use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Wri
 
 use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, outbox, replace::HeadRecord};
 use crate::{
-    acl::Acl,
-    budgets::Footprint,
+    accounting::budgets::Footprint,
     catalog::Bucket,
     clock,
     commits::{Change, CommitError},
-    data::release_data,
-    locks::Lock,
     metadata::{
         head::{Details, Head, HeadSummary, HeaderField, SUMMARY_BYTES_MAX, TAGS, VersionId},
         keys,
     },
-    tags::{self, Tags},
+    rules::{
+        acl::Acl,
+        locks::Lock,
+        tags::{self, Tags},
+    },
+    storage::data::release_data,
 };
 
 /// How many noncurrent versions of a key are searched for an imported version ID.

@@ -24,17 +24,19 @@ use self::actions::Requirement;
 pub(super) use self::actions::has_grants;
 pub(super) use self::condition_keys::{RequestInfo, RequestedLock};
 use crate::{
-    acl::{self, Acl},
-    budgets::RequestPermit,
+    accounting::budgets::RequestPermit,
+    background::system,
     catalog::Bucket,
     metadata::{
         head::{Head, VersionId},
         records::Owner,
     },
     objects::{ObjectError, Objects},
+    rules::{
+        acl::{self, Acl},
+        tags::Tags,
+    },
     s3::{Identity, XML_BYTES_MAX},
-    system,
-    tags::Tags,
 };
 
 /// Authorizes S3 requests.

@@ -10,8 +10,11 @@ use s3s::{S3Error, S3ErrorCode};
 
 use super::payload::PayloadError;
 use crate::{
-    blocks::BlockError, budgets::BudgetError, catalog::KeyError, commits::CommitError, data::ReceiveError,
-    objects::ObjectError, resource_counts::QuotaError,
+    accounting::{budgets::BudgetError, resource_counts::QuotaError},
+    catalog::KeyError,
+    commits::CommitError,
+    objects::ObjectError,
+    storage::{blocks::BlockError, data::ReceiveError},
 };
 
 fn with_code(code: Code, message: String) -> S3Error {

@@ -30,7 +30,7 @@ use super::{
     proxies::TrustedProxies,
 };
 use crate::{
-    budgets::RequestPermit,
+    accounting::budgets::RequestPermit,
     config::{AccessLog, S3Config},
     metrics::RequestMetrics,
 };

@@ -8,7 +8,7 @@ use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
 
 use super::*;
-use crate::{placement::ErasureCode, test_cluster::TestCluster};
+use crate::{storage::placement::ErasureCode, test_cluster::TestCluster};
 
 mod budgets;
 mod copies;

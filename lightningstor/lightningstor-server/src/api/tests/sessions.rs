@@ -8,7 +8,7 @@ use lightningstor_proto::v1::{
 use tokio::time::sleep;
 
 use super::*;
-use crate::system::KEY_COMMENT;
+use crate::background::system::KEY_COMMENT;
 
 fn account(session: Session) -> Account {
     let Session { endpoint, region, access_key, secret_key, session_token, .. } = session;

@@ -6,10 +6,12 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::{
-    data::ReceivedData,
-    doctor::Doctor,
+    background::{
+        doctor::Doctor,
+        sweep::{Retention, Sweeper},
+    },
     metrics::SweepMetrics,
-    sweep::{Retention, Sweeper},
+    storage::data::ReceivedData,
 };
 
 async fn start() -> (TestCluster, Objects, Bucket) {

@@ -12,13 +12,13 @@ use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
-    digests::{ChecksumValue, combine},
     metadata::{
         head::{ChecksumKind, Details, Head, HeadSummary, HeaderField},
         keys,
         records::EndedUploadRecord,
     },
     objects::{Condition, NewHead, ObjectError, Objects},
+    storage::digests::{ChecksumValue, combine},
 };
 
 /// The minimum size of every part except the last.

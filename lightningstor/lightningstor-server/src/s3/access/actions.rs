@@ -3,7 +3,7 @@
 
 use http::HeaderMap;
 
-use crate::acl::{GRANT_HEADERS, READ, READ_ACP, WRITE, WRITE_ACP};
+use crate::rules::acl::{GRANT_HEADERS, READ, READ_ACP, WRITE, WRITE_ACP};
 
 /// The permission that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

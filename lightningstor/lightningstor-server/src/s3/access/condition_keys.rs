@@ -15,10 +15,12 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{AccessRequest, denied};
 use crate::{
-    acl::GRANT_HEADERS,
     metadata::{head::TAGS, records::Account},
+    rules::{
+        acl::GRANT_HEADERS,
+        tags::{self, Tags},
+    },
     s3::Identity,
-    tags::{self, Tags},
 };
 
 /// Upload headers whose condition key is `s3:` followed by the header name.

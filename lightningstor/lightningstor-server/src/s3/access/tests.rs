@@ -10,8 +10,8 @@ use super::{Access, AccessRequest, RequestInfo, actions::Requirement};
 use crate::{
     metadata::records::{BucketRecord, PublicAccess},
     objects::ObjectError,
-    placement::ErasureCode,
     s3::identity::Identity,
+    storage::placement::ErasureCode,
     test_cluster::TestCluster,
 };
 

@@ -15,9 +15,9 @@ use s3s::{
 
 use super::{Codec, OperationResult, authorized_bucket, invalid, not_configured, versions};
 use crate::{
-    acl::{Acl, GRANT_HEADERS, GROUPS, Grant, Ownership},
     metadata::records::BucketRecord,
     objects::ObjectError,
+    rules::acl::{Acl, GRANT_HEADERS, GROUPS, Grant, Ownership},
     s3::{
         access::{RequestInfo, denied, has_grants},
         failure::bad_request,

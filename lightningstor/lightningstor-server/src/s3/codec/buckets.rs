@@ -18,8 +18,8 @@ use super::{
 use crate::{
     metadata::records::BucketRecord,
     objects::ObjectError,
+    rules::tags::{BUCKET_TAGS_MAX, Tags},
     s3::access::{RequestInfo, owner},
-    tags::{BUCKET_TAGS_MAX, Tags},
 };
 
 /// In this region, AWS reports an empty bucket location and lets an owner create the same bucket again.

@@ -23,16 +23,18 @@ use super::{
 };
 use crate::{
     catalog::Bucket,
-    data::ReceivedData,
-    digests::Digests,
-    encryption::{EncryptionInfo, ObjectKey, Sealer},
     metadata::head::{ChecksumKind, Details, Head, HeaderField, STORAGE_CLASS, TAGS},
     objects::{Condition, Objects},
+    rules::tags::Tags,
     s3::{
         access::{AccessRequest, RequestInfo},
         opaque_headers,
     },
-    tags::Tags,
+    storage::{
+        data::ReceivedData,
+        digests::Digests,
+        encryption::{EncryptionInfo, ObjectKey, Sealer},
+    },
 };
 
 /// Largest object that is copied in one request.

@@ -10,8 +10,8 @@ use s3s::{
 
 use super::{Codec, OperationResult, authorized_bucket, not_configured};
 use crate::{
-    cors::{self, CorsRule},
     metadata::records::BucketRecord,
+    rules::cors::{self, CorsRule},
 };
 
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];

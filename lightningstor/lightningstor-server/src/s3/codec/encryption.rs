@@ -14,10 +14,10 @@ use s3s::{
 
 use super::{Codec, OperationResult, authorized_bucket, not_configured, unsupported_feature};
 use crate::{
-    encryption::{EncryptionInfo, ObjectKey},
     metadata::records::BucketRecord,
     objects::Encryption,
     s3::access::RequestInfo,
+    storage::encryption::{EncryptionInfo, ObjectKey},
 };
 
 const SSE_HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");

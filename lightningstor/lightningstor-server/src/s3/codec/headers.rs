@@ -17,8 +17,8 @@ use crate::{
     catalog::Bucket,
     clock,
     metadata::head::{Details, HeaderField, STORAGE_CLASS, TAGS, VersionId},
+    rules::tags::{self, Tags},
     s3::access::{RequestInfo, denied},
-    tags::{self, Tags},
 };
 
 /// Standard headers that are stored and returned unchanged.

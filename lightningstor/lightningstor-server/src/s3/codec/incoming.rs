@@ -9,12 +9,14 @@ use s3s::{
 };
 
 use crate::{
-    data::ReceivedData,
-    digests::{ChecksumValue, Digests, checksum_kind},
-    encryption::Sealer,
     metadata::head::ChecksumKind,
     objects::Objects,
     s3::payload::Outcome,
+    storage::{
+        data::ReceivedData,
+        digests::{ChecksumValue, Digests, checksum_kind},
+        encryption::Sealer,
+    },
 };
 
 /// The maximum body size of one request.

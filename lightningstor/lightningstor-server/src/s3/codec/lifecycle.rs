@@ -19,9 +19,11 @@ use super::{
 };
 use crate::{
     clock::DAY_MS,
-    lifecycle::{self, Expiry, Filter, Noncurrent, Rule},
     metadata::records::BucketRecord,
-    tags::OBJECT_TAGS_MAX,
+    rules::{
+        lifecycle::{self, Expiry, Filter, Noncurrent, Rule},
+        tags::OBJECT_TAGS_MAX,
+    },
 };
 
 /// The maximum length of a rule ID, as in AWS.

@@ -21,8 +21,8 @@ use super::{
 use crate::{
     catalog::Bucket,
     clock,
-    locks::{BucketLock, DAYS_MAX, Lock, Mode, Period, Retention, YEARS_MAX},
     metadata::{head::Head, records::BucketRecord},
+    rules::locks::{BucketLock, DAYS_MAX, Lock, Mode, Period, Retention, YEARS_MAX},
     s3::access::{AccessRequest, RequestInfo, RequestedLock},
 };
 

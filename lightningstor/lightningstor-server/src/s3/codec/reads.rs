@@ -31,10 +31,12 @@ use super::{
 };
 use crate::{
     catalog::Bucket,
-    lifecycle::{self, Rule, VersionInfo},
     metadata::head::{Head, HeadSummary, TAGS},
+    rules::{
+        lifecycle::{self, Rule, VersionInfo},
+        tags::Tags,
+    },
     s3::access::{AccessRequest, RequestInfo},
-    tags::Tags,
 };
 
 /// The subresource parameters that a read accepts.

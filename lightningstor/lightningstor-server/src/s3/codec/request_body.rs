@@ -19,8 +19,8 @@ use sync_wrapper::SyncStream;
 
 use super::incoming::parse_checksum;
 use crate::{
-    digests::compute,
     s3::{XML_BYTES_MAX, normalize::decode_path, payload::Outcome},
+    storage::digests::compute,
 };
 
 /// The object subresources whose PUT body is a document instead of object data.

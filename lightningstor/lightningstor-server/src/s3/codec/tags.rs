@@ -13,8 +13,8 @@ use s3s::{
 use super::{Codec, OperationResult, authorized_bucket, not_configured, versions};
 use crate::{
     metadata::records::BucketRecord,
+    rules::tags::{self, TagError, Tags},
     s3::access::{AccessRequest, RequestInfo},
-    tags::{self, TagError, Tags},
 };
 
 impl From<TagError> for S3Error {

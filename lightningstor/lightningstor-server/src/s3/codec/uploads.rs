@@ -27,12 +27,13 @@ use super::{
 };
 use crate::{
     catalog::Bucket,
-    clock, lifecycle,
+    clock,
     metadata::{
         head::{ChecksumKind, STORAGE_CLASS},
         records::UploadRecord,
     },
     objects::{PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload, UploadQuery},
+    rules::lifecycle,
     s3::{OriginalUri, hosts::base_url, opaque_headers},
 };
 

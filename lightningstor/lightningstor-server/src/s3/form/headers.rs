@@ -12,7 +12,7 @@ use s3s::{
 };
 
 use super::error::FormError;
-use crate::{metadata::head::TAGS, s3::codec::normalize_document, tags};
+use crate::{metadata::head::TAGS, rules::tags, s3::codec::normalize_document};
 
 /// Fields that become headers of the same name. Other fields do not describe the object or belong to the
 /// signature. This is an allowlist so that a header cannot turn the upload into another operation, such as a

@@ -7,7 +7,7 @@ use time::{Duration, format_description::well_known::Rfc3339};
 
 use super::*;
 use crate::{
-    budgets::Limits,
+    accounting::budgets::Limits,
     metadata::{
         keys,
         records::{BucketRecord, KeyScope},

@@ -8,9 +8,11 @@ use uuid::Uuid;
 
 use super::*;
 use crate::{
-    access_keys,
+    background::{
+        access_keys,
+        system::{State, reconcile},
+    },
     metadata::keys,
-    system::{State, reconcile},
 };
 
 /// The ID of this image is older than any bucket.

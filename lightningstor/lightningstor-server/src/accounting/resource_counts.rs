@@ -1,0 +1,140 @@
+//! A project's counts and limits for buckets and access keys. Pure; [`crate::objects::quota_usage`] commits
+//! them.
+
+use std::fmt;
+
+use metadata_store::Entity;
+use serde::{Deserialize, Serialize};
+
+/// The default limit on a project's buckets, and on its access keys.
+const DEFAULT_LIMIT: u64 = 1_000;
+/// Viewers may use a tenth of a project's access keys, which leaves the rest for editors.
+const VIEWER_SHARE_DIVISOR: u64 = 10;
+
+/// A counted resource type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Bucket,
+    AccessKey,
+    /// A read-only access key created by a viewer.
+    ViewersKey,
+}
+
+/// A project's count and limit for one resource type.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KindUsage {
+    pub(crate) count: u64,
+    /// `None`: [`DEFAULT_LIMIT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) limit: Option<u64>,
+}
+
+/// A project's resource counts and limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ProjectUsage {
+    pub(crate) buckets: KindUsage,
+    pub(crate) access_keys: KindUsage,
+    /// The number of access keys created by viewers, or `None` if not counted yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) viewers_keys: Option<u64>,
+    /// The project is being deleted, or is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_closed: bool,
+}
+
+impl Entity for ProjectUsage {
+    const KIND: &'static str = "Project";
+    const SCHEMA: u32 = 1;
+}
+
+/// An error while creating a project resource or closing a project.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum QuotaError {
+    #[error(
+        "quota exceeded: the project may have {}, and has {count}; delete some, or ask an operator to raise it: photon project limit",
+        kind.format_count(*limit)
+    )]
+    TooMany { kind: Kind, limit: u64, count: u64 },
+    #[error(
+        "viewers may have {limit} of the project's access keys, and have {count}; delete some, or ask an editor to: photon storage key \
+         list"
+    )]
+    TooManyForViewers { limit: u64, count: u64 },
+    #[error("the project is being deleted, and accepts no new resources")]
+    Closed,
+    #[error("{0} must be deleted first; to see them: photon storage usage, photon storage key list")]
+    InUse(ProjectUsage),
+}
+
+impl Kind {
+    /// Formats a count such as "2 buckets".
+    fn format_count(self, count: u64) -> String {
+        let name = match self {
+            Self::Bucket => "bucket",
+            Self::AccessKey | Self::ViewersKey => "access key",
+        };
+        format!("{count} {name}{}", if count == 1 { "" } else { "s" })
+    }
+}
+
+impl KindUsage {
+    /// The effective limit.
+    pub(crate) fn limit(&self) -> u64 {
+        self.limit.unwrap_or(DEFAULT_LIMIT)
+    }
+}
+
+impl ProjectUsage {
+    fn usage_mut(&mut self, kind: Kind) -> &mut KindUsage {
+        match kind {
+            Kind::Bucket => &mut self.buckets,
+            Kind::AccessKey | Kind::ViewersKey => &mut self.access_keys,
+        }
+    }
+
+    pub(crate) fn increment(&mut self, kind: Kind) -> Result<(), QuotaError> {
+        if self.is_closed {
+            return Err(QuotaError::Closed);
+        }
+        let usage = self.usage_mut(kind);
+        let limit = usage.limit();
+        let count = usage.count;
+        if count >= limit {
+            return Err(QuotaError::TooMany { kind, limit, count });
+        }
+        if kind == Kind::ViewersKey {
+            let count = self.viewers_keys.unwrap_or_default();
+            let limit = self.access_keys.limit().div_ceil(VIEWER_SHARE_DIVISOR);
+            if count >= limit {
+                return Err(QuotaError::TooManyForViewers { limit, count });
+            }
+            self.viewers_keys = Some(count + 1);
+        }
+        self.usage_mut(kind).count += 1;
+        Ok(())
+    }
+
+    pub(crate) fn decrement(&mut self, kind: Kind) {
+        let usage = self.usage_mut(kind);
+        usage.count = usage.count.saturating_sub(1);
+        if kind == Kind::ViewersKey {
+            self.viewers_keys = self.viewers_keys.map(|count| count.saturating_sub(1));
+        }
+    }
+
+    /// Closes the project if it is empty.
+    pub(crate) fn close(&mut self) -> Result<(), QuotaError> {
+        if self.buckets.count + self.access_keys.count > 0 {
+            return Err(QuotaError::InUse(*self));
+        }
+        self.is_closed = true;
+        Ok(())
+    }
+}
+
+impl fmt::Display for ProjectUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let buckets = Kind::Bucket.format_count(self.buckets.count);
+        write!(f, "{buckets} and {}", Kind::AccessKey.format_count(self.access_keys.count))
+    }
+}

@@ -1,0 +1,66 @@
+//! Health warnings for full or damaged disks and for degraded redundancy.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use lightningstor_extents::DiskId;
+use photon_runtime::health::Condition;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{background::repair::Recoding, metadata::records::DiskState, storage::disks::Disks};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns a disk's warnings, each with a remedy.
+pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
+    let Some(usage) = disks.usage(disk) else { return Vec::new() };
+    let full = usage
+        .is_full
+        .then(|| "is full, so new data is refused or degraded; delete objects, or add a disk".to_owned());
+    let damaged = usage.damaged_files.iter().map(|file| {
+        format!(
+            "has a damaged file set aside; if `photon storage doctor --data` finds nothing lost: rm {file}"
+        )
+    });
+    full.into_iter().chain(damaged).collect()
+}
+
+/// Keeps this process's warnings in `photon status` up to date. They do not affect readiness.
+pub(crate) async fn report(disks: Disks, condition: Condition, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        match remarks(&disks).join("; ") {
+            remarks if remarks.is_empty() => condition.ok(),
+            remarks => condition.ok_with(remarks),
+        }
+        stop.run_until_cancelled(sleep(INTERVAL)).await;
+    }
+}
+
+fn remarks(disks: &Disks) -> Vec<String> {
+    let view = disks.cluster().view();
+    let recoding = Recoding::assess(disks);
+    let mut remarks = Vec::new();
+    let slots = || view.map.groups().iter().flatten().flatten();
+    for local in disks.local() {
+        let disk = local.id();
+        remarks.extend(warnings(disks, disk).into_iter().map(|warning| format!("disk {disk} {warning}")));
+        if slots().any(|slot| slot.disk == disk && slot.is_filling && slot.former.is_none()) {
+            remarks.push(format!("degraded: disk {disk} is still being filled"));
+        }
+    }
+    if disks.local().iter().any(|local| recoding.bytes_on(&local.usage()) > 0) {
+        let status = if recoding.is_possible {
+            "is being re-encoded"
+        } else {
+            "cannot be re-encoded yet: add space, or upgrade all nodes"
+        };
+        remarks.push(format!("degraded: erasure-coded data has too few nodes, and {status}"));
+    }
+    let absent = view.disks.iter().filter(|(disk, info)| {
+        (info.record.state == DiskState::Away || disks.is_unresponsive(**disk))
+            && slots().any(|slot| slot.disk == **disk)
+    });
+    let absent: BTreeSet<_> = absent.map(|(_, info)| &info.address).collect();
+    remarks.extend(absent.into_iter().map(|address| format!("degraded: disks at {address} are unavailable")));
+    remarks
+}

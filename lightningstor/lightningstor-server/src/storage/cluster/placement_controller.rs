@@ -1,0 +1,155 @@
+//! The placement controller, which assigns disks to placement groups.
+//!
+//! Every process pings its peers, and the responsive process with the lowest address leads. The leader marks
+//! unreachable disks offline and unwritable ones failed, and reassigns their groups. Two processes may both
+//! act as leader; their writes use compare-and-swap, so one of them retries.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use crate::storage::placement::next_map;
+use futures::future::join_all;
+use lightningstor_extents::DiskId;
+use metadata_store::StoreError;
+use photon_runtime::errors::chain;
+use tokio::{
+    sync::{Notify, watch},
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::View;
+use crate::{
+    metadata::records::{DiskRecord, DiskState},
+    storage::blocks::Blocks,
+};
+
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct PlacementController {
+    pub(crate) blocks: Blocks,
+    pub(crate) own_address: Arc<str>,
+    /// How long a disk may be unresponsive or unwritable before its data is rebuilt elsewhere.
+    pub(crate) away_after: Duration,
+    /// Whether this process is the leader.
+    pub(crate) leadership: watch::Sender<bool>,
+    /// Notified while this process leads. No other leader would prompt it to rejoin disks that were marked
+    /// offline.
+    pub(crate) leader_contact: Arc<Notify>,
+}
+
+impl PlacementController {
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        let mut views = self.blocks.disks().cluster().views();
+        // The last view whose map needed no change.
+        let mut converged_view = Arc::new(View::default());
+        // When each disk's failure was first observed.
+        let mut failed_since = BTreeMap::<DiskId, Instant>::new();
+        loop {
+            let view = Arc::clone(&views.borrow_and_update());
+            failed_since.retain(|disk, _| view.has_failed(*disk));
+            for disk in view.disks.keys().filter(|disk| view.has_failed(**disk)) {
+                failed_since.entry(*disk).or_insert_with(Instant::now);
+            }
+            match self.reconcile(&view, &converged_view, &failed_since).await {
+                Ok(true) => converged_view = view,
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::warn!(error = %chain(&error), "could not update the placement; retrying")
+                }
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = views.changed() => {}
+                () = sleep(PING_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Pings the peers and, if this process leads, updates the placement. Returns true if the map has
+    /// converged.
+    async fn reconcile(
+        &self,
+        view: &Arc<View>,
+        converged_view: &Arc<View>,
+        failed_since: &BTreeMap<DiskId, Instant>,
+    ) -> Result<bool, StoreError> {
+        let disks = self.blocks.disks();
+        let addresses: BTreeSet<_> = view.disks.values().map(|info| &info.address).collect();
+        let others = addresses.iter().filter(|address| ***address != self.own_address);
+        let was_leader = *self.leadership.borrow();
+        let ping = async |address: &&Arc<str>| {
+            disks
+                .peers()
+                .ping(address, was_leader)
+                .await
+                .map(|clock_lag_ms| (Arc::clone(address), clock_lag_ms))
+        };
+        let responses = join_all(others.map(ping)).await;
+        let max_clock_lag = responses.iter().flatten().map(|(_, clock_lag_ms)| *clock_lag_ms).max();
+        disks.peers().set_clock_lag(max_clock_lag.unwrap_or_default());
+        self.blocks.send_repair_hints().await;
+        let reachable: Vec<_> = responses.iter().flatten().map(|(address, _)| address).collect();
+        let has_lowest_address = reachable.iter().all(|address| **address > self.own_address);
+        let is_leader = has_lowest_address && !view.disks.is_empty();
+        self.leadership.send_if_modified(|current| std::mem::replace(current, is_leader) != is_leader);
+        if !is_leader {
+            return Ok(false);
+        }
+        self.leader_contact.notify_one();
+        // Evict disks only with a majority, or this process may be the partitioned one. Nodes already marked
+        // offline do not count.
+        let members = view.disks.values().filter(|info| info.record.state != DiskState::Away);
+        let members: BTreeSet<_> = members.map(|info| &info.address).collect();
+        let is_reachable =
+            |address: &&&Arc<str>| ***address == self.own_address || reachable.contains(address);
+        let has_majority = members.iter().filter(is_reachable).count() * 2 > members.len();
+        if has_majority && self.evict_disks(view, failed_since).await? {
+            return Ok(false);
+        }
+        if Arc::ptr_eq(view, converged_view) {
+            return Ok(true);
+        }
+        match next_map(&view.map, &view.members()) {
+            Some(map) => disks.cluster().put_map(view, &map).await.map(|_| false),
+            None => Ok(true),
+        }
+    }
+
+    /// Marks disks offline or failed once they have been unresponsive or unwritable for `away_after`. Returns
+    /// whether any were marked.
+    async fn evict_disks(
+        &self,
+        view: &View,
+        failed_since: &BTreeMap<DiskId, Instant>,
+    ) -> Result<bool, StoreError> {
+        let disks = self.blocks.disks();
+        let has_timed_out = |since: &Instant| since.elapsed() >= self.away_after;
+        let mut evicted_any = false;
+        for (disk, info) in view.disks.iter().filter(|(_, info)| info.record.state != DiskState::Away) {
+            let unresponsive_since =
+                disks.peers().unresponsive_since(&info.address).filter(|_| !disks.is_local(*disk));
+            let has_failed =
+                info.record.state != DiskState::Failed && failed_since.get(disk).is_some_and(has_timed_out);
+            let state = match (unresponsive_since.as_ref().is_some_and(has_timed_out), has_failed) {
+                (true, _) => DiskState::Away,
+                (false, true) => DiskState::Failed,
+                (false, false) => continue,
+            };
+            tracing::warn!(%disk, address = %info.address, ?state, "rebuilding a disk's data on other disks");
+            let change = |record: DiskRecord| {
+                // The disk may have recovered after a restart of its process.
+                let has_recovered = state == DiskState::Failed && record.failure.is_none();
+                let state = if has_recovered { record.state } else { state };
+                Some(DiskRecord { state, ..record })
+            };
+            disks.cluster().change_disk(*disk, change).await?;
+            evicted_any = true;
+        }
+        Ok(evicted_any)
+    }
+}
