@@ -148,12 +148,12 @@ impl Objects {
             query.start_after.as_ref().filter(|(_, version)| version.is_some()).map(|(key, _)| key.clone());
         while page.versions.len() + page.prefixes.len() < query.limit {
             let is_current = match (current.peek().await?, noncurrent.peek().await?) {
-                (None, None) => return Ok(page),
+                (None, None) => break,
                 (Some((current_key, _)), Some((noncurrent_key, _))) => current_key <= noncurrent_key,
                 (current_key, _) => current_key.is_some(),
             };
             let cursor = if is_current { &mut current } else { &mut noncurrent };
-            let Some((key, summary)) = cursor.buffer.pop_front() else { return Ok(page) };
+            let Some((key, summary)) = cursor.buffer.pop_front() else { break };
             if let Some(prefix) = common_prefix(&key, &query.prefix, query.delimiter.as_deref()) {
                 current.skip(prefix, key_after_prefix(&current_prefix, prefix));
                 noncurrent.skip(prefix, key_after_prefix(&noncurrent_prefix, &keys::escape(prefix)));

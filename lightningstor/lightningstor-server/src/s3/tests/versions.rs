@@ -96,3 +96,16 @@ async fn percent_encoded_version_id_requires_version_permission() {
         assert_eq!(response.status, status, "{method} {query}: {}", response.text);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_page_of_versions_is_not_truncated() {
+    let owner = Owner::new().await;
+    owner.enable_versioning().await;
+    owner.put("a", &[], "old").await;
+    owner.put("a", &[], "new").await;
+    for (max_keys, is_truncated) in [(1, true), (2, false), (3, false)] {
+        let listing = owner.send("GET", &format!("?versions&max-keys={max_keys}"), &[], "").await.text;
+        assert!(listing.contains(&format!("<IsTruncated>{is_truncated}<")), "{listing}");
+        assert_eq!(listing.contains("<NextKeyMarker>"), is_truncated, "{listing}");
+    }
+}
