@@ -141,6 +141,9 @@ pub(super) fn decode_path(text: &str) -> Result<String, S3Error> {
             continue;
         }
         let (digits, tail) = rest.split_at_checked(2).ok_or_else(invalid)?;
+        if !digits.iter().all(u8::is_ascii_hexdigit) {
+            return Err(invalid());
+        }
         let digits = std::str::from_utf8(digits).map_err(|_bytes| invalid())?;
         bytes.push(u8::from_str_radix(digits, 16).map_err(|_digits| invalid())?);
         rest = tail;
@@ -232,6 +235,14 @@ mod tests {
                 let request = stripped("/b/k", &[(name, date)], None).unwrap();
                 assert_eq!(request.headers.contains_key(name), is_retained, "{name}: {date:?}");
             }
+        }
+    }
+
+    #[test]
+    fn path_escape_requires_two_hex_digits() {
+        assert_eq!(decode_path("a+%2Bb").unwrap(), "a++b");
+        for path in ["%+1", "%-1", "%1", "%zz"] {
+            decode_path(path).unwrap_err();
         }
     }
 
