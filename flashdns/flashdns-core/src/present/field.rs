@@ -145,7 +145,7 @@ pub(super) fn parse_duration(text: &[u8]) -> Option<u32> {
     if text.iter().all(u8::is_ascii_digit) {
         return parse_number(text);
     }
-    let mut sum = 0_u64;
+    let mut sum = 0_u32;
     let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.iter().take_while(|octet| octet.is_ascii_digit()).count();
@@ -159,10 +159,11 @@ pub(super) fn parse_duration(text: &[u8]) -> Option<u32> {
             b'w' => 604_800,
             _ => return None,
         };
-        sum += u64::from(parse_number::<u32>(count).filter(|_| digits > 0)?) * unit;
+        let count = parse_number::<u32>(count)?;
+        sum = sum.checked_add(count.checked_mul(unit)?)?;
         rest = after;
     }
-    u32::try_from(sum).ok()
+    Some(sum)
 }
 
 impl Field {
@@ -502,3 +503,15 @@ const CERTIFICATES: [(&str, u16); 10] = [
     ("URI", 253),
     ("OID", 254),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::parse_duration;
+
+    #[test]
+    fn overflowing_duration_is_rejected() {
+        assert_eq!(parse_duration(b"4294967294s1s"), Some(u32::MAX));
+        assert_eq!(parse_duration(b"4294967295s1s"), None);
+        assert_eq!(parse_duration("4294967295w".repeat(8_000).as_bytes()), None);
+    }
+}
