@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flashdns_core::{Change, Name, RrSet, Zone, rtype};
+use flashdns_core::{Change, Name, RrSet, Zone, rtype, validate};
 use metadata_store::Version;
 
 use crate::{
@@ -210,12 +210,5 @@ fn problem(state: &ZoneState, unreadable: Option<&BTreeMap<String, String>>) -> 
 
 /// Returns the in-zone name servers that have no address record, and so cannot be reached.
 fn lame_servers(zone: &Zone) -> Vec<String> {
-    let servers = zone.rrset(zone.name(), rtype::NS).map(|set| set.data).unwrap_or_default();
-    let names = servers.iter().filter_map(|data| Name::from_wire(data).ok());
-    let has_address =
-        |name: &Name| [rtype::A, rtype::AAAA].iter().any(|&rtype| zone.rrset(name, rtype).is_some());
-    names
-        .filter(|name| name.is_within(zone.name()) && !has_address(name))
-        .map(|name| name.to_string())
-        .collect()
+    validate::lame_name_servers(zone).iter().map(Name::to_string).collect()
 }

@@ -302,3 +302,21 @@ fn name_server_without_an_address_in_its_zone_is_lame() {
     state.apply(&store.revision());
     assert_eq!(state.status(&name.key()).unwrap().lame, [""; 0]);
 }
+
+#[test]
+fn name_server_under_a_wildcard_or_delegation_is_not_lame() {
+    let (mut store, mut state) = one_zone();
+    let name = zone_name(0);
+    let root = store.roots[0].unwrap();
+    for (owner, rtype, data) in [
+        ("@", "NS", "ns1 ns.wild.one.example. ns.child.one.example."),
+        ("*.wild", "A", "192.0.2.1"),
+        ("child", "NS", "ns.elsewhere.example."),
+    ] {
+        let data: Vec<String> = data.split(' ').map(str::to_owned).collect();
+        let (owner, set) = text::record_set(&name, owner, rtype, 1, &data).unwrap();
+        store.put(keys::record_set(root, &owner, rtype), encode(&set).unwrap());
+    }
+    state.apply(&store.revision());
+    assert_eq!(state.status(&name.key()).unwrap().lame, ["ns1.one.example."]);
+}
