@@ -337,26 +337,46 @@ impl Editor {
     /// [`EditError::NoZone`], [`EditError::Refused`], [`EditError::IdReused`], [`EditError::Contended`] or
     /// [`EditError::Store`].
     pub async fn change(&self, name: &ZoneName, request: &Request) -> Result<Changed, EditError> {
+        self.change_with(name, |_| Ok(request.clone())).await
+    }
+
+    /// Like [`Editor::change`], but each attempt builds its request from the zone's current record.
+    pub(crate) async fn change_with<E: From<EditError>>(
+        &self,
+        name: &ZoneName,
+        build_request: impl Fn(&ZoneRecord) -> Result<Request, E>,
+    ) -> Result<Changed, E> {
         let _guard = self.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let stored = self.zone(name).await?;
-            if let Some(previous_result) = self.previous_result(&stored.zone, request).await? {
-                return Ok(previous_result);
-            }
-            let owners = request.changes.iter().map(|change| change.owner.as_slice()).collect();
-            let basis = self.read_basis(name, stored, owners).await?;
-            let request = &plan::with_kept_ttls(&basis, request);
-            let Some(change_plan) = plan::plan(&basis, request)? else {
-                return Ok(unchanged(&basis, request));
-            };
-            let serial = change_plan.zone.serial;
-            let record_sets = change_plan.record_sets.clone();
-            match self.commit_plan(&basis, request, change_plan).await {
+            let request = build_request(&stored.zone)?;
+            match self.attempt_change(name, stored, &request).await {
                 Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
-                result => return result.map(|version| Changed { serial, version, record_sets }),
+                result => return result.map_err(E::from),
             }
         }
-        Err(EditError::Contended { zone: name.text.clone() })
+        Err(EditError::Contended { zone: name.text.clone() }.into())
+    }
+
+    async fn attempt_change(
+        &self,
+        name: &ZoneName,
+        stored: Stored,
+        request: &Request,
+    ) -> Result<Changed, EditError> {
+        if let Some(previous_result) = self.previous_result(&stored.zone, request).await? {
+            return Ok(previous_result);
+        }
+        let owners = request.changes.iter().map(|change| change.owner.as_slice()).collect();
+        let basis = self.read_basis(name, stored, owners).await?;
+        let request = &plan::with_kept_ttls(&basis, request);
+        let Some(change_plan) = plan::plan(&basis, request)? else {
+            return Ok(unchanged(&basis, request));
+        };
+        let serial = change_plan.zone.serial;
+        let record_sets = change_plan.record_sets.clone();
+        let version = self.commit_plan(&basis, request, change_plan).await?;
+        Ok(Changed { serial, version, record_sets })
     }
 
     /// Returns the stored result of an earlier request with the same idempotency ID, if any.

@@ -93,13 +93,14 @@ impl Zones for ZonesApi {
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
         let v1::UpdateZoneRequest { name, soa, expected_version, soa_times, .. } = request.into_inner();
         let name = zone_name(&name)?;
-        let before = api.editor.zone(&name).await?;
-        let soa = wire::soa_record(soa, soa_times, before.zone.soa);
-        let soa = checked_soa(&name, soa)?;
         let expected = Version(expected_version);
-        let change_request =
-            plan::Request { changes: Vec::new(), soa: Some(soa), expected, author, repeat: None };
-        let outcome = api.editor.change(&name, &change_request).await?;
+        // Unset fields come from the record that the commit compares, so no concurrent update is lost.
+        let build_request = |zone: &ZoneRecord| -> Result<plan::Request, Status> {
+            let merged = wire::soa_record(soa.clone(), soa_times, zone.soa.clone());
+            let soa = Some(checked_soa(&name, merged)?);
+            Ok(plan::Request { changes: Vec::new(), soa, expected, author: author.clone(), repeat: None })
+        };
+        let outcome = api.editor.change_with(&name, build_request).await?;
         api.wait_served(&name, outcome.version).await;
         let stored = api.editor.zone(&name).await?;
         Ok(Response::new(api.describe_zone_with_notes(&name, stored).await?))

@@ -128,3 +128,24 @@ async fn soa_update_keeps_unset_fields() {
     assert_eq!(status.code(), Code::Aborted, "the expected version is stale: {status:?}");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_soa_updates_keep_all_fields() {
+    let node = Node::new().await;
+    node.create_zone("example.org").await;
+    let updates = [
+        v1::Soa { minimum_s: 7, ..Default::default() },
+        v1::Soa { retry_s: 600, ..Default::default() },
+        v1::Soa { ttl_s: 900, ..Default::default() },
+    ];
+    let calls = updates.map(|soa| {
+        let name = "example.org".to_owned();
+        let request = node.admin(v1::UpdateZoneRequest { name, soa: Some(soa), ..Default::default() });
+        let mut zones = node.zones();
+        async move { zones.update_zone(request).await }
+    });
+    futures::future::try_join_all(calls).await.unwrap();
+    let soa = node.zone("example.org").await.soa.unwrap();
+    assert_eq!((soa.minimum_s, soa.retry_s, soa.ttl_s), (7, 600, 900));
+    node.stop().await;
+}
