@@ -65,7 +65,7 @@ fn unknown_key_error_suggests_nearest_key() {
         "",
         &[],
         &["probe.colour=red"],
-        expect!["--set: unknown key probe.colour; known here are gate, fail, workers, password"],
+        expect!["--set: unknown key probe.colour; valid keys are gate, fail, workers, password"],
     );
 }
 

@@ -96,6 +96,6 @@ async fn unknown_rpc_is_unimplemented_after_authentication() {
     let process = cloud.start("unknown-rpc").await;
     let operator = client(&process, &cloud.operator()).await;
     let error = operator.call("/photon.test.Probe/None").await.unwrap_err();
-    assert_eq!((error.code(), error.message()), (Code::Unimplemented, "no RPC /photon.test.Probe/None here"));
+    assert_eq!((error.code(), error.message()), (Code::Unimplemented, "unknown RPC /photon.test.Probe/None"));
     process.stop().await.unwrap();
 }
