@@ -1,7 +1,7 @@
 //! Stores object data on the cluster's disks.
 //!
-//! [`data`] splits a stream into blocks, with [`digests`] and [`encryption`]. [`blocks`] encodes each block as
-//! [`shards`] and sends them to local or remote [`disks`]. [`cluster`] tracks the disks and the map that
+//! [`data`] splits a stream into blocks, with [`digests`] and [`encryption`]. [`blocks`] encodes each block
+//! as [`shards`] and sends them to local or remote [`disks`]. [`cluster`] tracks the disks and the map that
 //! [`placement`] computes.
 
 pub(crate) mod blocks;

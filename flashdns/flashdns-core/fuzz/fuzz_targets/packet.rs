@@ -1,5 +1,5 @@
-//! Fuzzes the query path with arbitrary packets. The invariants are in `tests/it/packet_invariants.rs`, which the tests
-//! share.
+//! Fuzzes the query path with arbitrary packets. The invariants are in `tests/it/packet_invariants.rs`,
+//! which the tests share.
 #![no_main]
 
 use std::cell::RefCell;

@@ -83,7 +83,7 @@ fn parse_rule(rule: LifecycleRule) -> S3Result<Rule> {
         let days =
             positive(action.noncurrent_days, "'NoncurrentDays' for NoncurrentVersionExpiration action")?;
         let element = "'NewerNoncurrentVersions' for NoncurrentVersionExpiration action";
-        let retained_versions = self::positive(action.newer_noncurrent_versions, element)?;
+        let retained_versions = positive(action.newer_noncurrent_versions, element)?;
         Ok::<_, S3Error>(Noncurrent {
             days: days.unwrap_or_default(),
             kept: retained_versions.unwrap_or_default(),
