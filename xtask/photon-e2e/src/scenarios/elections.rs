@@ -84,7 +84,7 @@ pub(super) async fn chainfire_has_no_spurious_election_in_ten_minutes(run: Run) 
     let term = raft_term(&client).await?;
     while started.elapsed() < LONG {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let current_term = self::raft_term(&client).await?;
+        let current_term = raft_term(&client).await?;
         let elapsed_s = started.elapsed().as_secs_f64();
         ensure!(
             current_term == term,

@@ -1,8 +1,8 @@
 //! The LightningSTOR workload: clients put, get, list and delete objects over S3, sending each request to a
 //! random process.
 //!
-//! S3 does not expose revisions. The history records a numeric tag derived from the ETag, and `check::revisions`
-//! later maps it to a revision.
+//! S3 does not expose revisions. The history records a numeric tag derived from the ETag, and
+//! `check::revisions` later maps it to a revision.
 
 mod server;
 

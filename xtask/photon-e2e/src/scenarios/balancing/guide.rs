@@ -22,10 +22,10 @@ const SERVERS: [(&str, &str); 3] =
 
 /// Covers the guide from creating the first load balancer to deleting it.
 pub(in crate::scenarios) async fn load_balancer_guide_commands_work(run: Run) -> Result<()> {
-    Isolated::start(move || run_guide(run.dir)).outcome().await
+    Isolated::start(move || run_in_namespace(run.dir)).outcome().await
 }
 
-async fn run_guide(dir: PathBuf) -> Result<()> {
+async fn run_in_namespace(dir: PathBuf) -> Result<()> {
     for address in ["10.0.0.1", "10.0.0.5", "10.0.0.6", "10.0.0.7"] {
         output(Command::new("ip").args(["address", "add", address, "dev", "lo"]))?;
     }
