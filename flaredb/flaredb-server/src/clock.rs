@@ -15,6 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+
 /// How far in the future a caller's timestamp may be.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_millis(500);
 

@@ -182,7 +182,7 @@ pub(crate) async fn unused_endpoint() -> String {
 }
 
 fn status_with_detail(code: Code, kind: Kind) -> Status {
-    Status::with_details(code, "told", ErrorDetail { kind: Some(kind) }.encode_to_vec().into())
+    Status::with_details(code, "scripted error", ErrorDetail { kind: Some(kind) }.encode_to_vec().into())
 }
 
 pub(crate) fn redirect(leader_endpoint: &str) -> Status {
