@@ -150,7 +150,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Router {{ $labels.router }} sends no clients to FiberLB at {{ $labels.instance }}"
-          description: "`photon lb machine list` says why."
+          description: "`photon lb node list` says why."
 
       - alert: CertificateDoesNotCome
         expr: max by (job, state) (fiberlb_acme_certificates{state!="ok"}) > 0
@@ -199,4 +199,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The machines of PlasmaVMC have {{ $value | humanizePercentage }} of their memory or of their room for volumes left"
-          description: "Add a machine, or delete what nobody needs. `photon vm machine list` shows what each one has left."
+          description: "Add a machine, or delete what nobody needs. `photon vm node list` shows what each one has left."
