@@ -232,7 +232,7 @@ struct Edit<'a, C> {
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Output = C::Output;
+    type Made = C::Output;
     type Error = EditError;
 
     async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {

@@ -35,7 +35,7 @@ impl Subnets for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetSubnetRequest { project, subnet } = request.into_inner();
         let stored = self.find_subnet(&caller, &project, &subnet).await?;
-        Ok(Response::new(wire::find_subnet(stored)))
+        Ok(Response::new(wire::subnet(stored)))
     }
 
     async fn list_subnets(
