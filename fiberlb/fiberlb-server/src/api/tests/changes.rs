@@ -44,9 +44,7 @@ async fn populated_load_balancer_is_created_and_cascade_deleted() {
 
     node.balancers().delete_load_balancer(with_token(eve, delete(&web.id, true))).await.unwrap();
     assert_eq!(node.usage().await, [0; 4]);
-    node.create(eve, super::balancer_spec("web", 80, 1))
-        .await
-        .expect("its names and its port are free again");
+    node.create(eve, balancer_spec("web", 80, 1)).await.expect("its names and its port are free again");
     node.stop().await;
 }
 
