@@ -298,7 +298,7 @@ mod tests {
         for (rtype, data) in [("MX", "10 mail"), ("TXT", "\"a b\" c"), ("TYPE65280", "\\# 2 abcd")] {
             let stored = set("@", rtype, &[data]).unwrap();
             let served = rrset(&stored).unwrap();
-            assert_eq!(super::to_stored(&served), stored);
+            assert_eq!(to_stored(&served), stored);
         }
     }
 

@@ -141,7 +141,7 @@ mod tests {
             ("b*", false),
         ] {
             let symbols: Vec<Symbol> = pattern.chars().map(Symbol::from).collect();
-            assert_eq!(super::can_match_prefix(&symbols, "ab"), expected, "{pattern}");
+            assert_eq!(can_match_prefix(&symbols, "ab"), expected, "{pattern}");
         }
     }
 
