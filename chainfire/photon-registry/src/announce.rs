@@ -45,7 +45,7 @@ pub fn announce(config: &RegistryConfig, info: ServiceInfo, context: &Context) -
         return Ok(());
     }
     let instance = instance(config, info)?;
-    let invalid_endpoints = |error: chainfire_client::Error| {
+    let invalid_endpoints = |error: Error| {
         ConfigError::invalid("registry.endpoints", chain(&error).to_string(), "URLs of ChainFire's nodes")
     };
     let registry = config.registry(context.tls.as_deref()).map_err(invalid_endpoints)?;
