@@ -18,12 +18,14 @@
 //!   restart.
 //!
 //! # Out of scope
-//! Services define their own record types. This crate only has name indexes ([`NameRecord`]), quota usage and
-//! [`BackupHold`]s. Callers must authorize a request first.
+//! Services define their own record types. This crate only has indexes ([`NameRecord`], [`UseRecord`]), quota
+//! usage, [`Annotations`] and [`BackupHold`]s. Callers must authorize a request first.
 
+mod annotations;
 mod backups;
 mod checkpoint;
 mod clock;
+mod config;
 mod deprecated;
 mod desired_state;
 mod error;
@@ -37,10 +39,13 @@ mod resource;
 mod runner;
 mod scan;
 mod transaction;
+pub mod validation;
 
+pub use annotations::Annotations;
 pub use backups::{BackupHold, BackupHolds};
 pub use checkpoint::store_guard;
 pub use clock::unix_ms;
+pub use config::metadata_config_error;
 pub use desired_state::{DesiredState, Plan};
 pub use error::{CommitError, PageError, code};
 pub use informer::Informer;
@@ -49,7 +54,7 @@ pub use machines::{Machines, Progress, until_known};
 pub use metadata_budget::{MetadataBudget, MetadataKind, MetadataQuota};
 pub use pages::{Listed, page, page_of_parts};
 pub use quota::{Countable, QuotaError, QuotaUsage};
-pub use resource::{OwnerRecord, Stamp, Stored, resources};
+pub use resource::{OwnerRecord, Stamp, Stored, UseRecord, resources};
 pub use runner::{Change, TransactionRunner};
 pub use scan::{scan_all, scan_keys};
 pub use transaction::{NameRecord, Transaction, read};

@@ -40,6 +40,16 @@ impl Entity for OwnerRecord {
     const SCHEMA: u32 = 1;
 }
 
+/// Marks that one resource depends on another. Both IDs are in the key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UseRecord {}
+
+impl Entity for UseRecord {
+    const KIND: &'static str = "Use";
+    const SCHEMA: u32 = 1;
+}
+
 /// A resource as it is stored under `/SERVICE/KIND/PROJECT/ID`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored<E> {
