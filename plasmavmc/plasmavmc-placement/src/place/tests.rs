@@ -112,7 +112,7 @@ proptest! {
         request in requests(),
         salt in any::<u64>(),
     ) {
-        let may = |enforce_soft| -> BTreeSet<&String> {
+        let feasible = |enforce_soft| -> BTreeSet<&String> {
             nodes.keys().filter(|name| request.allows(&nodes, name, enforce_soft)).collect()
         };
         match place(&nodes, &request.as_request(), salt) {
