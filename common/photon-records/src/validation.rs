@@ -1,5 +1,4 @@
 //! Request validation shared by the services. This module does no I/O.
-#![allow(clippy::missing_errors_doc, reason = "each summary states the rule that the function enforces")]
 
 use std::{fmt, ops::RangeInclusive};
 
