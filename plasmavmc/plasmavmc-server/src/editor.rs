@@ -135,12 +135,8 @@ pub(crate) enum EditError {
     Moving,
     #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
     TooLarge,
-    #[error("too many concurrent changes to the same resource; try again")]
-    Contended,
-    #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
-    Busy,
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Commit(CommitError),
 }
 
 impl EditError {
@@ -172,20 +168,21 @@ impl From<CommitError> for EditError {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::TooMuch => Self::TooLarge,
-            CommitError::Contended => Self::Contended,
-            CommitError::Busy => Self::Busy,
-            CommitError::Store(error) => Self::Store(error),
+            error => Self::Commit(error),
         }
+    }
+}
+
+impl From<StoreError> for EditError {
+    fn from(error: StoreError) -> Self {
+        Self::Commit(error.into())
     }
 }
 
 impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
-            PageError::Token(token) => {
-                InvalidField::new("page_token", quoted(&token), "a token returned by the same list call")
-                    .into()
-            }
+            PageError::Token(token) => InvalidField::page_token(&token).into(),
             PageError::Store(error) => error.into(),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use metadata_store::ConfigIssue;
 use photon_projects::Projects;
+use photon_records::metadata_config_error;
 use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
@@ -177,10 +177,6 @@ pub(crate) async fn start(
 pub(crate) fn serve(api: Api, config: &Config) -> Started {
     let projects = Arc::new(api.projects.clone());
     Started::new(grpc_server(api, config.server.message_size_max())).tokens(projects)
-}
-
-fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
-    ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
 fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {

@@ -15,13 +15,10 @@ mod snapshot;
 mod template;
 mod volume;
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    fmt,
-    ops::RangeInclusive,
-};
+use std::collections::{BTreeMap, HashMap};
 
-use uuid::Uuid;
+pub(crate) use photon_records::validation::{InvalidField, TEXT_BYTES_MAX, in_range, quoted, validate_text};
+use photon_records::validation::{validate_len, validate_name, validate_text_with_limit};
 
 pub(crate) use self::{
     group::new_group,
@@ -35,49 +32,10 @@ pub(crate) use self::{
     volume::{boot_disk_size, new_volume, update_volume},
 };
 
-pub(crate) const TEXT_BYTES_MAX: usize = 255;
 /// The maximum length of a DNS label (RFC 1035 §2.3.4).
 pub(crate) const HOST_NAME_BYTES_MAX: usize = 63;
 /// The same limit as in EC2.
 const TAGS_MAX: usize = 50;
-
-/// A request field whose value is invalid regardless of the current state.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field}: {found} is not accepted; accepted: {accepted}")]
-pub(crate) struct InvalidField {
-    field: String,
-    found: String,
-    accepted: String,
-}
-
-impl InvalidField {
-    pub(crate) fn new(field: &str, found: impl fmt::Display, accepted: impl Into<String>) -> Self {
-        Self { field: field.to_owned(), found: found.to_string(), accepted: accepted.into() }
-    }
-
-    /// Prefixes the field's name with `list[index].`.
-    pub(crate) fn in_list(self, list: &str, index: usize) -> Self {
-        Self { field: format!("{list}[{index}].{}", self.field), ..self }
-    }
-}
-
-/// Formats text for an error message: quoted, or only as a length if it is too long.
-pub(crate) fn quoted(text: &str) -> String {
-    if text.len() > TEXT_BYTES_MAX {
-        format!("a string of {} bytes", text.len())
-    } else {
-        format!("{text:?}")
-    }
-}
-
-/// Validates an optional resource name. A name that parses as an ID is rejected, because lookups would never
-/// find it.
-fn validate_name(value: &str) -> Result<String, InvalidField> {
-    match Uuid::try_parse(value) {
-        Ok(_id) => Err(InvalidField::new("name", quoted(value), "a name that does not look like an id")),
-        Err(_not_an_id) => validate_text("name", value),
-    }
-}
 
 /// Validates a resource name that must not be empty.
 fn validate_required_name(value: &str) -> Result<String, InvalidField> {
@@ -101,18 +59,6 @@ pub(crate) fn validate_host_name(value: &str) -> Result<String, InvalidField> {
     validate_name(&value.to_ascii_lowercase())
 }
 
-pub(crate) fn validate_text(field: &str, value: &str) -> Result<String, InvalidField> {
-    validate_text_with_limit(field, value, TEXT_BYTES_MAX)
-}
-
-fn validate_text_with_limit(field: &str, value: &str, bytes_max: usize) -> Result<String, InvalidField> {
-    if value.len() > bytes_max || value.contains(char::is_control) {
-        let accepted = format!("at most {bytes_max} bytes, without control characters");
-        return Err(InvalidField::new(field, quoted(value), accepted));
-    }
-    Ok(value.to_owned())
-}
-
 fn validate_tags(requested: &HashMap<String, String>) -> Result<BTreeMap<String, String>, InvalidField> {
     if requested.len() > TAGS_MAX {
         return Err(InvalidField::new("tags", requested.len(), format!("at most {TAGS_MAX}")));
@@ -122,25 +68,6 @@ fn validate_tags(requested: &HashMap<String, String>) -> Result<BTreeMap<String,
         _ => Ok((validate_text("tags", key)?, validate_text("tags", value)?)),
     };
     requested.iter().map(tag).collect()
-}
-
-pub(crate) fn in_range<T: PartialOrd + Copy + fmt::Display>(
-    field: &str,
-    value: T,
-    accepted: RangeInclusive<T>,
-) -> Result<T, InvalidField> {
-    match accepted.contains(&value) {
-        true => Ok(value),
-        false => Err(InvalidField::new(field, value, format!("{} to {}", accepted.start(), accepted.end()))),
-    }
-}
-
-/// Checks a list's maximum length.
-fn validate_len<'a, T>(field: &str, items: &'a [T], len_max: usize) -> Result<&'a [T], InvalidField> {
-    if items.len() <= len_max {
-        return Ok(items);
-    }
-    Err(InvalidField::new(field, format!("a list of {}", items.len()), format!("at most {len_max}")))
 }
 
 #[cfg(test)]

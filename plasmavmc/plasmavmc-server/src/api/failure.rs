@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use photon_records::code;
+use photon_records::CommitError;
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
@@ -13,7 +13,7 @@ use crate::{
 
 /// Whether the change may have been committed despite the error.
 pub(super) fn may_have_happened(error: &EditError) -> bool {
-    matches!(error, EditError::Store(error) if error.may_have_happened())
+    matches!(error, EditError::Commit(CommitError::Store(error)) if error.may_have_happened())
 }
 
 impl From<EditError> for Status {
@@ -47,9 +47,8 @@ impl From<EditError> for Status {
             EditError::Unschedulable(_)
             | EditError::NoOtherNode
             | EditError::Quota(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
-            EditError::VersionMismatch { .. } | EditError::Contended => Code::Aborted,
-            EditError::Busy => Code::Unavailable,
-            EditError::Store(error) => code(error),
+            EditError::VersionMismatch { .. } => Code::Aborted,
+            EditError::Commit(error) => error.code(),
         };
         let mut status = Self::new(code, chain(&error).to_string());
         // The EC2 API derives its own error code from the source.

@@ -2,7 +2,7 @@
 
 use futures::{FutureExt as _, future::join_all};
 use metadata_store::Version;
-use photon_records::Listed;
+use photon_records::{CommitError, Listed};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateInstanceRequest, DeleteInstanceRequest, DetachVolumeRequest,
@@ -71,7 +71,7 @@ impl Api {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(EditError::Contended.into())
+        Err(EditError::Commit(CommitError::Contended).into())
     }
 
     async fn load_instance(&self, project: &str, id: Uuid) -> Result<Stored<InstanceRecord>, Status> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use photon_records::Countable as _;
+use photon_records::{Countable as _, validation::validate_deletable_project_id};
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project, Stock,
@@ -10,14 +10,12 @@ use plasmavmc_proto::v1::{
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
-use uuid::Uuid;
 
 use super::{Api, Caller};
 use crate::{
     backups::LOCAL,
     editor::{CloseProject, EditError, LimitProject},
     quota::{Quota, QuotaUsage},
-    spec::{InvalidField, quoted},
 };
 
 /// Quotas must stay readable while object storage is down.
@@ -96,12 +94,6 @@ impl Api {
     }
 }
 
-/// Whether `text` is a project ID in its stored form. The default project, which cannot be deleted, does not
-/// match.
-fn is_deletable_project_id(text: &str) -> bool {
-    Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
-}
-
 #[tonic::async_trait]
 impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
@@ -133,10 +125,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial: is_dry_run } = request.into_inner();
         // Skip the lookup, because this process may not have seen the project yet.
-        if !is_deletable_project_id(&id) {
-            let accepted = "the id of a project other than default";
-            return Err(EditError::from(InvalidField::new("id", quoted(&id), accepted)).into());
-        }
+        validate_deletable_project_id(&id).map_err(EditError::from)?;
         let author = caller.author();
         let change = CloseProject { is_dry_run };
         // Instances come first: while one exists, new backups can appear.

@@ -95,7 +95,7 @@ impl Change for DeleteImage {
 impl Transaction<'_, '_> {
     /// Records that `user` references an image. The transaction must have read the image.
     pub(super) fn add_image_reference(&mut self, image: Uuid, user: Uuid) -> Result<(), EditError> {
-        Ok(self.records.put_unchecked(keys::image_use(image, user), &UseRecord {})?)
+        Ok(self.records.put_unchecked(keys::image_use(image, user), &UseRecord::default())?)
     }
 
     /// Marks a reference to be dropped when the transaction finishes.

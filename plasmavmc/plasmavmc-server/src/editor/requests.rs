@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use metadata_store::Version;
-use photon_records::read;
+use photon_records::{CommitError, read};
 use plasmavmc_proto::v1::CreateInstanceRequest;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -51,7 +51,7 @@ impl Editor {
     ) -> Result<(Created, Version), EditError> {
         match self.edit(project, author, change).await {
             // After a store error, the token may have been written by this very attempt.
-            Err(error) if !matches!(error, EditError::Store(_)) => {
+            Err(error) if !matches!(error, EditError::Commit(CommitError::Store(_))) => {
                 let existing = find_by_client_token(self.store(), project, change.request).await?;
                 existing.map(|existing| (existing, Version::ABSENT)).ok_or(error)
             }

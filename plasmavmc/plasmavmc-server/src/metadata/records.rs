@@ -6,7 +6,7 @@ use std::{
 };
 
 use metadata_store::{Entity, Version};
-pub(crate) use photon_records::{OwnerRecord, Stamp};
+pub(crate) use photon_records::{OwnerRecord, Stamp, UseRecord};
 use plasmavmc_placement::{Domain, Group, Resources, Rule};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -334,15 +334,6 @@ pub(crate) enum TemplateState {
 
 impl Entity for TemplateRecord {
     const KIND: &'static str = "Template";
-    const SCHEMA: u32 = 1;
-}
-
-/// Marks that a resource uses an image. Both IDs are in the key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UseRecord {}
-
-impl Entity for UseRecord {
-    const KIND: &'static str = "Use";
     const SCHEMA: u32 = 1;
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the validators that all resources share.
 
+use uuid::Uuid;
+
 use super::{examples::error_message, *};
 
 #[test]

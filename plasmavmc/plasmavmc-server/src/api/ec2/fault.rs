@@ -4,6 +4,7 @@ use std::{error::Error as _, fmt};
 
 use axum::http::StatusCode;
 use metadata_store::StoreError;
+use photon_records::CommitError;
 use tonic::Status;
 
 use super::xml::Xml;
@@ -116,6 +117,7 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         EditError::Invalid(_)
         | EditError::Ambiguous { .. }
         | EditError::TooLarge
+        | EditError::Commit(CommitError::TooMuch)
         | EditError::NodeNotFound { .. }
         | EditError::NotAnOrphan { .. } => Code::InvalidParameterValue,
         EditError::Missing { kind, .. } => not_found_code(*kind),
@@ -138,9 +140,11 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         EditError::Quota(QuotaError::TooMany { kind, .. }) => quota_code(*kind),
         EditError::Quota(_) => Code::NotPermitted,
         EditError::Unschedulable(_) | EditError::NoOtherNode => Code::InsufficientCapacity,
-        EditError::VersionMismatch { .. } | EditError::Contended | EditError::Busy => Code::Unavailable,
-        EditError::Store(StoreError::NoSpace { .. }) => Code::ResourceLimitExceeded,
-        EditError::Store(_) => return None,
+        EditError::VersionMismatch { .. } | EditError::Commit(CommitError::Contended | CommitError::Busy) => {
+            Code::Unavailable
+        }
+        EditError::Commit(CommitError::Store(StoreError::NoSpace { .. })) => Code::ResourceLimitExceeded,
+        EditError::Commit(CommitError::Store(_)) => return None,
     })
 }
 
@@ -215,6 +219,6 @@ mod tests {
         let absent = Status::not_found("there is no security group \"web\" in the project");
         assert_eq!(Fault::from(absent).code, Code::NoGroup);
         assert_eq!(Fault::from(Status::unavailable("later")).code.status(), StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(Fault::from(EditError::Contended).code, Code::Unavailable);
+        assert_eq!(Fault::from(EditError::Commit(CommitError::Contended)).code, Code::Unavailable);
     }
 }
