@@ -112,7 +112,7 @@ async fn handle_request(
 }
 
 async fn handle_unknown_path() -> Response {
-    let fault = Fault::new(Code::NotThere, "Actions are served only at /");
+    let fault = Fault::new(Code::UnknownPath, "Actions are served only at /");
     let (status, document) = fault.render(&Uuid::new_v4().to_string());
     xml_response(status, document)
 }

@@ -76,17 +76,17 @@ codes! {
     NoVpc = BAD_REQUEST "InvalidVpcID.NotFound",
     NoZone = BAD_REQUEST "InvalidZone.NotFound",
     NotPermitted = BAD_REQUEST "OperationNotPermitted",
-    NotThere = NOT_FOUND "InvalidAction",
+    UnknownPath = NOT_FOUND "InvalidAction",
     RequestExpired = BAD_REQUEST "RequestExpired",
     RequestLimitExceeded = SERVICE_UNAVAILABLE "RequestLimitExceeded",
     ResourceLimitExceeded = BAD_REQUEST "ResourceLimitExceeded",
-    TakenAddress = BAD_REQUEST "InvalidIPAddress.InUse",
+    AddressInUse = BAD_REQUEST "InvalidIPAddress.InUse",
     TooLarge = PAYLOAD_TOO_LARGE "RequestEntityTooLarge",
     UnauthorizedOperation = FORBIDDEN "UnauthorizedOperation",
     Unavailable = SERVICE_UNAVAILABLE "Unavailable",
     UnsupportedOperation = BAD_REQUEST "UnsupportedOperation",
     VcpuLimitExceeded = BAD_REQUEST "VcpuLimitExceeded",
-    VolumeApart = BAD_REQUEST "InvalidVolume.ZoneMismatch",
+    VolumeZoneMismatch = BAD_REQUEST "InvalidVolume.ZoneMismatch",
     VolumeInUse = BAD_REQUEST "VolumeInUse",
     VolumeLimitExceeded = BAD_REQUEST "VolumeLimitExceeded",
 }
@@ -136,7 +136,7 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         | EditError::Precondition(_)
         | EditError::NotAttached { .. }
         | EditError::NotReady { .. } => Code::IncorrectState,
-        EditError::VolumeOnOtherNode { .. } => Code::VolumeApart,
+        EditError::VolumeOnOtherNode { .. } => Code::VolumeZoneMismatch,
         EditError::Quota(QuotaError::TooMany { kind, .. }) => quota_code(*kind),
         EditError::Quota(_) => Code::NotPermitted,
         EditError::Unschedulable(_) | EditError::NoOtherNode => Code::InsufficientCapacity,
@@ -186,7 +186,7 @@ impl From<Status> for Fault {
             tonic::Code::InvalidArgument | tonic::Code::OutOfRange => Code::InvalidParameterValue,
             tonic::Code::PermissionDenied => Code::UnauthorizedOperation,
             tonic::Code::NotFound => network_not_found_code(status.message()),
-            tonic::Code::AlreadyExists => Code::TakenAddress,
+            tonic::Code::AlreadyExists => Code::AddressInUse,
             tonic::Code::FailedPrecondition => Code::IncorrectState,
             tonic::Code::ResourceExhausted => Code::InsufficientAddresses,
             tonic::Code::Aborted | tonic::Code::Unavailable | tonic::Code::DeadlineExceeded => {
