@@ -37,7 +37,6 @@ use crate::{
         records::NodeStatusRecord,
     },
     reconciler::NodeDiagnostics,
-    spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Networking>;
@@ -130,9 +129,7 @@ impl Api {
 }
 
 fn require_spec<T>(spec: Option<T>) -> Result<T, Status> {
-    spec.ok_or_else(|| {
-        EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
-    })
+    photon_records::validation::require_spec(spec).map_err(|error| EditError::from(error).into())
 }
 
 #[cfg(test)]

@@ -60,14 +60,14 @@ use crate::{
         keys::{self, Kind},
     },
     quota::QuotaError,
-    spec::{Invalid, quoted},
+    spec::InvalidField,
 };
 
 /// An error from reading or changing a resource.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(transparent)]
-    Invalid(#[from] Invalid),
+    Invalid(#[from] InvalidField),
     #[error("there is no {} {name_or_id:?} in the project", kind.display_name())]
     Missing { kind: Kind, name_or_id: String },
     #[error("the project already has a {} {name:?}", kind.display_name())]
@@ -142,9 +142,7 @@ impl From<CommitError> for EditError {
 impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
-            PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
-            }
+            PageError::Token(token) => InvalidField::page_token(&token).into(),
             PageError::Store(error) => error.into(),
         }
     }
@@ -154,7 +152,7 @@ impl EditError {
     /// Prefixes a validation error's field with `list[index]`.
     fn within(self, list: &str, index: usize) -> Self {
         match self {
-            Self::Invalid(invalid) => Self::Invalid(invalid.at_index(list, index)),
+            Self::Invalid(invalid) => Self::Invalid(invalid.in_list(list, index)),
             other => other,
         }
     }

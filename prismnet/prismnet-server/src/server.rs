@@ -2,10 +2,9 @@
 
 use std::{path::Path, sync::Arc};
 
-use metadata_store::ConfigIssue;
 use photon_addresses::dns::Publisher;
 use photon_projects::{Projects, keystone::Keystone};
-use photon_records::Machines;
+use photon_records::{Machines, metadata_config_error};
 use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
@@ -123,10 +122,6 @@ impl Service for PrismNet {
             None => started,
         })
     }
-}
-
-fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
-    ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
 async fn bind_neutron_port(config: &NeutronConfig, context: &Context) -> Result<OpenPort, StartError> {

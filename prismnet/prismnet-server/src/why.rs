@@ -31,7 +31,7 @@ pub(crate) use self::{
 use crate::{
     editor::EditError,
     metadata::{keys::Kind, records::PortRecord},
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 /// The source or destination of a reachability query.
@@ -145,7 +145,7 @@ impl TenantView {
         if target_port == Some(sender)
             || port.addresses.iter().any(|fixed| to == QueryEndpoint::Address(fixed.address))
         {
-            return Err(Invalid::new("to", target_name, "an endpoint other than from").into());
+            return Err(InvalidField::new("to", target_name, "an endpoint other than from").into());
         }
         let labels = QueryLabels { from: self.port_name(sender), to: target_name, traffic };
         if let Some(blocker) =
@@ -222,11 +222,12 @@ impl TenantView {
         match to {
             QueryEndpoint::Port(id) => Ok((id, None)),
             QueryEndpoint::Address(to) => {
-                let (id, _) =
-                    self.find_port_by_address(to, None)?.ok_or_else(|| Invalid::new("to", to, accepted))?;
+                let (id, _) = self
+                    .find_port_by_address(to, None)?
+                    .ok_or_else(|| InvalidField::new("to", to, accepted))?;
                 Ok((id, Some(to)))
             }
-            QueryEndpoint::Host => Err(Invalid::new("to", "host", accepted).into()),
+            QueryEndpoint::Host => Err(InvalidField::new("to", "host", accepted).into()),
         }
     }
 

@@ -19,7 +19,7 @@ use crate::{
         keys::{self, Kind},
         records::RemoteRecord,
     },
-    spec::{self, Invalid, ensure_max_len, quoted},
+    spec::{self, InvalidField, quoted, validate_len},
 };
 
 /// The destination that stands for all addresses of all nodes.
@@ -91,14 +91,12 @@ impl Api {
     ) -> Result<AccessRecord, Status> {
         let mut entries = AccessRecord::default();
         for prefix in
-            ensure_max_len("blocked_prefixes", blocked, ACCESS_ENTRIES_MAX).map_err(EditError::from)?
+            validate_len("blocked_prefixes", blocked, ACCESS_ENTRIES_MAX).map_err(EditError::from)?
         {
             let prefix = spec::parse_prefix("blocked_prefixes", prefix).map_err(EditError::from)?;
             entries.blocked.insert(prefix.trunc());
         }
-        for request in
-            ensure_max_len("exceptions", exceptions, ACCESS_ENTRIES_MAX).map_err(EditError::from)?
-        {
+        for request in validate_len("exceptions", exceptions, ACCESS_ENTRIES_MAX).map_err(EditError::from)? {
             let project = match request.project.as_str() {
                 "" => None,
                 // The project may have been deleted.
@@ -111,7 +109,10 @@ impl Api {
     }
 }
 
-fn parse_exception(request: &v1::AccessException, project: Option<String>) -> Result<Exception, Invalid> {
+fn parse_exception(
+    request: &v1::AccessException,
+    project: Option<String>,
+) -> Result<Exception, InvalidField> {
     let destination = match request.destination.as_str() {
         NODES => None,
         prefix => Some(spec::parse_prefix("destination", prefix)?.trunc()),
@@ -131,27 +132,28 @@ fn parse_exception(request: &v1::AccessException, project: Option<String>) -> Re
     })
 }
 
-fn parse_balancers_report(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, Invalid> {
+fn parse_balancers_report(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, InvalidField> {
     if report.node.is_empty() || report.node.len() > NODE_BYTES_MAX || report.node.contains('/') {
-        return Err(Invalid::new("node", quoted(&report.node), "a node's name"));
+        return Err(InvalidField::new("node", quoted(&report.node), "a node's name"));
     }
-    let parse =
-        |text: &str| text.parse().map_err(|_error| Invalid::new("address", quoted(text), "an IP address"));
+    let parse = |text: &str| {
+        text.parse().map_err(|_error| InvalidField::new("address", quoted(text), "an IP address"))
+    };
     let mut record = BalancersRecord { version: report.version, ..BalancersRecord::default() };
-    for address in ensure_max_len("addresses", &report.addresses, REPORT_ENTRIES_MAX)? {
+    for address in validate_len("addresses", &report.addresses, REPORT_ENTRIES_MAX)? {
         record.addresses.insert(parse(address)?);
     }
-    for listener in ensure_max_len("listeners", &report.listeners, REPORT_ENTRIES_MAX)? {
+    for listener in validate_len("listeners", &report.listeners, REPORT_ENTRIES_MAX)? {
         let service = u8::try_from(listener.protocol).ok().zip(u16::try_from(listener.port).ok());
-        let service =
-            service.ok_or_else(|| Invalid::new("listeners", listener.port, "an IP protocol and a port"))?;
+        let service = service
+            .ok_or_else(|| InvalidField::new("listeners", listener.port, "an IP protocol and a port"))?;
         match listener.address.as_str() {
             "" => record.wildcard.insert(service),
             address => record.listeners.entry(parse(address)?).or_default().insert(service),
         };
     }
-    for id in ensure_max_len("subnet_ids", &report.subnet_ids, REPORT_ENTRIES_MAX)? {
-        let id = id.parse().map_err(|_error| Invalid::new("subnet_ids", quoted(id), "an ID"))?;
+    for id in validate_len("subnet_ids", &report.subnet_ids, REPORT_ENTRIES_MAX)? {
+        let id = id.parse().map_err(|_error| InvalidField::new("subnet_ids", quoted(id), "an ID"))?;
         record.subnets.insert(id);
     }
     record.addresses.retain(|address| is_routable(*address) && *address != prismnet_proto::hosts::NAT_HOST);

@@ -19,7 +19,7 @@ use crate::{
         keys::{self, Kind},
         records::PortRecord,
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
     why::{Diagnosis, Outcome, QueryEndpoint, ReachabilityQuery, Step, TenantView, Traffic},
 };
 
@@ -33,7 +33,7 @@ impl Api {
     ) -> Result<QueryEndpoint, Status> {
         if value.is_empty() {
             let accepted = "a port's name, id or address, or an external address";
-            return Err(EditError::from(Invalid::new(field, "nothing", accepted)).into());
+            return Err(EditError::from(InvalidField::new(field, "nothing", accepted)).into());
         }
         if value.parse::<IpAddr>().is_ok() {
             return Ok(QueryEndpoint::Address(spec::parse_address(field, value).map_err(EditError::from)?));
@@ -112,15 +112,15 @@ impl Explanations for Api {
 }
 
 /// Validates a request's protocol and port.
-pub(super) fn parse_traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
+pub(super) fn parse_traffic(protocol: u32, port: u32) -> Result<Traffic, InvalidField> {
     let valid_port = u16::try_from(port).ok().filter(|port| *port > 0);
-    let valid_port = valid_port.ok_or_else(|| Invalid::new("port", port, "1 to 65535"));
+    let valid_port = valid_port.ok_or_else(|| InvalidField::new("port", port, "1 to 65535"));
     match protocol {
         1 | 58 => Ok(Traffic::Ping),
         6 => valid_port.map(Traffic::Tcp),
         17 => valid_port.map(Traffic::Udp),
         33 | 132 | 136 => valid_port.map(|port| Traffic::Ports(protocol.to_le_bytes()[0], port)),
-        _ => Err(Invalid::new(
+        _ => Err(InvalidField::new(
             "protocol",
             protocol,
             "6 (TCP), 17 (UDP), 132 (SCTP), 33 (DCCP), 136 (UDP-Lite), or 1 and 58 (pings)",

@@ -18,14 +18,15 @@ use crate::{
         keys::{self, Kind},
         records::{DefaultsRecord, HostRecord, PortRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 impl Api {
     /// Parses a load balancer's ID and returns it with its VIP port, if any.
     async fn find_vip(&self, project: &str, balancer: &str) -> Result<(Uuid, Option<PortRecord>), EditError> {
-        let id =
-            balancer.parse().map_err(|_error| Invalid::new("load_balancer_id", quoted(balancer), "an id"))?;
+        let id = balancer
+            .parse()
+            .map_err(|_error| InvalidField::new("load_balancer_id", quoted(balancer), "an id"))?;
         match self.editor.object::<PortRecord>(Kind::Port, project, id).await {
             Err(EditError::Missing { .. }) => Ok((id, None)),
             result => Ok((id, Some(result?.record).filter(|port| port.alias.is_some()))),
@@ -40,7 +41,11 @@ impl Api {
     ) -> Result<PortRecord, Status> {
         let alias = request.alias.parse().ok().filter(|alias| alias_interface(*alias).is_some());
         let alias = alias.ok_or_else(|| {
-            EditError::from(Invalid::new("alias", quoted(&request.alias), "an address in 169.254.128.0/19"))
+            EditError::from(InvalidField::new(
+                "alias",
+                quoted(&request.alias),
+                "an address in 169.254.128.0/19",
+            ))
         })?;
         let address = spec::parse_optional_address("address", &request.address).map_err(EditError::from)?;
         let subnet = self.find_subnet(caller, "", &request.subnet).await?;

@@ -39,7 +39,7 @@ impl Api {
         caller: &Caller,
         queries: &[MemberQuery],
     ) -> Result<Vec<ResolvedMember>, Status> {
-        spec::ensure_max_len("members", queries, QUERIES_MAX).map_err(EditError::from)?;
+        spec::validate_len("members", queries, QUERIES_MAX).map_err(EditError::from)?;
         let view = match queries.iter().any(|query| query.protocol != 0) {
             true => Some(self.tenant_view(caller, caller.project().to_owned()).await?),
             false => None,

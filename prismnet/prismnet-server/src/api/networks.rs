@@ -15,7 +15,7 @@ use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateNetwork, DeleteNetwork, EditError, Stored, UpdateNetwork},
     metadata::{keys::Kind, records::NetworkRecord},
-    spec::ensure_max_len,
+    spec::validate_len,
 };
 
 const ALLOWED_PROJECTS_MAX: usize = 1_000;
@@ -26,7 +26,7 @@ impl Api {
         let mut spec = require_spec(spec)?;
         let Some(projects) = &mut spec.allowed_projects else { return Ok(spec) };
         caller.require(Action::Admin, &Resource::Cluster)?;
-        ensure_max_len("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
+        validate_len("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
         if projects.texts != ["*"] {
             self.isolation.require("a list of allowed projects").await?;
             for project in &mut projects.texts {

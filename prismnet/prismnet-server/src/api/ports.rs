@@ -17,7 +17,7 @@ use crate::{
         keys::Kind,
         records::{BindingRecord, PortRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
     status::{PortHealth, PortStatusInput},
 };
 
@@ -38,7 +38,7 @@ impl Api {
             && !self.nodes.all().await?.contains_key(&record.machine)
         {
             let accepted = "a node that runs PrismNET; see photon net node list";
-            return Err(Invalid::new("machine", quoted(&record.machine), accepted).into());
+            return Err(InvalidField::new("machine", quoted(&record.machine), accepted).into());
         }
         Ok(record)
     }
@@ -134,7 +134,11 @@ impl Ports for Api {
         let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let PlugPortRequest { project, port, binding } = request.into_inner();
         let missing = || {
-            EditError::from(Invalid::new("binding", "nothing", "the node and device to attach the port to"))
+            EditError::from(InvalidField::new(
+                "binding",
+                "nothing",
+                "the node and device to attach the port to",
+            ))
         };
         let binding = self.validate_binding(&binding.ok_or_else(missing)?).await?;
         self.set_binding(&caller, (&project, &port), Some(binding)).await

@@ -1,12 +1,12 @@
 //! The API for project usage and quotas, and for the first step of project deletion.
 
+use photon_records::validation::validate_deletable_project_id;
 use photon_runtime::Action;
 use prismnet_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project, Quota,
     projects_server::Projects,
 };
 use tonic::{Request, Response, Status};
-use uuid::Uuid;
 
 use super::{Api, Caller, wire};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     editor::{CloseProject, EditError, LimitProject},
     metadata::{isolation::BudgetsRecord, keys},
     quota::QuotaUsage,
-    spec::{self, Invalid, LimitKind, quoted},
+    spec::{self, LimitKind},
 };
 
 impl Api {
@@ -46,11 +46,6 @@ impl Api {
         let name = self.projects.name(&project);
         Ok(Response::new(wire::project(project, name, quota_usage, budgets)))
     }
-}
-
-/// Returns whether `text` is a deletable project's ID in its stored form, a UUID without hyphens.
-fn is_project_uuid(text: &str) -> bool {
-    Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
 #[tonic::async_trait]
@@ -92,10 +87,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
         // Do not look the project up: closing must work even if this process has not seen it yet.
-        if !is_project_uuid(&id) {
-            let accepted = "the id of a project other than default";
-            return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
-        }
+        validate_deletable_project_id(&id).map_err(EditError::from)?;
         self.delete_all(&id, &caller, &CloseProject { is_dry_run: is_trial }).await?;
         Ok(Response::new(CloseProjectResponse {}))
     }

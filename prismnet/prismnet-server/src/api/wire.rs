@@ -258,7 +258,7 @@ pub(super) fn floating_ip(stored: Stored<FloatingIpRecord>) -> v1::FloatingIp {
 }
 
 fn notes(notes: &Annotations) -> Option<v1::Notes> {
-    let Annotations { tags, others } = notes;
+    let Annotations { tags, others, .. } = notes;
     let tags = v1::Tags { tags: tags.iter().cloned().collect() };
     let note = |(name, value): (&String, &String)| v1::Note { name: name.clone(), value: value.clone() };
     let message = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };

@@ -15,7 +15,7 @@ use crate::{
         keys::{self, Kind},
     },
     quota::QuotaUsage,
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 /// The limit for exceptions, and for blocked prefixes.
@@ -125,7 +125,7 @@ impl Change for UpdateAccess {
         let entries = policy.exceptions.len().max(policy.blocked.len());
         if entries > ACCESS_ENTRIES_MAX {
             let accepted = format!("at most {ACCESS_ENTRIES_MAX} exceptions, and as many blocked prefixes");
-            return Err(Invalid::new("policy", format!("{entries} entries"), accepted).into());
+            return Err(InvalidField::new("policy", format!("{entries} entries"), accepted).into());
         }
         Ok(transaction.records.replace(keys::ACCESS.to_owned(), version, &policy)?)
     }

@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::{FixedAddress, OwnerRecord, SubnetRecord},
     },
-    spec::{self, AddressRequest, Invalid},
+    spec::{self, AddressRequest, InvalidField},
 };
 
 /// The inputs for allocating one port's addresses.
@@ -129,14 +129,14 @@ impl Transaction<'_, '_> {
         };
         let Some(subnet) = subnets.iter().find(|subnet| subnet.record.cidr.contains(&address)) else {
             let cidrs = subnets.iter().map(|subnet| subnet.record.cidr.to_string()).collect::<Vec<_>>();
-            return Err(Invalid::new("address", address, format!("one of {}", cidrs.join(", "))).into());
+            return Err(InvalidField::new("address", address, format!("one of {}", cidrs.join(", "))).into());
         };
         ensure_assignable(&subnet.record, address, context)?;
         if context.current.iter().all(|fixed_ip| fixed_ip.address != address)
             && self.reserved_addresses(subnet).await?.contains(&address)
         {
             let accepted = "another address; a node of the cloud has this one";
-            return Err(Invalid::new("address", address, accepted).into());
+            return Err(InvalidField::new("address", address, accepted).into());
         }
         let allocation = FixedAddress { subnet: subnet.id, address };
         self.ensure_free(allocation, context.current).await?;
@@ -159,7 +159,7 @@ impl Transaction<'_, '_> {
             }
             exhausted = Some(subnet.record.cidr);
         }
-        let no_subnet = || Invalid::new("address", "any", "none, as the network has no subnet");
+        let no_subnet = || InvalidField::new("address", "any", "none, as the network has no subnet");
         Err(exhausted.map_or_else(|| no_subnet().into(), |subnet| EditError::SubnetExhausted { subnet }))
     }
 
@@ -221,17 +221,17 @@ fn ensure_assignable(
     subnet: &SubnetRecord,
     address: IpAddr,
     context: AllocationContext<'_>,
-) -> Result<(), Invalid> {
+) -> Result<(), InvalidField> {
     let (first, last) = ipam::usable_range(subnet.cidr);
     if !(first..=last).contains(&address) {
-        return Err(Invalid::new("address", address, format!("{first} to {last}")));
+        return Err(InvalidField::new("address", address, format!("{first} to {last}")));
     }
     if subnet.gateway == Some(address) && !context.may_be_gateway {
         let accepted = "another address: this is the gateway's, and the network is not the project's own";
-        return Err(Invalid::new("address", address, accepted));
+        return Err(InvalidField::new("address", address, accepted));
     }
     match ipam::slaac_address(subnet, context.mac) {
-        Some(slaac_address) if slaac_address != address => Err(Invalid::new(
+        Some(slaac_address) if slaac_address != address => Err(InvalidField::new(
             "address",
             address,
             format!("{slaac_address}, which guests derive from the MAC address"),

@@ -21,7 +21,7 @@ use crate::{
         keys::{self, Kind},
         records::{FixedAddress, FloatingIpRecord, PortRecord, RouterRecord, TargetRecord},
     },
-    spec::{self, Invalid, name_or_id},
+    spec::{self, InvalidField, name_or_id},
 };
 
 /// A floating IP's ID, version and record.
@@ -48,7 +48,7 @@ impl Transaction<'_, '_> {
         record.target = match (port, requested) {
             (Some(port), requested) => Some(self.resolve_target(id, record, port, requested).await?),
             (None, Some(requested)) => {
-                return Err(Invalid::new(field, requested, "nothing without port").into());
+                return Err(InvalidField::new(field, requested, "nothing without port").into());
             }
             (None, None) => None,
         };
@@ -99,7 +99,7 @@ impl Transaction<'_, '_> {
                 "a port in a subnet that one of the project's routers connects with the external network {}; connect it first",
                 name_or_id(&network.record.name, network.id)
             );
-            return Err(Invalid::new("port", name_or_id(&port_record.name, port), accepted).into());
+            return Err(InvalidField::new("port", name_or_id(&port_record.name, port), accepted).into());
         };
         self.guard(Kind::Router, router);
         Ok(TargetRecord { port, address: fixed_ip.address, router: router.id })
@@ -181,7 +181,7 @@ fn select_fixed_ip(
     port: &PortRecord,
     floating: IpAddr,
     requested: Option<IpAddr>,
-) -> Result<FixedAddress, Invalid> {
+) -> Result<FixedAddress, InvalidField> {
     let mut candidates =
         port.addresses.iter().filter(|fixed_ip| fixed_ip.address.is_ipv4() == floating.is_ipv4());
     let selected =
@@ -192,6 +192,6 @@ fn select_fixed_ip(
             None => "nothing, as the port has no address of the same family as the floating IP",
         };
         let value = requested.map_or_else(|| "the port's".to_owned(), |requested| requested.to_string());
-        Invalid::new("fixed_address", value, accepted)
+        InvalidField::new("fixed_address", value, accepted)
     })
 }

@@ -21,7 +21,7 @@ impl Transaction<'_, '_> {
         id: Uuid,
         (kind, dependent): (Kind, Uuid),
     ) -> Result<(), EditError> {
-        Ok(self.records.put_unchecked(keys::used_by(id, kind, dependent), &UseRecord {})?)
+        Ok(self.records.put_unchecked(keys::used_by(id, kind, dependent), &UseRecord::default())?)
     }
 
     pub(super) fn remove_dependency(&mut self, id: Uuid, (kind, dependent): (Kind, Uuid)) {

@@ -17,7 +17,7 @@ use crate::{
         keys::{self, Kind},
         records::{NetworkRecord, OwnerRecord, PortRecord, SubnetRecord},
     },
-    spec::{ADDRESSES_MAX, Invalid, name_or_id},
+    spec::{ADDRESSES_MAX, InvalidField, name_or_id},
 };
 
 /// Returns the limit set by an operator, or else the larger of half the subnet's pool and the project's prior
@@ -86,7 +86,7 @@ impl Transaction<'_, '_> {
         if before.is_none() && !network.record.admits(self.project) {
             let accepted = "a network that the project may use; an operator decides that with photon net update --projects";
             return Err(
-                Invalid::new("network", name_or_id(&network.record.name, network.id), accepted).into()
+                InvalidField::new("network", name_or_id(&network.record.name, network.id), accepted).into()
             );
         }
         let key = keys::budgets(self.project);

@@ -19,7 +19,7 @@ use crate::{
             ExternalGatewayRecord, FixedAddress, NetworkRecord, PortRecord, RouterRecord, SubnetRecord,
         },
     },
-    spec::{self, AddressRequest, Invalid, name_or_id, quoted},
+    spec::{self, AddressRequest, InvalidField, name_or_id, quoted},
 };
 
 impl Transaction<'_, '_> {
@@ -37,7 +37,8 @@ impl Transaction<'_, '_> {
         match network.record.is_external {
             true => Ok(network),
             false => {
-                Err(Invalid::new("external_network", quoted(name_or_id), "a network that is external").into())
+                Err(InvalidField::new("external_network", quoted(name_or_id), "a network that is external")
+                    .into())
             }
         }
     }
@@ -54,7 +55,7 @@ impl Transaction<'_, '_> {
                 format!("one of {}", names.collect::<Vec<_>>().join(", "))
             }
         };
-        Err(Invalid::new("external_network", "nothing", accepted).into())
+        Err(InvalidField::new("external_network", "nothing", accepted).into())
     }
 
     /// Creates a port in an external network for a router or floating IP, with the requested address or a
@@ -109,10 +110,10 @@ impl Transaction<'_, '_> {
         let Some(network) = network else {
             let accepted = "nothing without external_network";
             if let Some(address) = requested {
-                return Err(Invalid::new("external_address", address, accepted).into());
+                return Err(InvalidField::new("external_address", address, accepted).into());
             }
             if spec.snat == Some(false) {
-                return Err(Invalid::new("snat", false, accepted).into());
+                return Err(InvalidField::new("snat", false, accepted).into());
             }
             return match before {
                 Some(before) => self.remove_external_gateway(router, &before).await,

@@ -21,7 +21,7 @@ use crate::{
         records::{DefaultsRecord, HostRecord, NetworkRecord, PortRecord, SubnetRecord, UseRecord},
     },
     plan::hosts,
-    spec::{self, AddressRequest, Invalid},
+    spec::{self, AddressRequest, InvalidField},
 };
 
 const DEFAULT: &str = "default";
@@ -128,7 +128,7 @@ impl Change for CreateVip<'_> {
             .allocate(AddressRequest { subnet: None, address: self.address }, context, &[])
             .await?;
         let IpAddr::V4(address) = fixed_ip.address else {
-            return Err(Invalid::new("subnet", self.subnet.record.cidr, "an IPv4 subnet").into());
+            return Err(InvalidField::new("subnet", self.subnet.record.cidr, "an IPv4 subnet").into());
         };
         let record = PortRecord {
             mac: hosts::mac(address),
@@ -143,7 +143,9 @@ impl Change for CreateVip<'_> {
         transaction.guard_subnets(subnets, &record.addresses);
         transaction.add_port(self.id, &record).await?;
         if network.project != transaction.project {
-            transaction.records.put_unchecked(keys::guest_port(network.id, self.id), &UseRecord {})?;
+            transaction
+                .records
+                .put_unchecked(keys::guest_port(network.id, self.id), &UseRecord::default())?;
         }
         Ok(record)
     }
@@ -205,7 +207,7 @@ impl Transaction<'_, '_> {
         let defaults = self.records.peek::<DefaultsRecord>(keys::DEFAULTS).await?;
         match self.author.is_operator || defaults.is_some_and(|(_, defaults)| defaults.default_networks) {
             true => Ok(()),
-            false => Err(Invalid::new(
+            false => Err(InvalidField::new(
                 "nat",
                 true,
                 "false, until an operator runs: photon net defaults --networks true",
@@ -220,9 +222,9 @@ impl Transaction<'_, '_> {
         &self,
         network: &NetworkRecord,
         requested: Option<IpAddr>,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), InvalidField> {
         match requested.filter(|_| network.physical.is_some() && !self.author.is_operator) {
-            Some(address) => Err(Invalid::new(
+            Some(address) => Err(InvalidField::new(
                 "address",
                 address,
                 "nothing; only operators choose an address in a physical network",

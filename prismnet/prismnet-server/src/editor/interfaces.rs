@@ -16,7 +16,7 @@ use crate::{
         owners,
         records::{FixedAddress, NetworkRecord, PortRecord, RouterRecord, SubnetRecord},
     },
-    spec::{self, AddressRequest, Invalid},
+    spec::{self, AddressRequest, InvalidField},
 };
 
 /// Connects a subnet to a router.
@@ -120,7 +120,7 @@ impl Transaction<'_, '_> {
             }
             (None, None) => {
                 let accepted = "a subnet with a gateway, or a port in it that the router takes over";
-                return Err(Invalid::new("subnet", subnet.record.cidr, accepted).into());
+                return Err(InvalidField::new("subnet", subnet.record.cidr, accepted).into());
             }
         };
         let port = PortRecord {
@@ -148,7 +148,7 @@ impl Transaction<'_, '_> {
         self.ensure_unused(Kind::Port, id).await?;
         if !matches!(before.addresses[..], [fixed_ip] if fixed_ip.subnet == subnet.id) {
             let accepted = format!("a port with one address, of the subnet {}", subnet.record.cidr);
-            return Err(Invalid::new("port", id, accepted).into());
+            return Err(InvalidField::new("port", id, accepted).into());
         }
         let after =
             PortRecord { stamp: self.restamp(&before.stamp), ..into_router_port(router, before.clone()) };

@@ -14,7 +14,7 @@ use crate::{
         keys::{self, Kind},
         records::{NetworkRecord, OwnerRecord, PhysicalRecord, SubnetRecord},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// The VNIs to allocate from. Low values are excluded, because operators often use them for their own VXLANs.
@@ -58,7 +58,7 @@ impl Change for CreateNetwork<'_> {
         transaction.update_public_index(id, None, Some(&record))?;
         let mut subnets = Vec::new();
         let mut cidrs = Vec::new();
-        for (index, spec) in spec::ensure_max_len("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
+        for (index, spec) in spec::validate_len("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
             let created = transaction.add_subnet((id, record.mtu), spec, &cidrs).await;
             let created = created.map_err(|error| error.within("subnets", index))?;
             cidrs.push(created.1.cidr);
@@ -101,7 +101,7 @@ impl Change for UpdateNetwork<'_> {
                 let mtu = spec::IPV6_MTU_MIN;
                 let cidr = subnet.record.cidr;
                 let accepted = format!("at least {mtu}, because the network has the subnet {cidr}");
-                return Err(Invalid::new("mtu", record.mtu, accepted).into());
+                return Err(InvalidField::new("mtu", record.mtu, accepted).into());
             }
         }
         if before.is_external && !record.is_external {
@@ -194,7 +194,7 @@ impl Transaction<'_, '_> {
         if let Some((_, other)) = read::<OwnerRecord>(self.records.store(), &key).await? {
             let segment = vlan.map_or_else(|| format!("{name:?}"), |vlan| format!("{name:?}, VLAN {vlan}"));
             let accepted = format!("an unused segment; {} uses this one", other.id);
-            return Err(Invalid::new("physical_network", segment, accepted).into());
+            return Err(InvalidField::new("physical_network", segment, accepted).into());
         }
         Ok(self.records.create(key, owner)?)
     }

@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::{BindingRecord, FixedAddress, NetworkRecord, PortRecord, UseRecord},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// Creates a port in a network of the project, or in one that is shared.
@@ -63,7 +63,7 @@ impl Change for CreatePort<'_> {
         let id = Uuid::now_v7();
         transaction.add_port(id, &record).await?;
         if network.project != transaction.project {
-            transaction.records.put_unchecked(keys::guest_port(network.id, id), &UseRecord {})?;
+            transaction.records.put_unchecked(keys::guest_port(network.id, id), &UseRecord::default())?;
         }
         Ok((id, record))
     }
@@ -249,8 +249,8 @@ impl Transaction<'_, '_> {
         }
         let reason = "the network belongs to another project, so only operators may set this";
         let invalid = match new_pair {
-            Some(pair) => Invalid::new("allowed_addresses", pair.prefix, format!("no others; {reason}")),
-            None => Invalid::new("port_security_enabled", false, format!("true; {reason}")),
+            Some(pair) => InvalidField::new("allowed_addresses", pair.prefix, format!("no others; {reason}")),
+            None => InvalidField::new("port_security_enabled", false, format!("true; {reason}")),
         };
         Err(invalid.into())
     }

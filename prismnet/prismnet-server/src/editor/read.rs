@@ -15,7 +15,7 @@ use crate::{
         records::{FloatingIpRecord, NetworkRecord, OwnerRecord, RuleRecord, RulesRecord},
     },
     quota::QuotaUsage,
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 impl Editor {
@@ -39,7 +39,7 @@ impl Editor {
     ) -> Result<Uuid, EditError> {
         if name_or_id.is_empty() {
             let field = kind.display_name().to_lowercase().replace(' ', "_");
-            return Err(Invalid::new(&field, "nothing", "an id or a name").into());
+            return Err(InvalidField::new(&field, "nothing", "an id or a name").into());
         }
         if let Ok(id) = name_or_id.parse() {
             return Ok(id);

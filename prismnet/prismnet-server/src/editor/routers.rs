@@ -10,7 +10,7 @@ use crate::{
         keys::{self, Kind},
         records::RouterRecord,
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// Creates a router that connects these subnets.
@@ -104,8 +104,8 @@ impl Transaction<'_, '_> {
         for (index, route) in record.routes.iter().enumerate() {
             if !connected.iter().any(|cidr| cidr.contains(&route.next_hop)) {
                 let accepted = "an address in a subnet that the router connects";
-                let invalid = Invalid::new("next_hop", route.next_hop, accepted);
-                return Err(invalid.at_index("routes", index).into());
+                let invalid = InvalidField::new("next_hop", route.next_hop, accepted);
+                return Err(invalid.in_list("routes", index).into());
             }
         }
         Ok(())

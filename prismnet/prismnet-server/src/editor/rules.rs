@@ -140,7 +140,7 @@ impl Transaction<'_, '_> {
     /// Validates rule specs, and resolves and guards the groups that they reference.
     pub(super) async fn resolve_rules(&mut self, specs: &[RuleSpec]) -> Result<Vec<RuleRecord>, EditError> {
         let mut rules = Vec::new();
-        for (index, spec) in spec::ensure_max_len("rules", specs, RULES_MAX)?.iter().enumerate() {
+        for (index, spec) in spec::validate_len("rules", specs, RULES_MAX)?.iter().enumerate() {
             rules.push(self.resolve_rule(spec).await.map_err(|error| error.within("rules", index))?);
         }
         Ok(rules)

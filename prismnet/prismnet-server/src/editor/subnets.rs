@@ -15,7 +15,7 @@ use crate::{
         owners,
         records::{NetworkRecord, OwnerRecord, PortRecord, SubnetRecord},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// The maximum number of subnets per network, so that a network can be deleted in one commit.
@@ -40,7 +40,7 @@ impl Change for CreateSubnet<'_> {
         if existing.len() >= SUBNETS_MAX {
             let description = format!("one with {} subnets", existing.len());
             let accepted = format!("a network with fewer than {SUBNETS_MAX}");
-            return Err(Invalid::new("network", description, accepted).into());
+            return Err(InvalidField::new("network", description, accepted).into());
         }
         let cidrs: Vec<IpNet> = existing.iter().map(|other| other.record.cidr).collect();
         transaction.add_subnet((self.network, network.record.mtu), self.spec, &cidrs).await
@@ -106,7 +106,7 @@ impl Transaction<'_, '_> {
             let mtu_min = spec::IPV6_MTU_MIN;
             let accepted =
                 format!("an IPv4 subnet, because the network's mtu is {mtu}, and IPv6 needs {mtu_min}");
-            return Err(Invalid::new("cidr", record.cidr, accepted).into());
+            return Err(InvalidField::new("cidr", record.cidr, accepted).into());
         }
         let id = Uuid::now_v7();
         self.usage.allocate(Kind::Subnet, 1)?;

@@ -7,29 +7,12 @@ use std::{
 
 use ipnet::IpNet;
 use metadata_store::{Entity, Version};
-pub(crate) use photon_records::{OwnerRecord, Stamp};
+pub(crate) use photon_records::{Annotations, OwnerRecord, Stamp, UseRecord};
 use prismnet_fabric::{Mac, Vni};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::isolation::Exposure;
-
-/// Client metadata that is stored and returned but has no effect on networking.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Annotations {
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) tags: BTreeSet<String>,
-    /// Neutron API fields that PrismNET does not interpret, by name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) others: BTreeMap<String, String>,
-}
-
-impl Annotations {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.tags.is_empty() && self.others.is_empty()
-    }
-}
 
 /// A network. Its project is in its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -368,15 +351,6 @@ pub(crate) struct TargetRecord {
 
 impl Entity for FloatingIpRecord {
     const KIND: &'static str = "FloatingIp";
-    const SCHEMA: u32 = 1;
-}
-
-/// Marks that one resource depends on another. The key holds all the information.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UseRecord {}
-
-impl Entity for UseRecord {
-    const KIND: &'static str = "Use";
     const SCHEMA: u32 = 1;
 }
 

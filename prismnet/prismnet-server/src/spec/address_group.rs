@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 use prismnet_proto::v1::AddressGroupSpec;
 
-use super::{Invalid, parse_prefix, validate_name, validate_text};
+use super::{InvalidField, parse_prefix, updated_name, updated_text};
 use crate::metadata::records::{AddressGroupRecord, Stamp};
 
 /// Chosen so that a group always fits in one record.
@@ -15,7 +15,7 @@ const ADDRESSES_MAX: usize = 20_000;
 pub(crate) fn address_group(
     spec: &AddressGroupSpec,
     current: Option<AddressGroupRecord>,
-) -> Result<AddressGroupRecord, Invalid> {
+) -> Result<AddressGroupRecord, InvalidField> {
     let current = current.unwrap_or_else(|| AddressGroupRecord {
         name: String::new(),
         description: String::new(),
@@ -29,22 +29,22 @@ pub(crate) fn address_group(
     prefixes.extend(parse_prefixes("added_addresses", &spec.added_addresses)?);
     for removed in parse_prefixes("removed_addresses", &spec.removed_addresses)? {
         if !prefixes.remove(&removed) {
-            return Err(Invalid::new("removed_addresses", removed, "addresses that are in the group"));
+            return Err(InvalidField::new("removed_addresses", removed, "addresses that are in the group"));
         }
     }
     if prefixes.len() > ADDRESSES_MAX {
         let found = format!("a group of {}", prefixes.len());
-        return Err(Invalid::new("addresses", found, format!("at most {ADDRESSES_MAX}")));
+        return Err(InvalidField::new("addresses", found, format!("at most {ADDRESSES_MAX}")));
     }
     Ok(AddressGroupRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         prefixes,
         stamp: current.stamp,
     })
 }
 
-fn parse_prefixes(field: &str, texts: &[String]) -> Result<BTreeSet<IpNet>, Invalid> {
+fn parse_prefixes(field: &str, texts: &[String]) -> Result<BTreeSet<IpNet>, InvalidField> {
     texts.iter().map(|text| parse_prefix(field, text)).collect()
 }
 

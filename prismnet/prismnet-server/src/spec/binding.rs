@@ -2,7 +2,7 @@
 
 use prismnet_proto::v1::{Binding, NamespacePlace, TapPlace, binding::Place};
 
-use super::{Invalid, TEXT_BYTES_MAX, quoted};
+use super::{InvalidField, TEXT_BYTES_MAX, quoted};
 use crate::metadata::records::{BindingRecord, PlugRecord};
 
 /// The longest interface name that Linux accepts (`IFNAMSIZ`).
@@ -13,16 +13,16 @@ const PATH_BYTES_MAX: usize = 4_095;
 
 /// Validates a port binding. If it names no node, it defaults to `local_node`, the node that this process
 /// manages.
-pub(crate) fn binding(spec: &Binding, local_node: Option<&str>) -> Result<BindingRecord, Invalid> {
+pub(crate) fn binding(spec: &Binding, local_node: Option<&str>) -> Result<BindingRecord, InvalidField> {
     let node = match spec.machine.as_str() {
         "" => local_node.ok_or_else(|| {
             let accepted = "a node name, because this process manages no node";
-            Invalid::new("machine", "nothing", accepted)
+            InvalidField::new("machine", "nothing", accepted)
         })?,
         name => name,
     };
     if node.len() > TEXT_BYTES_MAX || node.contains(|char: char| char == '/' || char.is_control()) {
-        return Err(Invalid::new("machine", quoted(node), "the name of a node"));
+        return Err(InvalidField::new("machine", quoted(node), "the name of a node"));
     }
     let plug = match &spec.place {
         Some(Place::Namespace(NamespacePlace { path, interface })) => PlugRecord::Namespace {
@@ -32,13 +32,13 @@ pub(crate) fn binding(spec: &Binding, local_node: Option<&str>) -> Result<Bindin
         Some(Place::Tap(TapPlace { device: name, user })) => {
             PlugRecord::Tap { device: validate_interface_name("device", name)?, user: *user }
         }
-        None => return Err(Invalid::new("place", "nothing", "a network namespace or a tap device")),
+        None => return Err(InvalidField::new("place", "nothing", "a network namespace or a tap device")),
     };
     Ok(BindingRecord { machine: node.to_owned(), plug })
 }
 
 /// Resolves a network namespace's name or path to a path.
-fn namespace_path(name_or_path: &str) -> Result<String, Invalid> {
+fn namespace_path(name_or_path: &str) -> Result<String, InvalidField> {
     let is_name =
         !name_or_path.is_empty() && !name_or_path.contains('/') && !matches!(name_or_path, "." | "..");
     let is_valid_path = name_or_path.len() <= PATH_BYTES_MAX && !name_or_path.contains(char::is_control);
@@ -47,17 +47,17 @@ fn namespace_path(name_or_path: &str) -> Result<String, Invalid> {
         true => Ok(name_or_path.to_owned()),
         false => {
             let accepted = "a network namespace, by its name or its file, such as web or /proc/4711/ns/net";
-            Err(Invalid::new("path", quoted(name_or_path), accepted))
+            Err(InvalidField::new("path", quoted(name_or_path), accepted))
         }
     }
 }
 
 /// Validates an interface name. Returns `None` if it is empty.
-fn validate_interface_name(field: &str, name: &str) -> Result<Option<String>, Invalid> {
+fn validate_interface_name(field: &str, name: &str) -> Result<Option<String>, InvalidField> {
     let is_allowed = |char: char| !char.is_whitespace() && !char.is_control() && !matches!(char, '/' | ':');
     if name.len() > INTERFACE_BYTES_MAX || !name.chars().all(is_allowed) || matches!(name, "." | "..") {
         let accepted = format!("the name of an interface, of at most {INTERFACE_BYTES_MAX} bytes");
-        return Err(Invalid::new(field, quoted(name), accepted));
+        return Err(InvalidField::new(field, quoted(name), accepted));
     }
     Ok(Some(name.to_owned()).filter(|name| !name.is_empty()))
 }

@@ -2,11 +2,14 @@
 
 use prismnet_proto::v1::SecurityGroupSpec;
 
-use super::{Invalid, notes::notes, validate_name, validate_text};
+use super::{InvalidField, notes::notes, updated_name, updated_text};
 use crate::metadata::records::{Annotations, GroupRecord, Stamp};
 
 /// Applies `spec` to an existing or new security group. Rules are validated separately.
-pub(crate) fn group(spec: &SecurityGroupSpec, current: Option<GroupRecord>) -> Result<GroupRecord, Invalid> {
+pub(crate) fn group(
+    spec: &SecurityGroupSpec,
+    current: Option<GroupRecord>,
+) -> Result<GroupRecord, InvalidField> {
     let current = current.unwrap_or_else(|| GroupRecord {
         name: String::new(),
         description: String::new(),
@@ -14,8 +17,8 @@ pub(crate) fn group(spec: &SecurityGroupSpec, current: Option<GroupRecord>) -> R
         notes: Annotations::default(),
     });
     Ok(GroupRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         notes: notes(spec.notes.as_ref(), current.notes)?,
         ..current
     })

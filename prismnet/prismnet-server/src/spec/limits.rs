@@ -3,7 +3,7 @@
 use photon_records::MetadataKind;
 use prismnet_proto::v1::Limit;
 
-use super::{Invalid, quoted};
+use super::{InvalidField, quoted};
 use crate::{
     budget::{Budget, EXTERNAL_ADDRESS},
     metadata::keys::Kind,
@@ -19,7 +19,7 @@ pub(crate) enum LimitKind {
 }
 
 /// Parses limits and rejects unknown resource names.
-pub(crate) fn limits(requested: &[Limit]) -> Result<Vec<(LimitKind, u64)>, Invalid> {
+pub(crate) fn limits(requested: &[Limit]) -> Result<Vec<(LimitKind, u64)>, InvalidField> {
     let mut resources = Kind::ALL.map(|kind| (resource_name(kind), LimitKind::Count(kind))).to_vec();
     let budgets = Budget::ALL.map(Budget::name).into_iter().chain([EXTERNAL_ADDRESS]);
     resources.extend(budgets.map(|name| (name, LimitKind::Budget(name))));
@@ -30,9 +30,9 @@ pub(crate) fn limits(requested: &[Limit]) -> Result<Vec<(LimitKind, u64)>, Inval
         let entry = resources.iter().find(|(name, _)| name == requested_name);
         let accepted = || resources.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
         let unknown =
-            || Invalid::new("resource", quoted(requested_name), accepted()).at_index("limits", index);
+            || InvalidField::new("resource", quoted(requested_name), accepted()).in_list("limits", index);
         let (_, limit_kind) = entry.ok_or_else(unknown)?;
-        Ok::<_, Invalid>((*limit_kind, *limit))
+        Ok::<_, InvalidField>((*limit_kind, *limit))
     };
     requested.iter().enumerate().map(parse).collect()
 }

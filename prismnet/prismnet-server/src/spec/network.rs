@@ -6,8 +6,8 @@ use ipnet::IpNet;
 use prismnet_proto::v1::NetworkSpec;
 
 use super::{
-    Invalid, TEXT_BYTES_MAX, ensure_unchanged, in_range, notes::notes, quoted, validate_dns_name,
-    validate_name, validate_text,
+    InvalidField, TEXT_BYTES_MAX, ensure_unchanged, in_range, notes::notes, quoted, updated_name,
+    updated_text, validate_dns_name,
 };
 use crate::metadata::records::{Annotations, HostRecord, NetworkRecord, PhysicalRecord, Stamp};
 
@@ -25,7 +25,7 @@ pub(crate) fn network(
     spec: &NetworkSpec,
     current: Option<NetworkRecord>,
     is_operator: bool,
-) -> Result<NetworkRecord, Invalid> {
+) -> Result<NetworkRecord, InvalidField> {
     let current = match current {
         Some(current) => {
             let (name, vlan) = match &current.physical {
@@ -39,8 +39,8 @@ pub(crate) fn network(
         None => new_network(parse_physical(spec, is_operator)?),
     };
     Ok(NetworkRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         mtu: match spec.mtu {
             Some(mtu) => u16::try_from(in_range("mtu", mtu, MTU)?).unwrap_or(u16::MAX),
@@ -56,7 +56,7 @@ pub(crate) fn network(
         is_unrecorded: spec.flow_records.map_or(current.is_unrecorded, |is_recorded| !is_recorded),
         has_nat: match spec.nat {
             Some(true) if current.physical.is_some() => {
-                return Err(Invalid::new(
+                return Err(InvalidField::new(
                     "nat",
                     true,
                     "false in a physical network, which has its own gateway",
@@ -119,7 +119,7 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
 }
 
 /// Validates a new network's physical network and VLAN. Returns `None` for an overlay network.
-fn parse_physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalRecord>, Invalid> {
+fn parse_physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalRecord>, InvalidField> {
     let name = spec.physical_network.as_deref().unwrap_or_default();
     let vlan = match spec.vlan_id {
         None | Some(0) => None,
@@ -127,18 +127,18 @@ fn parse_physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<Physic
     };
     if name.is_empty() {
         return match vlan {
-            Some(vlan) => Err(Invalid::new("vlan_id", vlan, "nothing without physical_network")),
+            Some(vlan) => Err(InvalidField::new("vlan_id", vlan, "nothing without physical_network")),
             None => Ok(None),
         };
     }
     if !is_operator {
         let accepted = "nothing, for an overlay network; only operators may create other kinds";
-        return Err(Invalid::new("physical_network", quoted(name), accepted));
+        return Err(InvalidField::new("physical_network", quoted(name), accepted));
     }
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.len() > TEXT_BYTES_MAX || !name.bytes().all(is_allowed) {
         let accepted = "a name from the nodes' configuration: letters, digits, '.', '_' and '-'";
-        return Err(Invalid::new("physical_network", quoted(name), accepted));
+        return Err(InvalidField::new("physical_network", quoted(name), accepted));
     }
     Ok(Some(PhysicalRecord { name: name.to_owned(), vlan }))
 }
@@ -149,10 +149,10 @@ fn operator_only_flag(
     requested: Option<bool>,
     current: bool,
     is_operator: bool,
-) -> Result<bool, Invalid> {
+) -> Result<bool, InvalidField> {
     match requested {
         Some(requested) if requested != current && !is_operator => {
-            Err(Invalid::new(field, requested, format!("{current}; only operators may set {requested}")))
+            Err(InvalidField::new(field, requested, format!("{current}; only operators may set {requested}")))
         }
         _ => Ok(requested.unwrap_or(current)),
     }

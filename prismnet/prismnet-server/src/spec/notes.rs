@@ -1,33 +1,19 @@
 //! Validates tags and other client annotations.
 
-use prismnet_proto::v1::{self, Note};
+use prismnet_proto::v1;
 
-use super::{Invalid, ensure_max_len, validate_text};
+use super::InvalidField;
 use crate::metadata::records::Annotations;
 
-const TAGS_MAX: usize = 250;
-const EXTRA_FIELDS_MAX: usize = 16;
-
 /// Applies the requested annotations to the current ones. An empty value removes a field.
-pub(super) fn notes(requested: Option<&v1::Notes>, current: Annotations) -> Result<Annotations, Invalid> {
+pub(super) fn notes(
+    requested: Option<&v1::Notes>,
+    current: Annotations,
+) -> Result<Annotations, InvalidField> {
     let Some(requested) = requested else { return Ok(current) };
-    let mut notes = current;
-    if let Some(v1::Tags { tags }) = &requested.tags {
-        let tag = |tag: &String| validate_text("tags", Some(tag), String::new());
-        notes.tags = ensure_max_len("tags", tags, TAGS_MAX)?.iter().map(tag).collect::<Result<_, _>>()?;
-    }
-    for Note { name, value } in &requested.others {
-        let name = validate_text("notes", Some(name), String::new())?;
-        let value = validate_text(&name, Some(value), String::new())?;
-        match value.is_empty() {
-            true => drop(notes.others.remove(&name)),
-            false => drop(notes.others.insert(name, value)),
-        }
-    }
-    match notes.others.len() {
-        ..=EXTRA_FIELDS_MAX => Ok(notes),
-        count => Err(Invalid::new("notes", count, format!("at most {EXTRA_FIELDS_MAX}"))),
-    }
+    let tags = requested.tags.as_ref().map(|tags| tags.tags.as_slice());
+    let others = requested.others.iter().map(|note| (note.name.as_str(), note.value.as_str()));
+    current.update(tags, others)
 }
 
 #[cfg(test)]
@@ -35,7 +21,7 @@ mod tests {
     use super::*;
 
     fn note(name: &str, value: &str) -> v1::Notes {
-        let others = vec![Note { name: name.to_owned(), value: value.to_owned() }];
+        let others = vec![v1::Note { name: name.to_owned(), value: value.to_owned() }];
         v1::Notes { tags: None, others }
     }
 
@@ -47,7 +33,8 @@ mod tests {
         assert_eq!(first.tags.iter().collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(notes(None, first.clone()).unwrap(), first);
         let second = notes(Some(&note("qos_policy_id", "")), first.clone()).unwrap();
-        assert_eq!(second, Annotations { others: Default::default(), ..first });
+        assert_eq!(second.tags, first.tags);
+        assert!(second.others.is_empty());
         assert!(notes(Some(&note("a", "\n")), Annotations::default()).is_err());
     }
 }

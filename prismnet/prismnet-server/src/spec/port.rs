@@ -10,8 +10,8 @@ use prismnet_proto::v1::{AllowedAddresses, FixedIpSpecs, PortSpec};
 use uuid::Uuid;
 
 use super::{
-    Invalid, ensure_max_len, notes::notes, parse_address, parse_optional, parse_prefix, quoted,
-    validate_dns_name, validate_name, validate_text,
+    InvalidField, notes::notes, parse_address, parse_optional, parse_prefix, quoted, updated_name,
+    updated_text, validate_dns_name, validate_len,
 };
 use crate::metadata::{
     owners,
@@ -57,16 +57,16 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
 }
 
 /// Applies `spec` to a port. The caller resolves its fixed addresses and security groups.
-pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, Invalid> {
+pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, InvalidField> {
     let is_guarded = spec.port_security_enabled.unwrap_or(current.is_guarded);
-    let owner = validate_text("device_owner", spec.device_owner.as_deref(), current.device_owner.clone())?;
+    let owner = updated_text("device_owner", spec.device_owner.as_deref(), current.device_owner.clone())?;
     if owner != current.device_owner && owners::ALL.contains(&owner.as_str()) {
         let accepted = "another value; this one is reserved for the ports of routers and floating IPs";
-        return Err(Invalid::new("device_owner", quoted(&owner), accepted));
+        return Err(InvalidField::new("device_owner", quoted(&owner), accepted));
     }
     Ok(PortRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         mac: validate_mac(spec.mac_address.as_deref(), current.mac, current.binding.is_some())?,
         is_guarded,
@@ -75,7 +75,7 @@ pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, I
             None if is_guarded => current.pairs,
             None => Vec::new(),
         },
-        device_id: validate_text("device_id", spec.device_id.as_deref(), current.device_id)?,
+        device_id: updated_text("device_id", spec.device_id.as_deref(), current.device_id)?,
         device_owner: owner,
         bandwidth_mbps: spec.bandwidth_mbps.or(current.bandwidth_mbps).filter(|limit| *limit > 0),
         dns_name: match &spec.dns_name {
@@ -87,39 +87,47 @@ pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, I
     })
 }
 
-fn validate_mac(requested: Option<&str>, current: Mac, is_attached: bool) -> Result<Mac, Invalid> {
+fn validate_mac(requested: Option<&str>, current: Mac, is_attached: bool) -> Result<Mac, InvalidField> {
     let Some(text) = requested else { return Ok(current) };
-    let requested =
-        text.parse::<Mac>().map_err(|error| Invalid::new("mac_address", quoted(text), error.to_string()))?;
+    let requested = text
+        .parse::<Mac>()
+        .map_err(|error| InvalidField::new("mac_address", quoted(text), error.to_string()))?;
     if requested != current && is_attached {
-        return Err(Invalid::new("mac_address", requested, format!("{current}, while the port is attached")));
+        return Err(InvalidField::new(
+            "mac_address",
+            requested,
+            format!("{current}, while the port is attached"),
+        ));
     }
     if requested.is_group() || requested == Mac([0; 6]) || requested == Mac::NETWORK {
         let accepted = "a unicast MAC address other than the network's own";
-        return Err(Invalid::new("mac_address", requested, accepted));
+        return Err(InvalidField::new("mac_address", requested, accepted));
     }
     Ok(requested)
 }
 
-fn parse_allowed_pairs(requested: &AllowedAddresses, is_guarded: bool) -> Result<Vec<PairRecord>, Invalid> {
+fn parse_allowed_pairs(
+    requested: &AllowedAddresses,
+    is_guarded: bool,
+) -> Result<Vec<PairRecord>, InvalidField> {
     if !is_guarded && !requested.addresses.is_empty() {
         return Err(port_security_required("allowed_addresses", requested.addresses.len()));
     }
     let mut pairs = Vec::new();
     for (index, pair) in
-        ensure_max_len("allowed_addresses", &requested.addresses, PAIRS_MAX)?.iter().enumerate()
+        validate_len("allowed_addresses", &requested.addresses, PAIRS_MAX)?.iter().enumerate()
     {
-        let at_index = |invalid: Invalid| invalid.at_index("allowed_addresses", index);
+        let in_list = |invalid: InvalidField| invalid.in_list("allowed_addresses", index);
         let parse_mac = |field: &str, text: &str| {
             let parsed = text.parse::<Mac>();
-            parsed.map_err(|error| Invalid::new(field, quoted(text), error.to_string()))
+            parsed.map_err(|error| InvalidField::new(field, quoted(text), error.to_string()))
         };
         let pair = PairRecord {
-            prefix: parse_prefix("address", &pair.address).map_err(at_index)?,
-            mac: parse_optional("mac_address", &pair.mac_address, parse_mac).map_err(at_index)?,
+            prefix: parse_prefix("address", &pair.address).map_err(in_list)?,
+            mac: parse_optional("mac_address", &pair.mac_address, parse_mac).map_err(in_list)?,
         };
         if pairs.contains(&pair) {
-            return Err(at_index(Invalid::new("address", pair.prefix, "each address once")));
+            return Err(in_list(InvalidField::new("address", pair.prefix, "each address once")));
         }
         pairs.push(pair);
     }
@@ -128,28 +136,31 @@ fn parse_allowed_pairs(requested: &AllowedAddresses, is_guarded: bool) -> Result
 
 /// Returns the requested security groups. `None` means that an existing port keeps its groups and a new port
 /// joins the default group.
-pub(crate) fn groups(spec: &PortSpec, is_guarded: bool) -> Result<Option<&[String]>, Invalid> {
+pub(crate) fn groups(spec: &PortSpec, is_guarded: bool) -> Result<Option<&[String]>, InvalidField> {
     let Some(requested) = &spec.security_groups else { return Ok(None) };
     match requested.texts.len() {
         count @ 1.. if !is_guarded => Err(port_security_required("security_groups", count)),
-        _ => ensure_max_len("security_groups", &requested.texts, GROUPS_MAX).map(Some),
+        _ => validate_len("security_groups", &requested.texts, GROUPS_MAX).map(Some),
     }
 }
 
-fn port_security_required(field: &str, count: usize) -> Invalid {
+fn port_security_required(field: &str, count: usize) -> InvalidField {
     let accepted = "none, as the port has no port security; port_security_enabled switches it on";
-    Invalid::new(field, format!("a list of {count}"), accepted)
+    InvalidField::new(field, format!("a list of {count}"), accepted)
 }
 
 /// Parses the requested fixed addresses.
-pub(crate) fn address_requests(spec: &FixedIpSpecs) -> Result<Vec<AddressRequest<'_>>, Invalid> {
+pub(crate) fn address_requests(spec: &FixedIpSpecs) -> Result<Vec<AddressRequest<'_>>, InvalidField> {
     let mut requests: Vec<AddressRequest<'_>> = Vec::new();
-    for (index, requested) in ensure_max_len("fixed_ips", &spec.fixed_ips, ADDRESSES_MAX)?.iter().enumerate()
-    {
-        let at_index = |invalid: Invalid| invalid.at_index("fixed_ips", index);
-        let address = parse_optional("address", &requested.address, parse_address).map_err(at_index)?;
+    for (index, requested) in validate_len("fixed_ips", &spec.fixed_ips, ADDRESSES_MAX)?.iter().enumerate() {
+        let in_list = |invalid: InvalidField| invalid.in_list("fixed_ips", index);
+        let address = parse_optional("address", &requested.address, parse_address).map_err(in_list)?;
         if address.is_some() && requests.iter().any(|other| other.address == address) {
-            return Err(at_index(Invalid::new("address", quoted(&requested.address), "each address once")));
+            return Err(in_list(InvalidField::new(
+                "address",
+                quoted(&requested.address),
+                "each address once",
+            )));
         }
         let subnet = Some(requested.subnet.as_str()).filter(|subnet| !subnet.is_empty());
         requests.push(AddressRequest { subnet, address });

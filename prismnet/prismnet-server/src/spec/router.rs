@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use prismnet_proto::v1::{FloatingIpSpec, RouterSpec};
 
 use super::{
-    Invalid, ensure_unchanged, notes::notes, parse_optional_address, parse_routes, validate_name,
-    validate_text,
+    InvalidField, ensure_unchanged, notes::notes, parse_optional_address, parse_routes, updated_name,
+    updated_text,
 };
 use crate::metadata::records::{Annotations, FloatingIpRecord, RouterRecord, Stamp};
 
 const ROUTES_MAX: usize = 100;
 
 /// Applies `spec` to an existing or new router. The caller resolves its external gateway and interfaces.
-pub(crate) fn router(spec: &RouterSpec, current: Option<RouterRecord>) -> Result<RouterRecord, Invalid> {
+pub(crate) fn router(spec: &RouterSpec, current: Option<RouterRecord>) -> Result<RouterRecord, InvalidField> {
     let current = current.unwrap_or_else(|| RouterRecord {
         name: String::new(),
         description: String::new(),
@@ -25,8 +25,8 @@ pub(crate) fn router(spec: &RouterSpec, current: Option<RouterRecord>) -> Result
         notes: Annotations::default(),
     });
     Ok(RouterRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         routes: match &spec.routes {
             Some(requested) => parse_routes("routes", requested, ROUTES_MAX)?,
@@ -41,17 +41,20 @@ pub(crate) fn router(spec: &RouterSpec, current: Option<RouterRecord>) -> Result
 pub(crate) fn floating_ip(
     spec: &FloatingIpSpec,
     current: FloatingIpRecord,
-) -> Result<FloatingIpRecord, Invalid> {
+) -> Result<FloatingIpRecord, InvalidField> {
     Ok(FloatingIpRecord {
         dns_name: spec.dns_name.clone().unwrap_or(current.dns_name),
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         notes: notes(spec.notes.as_ref(), current.notes)?,
         ..current
     })
 }
 
 /// Rejects a change to a floating IP's address or external network.
-pub(crate) fn ensure_same_address(spec: &FloatingIpSpec, current: &FloatingIpRecord) -> Result<(), Invalid> {
+pub(crate) fn ensure_same_address(
+    spec: &FloatingIpSpec,
+    current: &FloatingIpRecord,
+) -> Result<(), InvalidField> {
     ensure_unchanged("address", parse_optional_address("address", &spec.address)?, current.address)?;
     let network = current.network.to_string();
     ensure_unchanged(

@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 use prismnet_proto::v1::{Direction, EtherType, RuleSpec};
 
-use super::{Invalid, in_range, notes::notes, parse_prefix, validate_text};
+use super::{InvalidField, in_range, notes::notes, parse_prefix, updated_text};
 use crate::metadata::records::{Annotations, RemoteRecord, RuleRecord, Stamp};
 
 const ICMP: u8 = 1;
@@ -24,7 +24,7 @@ pub(crate) enum RemoteRef<'a> {
 }
 
 /// Parses a rule's remote peer. At most one of the remote fields may be set.
-pub(crate) fn parse_remote(spec: &RuleSpec) -> Result<RemoteRef<'_>, Invalid> {
+pub(crate) fn parse_remote(spec: &RuleSpec) -> Result<RemoteRef<'_>, InvalidField> {
     let RuleSpec { remote_ip_prefix, remote_group, remote_address_group, .. } = spec;
     match (remote_ip_prefix.as_str(), remote_group.as_str(), remote_address_group.as_str()) {
         ("", "", "") => Ok(RemoteRef::Any),
@@ -33,17 +33,17 @@ pub(crate) fn parse_remote(spec: &RuleSpec) -> Result<RemoteRef<'_>, Invalid> {
         ("", "", group) => Ok(RemoteRef::AddressGroup(group)),
         _ => {
             let accepted = "one of remote_ip_prefix, remote_group and remote_address_group";
-            Err(Invalid::new("remote_ip_prefix", "a combination of remote fields", accepted))
+            Err(InvalidField::new("remote_ip_prefix", "a combination of remote fields", accepted))
         }
     }
 }
 
 /// Validates a rule whose `remote` has already been resolved.
-pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, Invalid> {
+pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, InvalidField> {
     let is_egress = match Direction::try_from(spec.direction) {
         Ok(Direction::Unspecified | Direction::Ingress) => false,
         Ok(Direction::Egress) => true,
-        Err(_unknown) => return Err(Invalid::new("direction", spec.direction, "INGRESS or EGRESS")),
+        Err(_unknown) => return Err(InvalidField::new("direction", spec.direction, "INGRESS or EGRESS")),
     };
     let is_ipv6 = is_ipv6(spec.ethertype, remote)?;
     let protocol = parse_protocol(spec.protocol, is_ipv6)?;
@@ -55,13 +55,13 @@ pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, 
         first_port,
         last_port,
         remote,
-        description: validate_text("description", Some(&spec.description), String::new())?,
+        description: updated_text("description", Some(&spec.description), String::new())?,
         stamp: Stamp::default(),
         notes: notes(spec.notes.as_ref(), Annotations::default())?,
     })
 }
 
-fn is_ipv6(requested: i32, remote: RemoteRecord) -> Result<bool, Invalid> {
+fn is_ipv6(requested: i32, remote: RemoteRecord) -> Result<bool, InvalidField> {
     let remote_is_ipv6 = match remote {
         RemoteRecord::Prefix(prefix) => Some(!prefix.addr().is_ipv4()),
         _ => None,
@@ -70,30 +70,31 @@ fn is_ipv6(requested: i32, remote: RemoteRecord) -> Result<bool, Invalid> {
         Ok(EtherType::Unspecified) => return Ok(remote_is_ipv6.unwrap_or(false)),
         Ok(EtherType::Ipv4) => (false, "IPV4"),
         Ok(EtherType::Ipv6) => (true, "IPV6"),
-        Err(_unknown) => return Err(Invalid::new("ethertype", requested, "IPV4 or IPV6")),
+        Err(_unknown) => return Err(InvalidField::new("ethertype", requested, "IPV4 or IPV6")),
     };
     match remote_is_ipv6 {
         Some(prefix_is_ipv6) if prefix_is_ipv6 != requested => {
-            Err(Invalid::new("ethertype", ethertype_name, "that of the addresses in remote_ip_prefix"))
+            Err(InvalidField::new("ethertype", ethertype_name, "that of the addresses in remote_ip_prefix"))
         }
         _ => Ok(requested),
     }
 }
 
 /// Parses a protocol number. In IPv6 rules, ICMP's number is accepted as an alias for ICMPv6.
-fn parse_protocol(requested: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, Invalid> {
+fn parse_protocol(requested: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, InvalidField> {
     let Some(requested) = requested else { return Ok(None) };
     let accepted = "an IANA protocol number from 0 to 255, such as 6 for TCP";
-    let protocol = u8::try_from(requested).map_err(|_large| Invalid::new("protocol", requested, accepted))?;
+    let protocol =
+        u8::try_from(requested).map_err(|_large| InvalidField::new("protocol", requested, accepted))?;
     match (protocol, is_ipv6) {
         (ICMP, true) => Ok(Some(ICMPV6)),
-        (ICMPV6, false) => Err(Invalid::new("protocol", protocol, "58 (ICMPv6) for IPv6 alone")),
+        (ICMPV6, false) => Err(InvalidField::new("protocol", protocol, "58 (ICMPv6) for IPv6 alone")),
         _ => Ok(Some(protocol)),
     }
 }
 
 /// Parses the port range, or the ICMP type and code.
-fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Option<u16>), Invalid> {
+fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Option<u16>), InvalidField> {
     let min_field = "port_range_min";
     let max_field = "port_range_max";
     let first = spec.port_range_min;
@@ -101,17 +102,17 @@ fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Op
     let Some(value) = first.or(last) else { return Ok((None, None)) };
     let is_icmp = matches!(protocol, Some(ICMP | ICMPV6));
     if !is_icmp && protocol.is_none_or(|protocol| !PROTOCOLS_WITH_PORTS.contains(&protocol)) {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             if first.is_some() { min_field } else { max_field },
             value,
             PORT_RANGE_HINT,
         ));
     }
     let first =
-        first.ok_or_else(|| Invalid::new(max_field, value, format!("nothing without {min_field}")))?;
+        first.ok_or_else(|| InvalidField::new(max_field, value, format!("nothing without {min_field}")))?;
     let number = |field, value, limit: u16| {
         let value = in_range(field, value, 0..=u32::from(limit))?;
-        Ok::<_, Invalid>(u16::try_from(value).unwrap_or(u16::MAX))
+        Ok::<_, InvalidField>(u16::try_from(value).unwrap_or(u16::MAX))
     };
     if is_icmp {
         let code = last.map(|code| number(max_field, code, 255)).transpose()?;
@@ -121,7 +122,9 @@ fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Op
     let last = last.map_or(Ok(first), |last| number(max_field, last, u16::MAX))?;
     match first <= last {
         true => Ok((Some(first), Some(last))),
-        false => Err(Invalid::new(max_field, last, format!("{first} to 65535, as {min_field} is {first}"))),
+        false => {
+            Err(InvalidField::new(max_field, last, format!("{first} to 65535, as {min_field} is {first}")))
+        }
     }
 }
 
@@ -129,7 +132,7 @@ fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Op
 mod tests {
     use super::*;
 
-    fn parse(spec: &RuleSpec) -> Result<RuleRecord, Invalid> {
+    fn parse(spec: &RuleSpec) -> Result<RuleRecord, InvalidField> {
         let remote = match parse_remote(spec)? {
             RemoteRef::Prefix(prefix) => RemoteRecord::Prefix(prefix),
             _ => RemoteRecord::Anybody,

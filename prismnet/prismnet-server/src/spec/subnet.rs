@@ -7,8 +7,8 @@ use prismnet_proto::v1::{self, AddressRanges, SubnetSpec, Texts};
 use uuid::Uuid;
 
 use super::{
-    Invalid, ensure_max_len, ensure_unchanged, notes::notes, parse_address, parse_optional, parse_routes,
-    quoted, validate_name, validate_text,
+    InvalidField, ensure_unchanged, notes::notes, parse_address, parse_optional, parse_routes, quoted,
+    updated_name, updated_text, validate_len,
 };
 use crate::{
     ipam::{self, Range},
@@ -39,7 +39,7 @@ const RESERVED: [&str; 10] = [
 ];
 
 /// Applies `spec` to an existing or new subnet. The editor sets the network of a new one.
-pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result<SubnetRecord, Invalid> {
+pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result<SubnetRecord, InvalidField> {
     let current = match current {
         Some(current) => {
             let requested = parse_optional("cidr", &spec.cidr, parse_cidr)?;
@@ -61,8 +61,8 @@ pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result
         None => current.gateway,
     };
     Ok(SubnetRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         gateway,
         ranges: match &spec.allocation_ranges {
             Some(requested) => parse_ranges(requested, current.cidr)?,
@@ -82,7 +82,7 @@ pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result
     })
 }
 
-fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, Invalid> {
+fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, InvalidField> {
     let cidr = parse_cidr("cidr", &spec.cidr)?;
     let default_mode = (!cidr.addr().is_ipv4()).then_some(Ipv6Mode::Stateful);
     let usable = ipam::usable_range(cidr);
@@ -107,22 +107,22 @@ fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, Invalid> {
     })
 }
 
-fn parse_cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
+fn parse_cidr(field: &str, text: &str) -> Result<IpNet, InvalidField> {
     let Ok(cidr) = text.parse::<IpNet>() else {
-        return Err(Invalid::new(field, quoted(text), "a network, such as 10.0.0.0/24 or fd00:1::/64"));
+        return Err(InvalidField::new(field, quoted(text), "a network, such as 10.0.0.0/24 or fd00:1::/64"));
     };
     // Reject host bits instead of clearing them: the caller may have meant another network.
     if cidr != cidr.trunc() {
-        return Err(Invalid::new(field, cidr, cidr.trunc().to_string()));
+        return Err(InvalidField::new(field, cidr, cidr.trunc().to_string()));
     }
     let prefix_len_min = if cidr.addr().is_ipv4() { PREFIX_LEN_MIN.0 } else { PREFIX_LEN_MIN.1 };
     if cidr.prefix_len() < prefix_len_min {
-        return Err(Invalid::new(field, cidr, format!("a prefix length of at least /{prefix_len_min}")));
+        return Err(InvalidField::new(field, cidr, format!("a prefix length of at least /{prefix_len_min}")));
     }
     let mut reserved = RESERVED.iter().filter_map(|reserved| reserved.parse::<IpNet>().ok());
     match reserved.find(|reserved| ipam::overlap(*reserved, cidr)) {
         Some(reserved) => {
-            Err(Invalid::new(field, cidr, format!("a network that does not overlap {reserved}")))
+            Err(InvalidField::new(field, cidr, format!("a network that does not overlap {reserved}")))
         }
         None => Ok(cidr),
     }
@@ -132,25 +132,27 @@ fn parse_ipv6_mode(
     requested: i32,
     cidr: IpNet,
     current: Option<Ipv6Mode>,
-) -> Result<Option<Ipv6Mode>, Invalid> {
+) -> Result<Option<Ipv6Mode>, InvalidField> {
     let mode = match v1::Ipv6Mode::try_from(requested) {
         Ok(v1::Ipv6Mode::Unspecified) => return Ok(current),
         Ok(v1::Ipv6Mode::Stateful) => Ipv6Mode::Stateful,
         Ok(v1::Ipv6Mode::Stateless) => Ipv6Mode::Stateless,
         Ok(v1::Ipv6Mode::Slaac) => Ipv6Mode::Slaac,
-        Err(_unknown) => return Err(Invalid::new("ipv6_mode", requested, "STATEFUL, STATELESS or SLAAC")),
+        Err(_unknown) => {
+            return Err(InvalidField::new("ipv6_mode", requested, "STATEFUL, STATELESS or SLAAC"));
+        }
     };
     if cidr.addr().is_ipv4() {
-        return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), "nothing for an IPv4 subnet"));
+        return Err(InvalidField::new("ipv6_mode", format!("{mode:?}"), "nothing for an IPv4 subnet"));
     }
     if mode != Ipv6Mode::Stateful && cidr.prefix_len() != SLAAC_PREFIX_LEN {
         let accepted = "STATEFUL, unless the subnet is a /64, from which guests derive their own addresses";
-        return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), accepted));
+        return Err(InvalidField::new("ipv6_mode", format!("{mode:?}"), accepted));
     }
     Ok(Some(mode))
 }
 
-fn parse_gateway(requested: &str, cidr: IpNet) -> Result<Option<IpAddr>, Invalid> {
+fn parse_gateway(requested: &str, cidr: IpNet) -> Result<Option<IpAddr>, InvalidField> {
     let requested = parse_optional("gateway", requested, parse_address)?;
     match requested {
         Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() && cidr.addr().is_ipv6() => {
@@ -161,29 +163,28 @@ fn parse_gateway(requested: &str, cidr: IpNet) -> Result<Option<IpAddr>, Invalid
 }
 
 /// Checks that an address is in the subnet's assignable range.
-fn ensure_usable(field: &str, ip: IpAddr, cidr: IpNet) -> Result<IpAddr, Invalid> {
+fn ensure_usable(field: &str, ip: IpAddr, cidr: IpNet) -> Result<IpAddr, InvalidField> {
     let (first, last) = ipam::usable_range(cidr);
     match (first..=last).contains(&ip) {
         true => Ok(ip),
-        false => Err(Invalid::new(field, ip, format!("{first} to {last}"))),
+        false => Err(InvalidField::new(field, ip, format!("{first} to {last}"))),
     }
 }
 
-fn parse_ranges(requested: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, Invalid> {
+fn parse_ranges(requested: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, InvalidField> {
     let mut ranges: Vec<Range> = Vec::new();
-    for (index, range) in
-        ensure_max_len("allocation_ranges", &requested.ranges, RANGES_MAX)?.iter().enumerate()
+    for (index, range) in validate_len("allocation_ranges", &requested.ranges, RANGES_MAX)?.iter().enumerate()
     {
-        let at_index = |invalid: Invalid| invalid.at_index("allocation_ranges", index);
+        let in_list = |invalid: InvalidField| invalid.in_list("allocation_ranges", index);
         let parse_bound =
             |field, text| parse_address(field, text).and_then(|ip| ensure_usable(field, ip, cidr));
-        let first = parse_bound("first", range.first.as_str()).map_err(at_index)?;
-        let last = parse_bound("last", range.last.as_str()).map_err(at_index)?;
+        let first = parse_bound("first", range.first.as_str()).map_err(in_list)?;
+        let last = parse_bound("last", range.last.as_str()).map_err(in_list)?;
         if last < first {
-            return Err(at_index(Invalid::new("last", last, format!("{first} or a later address"))));
+            return Err(in_list(InvalidField::new("last", last, format!("{first} or a later address"))));
         }
         if ranges.iter().any(|(other_first, other_last)| *other_first <= last && first <= *other_last) {
-            return Err(at_index(Invalid::new("first", first, "ranges that do not overlap")));
+            return Err(in_list(InvalidField::new("first", first, "ranges that do not overlap")));
         }
         ranges.push((first, last));
     }
@@ -191,12 +192,12 @@ fn parse_ranges(requested: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, In
     Ok(ranges)
 }
 
-fn parse_dns_servers(requested: &Texts) -> Result<Vec<IpAddr>, Invalid> {
+fn parse_dns_servers(requested: &Texts) -> Result<Vec<IpAddr>, InvalidField> {
     let mut servers = Vec::new();
-    for text in ensure_max_len("dns_servers", &requested.texts, DNS_SERVERS_MAX)? {
+    for text in validate_len("dns_servers", &requested.texts, DNS_SERVERS_MAX)? {
         let server = parse_address("dns_servers", text)?;
         if servers.contains(&server) {
-            return Err(Invalid::new("dns_servers", server, "each server once"));
+            return Err(InvalidField::new("dns_servers", server, "each server once"));
         }
         servers.push(server);
     }

@@ -4,7 +4,7 @@ use prismnet_proto::v1::{NetworkSpec, Route, SecurityGroupSpec};
 
 use super::*;
 
-fn error_message<T: fmt::Debug>(result: Result<T, Invalid>) -> String {
+fn error_message<T: fmt::Debug>(result: Result<T, InvalidField>) -> String {
     result.unwrap_err().to_string()
 }
 
@@ -20,7 +20,7 @@ fn error_names_field_value_and_accepted_values() {
         r#"name: "a\nb" is not accepted; accepted: at most 255 bytes, without control characters"#
     );
     let error = error_message(
-        parse_address("next_hop", "10.0.0.0/8").map_err(|invalid| invalid.at_index("routes", 2)),
+        parse_address("next_hop", "10.0.0.0/8").map_err(|invalid| invalid.in_list("routes", 2)),
     );
     assert!(error.starts_with(r#"routes[2].next_hop: "10.0.0.0/8""#), "{error}");
 }

@@ -14,7 +14,7 @@ use super::{
     report::{passing_step, reason_label},
     view::TenantView,
 };
-use crate::{editor::EditError, metadata::records::PortRecord, reconciler::PacketOrigin, spec::Invalid};
+use crate::{editor::EditError, metadata::records::PortRecord, reconciler::PacketOrigin, spec::InvalidField};
 
 /// A test frame, with the sending port and its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,11 +47,12 @@ impl TenantView {
         let ReachabilityQuery { from, to, traffic } = *query;
         let (id, source_address) = match from {
             QueryEndpoint::Port(id) => (id, None),
-            QueryEndpoint::Host => return Err(Invalid::new("from", "host", "a port").into()),
+            QueryEndpoint::Host => return Err(InvalidField::new("from", "host", "a port").into()),
             QueryEndpoint::Address(address) => {
                 let accepted = "a port: packets from outside cannot be traced";
                 let holder = self.find_port_by_address(address, None)?;
-                let (id, source_address) = holder.ok_or_else(|| Invalid::new("from", address, accepted))?;
+                let (id, source_address) =
+                    holder.ok_or_else(|| InvalidField::new("from", address, accepted))?;
                 (id, Some(source_address))
             }
         };
@@ -72,14 +73,14 @@ impl TenantView {
         });
         let name = self.port_name(id);
         let endpoints = endpoints.ok_or_else(|| {
-            Invalid::new(
+            InvalidField::new(
                 "to",
                 "no address of the sender's family",
                 "a destination that the sender can address",
             )
         })?;
         let binding = port.binding.as_ref();
-        let binding = binding.ok_or_else(|| Invalid::new("from", name, "an attached port"))?;
+        let binding = binding.ok_or_else(|| InvalidField::new("from", name, "an attached port"))?;
         Ok(TracePacket {
             node: binding.machine.clone(),
             port: id,

@@ -45,7 +45,7 @@ fn network_and_routing_record_encodings_are_stable() {
             dns_domain: text("example.org."),
             is_unrecorded: false,
             stamp: stamp(),
-            notes: Annotations { tags: [text("a")].into(), others: [(text("b"), text("c"))].into() },
+            notes: Annotations::default().update(Some(&[text("a")]), [("b", "c")]).unwrap(),
         },
         r#"{"name":"office","description":"","is_enabled":true,"vni":5000,"mtu":1500,"is_shared":true,"is_external":false,"physical":{"name":"lan","vlan":7},"guards_ports":true,"dns_domain":"example.org.","stamp":STAMP,"notes":{"tags":["a"],"others":{"b":"c"}}}"#,
     );
@@ -183,7 +183,7 @@ fn group_and_rule_encodings_are_stable() {
 
 #[test]
 fn use_owner_and_host_encodings_are_stable() {
-    assert_encoding(&UseRecord {}, "{}");
+    assert_encoding(&UseRecord::default(), "{}");
     let owner = OwnerRecord { project: "shop".to_owned(), id: Uuid::nil() };
     assert_encoding(&owner, r#"{"project":"shop","id":"NIL"}"#);
     assert_encoding(
