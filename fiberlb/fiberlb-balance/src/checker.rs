@@ -228,11 +228,11 @@ impl<T> Checker<T> {
 
     /// The health of all members, ordered by ID.
     pub fn reports(&self) -> impl Iterator<Item = Report<'_, T>> {
-        let roster = self.pool.roster.load_full();
+        let eligible = self.pool.eligible.load_full();
         self.pool.slots.iter().zip(&self.healths).enumerate().map(move |(position, (slot, health))| Report {
             member: &slot.member,
             state: slot.state(),
-            is_in_turn: roster.receives_traffic(position, slot),
+            is_in_turn: eligible.receives_traffic(position, slot),
             reason: &health.reason,
         })
     }

@@ -20,11 +20,11 @@ impl<T> Pool<T> {
 
     /// All members in ID order, each with whether it is eligible for new clients.
     pub fn members(&self) -> impl Iterator<Item = (&Arc<Member<T>>, bool)> {
-        let roster = self.roster.load_full();
+        let eligible = self.eligible.load_full();
         self.slots
             .iter()
             .enumerate()
-            .map(move |(position, slot)| (&slot.member, roster.is_eligible[position]))
+            .map(move |(position, slot)| (&slot.member, eligible.is_eligible[position]))
     }
 
     /// Whether the hash ignores the client's port, so that all its connections go to one member.
@@ -34,6 +34,6 @@ impl<T> Pool<T> {
 
     /// Whether traffic goes to the backups because no primary is eligible.
     pub fn is_on_backups(&self) -> bool {
-        self.roster.load().wheels[0].len() == 0
+        self.eligible.load().wheels[0].len() == 0
     }
 }

@@ -22,7 +22,7 @@ pub struct Pool<T> {
     pub(crate) slots: Box<[MemberSlot<T>]>,
     /// The Maglev tables for source address hashing: primary members first, then backups.
     pub(crate) tables: [Table; 2],
-    pub(crate) roster: ArcSwap<EligibleMembers>,
+    pub(crate) eligible: ArcSwap<EligibleMembers>,
 }
 
 /// A member together with its configuration in a pool.
@@ -68,8 +68,8 @@ impl<T> Pool<T> {
             }
             _ => Default::default(),
         };
-        let roster = ArcSwap::from_pointee(EligibleMembers::new(&slots, &rules));
-        Self { rules, slots: slots.into(), tables, roster }
+        let eligible = ArcSwap::from_pointee(EligibleMembers::new(&slots, &rules));
+        Self { rules, slots: slots.into(), tables, eligible }
     }
 
     /// The member with this id.
@@ -98,6 +98,6 @@ impl<T> Pool<T> {
 
     /// Publishes the members' current states to the workers.
     pub(crate) fn publish(&self) {
-        self.roster.store(Arc::new(EligibleMembers::new(&self.slots, &self.rules)));
+        self.eligible.store(Arc::new(EligibleMembers::new(&self.slots, &self.rules)));
     }
 }

@@ -35,7 +35,7 @@ pub struct SelectionState {
 /// The inputs of one selection.
 struct Selector<'a, T> {
     pool: &'a Pool<T>,
-    roster: &'a EligibleMembers,
+    eligible: &'a EligibleMembers,
     client: SocketAddr,
     tried: &'a [u128],
 }
@@ -44,10 +44,10 @@ impl<T> Pool<T> {
     /// Creates the selection state for a new worker. Consecutive seeds start at different members, so a good
     /// seed is a per-process random number plus the worker's index.
     pub fn selection_state(&self, seed: u64) -> SelectionState {
-        let roster = self.roster.load();
+        let eligible = self.eligible.load();
         let start = seed.wrapping_mul(GOLDEN);
         SelectionState {
-            cursors: roster.wheels.each_ref().map(|wheel| wheel.cursor(start)),
+            cursors: eligible.wheels.each_ref().map(|wheel| wheel.cursor(start)),
             random: Random::new(seed),
         }
     }
@@ -62,8 +62,8 @@ impl<T> Pool<T> {
         client: SocketAddr,
         tried: &[u128],
     ) -> Option<&Arc<Member<T>>> {
-        let roster = self.roster.load();
-        let selector = Selector { pool: self, roster: &roster, client, tried };
+        let eligible = self.eligible.load();
+        let selector = Selector { pool: self, eligible: &eligible, client, tried };
         let position = selector.select_in_tier(0, state).or_else(|| selector.select_in_tier(1, state))?;
         Some(&self.slots[position].member)
     }
@@ -72,7 +72,7 @@ impl<T> Pool<T> {
 impl<T> Selector<'_, T> {
     /// Selects from tier 0 (primaries) or tier 1 (backups).
     fn select_in_tier(&self, tier: usize, state: &mut SelectionState) -> Option<usize> {
-        let wheel = &self.roster.wheels[tier];
+        let wheel = &self.eligible.wheels[tier];
         let cursor = &mut state.cursors[tier];
         let random = &mut state.random;
         if wheel.len() == 0 {
@@ -127,8 +127,8 @@ impl<T> Selector<'_, T> {
     fn by_address(&self, tier: usize, port: u16) -> Option<usize> {
         let client = hash(bits(self.client.ip()), port.into());
         let members =
-            self.pool.tables[tier].members(client).filter(|position| self.roster.is_eligible[*position]);
-        self.first_untried(members.chain(self.roster.wheels[tier].all(client)))
+            self.pool.tables[tier].members(client).filter(|position| self.eligible.is_eligible[*position]);
+        self.first_untried(members.chain(self.eligible.wheels[tier].all(client)))
     }
 }
 

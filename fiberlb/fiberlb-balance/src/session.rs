@@ -17,7 +17,7 @@ impl<T> Pool<T> {
         let slot = &self.slots[position];
         let is_serving = match slot.member.state() {
             State::Unchecked | State::Up => slot.is_enabled,
-            _ => self.roster.load().is_eligible[position],
+            _ => self.eligible.load().is_eligible[position],
         };
         (is_serving && !tried.contains(&id)).then_some(&slot.member)
     }
