@@ -20,7 +20,7 @@ mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
 use photon_projects::{Projects, tenancy};
-use photon_records::Listed;
+use photon_records::{Listed, validation};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -28,7 +28,6 @@ use crate::{
     editor::{Change, EditError, Editor, Stored},
     metadata::keys::{self, Kind},
     nodes::NodeCache,
-    spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Balancing>;
@@ -139,9 +138,7 @@ impl Api {
 
 /// Returns a request's spec, or an error if it is missing.
 fn require_spec<T>(spec: Option<T>) -> Result<T, Status> {
-    spec.ok_or_else(|| {
-        EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
-    })
+    validation::require_spec(spec).map_err(|error| EditError::from(error).into())
 }
 
 #[cfg(test)]

@@ -68,7 +68,7 @@ use crate::{
         keys::{self, Kind},
     },
     quota::QuotaError,
-    spec::{Invalid, quoted},
+    spec::InvalidField,
 };
 
 /// Identifies a member by its pool and address.
@@ -82,7 +82,7 @@ pub(crate) struct MemberKey {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(transparent)]
-    Invalid(#[from] Invalid),
+    Invalid(#[from] InvalidField),
     #[error("there is no {} {named:?} in the project", kind.display_name())]
     NotFound { kind: Kind, named: String },
     #[error("there is no policy {named:?} at the listener")]
@@ -148,9 +148,7 @@ impl From<StoreError> for EditError {
 impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
-            PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
-            }
+            PageError::Token(token) => InvalidField::page_token(&token).into(),
             PageError::Store(error) => error.into(),
         }
     }

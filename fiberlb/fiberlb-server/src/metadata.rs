@@ -8,7 +8,6 @@ pub(crate) mod backends;
 pub(crate) mod handling;
 pub(crate) mod keys;
 pub(crate) mod networks;
-pub(crate) mod notes;
 mod protocols;
 pub(crate) mod records;
 pub(crate) mod sharing;

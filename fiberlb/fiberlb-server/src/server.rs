@@ -12,8 +12,8 @@ use fiberlb_proto::{
         traffic_server::TrafficServer,
     },
 };
-use metadata_store::ConfigIssue;
 use photon_projects::{Projects, keystone::Keystone};
+use photon_records::metadata_config_error;
 use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
@@ -139,10 +139,6 @@ impl Service for FiberLb {
             None => started,
         })
     }
-}
-
-fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
-    ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
 /// Starts the data plane: the informer that watches the records, the workers, and status reporting.

@@ -20,6 +20,11 @@ mod tls;
 use std::{fmt, net::IpAddr, ops::RangeInclusive};
 
 use fiberlb_proto::v1::{LbAlgorithm, ListenerSpec, LoadBalancerSpec, PoolSpec};
+pub(crate) use photon_records::validation::{InvalidField, quoted};
+use photon_records::{
+    Annotations,
+    validation::{TEXT_BYTES_MAX, in_range, updated_name, updated_text, validate_len},
+};
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -34,24 +39,13 @@ use crate::{
     config::Ports,
     metadata::{
         handling::HandlingRecord,
-        notes::Notes,
         records::{Algorithm, BalancerRecord, ListenerProtocol, ListenerRecord, PoolRecord, Stamp},
         tls::MemberTlsRecord,
     },
 };
 
-const TEXT_BYTES_MAX: usize = 255;
 /// A year, as in Octavia.
 const TIMEOUT_MS: RangeInclusive<u64> = 1..=365 * 24 * 3_600 * 1_000;
-
-/// A request field with an invalid value.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field}: {found} is not accepted; accepted: {accepted}")]
-pub(crate) struct Invalid {
-    field: String,
-    found: String,
-    accepted: String,
-}
 
 /// The ports and addresses that the caller may use. Only operators may use those that belong to the nodes.
 #[derive(Debug, Clone, Copy)]
@@ -61,41 +55,30 @@ pub(crate) struct Privileges<'a> {
     pub(crate) reserved_ports: &'a [Ports],
 }
 
-impl Invalid {
-    pub(crate) fn new(field: &str, found: impl fmt::Display, accepted: impl Into<String>) -> Self {
-        Self { field: field.to_owned(), found: found.to_string(), accepted: accepted.into() }
-    }
-
-    /// Prefixes the field name with its position in a list, as in `rules[0].value`.
-    pub(crate) fn in_list(self, list: &str, index: usize) -> Self {
-        Self { field: format!("{list}[{index}].{}", self.field), ..self }
-    }
-}
-
 impl Privileges<'_> {
-    fn check_listener_port(&self, port: u16) -> Result<(), Invalid> {
+    fn check_listener_port(&self, port: u16) -> Result<(), InvalidField> {
         if self.is_operator || !self.reserved_ports.iter().any(|ports| ports.contains(port)) {
             return Ok(());
         }
         let reserved: Vec<String> = self.reserved_ports.iter().map(ToString::to_string).collect();
         let accepted = format!("1 to 65535, except the reserved ports {}", reserved.join(", "));
-        Err(Invalid::new("protocol_port", port, accepted))
+        Err(InvalidField::new("protocol_port", port, accepted))
     }
 
     /// Only operators may choose a VIP, because an arbitrary one could capture the traffic of a node or of
     /// another project.
-    fn check_vip(&self, address: Option<IpAddr>) -> Result<(), Invalid> {
+    fn check_vip(&self, address: Option<IpAddr>) -> Result<(), InvalidField> {
         match address {
             Some(address) if !self.is_operator => {
                 let accepted = "no value (all nodes); only operators may choose an address";
-                Err(Invalid::new("vip_address", address, accepted))
+                Err(InvalidField::new("vip_address", address, accepted))
             }
             _ => Ok(()),
         }
     }
 
     /// Parses a member or monitor address. Only operators may use loopback and link-local addresses.
-    pub(crate) fn parse_member_address(&self, field: &str, text: &str) -> Result<IpAddr, Invalid> {
+    pub(crate) fn parse_member_address(&self, field: &str, text: &str) -> Result<IpAddr, InvalidField> {
         let address = parse_unicast(field, text)?;
         let is_node_local = match address {
             IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),
@@ -103,7 +86,7 @@ impl Privileges<'_> {
         };
         if is_node_local && !self.is_operator {
             let accepted = "an address that is not loopback or link-local; those are for operators";
-            return Err(Invalid::new(field, address, accepted));
+            return Err(InvalidField::new(field, address, accepted));
         }
         Ok(address)
     }
@@ -114,7 +97,7 @@ pub(crate) fn balancer(
     spec: &LoadBalancerSpec,
     current: Option<BalancerRecord>,
     privileges: Privileges<'_>,
-) -> Result<BalancerRecord, Invalid> {
+) -> Result<BalancerRecord, InvalidField> {
     let requested = spec
         .vip_address
         .as_deref()
@@ -130,7 +113,11 @@ pub(crate) fn balancer(
             ensure_unchanged("vip_subnet", Some(spec.vip_subnet.as_str()), "")?;
             if !spec.address_pool.is_empty() {
                 let found = quoted(&spec.address_pool);
-                return Err(Invalid::new("address_pool", found, "no value: the address cannot be changed"));
+                return Err(InvalidField::new(
+                    "address_pool",
+                    found,
+                    "no value: the address cannot be changed",
+                ));
             }
             reject_on_update("listeners", &spec.listeners)?;
             reject_on_update("pools", &spec.pools)?;
@@ -147,13 +134,13 @@ pub(crate) fn balancer(
                 vip: None,
                 dns_name: String::new(),
                 stamp: Stamp::default(),
-                notes: Notes::default(),
+                notes: Annotations::default(),
             }
         }
     };
     Ok(BalancerRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         notes: notes::notes(spec.notes.as_ref(), current.notes)?,
         ..current
@@ -166,7 +153,7 @@ pub(crate) fn listener(
     spec: &ListenerSpec,
     current: Option<ListenerRecord>,
     privileges: Privileges<'_>,
-) -> Result<ListenerRecord, Invalid> {
+) -> Result<ListenerRecord, InvalidField> {
     let protocol =
         certificate::listener_protocol(spec.protocol, current.as_ref().map(|current| current.protocol))?;
     let requested = spec.protocol_port.map(|found| port("protocol_port", found)).transpose()?;
@@ -177,15 +164,15 @@ pub(crate) fn listener(
             current
         }
         None => new_listener(
-            requested.ok_or_else(|| Invalid::new("protocol_port", "nothing", "1 to 65535"))?,
+            requested.ok_or_else(|| InvalidField::new("protocol_port", "nothing", "1 to 65535"))?,
             privileges,
         )?,
     };
     let timeout =
         |field, requested: Option<u64>, current| in_range(field, requested.unwrap_or(current), TIMEOUT_MS);
     Ok(ListenerRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         notes: notes::notes(spec.notes.as_ref(), current.notes)?,
         protocol,
@@ -212,7 +199,7 @@ pub(crate) fn listener(
     })
 }
 
-fn new_listener(port: u16, privileges: Privileges<'_>) -> Result<ListenerRecord, Invalid> {
+fn new_listener(port: u16, privileges: Privileges<'_>) -> Result<ListenerRecord, InvalidField> {
     privileges.check_listener_port(port)?;
     Ok(ListenerRecord {
         balancer: Uuid::nil(),
@@ -231,12 +218,12 @@ fn new_listener(port: u16, privileges: Privileges<'_>) -> Result<ListenerRecord,
         proxies: Vec::new(),
         kernel_path: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     })
 }
 
 /// Validates a pool spec, except its members, and merges it into the current record.
-pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolRecord, Invalid> {
+pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolRecord, InvalidField> {
     let protocol = protocol::pool_protocol(spec.protocol, current.as_ref().map(|current| current.protocol))?;
     if current.is_some() {
         reject_on_update("members", &spec.members)?;
@@ -257,11 +244,11 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
         fail_closed: false,
         close_on_down: false,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     });
     Ok(PoolRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         notes: notes::notes(spec.notes.as_ref(), current.notes)?,
         algorithm: algorithm(spec.lb_algorithm, current.algorithm)?,
@@ -280,7 +267,7 @@ pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolR
     })
 }
 
-fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, Invalid> {
+fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, InvalidField> {
     Ok(match LbAlgorithm::try_from(requested) {
         Ok(LbAlgorithm::Unspecified) => current,
         Ok(LbAlgorithm::RoundRobin) => Algorithm::RoundRobin,
@@ -290,13 +277,13 @@ fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, Invalid> {
         Ok(LbAlgorithm::TwoRandom) => Algorithm::TwoRandom,
         Err(_unknown) => {
             let accepted = "ROUND_ROBIN, LEAST_CONNECTIONS, SOURCE_IP, SOURCE_IP_PORT or TWO_RANDOM";
-            return Err(Invalid::new("lb_algorithm", requested, accepted));
+            return Err(InvalidField::new("lb_algorithm", requested, accepted));
         }
     })
 }
 
 /// Parses a unicast IP address.
-fn parse_unicast(field: &str, text: &str) -> Result<IpAddr, Invalid> {
+fn parse_unicast(field: &str, text: &str) -> Result<IpAddr, InvalidField> {
     let is_unicast = |address: &IpAddr| match address {
         IpAddr::V4(address) => {
             !address.is_unspecified() && !address.is_multicast() && !address.is_broadcast()
@@ -304,15 +291,15 @@ fn parse_unicast(field: &str, text: &str) -> Result<IpAddr, Invalid> {
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_unicast);
-    address.ok_or_else(|| Invalid::new(field, quoted(text), "a unicast IP address, such as 10.0.0.5"))
+    address.ok_or_else(|| InvalidField::new(field, quoted(text), "a unicast IP address, such as 10.0.0.5"))
 }
 
 /// Parses `text`, or returns `None` if it is empty.
 fn parse_optional<T>(
     field: &str,
     text: &str,
-    parse: impl Fn(&str, &str) -> Result<T, Invalid>,
-) -> Result<Option<T>, Invalid> {
+    parse: impl Fn(&str, &str) -> Result<T, InvalidField>,
+) -> Result<Option<T>, InvalidField> {
     if text.is_empty() { Ok(None) } else { parse(field, text).map(Some) }
 }
 
@@ -320,49 +307,9 @@ fn address_or_empty(address: Option<IpAddr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }
 
-pub(crate) fn port(field: &str, found: u32) -> Result<u16, Invalid> {
+pub(crate) fn port(field: &str, found: u32) -> Result<u16, InvalidField> {
     let port = u16::try_from(found).ok().filter(|port| *port > 0);
-    port.ok_or_else(|| Invalid::new(field, found, "1 to 65535"))
-}
-
-/// Validates a resource name. Requests refer to resources by name or ID, so a name that parses as a UUID
-/// could never be looked up.
-fn validate_name(requested: Option<&str>, current: String) -> Result<String, Invalid> {
-    match requested {
-        Some(requested) if Uuid::try_parse(requested).is_ok() => {
-            Err(Invalid::new("name", quoted(requested), "a name that does not look like an id"))
-        }
-        _ => validate_text("name", requested, current),
-    }
-}
-
-fn validate_text(field: &str, requested: Option<&str>, current: String) -> Result<String, Invalid> {
-    let Some(requested) = requested else { return Ok(current) };
-    if requested.len() > TEXT_BYTES_MAX || requested.contains(char::is_control) {
-        let accepted = format!("at most {TEXT_BYTES_MAX} bytes, without control characters");
-        return Err(Invalid::new(field, quoted(requested), accepted));
-    }
-    Ok(requested.to_owned())
-}
-
-/// Quotes a value for an error message, or gives its length if it is too long.
-pub(crate) fn quoted(text: &str) -> String {
-    if text.len() > TEXT_BYTES_MAX {
-        format!("a string of {} bytes", text.len())
-    } else {
-        format!("{text:?}")
-    }
-}
-
-fn in_range<T: PartialOrd + Copy + fmt::Display>(
-    field: &str,
-    found: T,
-    accepted: RangeInclusive<T>,
-) -> Result<T, Invalid> {
-    match accepted.contains(&found) {
-        true => Ok(found),
-        false => Err(Invalid::new(field, found, format!("{} to {}", accepted.start(), accepted.end()))),
-    }
+    port.ok_or_else(|| InvalidField::new(field, found, "1 to 65535"))
 }
 
 /// Rejects a change to an immutable field. Repeating its current value is allowed.
@@ -370,20 +317,20 @@ fn ensure_unchanged<T: PartialEq + fmt::Debug>(
     field: &str,
     requested: Option<T>,
     current: T,
-) -> Result<(), Invalid> {
+) -> Result<(), InvalidField> {
     match requested {
         Some(requested) if requested != current => {
             let accepted = format!("{current:?}; it cannot be changed");
-            Err(Invalid::new(field, format!("{requested:?}"), accepted))
+            Err(InvalidField::new(field, format!("{requested:?}"), accepted))
         }
         _ => Ok(()),
     }
 }
 
-fn reject_on_update<T>(field: &str, found: &[T]) -> Result<(), Invalid> {
+fn reject_on_update<T>(field: &str, found: &[T]) -> Result<(), InvalidField> {
     match found.len() {
         0 => Ok(()),
-        found => Err(Invalid::new(
+        found => Err(InvalidField::new(
             field,
             format!("a list of {found}"),
             "no value in an update; change each one separately",

@@ -7,7 +7,7 @@ use super::{
     http::{CaRejection, describe_problem, is_transient_problem},
     schedule::Failure,
 };
-use crate::{certificates::VaultError, editor::EditError, spec::Invalid};
+use crate::{certificates::VaultError, editor::EditError, spec::InvalidField};
 
 /// The length at which a stored failure reason is truncated.
 const CHARS_MAX: usize = 500;
@@ -29,7 +29,7 @@ pub(super) enum OrderError {
     #[error("could not generate a key")]
     NoKey(#[from] rcgen::Error),
     #[error("the issued certificate is unusable")]
-    Unusable(#[from] Invalid),
+    Unusable(#[from] InvalidField),
     #[error(transparent)]
     Unsealed(#[from] VaultError),
     #[error(transparent)]
@@ -126,7 +126,8 @@ mod tests {
         };
         let is_refused = |kind| OrderError::from(Error::Api(problem(kind))).failure().is_refused;
         assert!(is_refused("unauthorized") && !is_refused("badNonce"), "a bad nonce is transient");
-        let unusable = OrderError::from(Invalid::new("certificate", "one of tomorrow", "one that is valid"));
+        let unusable =
+            OrderError::from(InvalidField::new("certificate", "one of tomorrow", "one that is valid"));
         assert!(!unusable.failure().is_refused, "reissuing would count against rate limits");
         let long = OrderError::refused(format!("\u{1b}[2J\n{}", "a".repeat(2_000))).failure().reason;
         assert!(long.len() == CHARS_MAX && !long.contains(char::is_control));

@@ -19,7 +19,7 @@ use crate::{
         addresses::{AddressPool, Announcement},
         records::Stamp,
     },
-    spec::{Invalid, quoted},
+    spec::{InvalidField, quoted},
 };
 
 const NAME_BYTES: RangeInclusive<usize> = 1..=63;
@@ -27,32 +27,32 @@ const NAME_BYTES: RangeInclusive<usize> = 1..=63;
 const INTERFACE_BYTES: RangeInclusive<usize> = 1..=15;
 const ADDRESSES_MAX: u128 = 65_536;
 
-fn validate_name(field: &str, text: &str, bytes: RangeInclusive<usize>) -> Result<String, Invalid> {
+fn validate_name(field: &str, text: &str, bytes: RangeInclusive<usize>) -> Result<String, InvalidField> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if bytes.contains(&text.len()) && text.bytes().all(is_allowed) {
         return Ok(text.to_owned());
     }
     let accepted = format!("1 to {} letters, digits, '.', '_' and '-'", bytes.end());
-    Err(Invalid::new(field, quoted(text), accepted))
+    Err(InvalidField::new(field, quoted(text), accepted))
 }
 
-fn parse_address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
+fn parse_address(field: &str, text: &str) -> Result<IpAddr, InvalidField> {
     let is_usable =
         |address: &IpAddr| !address.is_unspecified() && !address.is_multicast() && !address.is_loopback();
     let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_usable);
-    address.ok_or_else(|| Invalid::new(field, quoted(text), "an IP address, such as 10.0.0.200"))
+    address.ok_or_else(|| InvalidField::new(field, quoted(text), "an IP address, such as 10.0.0.200"))
 }
 
-fn parse_announcement(value: i32) -> Result<Announcement, Invalid> {
+fn parse_announcement(value: i32) -> Result<Announcement, InvalidField> {
     match v1::AddressAnnouncement::try_from(value) {
         Ok(v1::AddressAnnouncement::Unspecified | v1::AddressAnnouncement::Arp) => Ok(Announcement::Arp),
         Ok(v1::AddressAnnouncement::Bgp) => Ok(Announcement::Bgp),
-        Err(_) => Err(Invalid::new("announcement", value, "ARP or BGP")),
+        Err(_) => Err(InvalidField::new("announcement", value, "ARP or BGP")),
     }
 }
 
 /// Validates a request and builds the pool. The caller fills in the nodes if the request names none.
-fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result<AddressPool, Invalid> {
+fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result<AddressPool, InvalidField> {
     let first = parse_address("first_address", &request.first_address)?;
     let last = parse_address("last_address", &request.last_address)?;
     let announcement = parse_announcement(request.announcement)?;
@@ -61,14 +61,14 @@ fn pool_from_request(request: &CreateAddressPoolRequest, stamp: Stamp) -> Result
         (Announcement::Bgp, "") => String::new(),
         (Announcement::Bgp, interface) => {
             let accepted = "nothing: addresses that are announced by BGP need no interface";
-            return Err(Invalid::new("interface", quoted(interface), accepted));
+            return Err(InvalidField::new("interface", quoted(interface), accepted));
         }
     };
     let nodes = request.machines.clone();
     let pool = AddressPool { first, last, interface, machines: nodes, announcement, stamp };
     if first.is_ipv4() != last.is_ipv4() || first > last || pool.span() >= ADDRESSES_MAX {
         let accepted = format!("a range of at most {ADDRESSES_MAX} addresses starting at {first}");
-        return Err(Invalid::new("last_address", last, accepted));
+        return Err(InvalidField::new("last_address", last, accepted));
     }
     Ok(pool)
 }
@@ -98,7 +98,7 @@ impl Api {
         match names.iter().find(|name| !known_nodes.contains_key(*name)) {
             Some(unknown) => {
                 let accepted = "names of load balancer nodes; see photon lb node list";
-                Err(Invalid::new("machines", quoted(unknown), accepted).into())
+                Err(InvalidField::new("machines", quoted(unknown), accepted).into())
             }
             None => Ok(names),
         }

@@ -4,17 +4,15 @@ use fiberlb_proto::v1::{
     CloseProjectRequest, CloseProjectResponse, GetProjectRequest, LimitProjectRequest, Project,
     projects_server::Projects,
 };
-use photon_records::MetadataKind;
+use photon_records::{MetadataKind, validation::validate_deletable_project_id};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
-use uuid::Uuid;
 
 use super::{Api, Caller, wire};
 use crate::{
     editor::{CloseProject, EditError, LimitProject},
     metadata::keys::Kind,
     quota::{DELETION_BLOCKERS, QuotaUsage},
-    spec::{Invalid, quoted},
 };
 
 impl Api {
@@ -34,11 +32,6 @@ impl Api {
             ..wire::project(project, name, usage)
         }))
     }
-}
-
-/// True if `text` is the id of a deletable project, in the form that records use.
-fn is_deletable_project_id(text: &str) -> bool {
-    Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
 #[tonic::async_trait]
@@ -87,10 +80,7 @@ impl Projects for Api {
         let caller = Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
         // Do not look the project up: closing must work even if this process has not seen it yet.
-        if !is_deletable_project_id(&id) {
-            let accepted = "the id of a project other than default";
-            return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
-        }
+        validate_deletable_project_id(&id).map_err(EditError::from)?;
         if is_trial {
             let mut usage = self.editor.quota_usage(&id).await.map_err(EditError::from)?;
             usage.close(&DELETION_BLOCKERS).map_err(EditError::from)?;

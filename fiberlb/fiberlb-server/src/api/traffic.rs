@@ -22,7 +22,7 @@ use crate::{
         keys::Kind,
         records::{BalancerRecord, ListenerRecord, PoolRecord},
     },
-    spec::Invalid,
+    spec::InvalidField,
     traffic::{ENTRIES_MAX, NodeTraffic},
 };
 
@@ -98,9 +98,12 @@ impl Traffic for TrafficApi {
             0 => ENTRIES_DEFAULT,
             1..=ENTRIES_MAX => limit,
             _ => {
-                return Err(
-                    EditError::from(Invalid::new("limit", limit, format!("at most {ENTRIES_MAX}"))).into()
-                );
+                return Err(EditError::from(InvalidField::new(
+                    "limit",
+                    limit,
+                    format!("at most {ENTRIES_MAX}"),
+                ))
+                .into());
             }
         };
         let ResourceRef { project, id } =

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use fiberlb_proto::v1;
 use metadata_store::Version;
+use photon_records::Annotations;
 use uuid::Uuid;
 
 use crate::{
@@ -13,7 +14,6 @@ use crate::{
     metadata::{
         handling::{HeaderRuleRecord, PassthroughHeaders, PersistenceRecord, RewriteRecord},
         keys::Kind,
-        notes::Notes,
         records::{
             Algorithm, BalancerRecord, CheckRecord, KernelPath, ListenerProtocol, ListenerRecord,
             MemberRecord, MonitorRecord, PoolProtocol, PoolRecord,
@@ -247,8 +247,8 @@ pub(super) fn member(project: &str, slot: &MemberKey, version: Version, record: 
     }
 }
 
-pub(super) fn notes(notes: Notes) -> Option<v1::Notes> {
-    let Notes { tags, others } = &notes;
+pub(super) fn notes(notes: Annotations) -> Option<v1::Notes> {
+    let Annotations { tags, others, .. } = &notes;
     let tags = v1::Tags { tags: tags.iter().cloned().collect() };
     let note = |(name, value): (&String, &String)| v1::Note { name: name.clone(), value: value.clone() };
     let proto = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };

@@ -13,7 +13,7 @@ use super::{
     Key,
     pkcs12::{self, Contents},
 };
-use crate::spec::Invalid;
+use crate::spec::InvalidField;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
@@ -43,7 +43,7 @@ pub(super) enum UnsupportedContent {
 
 impl UnsupportedContent {
     /// Returns an error that names the content and explains what to upload instead.
-    pub(super) fn to_error(self, field: &str) -> Invalid {
+    pub(super) fn to_error(self, field: &str) -> InvalidField {
         let (found, accepted) = match self {
             Self::Encrypted => (
                 "a key with a passphrase",
@@ -60,16 +60,16 @@ impl UnsupportedContent {
             Self::OpenSsh => ("an OpenSSH key", "the private key of the certificate, in PEM"),
             Self::PublicKey => ("a public key", "the private key of the certificate, in PEM"),
         };
-        Invalid::new(field, found, accepted)
+        InvalidField::new(field, found, accepted)
     }
 }
 
 impl FileContents {
     /// Parses `file` and adds its contents. `field` names the request field in errors.
-    pub(super) fn add(&mut self, field: &str, file: &[u8]) -> Result<(), Invalid> {
+    pub(super) fn add(&mut self, field: &str, file: &[u8]) -> Result<(), InvalidField> {
         if file.len() > FILE_BYTES_MAX {
             let found = format!("a file of {} bytes", file.len());
-            return Err(Invalid::new(field, found, format!("at most {FILE_BYTES_MAX} bytes")));
+            return Err(InvalidField::new(field, found, format!("at most {FILE_BYTES_MAX} bytes")));
         }
         let mut ascii = Zeroizing::new(Vec::<u8>::new());
         let mut text = file;
@@ -87,7 +87,7 @@ impl FileContents {
                 split_once(after_label, END).map(|(data, rest)| (label, data, rest))
             });
             let Some((label, data, rest)) = block else {
-                return Err(Invalid::new(field, "a truncated file", "the whole file"));
+                return Err(InvalidField::new(field, "a truncated file", "the whole file"));
             };
             self.add_block(field, label, data)?;
             text = rest;
@@ -95,7 +95,7 @@ impl FileContents {
         Ok(())
     }
 
-    fn add_block(&mut self, field: &str, label: &[u8], data: &[u8]) -> Result<(), Invalid> {
+    fn add_block(&mut self, field: &str, label: &[u8], data: &[u8]) -> Result<(), InvalidField> {
         match label {
             b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" => {
                 let certificate = decode_base64(data).and_then(|der| {
@@ -104,8 +104,9 @@ impl FileContents {
                     (rest.is_empty() || label.starts_with(b"TRUSTED"))
                         .then(|| der[..der.len() - rest.len()].to_vec())
                 });
-                let certificate = certificate
-                    .ok_or_else(|| Invalid::new(field, "a damaged certificate", "a valid PEM certificate"))?;
+                let certificate = certificate.ok_or_else(|| {
+                    InvalidField::new(field, "a damaged certificate", "a valid PEM certificate")
+                })?;
                 self.certificates.push(CertificateDer::from(certificate));
             }
             // In OpenSSL's traditional format, a `Proc-Type` header marks an encrypted key.
@@ -113,8 +114,9 @@ impl FileContents {
                 if split_once(data, b"Proc-Type:").is_none() =>
             {
                 let key = decode_base64(data).filter(|der| PrivateKeyDer::try_from(&der[..]).is_ok());
-                let key = key
-                    .ok_or_else(|| Invalid::new(field, "a damaged private key", "a valid PEM private key"))?;
+                let key = key.ok_or_else(|| {
+                    InvalidField::new(field, "a damaged private key", "a valid PEM private key")
+                })?;
                 self.keys.push(Key(key));
             }
             b"RSA PRIVATE KEY" | b"EC PRIVATE KEY" | b"ENCRYPTED PRIVATE KEY" => {

@@ -10,7 +10,7 @@ use x509_parser::{
 };
 
 use super::{Key, file::FileContents};
-use crate::spec::Invalid;
+use crate::spec::InvalidField;
 
 const CERTIFICATE: &str = "certificate";
 const PRIVATE_KEY: &str = "private_key";
@@ -47,7 +47,11 @@ pub(crate) struct CertificateInfo {
 impl Pair {
     /// Builds a pair from `files`, taking any missing part from `previous`. Fails if no key matches a
     /// certificate, or if the certificate is not valid at `now_unix_s`.
-    pub(crate) fn new(files: Files<'_>, previous: Option<Self>, now_unix_s: i64) -> Result<Self, Invalid> {
+    pub(crate) fn new(
+        files: Files<'_>,
+        previous: Option<Self>,
+        now_unix_s: i64,
+    ) -> Result<Self, InvalidField> {
         let mut contents = FileContents::default();
         for (field, file) in [(PRIVATE_KEY, files.private_key), (CERTIFICATE, files.certificate)] {
             if let Some(file) = file {
@@ -65,12 +69,12 @@ impl Pair {
         let FileContents { certificates, keys, unsupported } = contents;
         if certificates.is_empty() {
             let missing =
-                || Invalid::new(CERTIFICATE, "a file without a certificate", "a certificate in PEM");
+                || InvalidField::new(CERTIFICATE, "a file without a certificate", "a certificate in PEM");
             return Err(unsupported.map_or_else(missing, |unsupported| unsupported.to_error(CERTIFICATE)));
         }
         if keys.is_empty() {
             let accepted = "the private key of the certificate, in PEM; it may be in the same file";
-            let missing = || Invalid::new(PRIVATE_KEY, "nothing", accepted);
+            let missing = || InvalidField::new(PRIVATE_KEY, "nothing", accepted);
             return Err(unsupported.map_or_else(missing, |unsupported| unsupported.to_error(PRIVATE_KEY)));
         }
         let (leaf, key) = find_leaf_and_key(&certificates, keys)?;
@@ -144,7 +148,7 @@ fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 fn find_leaf_and_key(
     certificates: &[CertificateDer<'static>],
     keys: Vec<Key>,
-) -> Result<(usize, Key), Invalid> {
+) -> Result<(usize, Key), InvalidField> {
     let mut is_any_usable = keys.iter().any(super::ec::lacks_public_key);
     for key in keys {
         let key = super::ec::with_public_key(&key, certificates).unwrap_or(key);
@@ -161,14 +165,14 @@ fn find_leaf_and_key(
         }
     }
     Err(if is_any_usable {
-        Invalid::new(
+        InvalidField::new(
             PRIVATE_KEY,
             "a key that does not match the certificate",
             "the certificate's own private key",
         )
     } else {
         let accepted = "RSA of 2,048 to 4,096 bits, ECDSA on P-256 or P-384, or Ed25519";
-        Invalid::new(PRIVATE_KEY, "an unsupported key type", accepted)
+        InvalidField::new(PRIVATE_KEY, "an unsupported key type", accepted)
     })
 }
 
@@ -177,20 +181,20 @@ fn not_after_unix_s(certificate: &[u8]) -> i64 {
     parsed.map_or(i64::MIN, |(_, certificate)| certificate.validity().not_after.timestamp())
 }
 
-fn check_validity(certificate: &[u8], now_unix_s: i64) -> Result<(), Invalid> {
+fn check_validity(certificate: &[u8], now_unix_s: i64) -> Result<(), InvalidField> {
     let accepted = "a currently valid certificate";
     let Ok((_, certificate)) = parse_x509_certificate(certificate) else {
-        return Err(Invalid::new(CERTIFICATE, "a damaged certificate", accepted));
+        return Err(InvalidField::new(CERTIFICATE, "a damaged certificate", accepted));
     };
     let not_before = certificate.validity().not_before;
     let not_after = certificate.validity().not_after;
     if not_after.timestamp() < now_unix_s {
         let found = format!("a certificate that expired on {}", not_after.to_datetime().date());
-        return Err(Invalid::new(CERTIFICATE, found, accepted));
+        return Err(InvalidField::new(CERTIFICATE, found, accepted));
     }
     if not_before.timestamp() > now_unix_s + SKEW_S {
         let found = format!("a certificate that is not valid before {}", not_before.to_datetime().date());
-        return Err(Invalid::new(CERTIFICATE, found, accepted));
+        return Err(InvalidField::new(CERTIFICATE, found, accepted));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Classifies a separately uploaded file: a certificate, a key, both, or revocation lists.
 
 use super::{Files, Key, Pair, file::FileContents, pair::pem, trust::parse_crls};
-use crate::spec::Invalid;
+use crate::spec::InvalidField;
 
 const PAYLOAD: &str = "payload";
 /// The size limit, needed because every node holds all records. It fits at least ten certificates.
@@ -21,13 +21,13 @@ pub(crate) enum Part {
 impl Part {
     /// Parses a file. Fails if it is too large, has no certificate, key or CRL, or has a key that does not
     /// match its certificate.
-    pub(crate) fn read(file: &[u8], now_unix_s: i64) -> Result<Self, Invalid> {
+    pub(crate) fn read(file: &[u8], now_unix_s: i64) -> Result<Self, InvalidField> {
         if let Some(crls) = parse_crls(PAYLOAD, file)? {
             return Ok(Self::Crls(crls));
         }
         if file.len() > BYTES_MAX {
             let found = format!("a file of {} bytes", file.len());
-            return Err(Invalid::new(PAYLOAD, found, format!("at most {BYTES_MAX} bytes")));
+            return Err(InvalidField::new(PAYLOAD, found, format!("at most {BYTES_MAX} bytes")));
         }
         let mut contents = FileContents::default();
         contents.add(PAYLOAD, file)?;
@@ -47,8 +47,8 @@ impl Part {
     }
 }
 
-fn unrecognized_content() -> Invalid {
+fn unrecognized_content() -> InvalidField {
     let accepted =
         "a certificate, its private key, or both: PEM, DER, or PKCS#12 without a passphrase; or a CRL";
-    Invalid::new(PAYLOAD, "something else", accepted)
+    InvalidField::new(PAYLOAD, "something else", accepted)
 }

@@ -16,7 +16,7 @@ use super::{
     file::FileContents,
     pair::{pem, read_chain},
 };
-use crate::{metadata::records::CertificateRecord, spec::Invalid};
+use crate::{metadata::records::CertificateRecord, spec::InvalidField};
 
 const CA: &str = "ca";
 const CRL: &str = "crl";
@@ -32,7 +32,7 @@ const BYTES_MAX: usize = 256 << 10;
 pub(crate) fn updated_trust_record(
     spec: &CertificateSpec,
     record: &CertificateRecord,
-) -> Result<Option<CertificateRecord>, Invalid> {
+) -> Result<Option<CertificateRecord>, InvalidField> {
     let files = [&spec.ca, &spec.crl, &spec.certificate, &spec.private_key];
     let [ca, crl, certificate, private_key] =
         files.map(|file| file.as_deref().filter(|file| !file.is_empty()));
@@ -41,7 +41,7 @@ pub(crate) fn updated_trust_record(
         (Some(file), _) => (CA, file),
         (None, Some(file)) => (CRL, file),
     };
-    let reject = |accepted: &str| Err(Invalid::new(field, "a file", accepted));
+    let reject = |accepted: &str| Err(InvalidField::new(field, "a file", accepted));
     if certificate.or(private_key).is_some() || (ca.is_some() && crl.is_some()) {
         return reject("only one kind of file");
     }
@@ -58,29 +58,30 @@ pub(crate) fn updated_trust_record(
         return reject("no value, as this is a CA");
     }
     let crl = parse_crls(CRL, file)?;
-    let crl = crl.ok_or_else(|| Invalid::new(CRL, "something else", "CRLs in PEM or DER"))?;
+    let crl = crl.ok_or_else(|| InvalidField::new(CRL, "something else", "CRLs in PEM or DER"))?;
     Ok(Some(CertificateRecord { crl, ..record.clone() }))
 }
 
 /// Validates the CA certificates in `file` and returns them as PEM.
-fn parse_ca_certificates(file: &[u8]) -> Result<String, Invalid> {
+fn parse_ca_certificates(file: &[u8]) -> Result<String, InvalidField> {
     let mut contents = FileContents::default();
     contents.add(CA, file)?;
     let mut roots = RootCertStore::empty();
     for certificate in &contents.certificates {
         roots.add(certificate.clone()).map_err(|error| {
-            Invalid::new(CA, format!("a certificate ({error})"), "CA certificates in PEM")
+            InvalidField::new(CA, format!("a certificate ({error})"), "CA certificates in PEM")
         })?;
     }
     match roots.is_empty() {
-        true => Err(Invalid::new(CA, "a file without a certificate", "CA certificates in PEM")),
+        true => Err(InvalidField::new(CA, "a file without a certificate", "CA certificates in PEM")),
         false => Ok(pem("CERTIFICATE", &contents.certificates)),
     }
 }
 
 /// Validates the CRLs in `file` and returns them as PEM, or `None` if the file contains no CRL.
-pub(super) fn parse_crls(field: &str, file: &[u8]) -> Result<Option<String>, Invalid> {
-    let reject = |reason: &dyn Display| Invalid::new(field, format!("a CRL ({reason})"), "complete CRLs");
+pub(super) fn parse_crls(field: &str, file: &[u8]) -> Result<Option<String>, InvalidField> {
+    let reject =
+        |reason: &dyn Display| InvalidField::new(field, format!("a CRL ({reason})"), "complete CRLs");
     let crls = match memmem::find(file, CRL_HEADER) {
         // Fail on a malformed CRL: skipping it would accept the certificates that it revokes.
         Some(_) => {
@@ -92,7 +93,7 @@ pub(super) fn parse_crls(field: &str, file: &[u8]) -> Result<Option<String>, Inv
     };
     if file.len() > BYTES_MAX {
         let found = format!("a file of {} bytes", file.len());
-        return Err(Invalid::new(field, found, format!("at most {BYTES_MAX} bytes")));
+        return Err(InvalidField::new(field, found, format!("at most {BYTES_MAX} bytes")));
     }
     let text = pem("X509 CRL", &crls);
     // rustls parses CRLs only when building a verifier, which needs at least one trust anchor.

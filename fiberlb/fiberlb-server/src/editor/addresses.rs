@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::BalancerRecord,
     },
-    spec::{Invalid, quoted},
+    spec::{InvalidField, quoted},
 };
 
 /// An error from allocating an address or changing an address pool.
@@ -57,9 +57,12 @@ impl Transaction<'_, '_> {
             self.records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
         let (name, address) = match requested {
             Some(_) if !pool.is_empty() => {
-                return Err(
-                    Invalid::new("address_pool", quoted(pool), "no value together with vip_address").into()
-                );
+                return Err(InvalidField::new(
+                    "address_pool",
+                    quoted(pool),
+                    "no value together with vip_address",
+                )
+                .into());
             }
             Some(address) => match pools.containing(address) {
                 None => {
@@ -173,7 +176,7 @@ async fn adopt_existing_addresses(
     // Two more operations compare and write the record of all address pools.
     if !records.has_capacity_for(balancers.len() + adopted.len() + 2) {
         let accepted = "a smaller range: too many load balancers already use this one";
-        return Err(Invalid::new("last_address", pool.last, accepted).into());
+        return Err(InvalidField::new("last_address", pool.last, accepted).into());
     }
     for (key, version) in balancers {
         records.require_unchanged(key, version);

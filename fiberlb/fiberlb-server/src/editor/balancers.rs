@@ -15,7 +15,7 @@ use crate::{
         keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, PoolRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 /// Creates a load balancer with its listeners, pools and members, and certificates for them.
@@ -95,7 +95,7 @@ impl Change for CreateBalancer<'_> {
 }
 
 fn unknown_default_pool(name: &str) -> EditError {
-    Invalid::new("default_pool", quoted(name), "the name of a pool in the same request").into()
+    InvalidField::new("default_pool", quoted(name), "the name of a pool in the same request").into()
 }
 
 /// Changes a load balancer.

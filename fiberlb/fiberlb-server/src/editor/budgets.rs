@@ -16,7 +16,7 @@ use crate::{
         records::BalancerRecord,
         sharing::BudgetsRecord,
     },
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 const HOST_NAMES_DEFAULT: u64 = 1_000;
@@ -34,12 +34,14 @@ impl Change for SetBudgets<'_> {
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self(request) = self;
         if let Some(limit) = request.host_names_max.filter(|limit| *limit > HOST_NAMES_MAX) {
-            return Err(Invalid::new("host_names_max", limit, format!("at most {HOST_NAMES_MAX}")).into());
+            return Err(
+                InvalidField::new("host_names_max", limit, format!("at most {HOST_NAMES_MAX}")).into()
+            );
         }
         let (version, mut budgets) = transaction.budgets().await?;
         if let Some(limit) = request.connections_max {
             let too_large =
-                |_overflow| Invalid::new("connections_max", limit, format!("at most {}", u32::MAX));
+                |_overflow| InvalidField::new("connections_max", limit, format!("at most {}", u32::MAX));
             let limit = u32::try_from(limit).map_err(too_large)?;
             budgets.connections_max = (limit > 0).then_some(limit);
         }

@@ -13,17 +13,17 @@ use crate::{
         records::{CertificateRecord, ListenerTlsRecord, PoolProtocol},
         tls::{CertificateRefs, ClientTlsRecord, MemberTlsRecord, Purpose},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
-fn ensure_usable_for(purpose: Purpose, id: Uuid, record: &CertificateRecord) -> Result<(), Invalid> {
+fn ensure_usable_for(purpose: Purpose, id: Uuid, record: &CertificateRecord) -> Result<(), InvalidField> {
     let accepted = match purpose {
         _ if record.is_usable_for(purpose) => return Ok(()),
         Purpose::Identity => "a certificate with its private key",
         Purpose::Ca => "the certificate of a CA",
         Purpose::Crl => "a list of revoked certificates (CRL)",
     };
-    Err(Invalid::new("certificate", id, accepted))
+    Err(InvalidField::new("certificate", id, accepted))
 }
 
 impl Transaction<'_, '_> {

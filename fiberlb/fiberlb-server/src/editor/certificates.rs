@@ -13,7 +13,7 @@ use crate::{
         keys::{self, Kind},
         records::{CertificateRecord, ListenerProtocol, ListenerRecord, ListenerTlsRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 /// The limit on a listener's SNI certificates. An update that replaces all of them still fits in one commit.
@@ -155,10 +155,12 @@ impl Transaction<'_, '_> {
             let unexpected = unexpected.or_else(|| Some((SNI_FIELD, sni_names?.first()?.as_str())));
             let accepted = "no value, unless the protocol is TERMINATED_HTTPS";
             if let Some(field) = spec.tls.as_ref().and_then(spec::first_https_only_field) {
-                return Err(Invalid::new(field, "a value", accepted).into());
+                return Err(InvalidField::new(field, "a value", accepted).into());
             }
             return match unexpected {
-                Some((field, name_or_id)) => Err(Invalid::new(field, quoted(name_or_id), accepted).into()),
+                Some((field, name_or_id)) => {
+                    Err(InvalidField::new(field, quoted(name_or_id), accepted).into())
+                }
                 None => Ok(None),
             };
         }
@@ -168,7 +170,7 @@ impl Transaction<'_, '_> {
             (None, Some(previous)) if spec.default_certificate.is_none() => previous.default,
             _ => {
                 let accepted = "the name or id of a certificate, which HTTPS needs";
-                return Err(Invalid::new(DEFAULT_FIELD, "nothing", accepted).into());
+                return Err(InvalidField::new(DEFAULT_FIELD, "nothing", accepted).into());
             }
         };
         let tls = previous.map(|previous| previous.tls.clone()).unwrap_or_default();
@@ -179,7 +181,7 @@ impl Transaction<'_, '_> {
         };
         if names.len() > SNI_CERTIFICATES_MAX {
             let found = format!("a list of {}", names.len());
-            return Err(Invalid::new(SNI_FIELD, found, format!("at most {SNI_CERTIFICATES_MAX}")).into());
+            return Err(InvalidField::new(SNI_FIELD, found, format!("at most {SNI_CERTIFICATES_MAX}")).into());
         }
         let mut sni_ids = Vec::with_capacity(names.len());
         for name_or_id in names {

@@ -6,13 +6,11 @@
 use std::collections::BTreeSet;
 
 use metadata_store::{MetadataStore as _, Page};
+use photon_records::UseRecord;
 use uuid::Uuid;
 
 use super::{EditError, transaction::Transaction};
-use crate::metadata::{
-    keys::{self, Kind},
-    records::UseRecord,
-};
+use crate::metadata::keys::{self, Kind};
 
 impl Transaction<'_, '_> {
     /// Updates a listener's references to pools, which protect those pools from deletion.
@@ -40,7 +38,7 @@ impl Transaction<'_, '_> {
     ) -> Result<(), EditError> {
         let key = keys::used_by(id, kind, user);
         match is_dependent {
-            true => self.records.put_unchecked(key, &UseRecord {})?,
+            true => self.records.put_unchecked(key, &UseRecord::default())?,
             false => self.records.delete_unchecked(key),
         }
         Ok(())

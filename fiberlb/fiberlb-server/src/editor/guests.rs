@@ -16,7 +16,7 @@ use crate::{
         networks::GroupRecord,
         records::{BalancerRecord, MemberRecord, PoolRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 const GROUPS_MAX: usize = 16;
@@ -50,13 +50,15 @@ impl Transaction<'_, '_> {
         let has_instance = !spec.instance.is_empty();
         let selectors = [has_subnet || spec.address.is_some(), has_port, has_instance];
         if selectors.iter().filter(|is_set| **is_set).count() > 1 {
-            return Err(Invalid::new("address", "more than one", "an address, a port or an instance").into());
+            return Err(
+                InvalidField::new("address", "more than one", "an address, a port or an instance").into()
+            );
         }
         if !spec.instance.is_empty() {
             let first_port =
                 self.cloud.ports(self.project, &spec.instance, "").await?.instances.into_iter().next();
             let (port, name) = first_port.ok_or_else(|| {
-                Invalid::new("instance", quoted(&spec.instance), "an instance that is in a network")
+                InvalidField::new("instance", quoted(&spec.instance), "an instance that is in a network")
             })?;
             spec.port = port;
             spec.name = spec.name.or(Some(name));
@@ -131,7 +133,7 @@ impl Transaction<'_, '_> {
             let group =
                 GroupRecord { id: cloud::parse(&response.group_id)?, name: response.group_name, port };
             if groups.contains(&group) || groups.len() == GROUPS_MAX {
-                return Err(Invalid::new(
+                return Err(InvalidField::new(
                     "add_groups",
                     quoted(&added.group),
                     format!("at most {GROUPS_MAX} groups, each once"),

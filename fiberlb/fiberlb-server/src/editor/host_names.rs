@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use metadata_store::StoreError;
 use photon_projects::DomainGrants;
+use photon_records::UseRecord;
 use tonic::Code;
 use uuid::Uuid;
 
@@ -18,7 +19,7 @@ use crate::{
     metadata::{
         acme::AcmeRecord,
         keys::{self, Kind},
-        records::{ListenerRecord, UseRecord},
+        records::ListenerRecord,
     },
 };
 
@@ -118,7 +119,7 @@ impl Transaction<'_, '_> {
         }
         let lock = self.records.read::<UseRecord>(keys::HOST_NAMES).await?;
         let version = lock.map(|(version, _)| version).unwrap_or_default();
-        self.records.replace(keys::HOST_NAMES.to_owned(), version, &UseRecord {})?;
+        self.records.replace(keys::HOST_NAMES.to_owned(), version, &UseRecord::default())?;
 
         let mut state = self.editor.name_users(Some(self.project)).await?;
         let before = collect(&state);

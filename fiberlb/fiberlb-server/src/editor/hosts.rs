@@ -14,7 +14,7 @@ use crate::{
         records::{MemberRecord, PoolRecord},
     },
     resolver,
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 const HOSTS_MAX: usize = 16;
@@ -29,7 +29,7 @@ pub(crate) struct SyncHost<'a> {
 
 impl Change for SyncHost<'_> {
     /// Why an address was left out.
-    type Output = Option<Invalid>;
+    type Output = Option<InvalidField>;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
@@ -55,10 +55,14 @@ impl HostRecord {
     }
 }
 
-fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), Invalid> {
+fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), InvalidField> {
     let name = spec.host.strip_suffix('.').unwrap_or(&spec.host).to_ascii_lowercase();
     if !spec::is_host_name(&name.replace('_', "a")) {
-        return Err(Invalid::new(field, quoted(&spec.host), "an ASCII host name, such as app.example.org"));
+        return Err(InvalidField::new(
+            field,
+            quoted(&spec.host),
+            "an ASCII host name, such as app.example.org",
+        ));
     }
     Ok((name, spec::port("protocol_port", spec.protocol_port)?))
 }
@@ -75,7 +79,7 @@ impl Transaction<'_, '_> {
         for added in &spec.add_hosts {
             let (name, port) = parse("add_hosts", added)?;
             if hosts.len() == HOSTS_MAX || hosts.iter().any(|host| host.name == name && host.port == port) {
-                return Err(Invalid::new(
+                return Err(InvalidField::new(
                     "add_hosts",
                     quoted(&name),
                     format!("at most {HOSTS_MAX} host names, each once"),
@@ -100,7 +104,7 @@ impl Transaction<'_, '_> {
         }
         for host in record.hosts.iter().filter(|host| !previous.contains(host)) {
             let addresses = resolver::resolve(self.project, host).await.map_err(|error| {
-                Invalid::new(
+                InvalidField::new(
                     "add_hosts",
                     quoted(&host.name),
                     format!("a host name that the nodes can resolve ({error})"),
@@ -117,7 +121,7 @@ impl Transaction<'_, '_> {
         &mut self,
         record: &PoolRecord,
         sync: &SyncHost<'_>,
-    ) -> Result<Option<Invalid>, EditError> {
+    ) -> Result<Option<InvalidField>, EditError> {
         self.ensure_pool_not_deleting(sync.pool, record)?;
         let (members, versions) = self.stored_members(sync.pool).await?;
         let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));

@@ -18,7 +18,7 @@ use crate::{
         keys::{self, Kind},
         records::{BalancerRecord, ListenerRecord, MemberRecord, NodeRecord, PortRecord},
     },
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 impl Transaction<'_, '_> {
@@ -66,8 +66,12 @@ impl Transaction<'_, '_> {
             None => true,
         };
         let forbidden = || {
-            Invalid::new(field, address, "an address that belongs neither to a node nor to another project")
-                .into()
+            InvalidField::new(
+                field,
+                address,
+                "an address that belongs neither to a node nor to another project",
+            )
+            .into()
         };
         is_allowed.then_some(()).ok_or_else(forbidden)
     }
@@ -97,7 +101,7 @@ impl Transaction<'_, '_> {
             .all(|resolution| resolution.error.is_empty())
         {
             true => Ok(()),
-            false => Err(Invalid::new(
+            false => Err(InvalidField::new(
                 "monitor_address",
                 address,
                 "an address of the project in the member's subnet",
@@ -163,7 +167,7 @@ impl Transaction<'_, '_> {
                     .await?
                 && listener.pools().contains(&pool)
             {
-                return Err(Invalid::new(
+                return Err(InvalidField::new(
                     "address",
                     address,
                     "another server; this is the load balancer itself",

@@ -13,7 +13,7 @@ use crate::{
         keys::{self, Kind},
         records::{BalancerRecord, ListenerProtocol, ListenerRecord, PoolRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 /// Creates a listener.
@@ -56,7 +56,7 @@ pub(super) async fn require_pool(
     transaction.ensure_pool_not_deleting(pool, &record)?;
     let pool_name = if record.name.is_empty() { pool.to_string() } else { record.name };
     if record.balancer != balancer {
-        return Err(Invalid::new(field, quoted(&pool_name), "a pool of the same load balancer").into());
+        return Err(InvalidField::new(field, quoted(&pool_name), "a pool of the same load balancer").into());
     }
     spec::ensure_compatible(field, &pool_name, record.protocol, protocol)?;
     transaction.records.require_unchanged(keys::object(Kind::Pool, transaction.project, pool), version);

@@ -20,7 +20,7 @@ use crate::{
         keys::{self, Kind},
         records::{CertificateRecord, ListenerProtocol, ListenerRecord},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 const FIELD: &str = "acme";
@@ -177,7 +177,7 @@ impl Transaction<'_, '_> {
         if !self.is_acme_enabled {
             return Err(EditError::AcmeDisabled);
         }
-        let reject = |accepted: &str| Err(Invalid::new(FIELD, "a list of hosts", accepted).into());
+        let reject = |accepted: &str| Err(InvalidField::new(FIELD, "a list of hosts", accepted).into());
         let uploaded = files(spec);
         if uploaded
             .certificate
@@ -206,8 +206,8 @@ impl Transaction<'_, '_> {
         if !record.chain.is_empty() && !acme.is_placeholder {
             return Ok(Some(CertificateRecord { acme: Some(acme), ..record.clone() }));
         }
-        let placeholder =
-            Pair::placeholder(&acme.hosts).map_err(|error| Invalid::new(FIELD, error, "valid host names"))?;
+        let placeholder = Pair::placeholder(&acme.hosts)
+            .map_err(|error| InvalidField::new(FIELD, error, "valid host names"))?;
         let chain = placeholder.pem();
         let sealed_key = self.vault.seal(id, &placeholder.key)?;
         let acme = Some(AcmeRecord { is_placeholder: true, ..acme });

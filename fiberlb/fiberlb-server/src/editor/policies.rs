@@ -13,7 +13,7 @@ use crate::{
         keys::{self, Kind},
         records::{ListenerProtocol, ListenerRecord},
     },
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// The limit on a listener's policies. This many fit in its record, and their pool references fit in one
@@ -38,7 +38,7 @@ impl Change for CreatePolicy<'_> {
             transaction.object(Kind::Listener, self.listener).await?;
         if !listener.protocol.has_requests() {
             let accepted = "an HTTP or TERMINATED_HTTPS listener";
-            return Err(Invalid::new("listener", "this listener", accepted).into());
+            return Err(InvalidField::new("listener", "this listener", accepted).into());
         }
         transaction.usage.ensure_not_deleting(Kind::Balancer, listener.balancer)?;
         let previous = listener.clone();
@@ -108,7 +108,7 @@ impl Change for DeletePolicy<'_> {
 /// Returns the index of the policy with the given id or name.
 pub(crate) fn find_policy(policies: &[PolicyRecord], name_or_id: &str) -> Result<usize, EditError> {
     if name_or_id.is_empty() {
-        return Err(Invalid::new("policy", "nothing", "an id or a name").into());
+        return Err(InvalidField::new("policy", "nothing", "an id or a name").into());
     }
     let id = name_or_id.parse::<Uuid>().ok();
     let is_match = |policy: &PolicyRecord| id.map_or(policy.name == name_or_id, |id| policy.id == id);
@@ -129,7 +129,7 @@ fn insert_policy(
 ) -> Result<usize, EditError> {
     let index = match position {
         Some(0) => {
-            return Err(Invalid::new("position", 0, "1 or greater").into());
+            return Err(InvalidField::new("position", 0, "1 or greater").into());
         }
         Some(position) => usize::try_from(position - 1).unwrap_or(usize::MAX),
         None => default_index,
@@ -140,10 +140,10 @@ fn insert_policy(
 }
 
 /// Limits the number of distinct pools, because a listener's pool references are deleted in one commit.
-fn ensure_pools_fit(policies: &[PolicyRecord]) -> Result<(), Invalid> {
+fn ensure_pools_fit(policies: &[PolicyRecord]) -> Result<(), InvalidField> {
     match policies.iter().flat_map(PolicyRecord::pools).collect::<BTreeSet<_>>().len() {
         ..=POLICIES_MAX => Ok(()),
-        count => Err(Invalid::new(
+        count => Err(InvalidField::new(
             "policies",
             format!("a total of {count} pools"),
             format!("at most {POLICIES_MAX}"),
@@ -152,7 +152,7 @@ fn ensure_pools_fit(policies: &[PolicyRecord]) -> Result<(), Invalid> {
 }
 
 fn too_many(count: usize) -> EditError {
-    Invalid::new("policies", format!("a list of {count}"), format!("at most {POLICIES_MAX}")).into()
+    InvalidField::new("policies", format!("a list of {count}"), format!("at most {POLICIES_MAX}")).into()
 }
 
 impl Transaction<'_, '_> {
@@ -187,7 +187,7 @@ impl Transaction<'_, '_> {
         for (name, weight) in spec::weights(spec)? {
             let pool = self.resolve_policy_pool(balancer, name).await?;
             if pools.iter().any(|share| share.pool == pool) {
-                return Err(Invalid::new("weighted_pools", spec::quoted(name), "each pool once").into());
+                return Err(InvalidField::new("weighted_pools", spec::quoted(name), "each pool once").into());
             }
             pools.push(WeightedPoolRecord { pool, weight });
         }

@@ -15,7 +15,7 @@ use crate::{
         records::{BalancerRecord, ListenerProtocol, ListenerRecord, PortRecord},
     },
     plan::{HTTP_PORT, HTTPS_PORT, VXLAN_PORT, is_web_port},
-    spec::Invalid,
+    spec::InvalidField,
 };
 
 impl Transaction<'_, '_> {
@@ -46,15 +46,18 @@ impl Transaction<'_, '_> {
                 self.records.require_unchanged(key, holder.map_or(Version::ABSENT, |(version, _)| version));
             }
         } else if self.records.writes(&key) {
-            return Err(Invalid::new("protocol_port", port, "a different port for each listener").into());
+            return Err(InvalidField::new("protocol_port", port, "a different port for each listener").into());
         } else if let Some((_, holder)) = holder {
             let listener = (holder.project == self.project).then_some(holder.listener);
             return Err(EditError::PortTaken { port, address, listener });
         } else if listener.protocol == ListenerProtocol::Udp {
             if port == VXLAN_PORT && !self.privileges.is_operator {
-                return Err(
-                    Invalid::new("protocol_port", port, "a port that the nodes' tunnels do not use").into()
-                );
+                return Err(InvalidField::new(
+                    "protocol_port",
+                    port,
+                    "a port that the nodes' tunnels do not use",
+                )
+                .into());
             }
         } else if !is_web_port(port) {
             let prefix = keys::shared_port(address, port);
@@ -88,11 +91,11 @@ impl Transaction<'_, '_> {
     }
 }
 
-fn ensure_standard_protocol(listener: &ListenerRecord) -> Result<(), Invalid> {
+fn ensure_standard_protocol(listener: &ListenerRecord) -> Result<(), InvalidField> {
     match (listener.port, listener.protocol) {
         (HTTP_PORT, ListenerProtocol::TerminatedHttps) | (HTTPS_PORT, ListenerProtocol::Http) => {
             let accepted = "80 for HTTP, 443 for HTTPS, or another port, for a listener with host names";
-            Err(Invalid::new("protocol_port", listener.port, accepted))
+            Err(InvalidField::new("protocol_port", listener.port, accepted))
         }
         _ => Ok(()),
     }

@@ -14,7 +14,7 @@ use crate::{
         records::MemberRecord,
     },
     quota::QuotaUsage,
-    spec::{Invalid, quoted},
+    spec::{InvalidField, quoted},
 };
 
 impl Editor {
@@ -37,7 +37,7 @@ impl Editor {
     ) -> Result<Uuid, EditError> {
         if name_or_id.is_empty() {
             let field = kind.display_name().replace(' ', "_");
-            return Err(Invalid::new(&field, "nothing", "an id or a name").into());
+            return Err(InvalidField::new(&field, "nothing", "an id or a name").into());
         }
         if let Ok(id) = name_or_id.parse() {
             return Ok(id);
@@ -93,7 +93,7 @@ impl Editor {
         }
         let Ok(id) = id_or_address.parse::<Uuid>() else {
             let accepted = "an id, or an address and port, such as 10.0.0.5:8080";
-            return Err(Invalid::new("member", quoted(id_or_address), accepted).into());
+            return Err(InvalidField::new("member", quoted(id_or_address), accepted).into());
         };
         let members = self.members(project, pool).await?;
         let stored = members.into_iter().find(|(_, _, record)| record.id == id).ok_or_else(missing)?;

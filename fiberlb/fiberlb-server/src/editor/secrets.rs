@@ -9,7 +9,7 @@ use super::{Change, EditError, certificates::now_unix_s, transaction::Transactio
 use crate::{
     certificates::{Files, Pair, Part},
     metadata::{keys::Kind, records::CertificateRecord},
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
 /// The role of the part that holds the key.
@@ -60,7 +60,7 @@ impl Change for JoinSecrets<'_> {
                 chain += &secret.chain;
             } else if secret.sealed_key.is_empty() {
                 let accepted = "a secret with the private key of the certificate";
-                return Err(Invalid::new(PRIVATE_KEY, part, accepted).into());
+                return Err(InvalidField::new(PRIVATE_KEY, part, accepted).into());
             } else {
                 key = Some(transaction.vault.open(*part, &secret.sealed_key)?);
             }
@@ -78,7 +78,7 @@ impl Change for JoinSecrets<'_> {
 }
 
 /// Returns a record with only its name set.
-fn empty_record(name: &str) -> Result<CertificateRecord, Invalid> {
+fn empty_record(name: &str) -> Result<CertificateRecord, InvalidField> {
     let spec = CertificateSpec { name: Some(name.to_owned()), ..CertificateSpec::default() };
     spec::certificate(&spec, None)
 }

@@ -5,6 +5,7 @@
 //! crash leaks a port.
 
 use fiberlb_proto::v1::{LoadBalancerSpec, Notes};
+use photon_records::UseRecord;
 use prismnet_proto::v1::CreateVipRequest;
 use tonic::Code;
 use uuid::Uuid;
@@ -14,9 +15,9 @@ use crate::{
     cloud::random_alias,
     metadata::{
         keys::{self, Kind},
-        records::{BalancerRecord, UseRecord},
+        records::BalancerRecord,
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 const ATTEMPTS_MAX: usize = 64;
@@ -39,9 +40,12 @@ impl Transaction<'_, '_> {
             ("", _) => None,
             (subnet, "") => Some(subnet.to_owned()),
             (_, pool) => {
-                return Err(
-                    Invalid::new("address_pool", quoted(pool), "no value together with vip_subnet").into()
-                );
+                return Err(InvalidField::new(
+                    "address_pool",
+                    quoted(pool),
+                    "no value together with vip_subnet",
+                )
+                .into());
             }
         };
         let Some(subnet) = subnet else { return Ok(None) };
@@ -67,7 +71,7 @@ impl Transaction<'_, '_> {
                 }
                 result => result?,
             };
-            self.records.create(keys::alias(alias), &UseRecord {})?;
+            self.records.create(keys::alias(alias), &UseRecord::default())?;
             return Ok(Some((id, BalancerRecord { address: Some(alias), vip: Some(vip), ..record })));
         }
         Err(AddressError::NoFreeAlias.into())

@@ -1,9 +1,10 @@
 //! Stored request handling settings of listeners and pools. Their field names must stay readable forever.
 
+use photon_records::Annotations;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{notes::Notes, records::Stamp};
+use super::records::Stamp;
 use crate::cidr::Cidr;
 
 /// A listener's access control, routing and header settings. Default values are not serialized.
@@ -85,8 +86,8 @@ pub(crate) struct PolicyRecord {
     pub(crate) action: ActionRecord,
     pub(crate) rules: Vec<RuleRecord>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,8 +125,8 @@ pub(crate) struct RuleRecord {
     /// When it was created and last updated; `None` if an earlier release wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) times_unix_ms: Option<[u64; 2]>,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 /// The part of a request that a rule compares.

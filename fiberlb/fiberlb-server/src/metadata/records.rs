@@ -6,8 +6,8 @@ use std::{
 };
 
 use metadata_store::{Entity, Version};
-use photon_records::Machine;
 pub(crate) use photon_records::Stamp;
+use photon_records::{Annotations, Machine};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -16,7 +16,6 @@ use super::{
     acme::AcmeRecord,
     handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_default},
     networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
-    notes::Notes,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
 use crate::{cidr::Cidr, proxy_protocol::ProxyVersion};
@@ -35,8 +34,8 @@ pub(crate) struct BalancerRecord {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl BalancerRecord {
@@ -79,8 +78,8 @@ pub(crate) struct ListenerRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kernel_path: Option<KernelPath>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl ListenerRecord {
@@ -141,8 +140,8 @@ pub(crate) struct PoolRecord {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) close_on_down: bool,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 /// The load balancing algorithm.
@@ -176,13 +175,13 @@ pub(crate) struct MonitorCommon {
     pub(crate) id: Uuid,
     /// If false, members are not checked.
     pub(crate) is_enabled: bool,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl Default for MonitorCommon {
     fn default() -> Self {
-        Self { id: Uuid::nil(), is_enabled: true, notes: Notes::default() }
+        Self { id: Uuid::nil(), is_enabled: true, notes: Annotations::default() }
     }
 }
 
@@ -258,8 +257,8 @@ pub(crate) struct MemberRecord {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restricted: bool,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl MemberRecord {
@@ -310,15 +309,6 @@ impl CertificateRecord {
 
 impl Entity for CertificateRecord {
     const KIND: &'static str = "Certificate";
-    const SCHEMA: u32 = 1;
-}
-
-/// Marks a dependency between two resources. All information is in the key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UseRecord {}
-
-impl Entity for UseRecord {
-    const KIND: &'static str = "Use";
     const SCHEMA: u32 = 1;
 }
 
@@ -433,7 +423,7 @@ mod tests {
             proxy: None,
             tls: MemberTlsRecord::default(),
             stamp: stamp.clone(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
             hosts: Vec::new(),
             fail_closed: false,
             close_on_down: false,
@@ -452,7 +442,7 @@ mod tests {
             is_enabled: true,
             address: Some("10.0.0.9".parse().unwrap()),
             stamp,
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
         assert_eq!(
             to_text(metadata_store::encode(&balancer).unwrap()),

@@ -1,10 +1,10 @@
 //! Records for tests.
 
+use photon_records::Annotations;
 use uuid::Uuid;
 
 use crate::metadata::{
     handling::HandlingRecord,
-    notes::Notes,
     records::{
         Algorithm, BalancerRecord, ListenerProtocol, ListenerRecord, MemberRecord, PoolProtocol, PoolRecord,
         Stamp,
@@ -21,7 +21,7 @@ pub(crate) fn balancer() -> BalancerRecord {
         is_enabled: true,
         address: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn listener(balancer: Uuid, port: u16, pool: Option<Uuid>) -> Listene
         proxies: Vec::new(),
         kernel_path: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn pool(balancer: Uuid) -> PoolRecord {
         proxy: None,
         tls: MemberTlsRecord::default(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
         hosts: Vec::new(),
         fail_closed: false,
         close_on_down: false,
@@ -81,7 +81,7 @@ pub(crate) fn member() -> MemberRecord {
         monitor_port: None,
         tls_server_name: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
         host: None,
     }
 }

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use super::{Invalid, quoted};
+use super::{InvalidField, quoted};
 
 const FIELD: &str = "acme";
 /// Let's Encrypt's limit per certificate.
@@ -14,14 +14,14 @@ const HOST_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
 /// Validates a certificate's host names. Returns them deduplicated, in lower case and without trailing dots.
-pub(crate) fn hosts(names: &[String]) -> Result<Vec<String>, Invalid> {
+pub(crate) fn hosts(names: &[String]) -> Result<Vec<String>, InvalidField> {
     if names.is_empty() {
-        return Err(Invalid::new(FIELD, "nothing", "at least one host name"));
+        return Err(InvalidField::new(FIELD, "nothing", "at least one host name"));
     }
     if names.len() > HOSTS_MAX {
         let found = format!("a list of {}", names.len());
         let accepted = format!("at most {HOSTS_MAX} hosts in one certificate; make another one for the rest");
-        return Err(Invalid::new(FIELD, found, accepted));
+        return Err(InvalidField::new(FIELD, found, accepted));
     }
     let mut hosts = Vec::with_capacity(names.len());
     for name in names {
@@ -33,8 +33,8 @@ pub(crate) fn hosts(names: &[String]) -> Result<Vec<String>, Invalid> {
     Ok(hosts)
 }
 
-pub(super) fn normalize_host(field: &str, name: &str) -> Result<String, Invalid> {
-    let reject = |accepted: &str| Err(Invalid::new(field, quoted(name), accepted));
+pub(super) fn normalize_host(field: &str, name: &str) -> Result<String, InvalidField> {
+    let reject = |accepted: &str| Err(InvalidField::new(field, quoted(name), accepted));
     let host = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     if !host.is_ascii() {
         return reject("internationalized names in their ASCII form (xn--…)");

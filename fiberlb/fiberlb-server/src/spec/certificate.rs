@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fiberlb_proto::v1::{self, AlpnProtocols, CertificateSpec};
 
-use super::{Invalid, ensure_unchanged, quoted, validate_name, validate_text};
+use super::{InvalidField, ensure_unchanged, quoted, updated_name, updated_text};
 use crate::metadata::records::{CertificateRecord, ListenerProtocol, Stamp};
 
 /// The supported ALPN protocols.
@@ -14,7 +14,7 @@ const ALPN: [&str; 3] = ["h2", "http/1.1", "http/1.0"];
 pub(crate) fn certificate(
     spec: &CertificateSpec,
     current: Option<CertificateRecord>,
-) -> Result<CertificateRecord, Invalid> {
+) -> Result<CertificateRecord, InvalidField> {
     let current = current.unwrap_or_else(|| CertificateRecord {
         name: String::new(),
         description: String::new(),
@@ -26,8 +26,8 @@ pub(crate) fn certificate(
         acme: None,
     });
     Ok(CertificateRecord {
-        name: validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         ..current
     })
 }
@@ -36,7 +36,7 @@ pub(crate) fn certificate(
 pub(super) fn listener_protocol(
     requested: i32,
     current: Option<ListenerProtocol>,
-) -> Result<ListenerProtocol, Invalid> {
+) -> Result<ListenerProtocol, InvalidField> {
     let requested = match v1::ListenerProtocol::try_from(requested) {
         Ok(v1::ListenerProtocol::Unspecified) => None,
         Ok(v1::ListenerProtocol::Http) => Some(ListenerProtocol::Http),
@@ -45,7 +45,7 @@ pub(super) fn listener_protocol(
         Ok(v1::ListenerProtocol::Udp) => Some(ListenerProtocol::Udp),
         Ok(v1::ListenerProtocol::Prometheus) => Some(ListenerProtocol::Prometheus),
         Err(_unknown) => {
-            return Err(Invalid::new(
+            return Err(InvalidField::new(
                 "protocol",
                 requested,
                 "HTTP, TERMINATED_HTTPS, TCP, UDP or PROMETHEUS",
@@ -59,12 +59,15 @@ pub(super) fn listener_protocol(
 }
 
 /// Validates and deduplicates the ALPN protocols offered to clients or members.
-pub(super) fn alpn(requested: Option<&AlpnProtocols>, current: Vec<String>) -> Result<Vec<String>, Invalid> {
+pub(super) fn alpn(
+    requested: Option<&AlpnProtocols>,
+    current: Vec<String>,
+) -> Result<Vec<String>, InvalidField> {
     let Some(AlpnProtocols { protocols }) = requested else { return Ok(current) };
     let mut alpn = Vec::with_capacity(ALPN.len());
     for protocol in protocols {
         if !ALPN.contains(&protocol.as_str()) {
-            return Err(Invalid::new("alpn_protocols", quoted(protocol), "h2, http/1.1 and http/1.0"));
+            return Err(InvalidField::new("alpn_protocols", quoted(protocol), "h2, http/1.1 and http/1.0"));
         }
         if !alpn.contains(protocol) {
             alpn.push(protocol.clone());

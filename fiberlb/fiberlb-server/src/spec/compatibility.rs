@@ -2,7 +2,7 @@
 
 use fiberlb_proto::v1::{self, Cidrs, PoolSpec};
 
-use super::{Invalid, handling::parse_cidrs, quoted};
+use super::{InvalidField, handling::parse_cidrs, quoted};
 use crate::{
     cidr::Cidr,
     metadata::records::{Algorithm, CheckRecord, ListenerProtocol, PoolProtocol},
@@ -25,16 +25,18 @@ pub(super) fn proxy_version(
     spec: &PoolSpec,
     protocol: PoolProtocol,
     current: Option<ProxyVersion>,
-) -> Result<Option<ProxyVersion>, Invalid> {
+) -> Result<Option<ProxyVersion>, InvalidField> {
     let version = match v1::ProxyProtocol::try_from(spec.proxy_protocol) {
         Ok(v1::ProxyProtocol::Unspecified) => current,
         Ok(v1::ProxyProtocol::None) => None,
         Ok(v1::ProxyProtocol::V1) => Some(ProxyVersion::V1),
         Ok(v1::ProxyProtocol::V2) => Some(ProxyVersion::V2),
-        Err(_unknown) => return Err(Invalid::new("proxy_protocol", spec.proxy_protocol, "NONE, V1 or V2")),
+        Err(_unknown) => {
+            return Err(InvalidField::new("proxy_protocol", spec.proxy_protocol, "NONE, V1 or V2"));
+        }
     };
     if version.is_some() && protocol == PoolProtocol::Udp {
-        return Err(Invalid::new("proxy_protocol", "a version", "NONE for UDP pools"));
+        return Err(InvalidField::new("proxy_protocol", "a version", "NONE for UDP pools"));
     }
     Ok(version)
 }
@@ -44,17 +46,17 @@ pub(super) fn proxy_sources(
     requested: Option<&Cidrs>,
     protocol: ListenerProtocol,
     current: Vec<Cidr>,
-) -> Result<Vec<Cidr>, Invalid> {
+) -> Result<Vec<Cidr>, InvalidField> {
     const FIELD: &str = "proxy_protocol_from";
     let Some(requested) = requested else { return Ok(current) };
     if !requested.cidrs.is_empty() && protocol == ListenerProtocol::Udp {
         let found = format!("a list of {}", requested.cidrs.len());
-        return Err(Invalid::new(FIELD, found, "no value on UDP listeners"));
+        return Err(InvalidField::new(FIELD, found, "no value on UDP listeners"));
     }
     // The destination address selects whose metrics are served, and a PROXY header could forge it.
     if !requested.cidrs.is_empty() && protocol == ListenerProtocol::Prometheus {
         let found = format!("a list of {}", requested.cidrs.len());
-        return Err(Invalid::new(FIELD, found, "no value on PROMETHEUS listeners"));
+        return Err(InvalidField::new(FIELD, found, "no value on PROMETHEUS listeners"));
     }
     parse_cidrs(FIELD, &requested.cidrs)
 }
@@ -65,7 +67,7 @@ pub(crate) fn ensure_compatible(
     pool: &str,
     pool_protocol: PoolProtocol,
     listener: ListenerProtocol,
-) -> Result<(), Invalid> {
+) -> Result<(), InvalidField> {
     if listener.is_compatible_with(pool_protocol) {
         return Ok(());
     }
@@ -75,7 +77,7 @@ pub(crate) fn ensure_compatible(
         ListenerProtocol::Udp => "a pool of protocol UDP",
         ListenerProtocol::Prometheus => "no pool on PROMETHEUS listeners",
     };
-    Err(Invalid::new(field, quoted(pool), accepted))
+    Err(InvalidField::new(field, quoted(pool), accepted))
 }
 
 #[cfg(test)]
@@ -90,11 +92,14 @@ mod tests {
 
     const OPERATOR: Privileges<'static> = Privileges { is_operator: true, reserved_ports: &[] };
 
-    fn create_pool(protocol: v1::PoolProtocol, spec: PoolSpec) -> Result<PoolRecord, Invalid> {
+    fn create_pool(protocol: v1::PoolProtocol, spec: PoolSpec) -> Result<PoolRecord, InvalidField> {
         pool(&PoolSpec { protocol: protocol.into(), ..spec }, None)
     }
 
-    fn create_listener(protocol: v1::ListenerProtocol, cidrs: &[&str]) -> Result<ListenerRecord, Invalid> {
+    fn create_listener(
+        protocol: v1::ListenerProtocol,
+        cidrs: &[&str],
+    ) -> Result<ListenerRecord, InvalidField> {
         let cidrs = cidrs.iter().map(|&cidr| cidr.to_owned()).collect();
         let spec = ListenerSpec {
             protocol: protocol.into(),

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use fiberlb_proto::v1::{InsertHeaders, ListenerSpec, SessionPersistence, SessionPersistenceType};
 
-use super::{Invalid, TEXT_BYTES_MAX, in_range, quoted};
+use super::{InvalidField, TEXT_BYTES_MAX, in_range, quoted, validate_len};
 use crate::{
     cidr::Cidr,
     metadata::{
@@ -23,12 +23,12 @@ pub(super) fn handling(
     spec: &ListenerSpec,
     protocol: ListenerProtocol,
     current: HandlingRecord,
-) -> Result<HandlingRecord, Invalid> {
+) -> Result<HandlingRecord, InvalidField> {
     if !protocol.has_requests() {
         reject_http_settings(spec)?;
     }
     if spec.access_log() && protocol == ListenerProtocol::Udp {
-        return Err(Invalid::new("access_log", true, "false for UDP listeners"));
+        return Err(InvalidField::new("access_log", true, "false for UDP listeners"));
     }
     let allowed_cidrs = match &spec.allowed_cidrs {
         Some(requested) => parse_cidrs("allowed_cidrs", &requested.cidrs)?,
@@ -43,7 +43,7 @@ pub(super) fn handling(
     };
     if !replaces_forwarded && !trusted_proxies.is_empty() {
         let accepted = "no value, unless the listener replaces forwarding headers";
-        return Err(Invalid::new("trusted_proxies", "a list", accepted));
+        return Err(InvalidField::new("trusted_proxies", "a list", accepted));
     }
     Ok(HandlingRecord {
         host_names: match &spec.host_names {
@@ -67,21 +67,22 @@ pub(super) fn handling(
     })
 }
 
-fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String>, Invalid> {
+fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String>, InvalidField> {
     const FIELD: &str = "host_names";
     let is_web = matches!(protocol, ListenerProtocol::Http | ListenerProtocol::TerminatedHttps);
     if !is_web && !names.is_empty() {
-        return Err(Invalid::new(FIELD, "a list", "no value, except on HTTP and TERMINATED_HTTPS listeners"));
+        return Err(InvalidField::new(
+            FIELD,
+            "a list",
+            "no value, except on HTTP and TERMINATED_HTTPS listeners",
+        ));
     }
-    if names.len() > HOST_NAMES_MAX {
-        let found = format!("a list of {}", names.len());
-        return Err(Invalid::new(FIELD, found, format!("at most {HOST_NAMES_MAX}")));
-    }
+    validate_len(FIELD, names, HOST_NAMES_MAX)?;
     let mut hosts = Vec::new();
     for name in names {
         let host = super::acme::normalize_host(FIELD, name)?;
         if host.strip_prefix("*.").is_some_and(|domain| !domain.contains('.')) {
-            return Err(Invalid::new(
+            return Err(InvalidField::new(
                 FIELD,
                 quoted(name),
                 "a wildcard below a domain, such as *.shop.example",
@@ -95,7 +96,7 @@ fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String
 }
 
 /// Rejects the settings that require an HTTP listener.
-fn reject_http_settings(spec: &ListenerSpec) -> Result<(), Invalid> {
+fn reject_http_settings(spec: &ListenerSpec) -> Result<(), InvalidField> {
     let inserts = |headers: &InsertHeaders| {
         [headers.x_forwarded_for, headers.x_forwarded_port, headers.x_forwarded_proto].contains(&Some(true))
     };
@@ -109,7 +110,7 @@ fn reject_http_settings(spec: &ListenerSpec) -> Result<(), Invalid> {
     ] {
         if is_set {
             let accepted = "no value, except on HTTP and TERMINATED_HTTPS listeners";
-            return Err(Invalid::new(field, "a value", accepted));
+            return Err(InvalidField::new(field, "a value", accepted));
         }
     }
     Ok(())
@@ -126,18 +127,13 @@ fn passed_headers(requested: &InsertHeaders, current: PassthroughHeaders) -> Pas
 }
 
 /// Parses and deduplicates a list of CIDRs.
-pub(super) fn parse_cidrs(field: &str, requested: &[String]) -> Result<Vec<Cidr>, Invalid> {
-    if requested.len() > CIDRS_MAX {
-        return Err(Invalid::new(
-            field,
-            format!("a list of {}", requested.len()),
-            format!("at most {CIDRS_MAX}"),
-        ));
-    }
+pub(super) fn parse_cidrs(field: &str, requested: &[String]) -> Result<Vec<Cidr>, InvalidField> {
+    validate_len(field, requested, CIDRS_MAX)?;
     let mut cidrs = Vec::with_capacity(requested.len());
     for text in requested {
         let accepted = "networks such as 10.0.0.0/8 or fd00::/8, and single addresses";
-        let cidr: Cidr = text.parse().map_err(|_malformed| Invalid::new(field, quoted(text), accepted))?;
+        let cidr: Cidr =
+            text.parse().map_err(|_malformed| InvalidField::new(field, quoted(text), accepted))?;
         if !cidrs.contains(&cidr) {
             cidrs.push(cidr);
         }
@@ -149,25 +145,25 @@ pub(super) fn parse_cidrs(field: &str, requested: &[String]) -> Result<Vec<Cidr>
 pub(super) fn persistence(
     spec: &SessionPersistence,
     protocol: PoolProtocol,
-) -> Result<Option<PersistenceRecord>, Invalid> {
+) -> Result<Option<PersistenceRecord>, InvalidField> {
     let kind = SessionPersistenceType::try_from(spec.r#type);
     let is_cookie =
         matches!(kind, Ok(SessionPersistenceType::HttpCookie | SessionPersistenceType::AppCookie));
     if is_cookie && !protocol.has_requests() {
         let accepted = "NONE or SOURCE_IP; cookies require an HTTP pool";
-        return Err(Invalid::new("type", "a cookie", accepted));
+        return Err(InvalidField::new("type", "a cookie", accepted));
     }
     if matches!(kind, Ok(SessionPersistenceType::AppCookie)) {
         let cookie = spec.cookie_name.clone();
         if cookie.len() > TEXT_BYTES_MAX || !is_token(&cookie) {
             let accepted = "the application's cookie name, such as JSESSIONID";
-            return Err(Invalid::new("cookie_name", quoted(&cookie), accepted));
+            return Err(InvalidField::new("cookie_name", quoted(&cookie), accepted));
         }
         return Ok(Some(PersistenceRecord::AppCookie { cookie }));
     }
     if !spec.cookie_name.is_empty() {
         let accepted = "no value, unless the type is APP_COOKIE";
-        return Err(Invalid::new("cookie_name", quoted(&spec.cookie_name), accepted));
+        return Err(InvalidField::new("cookie_name", quoted(&spec.cookie_name), accepted));
     }
     match kind {
         Ok(SessionPersistenceType::None) => Ok(None),
@@ -175,7 +171,7 @@ pub(super) fn persistence(
         Ok(SessionPersistenceType::HttpCookie) => Ok(Some(PersistenceRecord::HttpCookie)),
         _ => {
             let accepted = "NONE, SOURCE_IP, HTTP_COOKIE or APP_COOKIE";
-            Err(Invalid::new("type", spec.r#type, accepted))
+            Err(InvalidField::new("type", spec.r#type, accepted))
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use fiberlb_proto::v1;
 
-use super::{Invalid, Privileges};
+use super::{InvalidField, Privileges};
 use crate::metadata::records::{KernelPath, ListenerProtocol};
 
 const FIELD: &str = "kernel_path";
@@ -14,19 +14,19 @@ pub(super) fn kernel_path(
     protocol: ListenerProtocol,
     current: Option<KernelPath>,
     privileges: Privileges<'_>,
-) -> Result<Option<KernelPath>, Invalid> {
+) -> Result<Option<KernelPath>, InvalidField> {
     let (path, found) = match v1::KernelPath::try_from(requested) {
         Ok(v1::KernelPath::Unspecified) => return Ok(current),
         Ok(v1::KernelPath::None) => return Ok(None),
         Ok(v1::KernelPath::Nat) => (KernelPath::Nat, "NAT"),
         Ok(v1::KernelPath::Direct) => (KernelPath::Direct, "DIRECT"),
-        Err(_unknown) => return Err(Invalid::new(FIELD, requested, "NONE, NAT or DIRECT")),
+        Err(_unknown) => return Err(InvalidField::new(FIELD, requested, "NONE, NAT or DIRECT")),
     };
     if protocol.has_requests() {
-        return Err(Invalid::new(FIELD, found, "NONE, except on TCP and UDP listeners"));
+        return Err(InvalidField::new(FIELD, found, "NONE, except on TCP and UDP listeners"));
     }
     if !privileges.is_operator && current != Some(path) {
-        return Err(Invalid::new(FIELD, found, "NONE; other values are for operators"));
+        return Err(InvalidField::new(FIELD, found, "NONE; other values are for operators"));
     }
     Ok(Some(path))
 }

@@ -3,16 +3,14 @@
 use std::{net::SocketAddr, ops::RangeInclusive};
 
 use fiberlb_proto::v1::MemberSpec;
+use photon_records::Annotations;
 use uuid::Uuid;
 
 use super::{
-    Invalid, Privileges, ensure_unchanged, in_range, notes, parse_optional, parse_unicast, port,
-    tls::server_name, validate_text,
+    InvalidField, Privileges, ensure_unchanged, in_range, notes, parse_optional, parse_unicast, port,
+    tls::server_name, updated_text,
 };
-use crate::metadata::{
-    notes::Notes,
-    records::{MemberRecord, Stamp},
-};
+use crate::metadata::records::{MemberRecord, Stamp};
 
 const WEIGHT_RANGE: RangeInclusive<u32> = 0..=256;
 
@@ -22,7 +20,7 @@ pub(crate) fn member(
     spec: &MemberSpec,
     current: Option<(SocketAddr, MemberRecord)>,
     privileges: Privileges<'_>,
-) -> Result<(SocketAddr, MemberRecord), Invalid> {
+) -> Result<(SocketAddr, MemberRecord), InvalidField> {
     let port = spec.protocol_port.map(|number| port("protocol_port", number)).transpose()?;
     let (endpoint, current) = match current {
         Some((endpoint, current)) => {
@@ -34,7 +32,7 @@ pub(crate) fn member(
         None => {
             let address =
                 privileges.parse_member_address("address", spec.address.as_deref().unwrap_or_default())?;
-            let port = port.ok_or_else(|| Invalid::new("protocol_port", "nothing", "1 to 65535"))?;
+            let port = port.ok_or_else(|| InvalidField::new("protocol_port", "nothing", "1 to 65535"))?;
             (SocketAddr::new(address, port), new_member())
         }
     };
@@ -43,7 +41,7 @@ pub(crate) fn member(
         parse_optional("monitor_address", text, |field, text| privileges.parse_member_address(field, text))
     });
     let record = MemberRecord {
-        name: validate_text("name", spec.name.as_deref(), current.name)?,
+        name: updated_text("name", spec.name.as_deref(), current.name)?,
         weight: match spec.weight {
             Some(weight) => u16::try_from(in_range("weight", weight, WEIGHT_RANGE)?).unwrap_or(u16::MAX),
             None => current.weight,
@@ -77,6 +75,6 @@ pub(crate) fn new_member() -> MemberRecord {
         host: None,
         is_restricted: false,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }

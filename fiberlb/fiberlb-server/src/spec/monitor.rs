@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 
-use super::{Invalid, TEXT_BYTES_MAX, compatibility, in_range, notes::notes, quoted};
+use super::{InvalidField, TEXT_BYTES_MAX, compatibility, in_range, notes::notes, quoted};
 use crate::{
     codes::Codes,
     metadata::records::{CheckRecord, MonitorCommon, MonitorRecord, PoolProtocol},
@@ -22,7 +22,7 @@ pub(super) fn monitor(
     spec: &HealthMonitorSpec,
     protocol: PoolProtocol,
     current: Option<MonitorRecord>,
-) -> Result<Option<MonitorRecord>, Invalid> {
+) -> Result<Option<MonitorRecord>, InvalidField> {
     if spec.r#type == i32::from(HealthMonitorType::None) {
         return Ok(None);
     }
@@ -38,7 +38,7 @@ pub(super) fn monitor(
     let timeout_ms = spec.timeout_ms.unwrap_or(current.timeout_ms);
     if !(1..=interval_ms).contains(&timeout_ms) {
         let accepted = format!("1 to delay_ms, which is {interval_ms}");
-        return Err(Invalid::new("timeout_ms", timeout_ms, accepted));
+        return Err(InvalidField::new("timeout_ms", timeout_ms, accepted));
     }
     Ok(Some(MonitorRecord {
         interval_ms,
@@ -58,7 +58,7 @@ fn check_record(
     spec: &HealthMonitorSpec,
     protocol: PoolProtocol,
     current: CheckRecord,
-) -> Result<CheckRecord, Invalid> {
+) -> Result<CheckRecord, InvalidField> {
     let accepted = match protocol {
         PoolProtocol::Udp => "NONE, TCP, HTTP, TLS_HELLO, HTTPS, UDP_CONNECT or GRPC",
         PoolProtocol::Http | PoolProtocol::H2 | PoolProtocol::Tcp => {
@@ -78,14 +78,14 @@ fn check_record(
         Ok(HealthMonitorType::Grpc) => CheckRecord::Grpc,
         Ok(HealthMonitorType::UdpConnect) if protocol == PoolProtocol::Udp => CheckRecord::UdpConnect,
         Ok(HealthMonitorType::UdpConnect | HealthMonitorType::None) | Err(_) => {
-            return Err(Invalid::new("type", spec.r#type, accepted));
+            return Err(InvalidField::new("type", spec.r#type, accepted));
         }
     };
     reject_http_fields(spec).map(|()| non_http)
 }
 
 /// Rejects the HTTP fields, which other monitor types would ignore.
-fn reject_http_fields(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
+fn reject_http_fields(spec: &HealthMonitorSpec) -> Result<(), InvalidField> {
     let http_fields = [
         ("http_method", &spec.http_method),
         ("url_path", &spec.url_path),
@@ -94,13 +94,17 @@ fn reject_http_fields(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
     ];
     for (field, value) in http_fields {
         if let Some(found) = value {
-            return Err(Invalid::new(field, quoted(found), "no value, unless the type is HTTP or HTTPS"));
+            return Err(InvalidField::new(
+                field,
+                quoted(found),
+                "no value, unless the type is HTTP or HTTPS",
+            ));
         }
     }
     Ok(())
 }
 
-fn http_check(spec: &HealthMonitorSpec, current: CheckRecord) -> Result<CheckRecord, Invalid> {
+fn http_check(spec: &HealthMonitorSpec, current: CheckRecord) -> Result<CheckRecord, InvalidField> {
     let (method, path, codes, host) = match current {
         CheckRecord::Http { method, path, codes, host }
         | CheckRecord::Https { method, path, codes, host } => (method, path, codes, host),
@@ -110,7 +114,7 @@ fn http_check(spec: &HealthMonitorSpec, current: CheckRecord) -> Result<CheckRec
         |field, requested: &Option<String>, current, is_valid: fn(&str) -> bool, accepted: &str| {
             match requested {
                 Some(requested) if is_valid(requested) => Ok(requested.clone()),
-                Some(requested) => Err(Invalid::new(field, quoted(requested), accepted)),
+                Some(requested) => Err(InvalidField::new(field, quoted(requested), accepted)),
                 None => Ok(current),
             }
         };

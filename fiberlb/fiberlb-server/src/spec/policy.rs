@@ -1,16 +1,16 @@
 //! Validates L7 policies and their rules.
 
 use fiberlb_proto::v1::{CompareType, PolicyAction, PolicyRule, PolicySpec, RuleType};
+use photon_records::Annotations;
 use uuid::Uuid;
 
-use super::{Invalid, TEXT_BYTES_MAX, handling::is_token, notes::notes, quoted, validate_text};
+use super::{InvalidField, TEXT_BYTES_MAX, handling::is_token, notes::notes, quoted, updated_text};
 use crate::{
     handling::compile_regex,
     metadata::{
         handling::{
             ActionRecord, Comparison, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
         },
-        notes::Notes,
         records::Stamp,
     },
 };
@@ -33,8 +33,8 @@ struct ActionFields {
 }
 
 /// The names and weights of the pools that a specification forwards to.
-pub(crate) fn weights(spec: &PolicySpec) -> Result<Vec<(&str, u32)>, Invalid> {
-    let reject = |accepted: &str| Err(Invalid::new("weighted_pools", "this split", accepted));
+pub(crate) fn weights(spec: &PolicySpec) -> Result<Vec<(&str, u32)>, InvalidField> {
+    let reject = |accepted: &str| Err(InvalidField::new("weighted_pools", "this split", accepted));
     match (spec.redirect_pool(), &spec.weighted_pools[..]) {
         ("", []) => Ok(Vec::new()),
         (pool, []) => Ok(vec![(pool, 1)]),
@@ -55,7 +55,7 @@ pub(crate) fn policy(
     spec: &PolicySpec,
     current: Option<PolicyRecord>,
     pools: Vec<WeightedPoolRecord>,
-) -> Result<PolicyRecord, Invalid> {
+) -> Result<PolicyRecord, InvalidField> {
     let action = action(spec, current.as_ref().map(|current| &current.action), pools)?;
     let current = current.unwrap_or_else(|| PolicyRecord {
         id: Uuid::nil(),
@@ -65,12 +65,12 @@ pub(crate) fn policy(
         action: ActionRecord::Reject,
         rules: Vec::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     });
     let rules: Vec<RuleRecord> = match &spec.rules {
         Some(requested) if requested.rules.len() > RULES_MAX => {
             let found = format!("a list of {}", requested.rules.len());
-            return Err(Invalid::new("rules", found, format!("at most {RULES_MAX}")));
+            return Err(InvalidField::new("rules", found, format!("at most {RULES_MAX}")));
         }
         Some(requested) => {
             let rules = requested.rules.iter().enumerate();
@@ -82,8 +82,8 @@ pub(crate) fn policy(
         None => current.rules,
     };
     Ok(PolicyRecord {
-        name: super::validate_name(spec.name.as_deref(), current.name)?,
-        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        name: super::updated_name(spec.name.as_deref(), current.name)?,
+        description: updated_text("description", spec.description.as_deref(), current.description)?,
         is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         action,
         rules,
@@ -96,7 +96,7 @@ fn action(
     spec: &PolicySpec,
     current: Option<&ActionRecord>,
     pools: Vec<WeightedPoolRecord>,
-) -> Result<ActionRecord, Invalid> {
+) -> Result<ActionRecord, InvalidField> {
     use PolicyAction::{RedirectPrefix, RedirectToPool, RedirectToUrl, Reject, Unspecified};
     let non_empty = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
     let url = non_empty(&spec.redirect_url);
@@ -122,13 +122,13 @@ fn action(
         ("redirect_http_code", spec.redirect_http_code.is_some(), is_redirect),
     ] {
         if is_set && !is_applicable && kind != Unspecified {
-            return Err(Invalid::new(field, "a value", "no value with this action"));
+            return Err(InvalidField::new(field, "a value", "no value with this action"));
         }
     }
     let current = current.map(ActionFields::from_record).unwrap_or_default();
     let status = match spec.redirect_http_code {
         Some(code) if !REDIRECT_STATUSES.contains(&code) => {
-            return Err(Invalid::new("redirect_http_code", code, "301, 302, 303, 307 or 308"));
+            return Err(InvalidField::new("redirect_http_code", code, "301, 302, 303, 307 or 308"));
         }
         Some(code) => u16::try_from(code).unwrap_or(302),
         None => current.status.unwrap_or(302),
@@ -148,7 +148,11 @@ fn action(
                 super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, current.rewrite)?;
             match pools[..] {
                 [] => {
-                    return Err(Invalid::new("redirect_pool", "nothing", "a pool of the same load balancer"));
+                    return Err(InvalidField::new(
+                        "redirect_pool",
+                        "nothing",
+                        "a pool of the same load balancer",
+                    ));
                 }
                 [only] if rewrite == RewriteRecord::default() => {
                     ActionRecord::RedirectToPool { pool: only.pool }
@@ -158,7 +162,7 @@ fn action(
         }
         Unspecified => {
             let accepted = "REJECT, REDIRECT_TO_URL, REDIRECT_PREFIX or REDIRECT_TO_POOL";
-            return Err(Invalid::new("action", spec.action, accepted));
+            return Err(InvalidField::new("action", spec.action, accepted));
         }
     })
 }
@@ -192,7 +196,7 @@ impl ActionFields {
 }
 
 /// Validates a redirect URL, which is copied into responses unescaped.
-fn validate_url(field: &str, requested: Option<String>) -> Result<String, Invalid> {
+fn validate_url(field: &str, requested: Option<String>) -> Result<String, InvalidField> {
     let requested = requested.unwrap_or_default();
     let rest = ["http://", "https://"].into_iter().find_map(|scheme| requested.strip_prefix(scheme));
     let is_url = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
@@ -200,7 +204,7 @@ fn validate_url(field: &str, requested: Option<String>) -> Result<String, Invali
         && requested.bytes().all(|byte| byte.is_ascii_graphic());
     match is_url {
         true => Ok(requested),
-        false => Err(Invalid::new(
+        false => Err(InvalidField::new(
             field,
             quoted(&requested),
             "a URL such as https://www.example.org/ or https://{host}/",
@@ -208,19 +212,19 @@ fn validate_url(field: &str, requested: Option<String>) -> Result<String, Invali
     }
 }
 
-fn rule(requested: &PolicyRule, current: &[RuleRecord]) -> Result<RuleRecord, Invalid> {
+fn rule(requested: &PolicyRule, current: &[RuleRecord]) -> Result<RuleRecord, InvalidField> {
     let part = rule_part(requested)?;
     let comparison = comparison(requested.compare_type)?;
     if part == PartRecord::FileType && !matches!(comparison, Comparison::EqualTo | Comparison::Regex) {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             "compare_type",
             requested.compare_type().as_str_name(),
             "EQUAL_TO or REGEX for a FILE_TYPE",
         ));
     }
-    let value = validate_text("value", Some(&requested.value), String::new())?;
+    let value = updated_text("value", Some(&requested.value), String::new())?;
     if value.is_empty() {
-        return Err(Invalid::new("value", "nothing", format!("1 to {TEXT_BYTES_MAX} bytes")));
+        return Err(InvalidField::new("value", "nothing", format!("1 to {TEXT_BYTES_MAX} bytes")));
     }
     if matches!(part, PartRecord::HasCertificate | PartRecord::VerifyResult) {
         validate_scalar_rule(&part, comparison, &value)?;
@@ -229,16 +233,20 @@ fn rule(requested: &PolicyRule, current: &[RuleRecord]) -> Result<RuleRecord, In
         && let Err(reason) = compile_regex(&value, part == PartRecord::HostName)
     {
         let accepted = format!("a regular expression without look-around or backreferences ({reason})");
-        return Err(Invalid::new("value", quoted(&value), accepted));
+        return Err(InvalidField::new("value", quoted(&value), accepted));
     }
     let (id, current_notes) = match requested.id.as_str() {
-        "" => (Uuid::nil(), Notes::default()),
+        "" => (Uuid::nil(), Annotations::default()),
         id => {
             let requested_id = id.parse::<Uuid>().ok();
             let existing = current.iter().find(|existing| requested_id == Some(existing.id));
             let existing = existing.map(|existing| (existing.id, existing.notes.clone()));
             existing.ok_or_else(|| {
-                Invalid::new("id", quoted(id), "the ID of one of the policy's rules, or empty for a new rule")
+                InvalidField::new(
+                    "id",
+                    quoted(id),
+                    "the ID of one of the policy's rules, or empty for a new rule",
+                )
             })?
         }
     };
@@ -257,29 +265,33 @@ fn rule(requested: &PolicyRule, current: &[RuleRecord]) -> Result<RuleRecord, In
 }
 
 /// Validates a boolean or numeric rule, which supports only `EQUAL_TO`.
-fn validate_scalar_rule(part: &PartRecord, comparison: Comparison, value: &str) -> Result<(), Invalid> {
+fn validate_scalar_rule(part: &PartRecord, comparison: Comparison, value: &str) -> Result<(), InvalidField> {
     let (is_accepted, accepted) = match part {
         PartRecord::HasCertificate => (value.eq_ignore_ascii_case("true"), "true; negate it with `invert`"),
         _ => (value.parse::<u32>().is_ok_and(|code| code.to_string() == value), "a number, such as 0"),
     };
     if comparison != Comparison::EqualTo {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             "compare_type",
             "another comparison",
             "EQUAL_TO for SSL_CONN_HAS_CERT and SSL_VERIFY_RESULT",
         ));
     }
-    if is_accepted { Ok(()) } else { Err(Invalid::new("value", quoted(value), accepted)) }
+    if is_accepted { Ok(()) } else { Err(InvalidField::new("value", quoted(value), accepted)) }
 }
 
-fn rule_part(requested: &PolicyRule) -> Result<PartRecord, Invalid> {
+fn rule_part(requested: &PolicyRule) -> Result<PartRecord, InvalidField> {
     let kind = RuleType::try_from(requested.r#type);
     let has_key = matches!(kind, Ok(RuleType::Header | RuleType::Cookie | RuleType::SslDnField));
     if has_key && (requested.key.len() > TEXT_BYTES_MAX || !is_token(&requested.key)) {
-        return Err(Invalid::new("key", quoted(&requested.key), "the name of a header, a cookie or a field"));
+        return Err(InvalidField::new(
+            "key",
+            quoted(&requested.key),
+            "the name of a header, a cookie or a field",
+        ));
     }
     if !has_key && !requested.key.is_empty() {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             "key",
             quoted(&requested.key),
             "no value, unless the type is HEADER, COOKIE or SSL_DN_FIELD",
@@ -298,12 +310,12 @@ fn rule_part(requested: &PolicyRule) -> Result<PartRecord, Invalid> {
         Ok(RuleType::Unspecified) | Err(_) => {
             let accepted = "HOST_NAME, PATH, FILE_TYPE, HEADER, COOKIE, SSL_CONN_HAS_CERT, SSL_VERIFY_RESULT or \
                             SSL_DN_FIELD";
-            return Err(Invalid::new("type", requested.r#type, accepted));
+            return Err(InvalidField::new("type", requested.r#type, accepted));
         }
     })
 }
 
-fn comparison(requested: i32) -> Result<Comparison, Invalid> {
+fn comparison(requested: i32) -> Result<Comparison, InvalidField> {
     Ok(match CompareType::try_from(requested) {
         Ok(CompareType::Unspecified | CompareType::EqualTo) => Comparison::EqualTo,
         Ok(CompareType::StartsWith) => Comparison::StartsWith,
@@ -312,7 +324,7 @@ fn comparison(requested: i32) -> Result<Comparison, Invalid> {
         Ok(CompareType::Regex) => Comparison::Regex,
         Err(_unknown) => {
             let accepted = "EQUAL_TO, STARTS_WITH, ENDS_WITH, CONTAINS or REGEX";
-            return Err(Invalid::new("compare_type", requested, accepted));
+            return Err(InvalidField::new("compare_type", requested, accepted));
         }
     })
 }

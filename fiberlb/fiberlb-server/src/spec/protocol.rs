@@ -2,18 +2,21 @@
 
 use fiberlb_proto::v1;
 
-use super::{Invalid, ensure_unchanged};
+use super::{InvalidField, ensure_unchanged};
 use crate::metadata::records::PoolProtocol;
 
 /// Validates a pool's protocol, which cannot change after creation.
-pub(super) fn pool_protocol(requested: i32, current: Option<PoolProtocol>) -> Result<PoolProtocol, Invalid> {
+pub(super) fn pool_protocol(
+    requested: i32,
+    current: Option<PoolProtocol>,
+) -> Result<PoolProtocol, InvalidField> {
     let requested = match v1::PoolProtocol::try_from(requested) {
         Ok(v1::PoolProtocol::Unspecified) => None,
         Ok(v1::PoolProtocol::Http) => Some(PoolProtocol::Http),
         Ok(v1::PoolProtocol::H2) => Some(PoolProtocol::H2),
         Ok(v1::PoolProtocol::Tcp) => Some(PoolProtocol::Tcp),
         Ok(v1::PoolProtocol::Udp) => Some(PoolProtocol::Udp),
-        Err(_unknown) => return Err(Invalid::new("protocol", requested, "HTTP, H2, TCP or UDP")),
+        Err(_unknown) => return Err(InvalidField::new("protocol", requested, "HTTP, H2, TCP or UDP")),
     };
     match current {
         Some(current) => ensure_unchanged("protocol", requested, current).map(|()| current),

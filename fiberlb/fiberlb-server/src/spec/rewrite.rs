@@ -2,7 +2,7 @@
 
 use fiberlb_proto::v1::{HeaderRule, Rewrite};
 
-use super::{Invalid, TEXT_BYTES_MAX, handling::is_token, quoted};
+use super::{InvalidField, TEXT_BYTES_MAX, handling::is_token, quoted};
 use crate::{
     handling::rewrite::{is_same_header, override_rules},
     metadata::handling::{HeaderRuleRecord, RewriteRecord},
@@ -28,7 +28,7 @@ pub(super) fn rewrite(
     spec: Option<&Rewrite>,
     should_clear: bool,
     current: RewriteRecord,
-) -> Result<RewriteRecord, Invalid> {
+) -> Result<RewriteRecord, InvalidField> {
     let current = if should_clear { RewriteRecord::default() } else { current };
     let Some(spec) = spec else { return Ok(current) };
     Ok(RewriteRecord {
@@ -45,11 +45,11 @@ fn merge_rules(
     field: &str,
     specs: &[HeaderRule],
     current: &[HeaderRuleRecord],
-) -> Result<Vec<HeaderRuleRecord>, Invalid> {
+) -> Result<Vec<HeaderRuleRecord>, InvalidField> {
     let mut new_rules: Vec<HeaderRuleRecord> = Vec::new();
     for spec in specs.iter().take(RULES_MAX + 1) {
         if new_rules.iter().any(|rule| is_same_header(rule.name.as_bytes(), &spec.name)) {
-            return Err(Invalid::new(field, quoted(&spec.name), "one rule per header"));
+            return Err(InvalidField::new(field, quoted(&spec.name), "one rule per header"));
         }
         new_rules.push(validate_rule(field, spec)?);
     }
@@ -57,7 +57,7 @@ fn merge_rules(
     let bytes: usize =
         rules.iter().map(|rule| rule.name.len() + rule.value.as_ref().map_or(0, String::len)).sum();
     if rules.len() > RULES_MAX || bytes > TOTAL_BYTES_MAX {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             field,
             "this list",
             format!("at most {RULES_MAX} rules and {TOTAL_BYTES_MAX} bytes"),
@@ -66,17 +66,24 @@ fn merge_rules(
     Ok(rules)
 }
 
-fn validate_rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result<HeaderRuleRecord, Invalid> {
+fn validate_rule(
+    field: &str,
+    HeaderRule { name, value }: &HeaderRule,
+) -> Result<HeaderRuleRecord, InvalidField> {
     if name.len() > TEXT_BYTES_MAX || !is_token(name) {
-        return Err(Invalid::new(field, quoted(name), "a header name, such as X-Frame-Options"));
+        return Err(InvalidField::new(field, quoted(name), "a header name, such as X-Frame-Options"));
     }
     if RESERVED.iter().any(|reserved| is_same_header(name.as_bytes(), reserved)) {
-        return Err(Invalid::new(field, quoted(name), format!("any header except {}", RESERVED.join(", "))));
+        return Err(InvalidField::new(
+            field,
+            quoted(name),
+            format!("any header except {}", RESERVED.join(", ")),
+        ));
     }
     let value = value.as_deref().map(str::trim);
     let text = value.unwrap_or_default();
     if text.len() > VALUE_BYTES_MAX || text.contains(char::is_control) {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             field,
             quoted(text),
             format!("at most {VALUE_BYTES_MAX} bytes, without control characters"),
@@ -85,17 +92,17 @@ fn validate_rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result
     if name.eq_ignore_ascii_case("host")
         && text.replace("{host}", "a").parse::<http::uri::Authority>().is_err()
     {
-        return Err(Invalid::new(field, quoted(text), "a host name for Host, which cannot be removed"));
+        return Err(InvalidField::new(field, quoted(text), "a host name for Host, which cannot be removed"));
     }
     Ok(HeaderRuleRecord { name: name.clone(), value: value.map(str::to_owned) })
 }
 
-fn validate_prefix(text: &str) -> Result<String, Invalid> {
+fn validate_prefix(text: &str) -> Result<String, InvalidField> {
     let is_path =
         text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#".contains(&byte));
     match text.is_empty() || (is_path && text.len() <= TEXT_BYTES_MAX) {
         true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err(Invalid::new(
+        false => Err(InvalidField::new(
             "strip_path_prefix",
             quoted(text),
             "a percent-encoded path of at most 255 bytes, such as /api",

@@ -11,7 +11,7 @@ fn privileges(is_operator: bool) -> Privileges<'static> {
     Privileges { is_operator, reserved_ports: &RESERVED }
 }
 
-fn error_text<T: fmt::Debug>(result: Result<T, Invalid>) -> String {
+fn error_text<T: fmt::Debug>(result: Result<T, InvalidField>) -> String {
     result.unwrap_err().to_string()
 }
 
@@ -111,7 +111,7 @@ fn member_address_must_be_unicast_ip() {
     }
 }
 
-fn monitor(spec: HealthMonitorSpec, before: Option<PoolRecord>) -> Result<PoolRecord, Invalid> {
+fn monitor(spec: HealthMonitorSpec, before: Option<PoolRecord>) -> Result<PoolRecord, InvalidField> {
     pool(&PoolSpec { health_monitor: Some(spec), ..PoolSpec::default() }, before)
 }
 

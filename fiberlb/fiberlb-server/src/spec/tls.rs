@@ -3,7 +3,7 @@
 use fiberlb_proto::v1::{ClientAuthentication, ListenerTlsSpec, PoolTlsSpec, TlsVerification, TlsVersions};
 use rustls::pki_types::ServerName;
 
-use super::{Invalid, TEXT_BYTES_MAX, certificate::alpn, quoted};
+use super::{InvalidField, TEXT_BYTES_MAX, certificate::alpn, quoted};
 use crate::{
     metadata::{
         records::PoolProtocol,
@@ -22,7 +22,7 @@ const HSTS_DISABLED: i64 = -1;
 pub(crate) fn client_tls(
     spec: Option<&ListenerTlsSpec>,
     current: ClientTlsRecord,
-) -> Result<ClientTlsRecord, Invalid> {
+) -> Result<ClientTlsRecord, InvalidField> {
     let Some(spec) = spec else { return Ok(current) };
     let authentication = match ClientAuthentication::try_from(spec.client_authentication) {
         Ok(ClientAuthentication::Unspecified) => current.authentication,
@@ -31,15 +31,15 @@ pub(crate) fn client_tls(
         Ok(ClientAuthentication::Mandatory) => Authentication::Mandatory,
         Err(_unknown) => {
             let accepted = "NONE, OPTIONAL or MANDATORY";
-            return Err(Invalid::new("client_authentication", spec.client_authentication, accepted));
+            return Err(InvalidField::new("client_authentication", spec.client_authentication, accepted));
         }
     };
     if authentication != Authentication::None && current.ca.is_none() {
         let accepted = "the CA of the client certificates, or no authentication";
-        return Err(Invalid::new("client_ca", "nothing", accepted));
+        return Err(InvalidField::new("client_ca", "nothing", accepted));
     }
     if current.crl.is_some() && current.ca.is_none() {
-        return Err(Invalid::new("client_crl", "a list", "no value unless client_ca is set"));
+        return Err(InvalidField::new("client_crl", "a list", "no value unless client_ca is set"));
     }
     let headers = match &spec.client_certificate_headers {
         Some(requested) => parse_headers(&requested.names)?,
@@ -79,14 +79,14 @@ pub(crate) fn first_https_only_field(spec: &ListenerTlsSpec) -> Option<&'static 
 }
 
 /// Parses and deduplicates client certificate header names.
-fn parse_headers(names: &[String]) -> Result<Vec<CertificateHeader>, Invalid> {
+fn parse_headers(names: &[String]) -> Result<Vec<CertificateHeader>, InvalidField> {
     let mut headers = Vec::with_capacity(names.len().min(CertificateHeader::ALL.len()));
     for name in names {
         let matching =
             CertificateHeader::ALL.into_iter().find(|header| header.name().eq_ignore_ascii_case(name));
         let header = matching.ok_or_else(|| {
             let accepted = CertificateHeader::ALL.map(CertificateHeader::name).join(", ");
-            Invalid::new("client_certificate_headers", quoted(name), accepted)
+            InvalidField::new("client_certificate_headers", quoted(name), accepted)
         })?;
         if !headers.contains(&header) {
             headers.push(header);
@@ -95,13 +95,13 @@ fn parse_headers(names: &[String]) -> Result<Vec<CertificateHeader>, Invalid> {
     Ok(headers)
 }
 
-fn hsts(spec: &ListenerTlsSpec, current: Option<HstsRecord>) -> Result<Option<HstsRecord>, Invalid> {
+fn hsts(spec: &ListenerTlsSpec, current: Option<HstsRecord>) -> Result<Option<HstsRecord>, InvalidField> {
     let max_age_s = match spec.hsts_max_age_s {
         Some(HSTS_DISABLED) => None,
         Some(requested) => {
             let accepted = format!("0 to {}, or -1 for none", u32::MAX);
             let age = u32::try_from(requested);
-            Some(age.map_err(|_out_of_range| Invalid::new("hsts_max_age_s", requested, accepted))?)
+            Some(age.map_err(|_out_of_range| InvalidField::new("hsts_max_age_s", requested, accepted))?)
         }
         None => current.map(|current| current.max_age_s),
     };
@@ -110,7 +110,7 @@ fn hsts(spec: &ListenerTlsSpec, current: Option<HstsRecord>) -> Result<Option<Hs
     let Some(max_age_s) = max_age_s else {
         let dependent_flags = [("hsts_include_subdomains", subdomains), ("hsts_preload", preload)];
         return match dependent_flags.into_iter().find(|(_, requested)| *requested == Some(true)) {
-            Some((field, _)) => Err(Invalid::new(field, true, "false unless hsts_max_age_s is set")),
+            Some((field, _)) => Err(InvalidField::new(field, true, "false unless hsts_max_age_s is set")),
             None => Ok(None),
         };
     };
@@ -128,11 +128,11 @@ pub(crate) fn member_tls(
     spec: Option<&PoolTlsSpec>,
     protocol: PoolProtocol,
     current: MemberTlsRecord,
-) -> Result<MemberTlsRecord, Invalid> {
+) -> Result<MemberTlsRecord, InvalidField> {
     let Some(spec) = spec else { return Ok(current) };
     let is_enabled = spec.tls_enabled.unwrap_or(current.is_enabled);
     if is_enabled && protocol == PoolProtocol::Udp {
-        return Err(Invalid::new("tls_enabled", true, "false for UDP pools"));
+        return Err(InvalidField::new("tls_enabled", true, "false for UDP pools"));
     }
     let verification = match TlsVerification::try_from(spec.tls_verification) {
         Ok(TlsVerification::Unspecified) => current.verification,
@@ -140,19 +140,19 @@ pub(crate) fn member_tls(
         Ok(TlsVerification::Ca) => Verification::Ca,
         Ok(TlsVerification::None) => Verification::None,
         Err(_unknown) => {
-            return Err(Invalid::new("tls_verification", spec.tls_verification, "FULL, CA or NONE"));
+            return Err(InvalidField::new("tls_verification", spec.tls_verification, "FULL, CA or NONE"));
         }
     };
     // Without a host name check, the system CAs prove nothing: anyone can get a certificate from them.
     if verification == Verification::Ca && current.ca.is_none() {
-        return Err(Invalid::new(
+        return Err(InvalidField::new(
             "tls_ca",
             "nothing",
             "a CA, which is required when host names are not verified",
         ));
     }
     if current.crl.is_some() && current.ca.is_none() {
-        return Err(Invalid::new("tls_crl", "a list", "no value unless tls_ca is set"));
+        return Err(InvalidField::new("tls_crl", "a list", "no value unless tls_ca is set"));
     }
     Ok(MemberTlsRecord {
         is_enabled,
@@ -172,7 +172,7 @@ pub(crate) fn member_tls(
 pub(super) fn server_name(
     requested: Option<&str>,
     current: Option<String>,
-) -> Result<Option<String>, Invalid> {
+) -> Result<Option<String>, InvalidField> {
     match requested {
         None => Ok(current),
         Some("") => Ok(None),
@@ -181,7 +181,7 @@ pub(super) fn server_name(
         }
         Some(requested) => {
             let accepted = "a host name, such as www.example.org, or an IP address";
-            Err(Invalid::new("tls_server_name", quoted(requested), accepted))
+            Err(InvalidField::new("tls_server_name", quoted(requested), accepted))
         }
     }
 }
@@ -190,7 +190,7 @@ fn versions_and_ciphers(
     versions: Option<&TlsVersions>,
     names: Option<&str>,
     current: TlsOptionsRecord,
-) -> Result<TlsOptionsRecord, Invalid> {
+) -> Result<TlsOptionsRecord, InvalidField> {
     Ok(TlsOptionsRecord {
         versions: match versions {
             Some(requested) => parse_versions(&requested.versions)?,
@@ -203,7 +203,7 @@ fn versions_and_ciphers(
     })
 }
 
-fn parse_versions(requested: &[String]) -> Result<Vec<TlsVersion>, Invalid> {
+fn parse_versions(requested: &[String]) -> Result<Vec<TlsVersion>, InvalidField> {
     let mut versions = Vec::new();
     for name in requested {
         let version = match name.as_str() {
@@ -211,7 +211,7 @@ fn parse_versions(requested: &[String]) -> Result<Vec<TlsVersion>, Invalid> {
             "TLSv1.3" => TlsVersion::Tls13,
             _ => {
                 let accepted = "TLSv1.2 and TLSv1.3";
-                return Err(Invalid::new("tls_versions", quoted(name), accepted));
+                return Err(InvalidField::new("tls_versions", quoted(name), accepted));
             }
         };
         if !versions.contains(&version) {
@@ -222,12 +222,12 @@ fn parse_versions(requested: &[String]) -> Result<Vec<TlsVersion>, Invalid> {
 }
 
 /// Parses and deduplicates a colon-separated cipher list.
-fn parse_ciphers(text: &str) -> Result<Vec<String>, Invalid> {
+fn parse_ciphers(text: &str) -> Result<Vec<String>, InvalidField> {
     let mut selected: Vec<String> = Vec::new();
     for name in text.split(':').map(str::trim).filter(|name| !name.is_empty()) {
         if !ciphers().any(|cipher| cipher == name) {
             let accepted = ciphers().collect::<Vec<_>>().join(":");
-            return Err(Invalid::new("tls_ciphers", quoted(name), format!("some of {accepted}")));
+            return Err(InvalidField::new("tls_ciphers", quoted(name), format!("some of {accepted}")));
         }
         if !selected.iter().any(|selected| selected == name) {
             selected.push(name.to_owned());
@@ -247,7 +247,7 @@ mod tests {
         texts.iter().map(|&text| text.to_owned()).collect()
     }
 
-    fn error_text<T: std::fmt::Debug>(result: Result<T, Invalid>) -> String {
+    fn error_text<T: std::fmt::Debug>(result: Result<T, InvalidField>) -> String {
         result.unwrap_err().to_string()
     }
 

@@ -14,7 +14,7 @@ const RSA: &str = include_str!("rsa.pem");
 /// generated as for `RSA`.
 const SEC1: &str = include_str!("sec1.pem");
 
-fn read(certificate: &str, private_key: &str) -> Result<Pair, Invalid> {
+fn read(certificate: &str, private_key: &str) -> Result<Pair, InvalidField> {
     let private_key = Some(private_key.as_bytes()).filter(|file| !file.is_empty());
     Pair::new(Files { certificate: Some(certificate.as_bytes()), private_key }, None, NOW)
 }
