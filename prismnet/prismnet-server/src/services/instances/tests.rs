@@ -57,10 +57,10 @@ async fn lookup_result_is_cached() {
     let web = guest("1");
     // Retry, because the lookup can time out on a busy host.
     while !matches!(instances.lookup(&web).await, InstanceLookup::Instance(_)) {
-        instances.lock_cache().clear();
+        instances.cache.lock().clear();
     }
     let request_count = server.request_count.load(Ordering::Relaxed);
-    instances.lock_cache().insert(web.port, (Instant::now(), InstanceLookup::Unavailable));
+    instances.cache.lock().insert(web.port, (Instant::now(), InstanceLookup::Unavailable));
     assert!(matches!(instances.lookup(&web).await, InstanceLookup::Unavailable));
     assert_eq!(server.request_count.load(Ordering::Relaxed), request_count);
 }
