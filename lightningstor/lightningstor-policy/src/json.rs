@@ -71,7 +71,7 @@ impl Json {
         }
     }
 
-    /// Like [`parse_each`](Self::each), but rejects an empty list.
+    /// Like [`parse_each`](Self::parse_each), but rejects an empty list.
     pub(crate) fn parse_nonempty<'a, T>(
         &'a self,
         parse: impl Fn(&'a Self) -> Result<T, PolicyError>,

@@ -202,7 +202,7 @@ impl S3 for Codec {
             put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput;
             put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;
         }
-        unset {
+        unconfigured {
             put_bucket_logging(PutBucketLoggingInput) -> PutBucketLoggingOutput;
             put_bucket_notification_configuration(PutBucketNotificationConfigurationInput)
                 -> PutBucketNotificationConfigurationOutput;
