@@ -20,8 +20,9 @@ use flashdns_proto::{
         zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
     },
 };
-use metadata_store::{ConfigIssue, StoreGuard};
+use metadata_store::StoreGuard;
 use photon_projects::Projects;
+use photon_records::metadata_config_error;
 use photon_registry::ServiceInfo;
 use photon_runtime::{
     BoxError, ConfigError, Context, GrpcServer, Service, StartError, Started, Tls,
@@ -126,10 +127,6 @@ impl Service for FlashDns {
         )?;
         Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
     }
-}
-
-fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
-    ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
 /// Serves the last checkpoint. An unusable one is ignored, since the store has all the data.

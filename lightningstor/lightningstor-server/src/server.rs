@@ -13,8 +13,9 @@ use lightningstor_proto::{
         system_storage_server::SystemStorageServer,
     },
 };
-use metadata_store::{ConfigIssue, StoreGuard};
+use metadata_store::StoreGuard;
 use photon_projects::Projects;
+use photon_records::metadata_config_error;
 use photon_registry::{RegistryConfig, ServiceInfo};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started, Tls,
@@ -157,10 +158,6 @@ impl Service for LightningStor {
         let s3 = s3_server(objects, &config.s3, &context);
         Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
-}
-
-fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
-    ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
 /// Binds the S3 port. Also returns the endpoint URL for clients.
