@@ -168,7 +168,7 @@ mod tests {
     async fn cached_read_does_not_wait_for_index_lock() {
         let dir = TempDir::new().unwrap();
         let disk = disk_with_block(dir.path(), 10).await.0;
-        let guard = disk.0.index.write().unwrap();
+        let guard = disk.0.index.write();
         assert_eq!(disk.read_cached(ID, ALL), None);
         drop(guard);
     }
