@@ -119,7 +119,7 @@ pub(crate) enum EditError {
     /// An error with its own status code, such as one from another service.
     #[error("{1}")]
     Service(tonic::Code, String),
-    /// The commit failed. An oversized commit is reported as [`Self::TooMuch`] instead.
+    /// The commit failed. An oversized commit is reported as [`Self::TooLarge`] instead.
     #[error(transparent)]
     Commit(CommitError),
 }

@@ -1,7 +1,7 @@
 //! Generates least-privilege systemd units for the cloud's processes.
 //!
 //! systemd 252 has no exponential restart backoff, so hooks record each exit and delay the next start (see
-//! [`crate::unit`]).
+//! [`crate::unit_hooks`]).
 
 use std::path::{Path, PathBuf};
 

@@ -36,7 +36,7 @@ pub(crate) struct CreateInstance<'a> {
     /// The new ID, which the instance's ports already refer to.
     pub(crate) id: Uuid,
     pub(crate) request: &'a CreateInstanceRequest,
-    /// The name chosen by [`Editor::plan_launch`](super::Editor::prospect).
+    /// The name chosen by [`Editor::plan_launch`](super::Editor::plan_launch).
     pub(crate) host_name: &'a str,
     pub(crate) nics: Vec<NicRecord>,
     /// The backup that the request names.

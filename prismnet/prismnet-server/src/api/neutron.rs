@@ -2,7 +2,7 @@
 //! unchanged.
 //!
 //! Each request is translated into gRPC API calls on behalf of its sender, so no rule is implemented twice.
-//! [`resource_name`] has the generic handlers. Each resource type has a module that parses and renders it.
+//! [`resource`] has the generic handlers. Each resource type has a module that parses and renders it.
 //!
 //! # Differences from Neutron
 //! - Each node appears as one agent, which covers the roles of Neutron's several agents.
