@@ -6,6 +6,7 @@
 pub mod authority;
 pub mod budget;
 pub mod disk;
+pub mod members;
 pub mod monitoring;
 pub mod program;
 mod tier;

@@ -5,11 +5,7 @@ mod certificates;
 mod changes;
 mod policies;
 
-use std::{
-    fs,
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
+use std::{fs, sync::Arc, time::Duration};
 
 use fiberlb_proto::{
     FILE_DESCRIPTOR_SET,
@@ -22,9 +18,10 @@ use fiberlb_proto::{
 };
 use metadata_store::MetadataConfig;
 use photon_runtime::{
-    AuthConfig, Context, MemberRole, Principal, Process, Role, Service, StartError, Started, Token,
-    TokenSource, TokensUnread, add_sealing_key, auth::add_token, rpc_paths,
+    AuthConfig, Context, Process, Role, Service, StartError, Started, Token, add_sealing_key,
+    auth::add_token, rpc_paths,
 };
+use photon_testkit::members::{MEMBERS, MemberTokens};
 use tempfile::TempDir;
 use tokio::time::timeout;
 use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
@@ -33,37 +30,16 @@ use crate::{Config, FiberLb};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A viewer and an editor of the default project, and an editor of another project.
-static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
-    let member = |name: &str, project: &str, role| {
-        let name = name.to_owned();
-        let project = project.to_owned();
-        (Token::generate(), Principal::Member { name, project, role })
-    };
-    [
-        member("vic", "default", MemberRole::Viewer),
-        member("eve", "default", MemberRole::Editor),
-        member("max", "other", MemberRole::Editor),
-    ]
-});
-
 /// FiberLB that authenticates `MEMBERS` without a project database.
 #[derive(Debug)]
 struct WithMembers;
-
-impl TokenSource for WithMembers {
-    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let member = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(member.map(|(_, principal)| principal.clone()))
-    }
-}
 
 impl Service for WithMembers {
     const NAME: &'static str = FiberLb::NAME;
     type Config = Config;
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        Ok(FiberLb::start(config, context).await?.tokens(Arc::new(WithMembers)))
+        Ok(FiberLb::start(config, context).await?.tokens(Arc::new(MemberTokens::default())))
     }
 }
 

@@ -14,9 +14,10 @@ use std::{
 
 use metadata_store::MetadataConfig;
 use photon_runtime::{
-    AuthConfig, Context, MemberRole, Principal, Process, Role, Service, StartError, Started, Token,
-    TokenSource, TokensUnread, auth::add_token, rpc_paths,
+    AuthConfig, Context, Principal, Process, Role, Service, StartError, Started, Token, TokenSource,
+    TokensUnread, auth::add_token, rpc_paths,
 };
+use photon_testkit::members::MEMBERS;
 use prismnet_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
@@ -32,20 +33,6 @@ use crate::{Config, PrismNet};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A viewer and an editor of the default project, and an editor of another project.
-static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
-    let member = |name: &str, project: &str, role| {
-        let name = name.to_owned();
-        let project = project.to_owned();
-        (Token::generate(), Principal::Member { name, project, role })
-    };
-    [
-        member("vic", "default", MemberRole::Viewer),
-        member("eve", "default", MemberRole::Editor),
-        member("max", "other", MemberRole::Editor),
-    ]
-});
-
 /// PlasmaVMC's identity. In production it authenticates with a certificate.
 static PLASMAVMC: LazyLock<(Token, Principal)> = LazyLock::new(|| {
     let service = "plasmavmc".to_owned();
@@ -53,7 +40,7 @@ static PLASMAVMC: LazyLock<(Token, Principal)> = LazyLock::new(|| {
     (Token::generate(), Principal::Service { service, node })
 });
 
-/// PrismNET with the callers above built in, so that no project database is needed.
+/// PrismNET with `MEMBERS` and `PLASMAVMC` built in, so that no project database is needed.
 #[derive(Debug)]
 struct WithMembers;
 

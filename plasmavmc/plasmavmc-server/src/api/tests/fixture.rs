@@ -1,18 +1,11 @@
 //! The test fixture: an API-only server, and a compute node that exists only as records.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{LazyLock, Mutex},
-};
+use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf, sync::Mutex};
 
 use metadata_store::{Entity, MetadataConfig, encode};
-use photon_runtime::{
-    AuthConfig, Context, MemberRole, Principal, Process, Role, Service, StartError, Started, TokenSource,
-    TokensUnread, auth::add_token,
-};
+use photon_runtime::{AuthConfig, Context, Process, Role, Service, StartError, Started, auth::add_token};
+pub(super) use photon_testkit::members::MEMBERS;
+use photon_testkit::members::MemberTokens;
 use plasmavmc_placement::Resources;
 use plasmavmc_proto::v1::{
     GetVolumeRequest, instances_client::InstancesClient, operations_client::OperationsClient,
@@ -38,33 +31,12 @@ use crate::{
     server,
 };
 
-/// A viewer and an editor of the default project, and an editor of another project.
-pub(super) static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
-    let member = |name: &str, project: &str, role| {
-        let name = name.to_owned();
-        let project = project.to_owned();
-        (Token::generate(), Principal::Member { name, project, role })
-    };
-    [
-        member("vic", "default", MemberRole::Viewer),
-        member("eve", "default", MemberRole::Editor),
-        member("max", "other", MemberRole::Editor),
-    ]
-});
-
 /// The store and EC2 endpoint of each started server, by data directory.
 static STARTED: Mutex<BTreeMap<PathBuf, (ServiceStore, Option<Ec2>)>> = Mutex::new(BTreeMap::new());
 
 /// PlasmaVMC with the fixed tokens of `MEMBERS` instead of a token database.
 #[derive(Debug)]
 struct WithMembers;
-
-impl TokenSource for WithMembers {
-    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let member = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(member.map(|(_, principal)| principal.clone()))
-    }
-}
 
 impl Service for WithMembers {
     const NAME: &'static str = PlasmaVmc::NAME;
@@ -85,7 +57,7 @@ impl Service for WithMembers {
         };
         drop(metrics.register(&context.metrics));
         STARTED.lock().unwrap().insert(config.data_dir.clone(), (store, ec2));
-        Ok(server::serve(api, &config).tokens(Arc::new(WithMembers)))
+        Ok(server::serve(api, &config).tokens(Arc::new(MemberTokens::default())))
     }
 }
 
