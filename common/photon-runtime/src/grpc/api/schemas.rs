@@ -170,7 +170,17 @@ impl Schemas<'_> {
 fn error_schema() -> Value {
     json!({
         "type": "object",
-        "properties": { "code": { "type": "string", "enum": CODES[1..] }, "message": { "type": "string" } },
+        "properties": {
+            "code": {
+                "type": "string",
+                "description": "The gRPC status code, in lower case.",
+                "enum": CODES[1..],
+            },
+            "message": {
+                "type": "string",
+                "description": "An explanation for people. Its wording can change.",
+            },
+        },
         "required": ["code", "message"],
     })
 }
