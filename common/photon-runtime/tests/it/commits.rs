@@ -30,6 +30,8 @@ fn shell(dir: &Path, script: &str) -> String {
     command.args(["-ec", script]).current_dir(dir);
     command.env("CARGO", env!("CARGO")).env("CARGO_TARGET_DIR", "target");
     command.env("CARGO_HOME", dir.join("cargo-home")).env("GIT_CONFIG_GLOBAL", "/dev/null");
+    // In offline mode, Cargo refuses to clone even a local repository.
+    command.env("CARGO_NET_OFFLINE", "false");
     // Git sets its variables for hooks, which may run the tests.
     for name in ["PHOTON_COMMIT", "GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE"] {
         command.env_remove(name);
