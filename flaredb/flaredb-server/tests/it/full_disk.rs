@@ -99,14 +99,12 @@ async fn full_node_rejects_writes_serves_reads_and_recovers() {
 #[ignore = "needs root"]
 async fn full_cluster_accepts_only_deletions_at_every_node() {
     let cloud = Cloud::new();
-    let disk = Disk::of_mib(400);
+    // On a shared disk, the reserves that both nodes release would add up to enough space for writes.
+    let disks = [Disk::of_mib(200), Disk::of_mib(200)];
     let members = [free_address(), free_address()];
     let mut nodes = Vec::new();
-    for (id, address) in (1..).zip(members) {
-        let mut config = cloud.config(id, address, &members);
-        config.node.data_dir = disk.path().join(id.to_string());
-        config.storage.space_low_bytes = 64 << 20;
-        nodes.push(cloud.start(config).await.unwrap());
+    for (id, disk) in (1..).zip(&disks) {
+        nodes.push(start(&cloud, disk, id, &members, 64 << 20).await);
     }
     for node in &nodes {
         wait_until_ready(node).await;
@@ -117,7 +115,10 @@ async fn full_cluster_accepts_only_deletions_at_every_node() {
         put(&client, &node.endpoint).await.unwrap();
     }
 
-    disk.fill();
+    for (node, disk) in nodes.iter().zip(&disks) {
+        disk.fill();
+        wait_for_low_space(node).await;
+    }
     wait_for("writes are refused", async || {
         let probe = client.cas_put("notes", "probe", "v", 1).await;
         matches!(probe, Err(Error::NoSpace { .. })).then_some(())
@@ -136,7 +137,7 @@ async fn full_cluster_accepts_only_deletions_at_every_node() {
         cas.commit(request(Op::Delete(true))).await.unwrap();
         assert_eq!(client.get("notes", &node.endpoint).await.unwrap().record, None);
     }
-    disk.free();
+    disks.iter().for_each(Disk::free);
     for node in nodes {
         node.stop().await;
     }
