@@ -9,6 +9,7 @@
 //! | 0 | version 0.1.0, which reports no level |
 //! | 1 | reports its commit and feature level |
 //! | 2 | [`PROJECT_ISOLATION`] |
+//! | 3 | [`INSTANCE_PROTECTION`] |
 
 mod gate;
 
@@ -24,7 +25,7 @@ use tokio::time::timeout;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 pub use self::gate::FeatureGate;
-pub use crate::levels::{CURRENT, PROJECT_ISOLATION};
+pub use crate::levels::{CURRENT, INSTANCE_PROTECTION, PROJECT_ISOLATION};
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 
 /// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per

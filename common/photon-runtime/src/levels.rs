@@ -1,8 +1,12 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = PROJECT_ISOLATION;
+pub const CURRENT: u32 = INSTANCE_PROTECTION;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
 pub const PROJECT_ISOLATION: u32 = 2;
+
+/// The level that adds incremental replicas, the fencing time setting, storage pools, disk I/O limits and
+/// Windows instances.
+pub const INSTANCE_PROTECTION: u32 = 3;
