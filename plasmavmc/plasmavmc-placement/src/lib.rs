@@ -4,6 +4,7 @@
 //! commits the choice, it checks that the node's reservations are still those that the choice was based on.
 
 mod place;
+mod pools;
 mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::{
-    place::place,
+    place::{place, place_with_pools},
+    pools::PoolDemand,
     refusals::{Reason, Refusals, Shortage},
 };
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use crate::{
-    Domain, Group, Machine, PlacementRequest, Resources, Rule,
+    Domain, Group, Machine, PlacementRequest, PoolDemand, Resources, Rule,
     refusals::{Reason, Refusals, Shortage},
 };
 
@@ -24,10 +24,25 @@ pub fn place(
     request: &PlacementRequest<'_>,
     salt: u64,
 ) -> Result<String, Refusals> {
-    let search = Search::new(nodes, request);
+    place_with_pools(nodes, request, &BTreeMap::new(), salt)
+}
+
+/// Like [`place`], for a request that also needs space in named storage pools. `pools` has the demands on each
+/// node.
+///
+/// # Errors
+/// If no node is suitable. An unmet demand is reported as [`Reason::Disk`].
+pub fn place_with_pools(
+    nodes: &BTreeMap<String, Machine>,
+    request: &PlacementRequest<'_>,
+    pools: &BTreeMap<String, Vec<PoolDemand>>,
+    salt: u64,
+) -> Result<String, Refusals> {
+    let affinity = request.group.map(|group| Affinity::new(group, nodes));
+    let search = Search { nodes, request, pools, affinity };
     let feasible = search.candidates().filter(|(name, node)| search.rejection_reason(name, node).is_none());
     let best = feasible.enumerate().max_by_key(|(index, (name, node))| {
-        (search.satisfies_affinity(name, node), search.score(node), tie_breaker(salt, *index as u64))
+        (search.satisfies_affinity(name, node), search.score(name, node), tie_breaker(salt, *index as u64))
     });
     match best {
         Some((_, (name, _))) => Ok(name.clone()),
@@ -39,6 +54,7 @@ pub fn place(
 struct Search<'a> {
     nodes: &'a BTreeMap<String, Machine>,
     request: &'a PlacementRequest<'a>,
+    pools: &'a BTreeMap<String, Vec<PoolDemand>>,
     affinity: Option<Affinity<'a>>,
 }
 
@@ -57,8 +73,8 @@ struct Supply {
 }
 
 impl<'a> Search<'a> {
-    fn new(nodes: &'a BTreeMap<String, Machine>, request: &'a PlacementRequest<'a>) -> Self {
-        Self { nodes, request, affinity: request.group.map(|group| Affinity::new(group, nodes)) }
+    fn pool_demands(&self, node: &str) -> &'a [PoolDemand] {
+        self.pools.get(node).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the nodes that match the request's node and zone restrictions.
@@ -89,6 +105,9 @@ impl<'a> Search<'a> {
         {
             return Some(Reason::Group(affinity.group.rule, affinity.group.domain));
         }
+        if let Some(shortage) = self.pool_demands(name).iter().find_map(PoolDemand::shortage) {
+            return Some(Reason::Disk(shortage));
+        }
         let [cpus, memory, disk] = supplies(node, &self.request.resources);
         let memory = || memory.shortage().map(Reason::Memory);
         let disk = || disk.shortage().map(Reason::Disk);
@@ -101,9 +120,16 @@ impl<'a> Search<'a> {
     }
 
     /// Scores a feasible node by the fraction that would remain free. Only requested resources count.
-    fn score(&self, node: &Machine) -> u64 {
-        let requested =
-            supplies(node, &self.request.resources).into_iter().filter(|supply| supply.requested > 0);
+    fn score(&self, name: &str, node: &Machine) -> u64 {
+        let pools = self.pool_demands(name).iter().map(|demand| Supply {
+            requested: demand.requested_gib,
+            free: demand.free_gib,
+            total: demand.capacity_gib,
+        });
+        let requested = supplies(node, &self.request.resources)
+            .into_iter()
+            .chain(pools)
+            .filter(|supply| supply.requested > 0);
         requested
             .map(|Supply { requested, free, total }| (free - requested).saturating_mul(SCORE_MAX) / total)
             .min()
@@ -113,7 +139,12 @@ impl<'a> Search<'a> {
     fn refusals(&self) -> Refusals {
         let reason =
             |(name, node): (&String, &Machine)| Some((name.clone(), self.rejection_reason(name, node)?));
+        let unmet_demand = |(name, demands): (&String, &Vec<PoolDemand>)| {
+            let demand = demands.iter().find(|demand| demand.shortage().is_some())?;
+            Some((name.clone(), demand.clone()))
+        };
         Refusals {
+            pools: self.pools.iter().filter_map(unmet_demand).collect(),
             node: self.request.machine.map(str::to_owned),
             zone: self.request.zone.map(str::to_owned),
             reasons: self.candidates().filter_map(reason).collect(),

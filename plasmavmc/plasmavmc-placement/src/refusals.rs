@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, mem::discriminant};
 
-use crate::{Domain, Rule};
+use crate::{Domain, PoolDemand, Rule};
 
 /// Why a node was rejected. If several reasons apply, the first variant is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub struct Refusals {
     /// The zone that the request was restricted to.
     pub(crate) zone: Option<String>,
     pub(crate) reasons: BTreeMap<String, Reason>,
+    /// The first unmet demand of each node that has one.
+    pub(crate) pools: BTreeMap<String, PoolDemand>,
 }
 
 /// Nodes rejected for the same kind of reason.
@@ -46,6 +48,8 @@ struct ReasonGroup<'a> {
     reason: Reason,
     count: usize,
     first_node: &'a str,
+    /// The pool that caused the rejection, and its problem if it is unavailable.
+    pool: Option<(&'a str, Option<&'a str>)>,
 }
 
 impl Refusals {
@@ -58,14 +62,17 @@ impl Refusals {
     fn grouped(&self) -> Vec<ReasonGroup<'_>> {
         let mut groups: Vec<ReasonGroup<'_>> = Vec::new();
         for (name, &reason) in &self.reasons {
-            match groups.iter_mut().find(|group| discriminant(&group.reason) == discriminant(&reason)) {
+            let demand = self.pools.get(name).filter(|_| matches!(reason, Reason::Disk(_)));
+            let pool = demand.map(|demand| (demand.pool.as_str(), demand.problem.as_deref()));
+            let kind = discriminant(&reason);
+            match groups.iter_mut().find(|group| discriminant(&group.reason) == kind && group.pool == pool) {
                 Some(group) => {
                     group.count += 1;
                     if reason.free() > group.reason.free() {
                         group.reason = reason;
                     }
                 }
-                None => groups.push(ReasonGroup { reason, count: 1, first_node: name }),
+                None => groups.push(ReasonGroup { reason, count: 1, first_node: name, pool }),
             }
         }
         groups.sort_by_key(|group| Reverse(group.count));
@@ -75,7 +82,7 @@ impl Refusals {
 
 impl fmt::Display for Refusals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, zone, reasons } = self;
+        let Self { node, zone, reasons, .. } = self;
         if reasons.is_empty() {
             let node = node.as_ref().map(|node| format!(" {node:?}")).unwrap_or_default();
             let zone = zone.as_ref().map(|zone| format!(" in zone {zone:?}")).unwrap_or_default();
@@ -93,14 +100,20 @@ impl fmt::Display for Refusals {
 
 impl fmt::Display for ReasonGroup<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reason, count, first_node } = self;
+        let Self { reason, count, first_node, pool } = self;
+        if let Some((name, _)) = pool {
+            write!(f, "storage pool {name} on ")?;
+        }
         let is_singular = *count == 1;
         match is_singular {
             true => f.write_str(first_node)?,
             false => write!(f, "{} nodes", format_thousands(*count as u64))?,
         }
+        if let Some((_, Some(problem))) = pool {
+            return write!(f, " {problem}");
+        }
         let inflect = |one: &'static str, many: &'static str| if is_singular { one } else { many };
-        let has = inflect("has", "have");
+        let has = if pool.is_some() { "has" } else { inflect("has", "have") };
         let is = inflect("is", "are");
         match reason {
             Reason::Dead => write!(f, " {} not answer", inflect("does", "do")),
@@ -172,7 +185,7 @@ mod tests {
 
     fn render(reasons: &[(&str, Reason)]) -> String {
         let reasons = reasons.iter().map(|(name, reason)| ((*name).to_owned(), *reason)).collect();
-        Refusals { node: None, zone: None, reasons }.to_string()
+        Refusals { node: None, zone: None, reasons, pools: BTreeMap::new() }.to_string()
     }
 
     #[test]
@@ -224,7 +237,13 @@ mod tests {
     #[test]
     fn message_names_requested_node_and_zone() {
         let message = |node: Option<&str>, zone: Option<&str>, reasons| {
-            Refusals { node: node.map(str::to_owned), zone: zone.map(str::to_owned), reasons }.to_string()
+            Refusals {
+                node: node.map(str::to_owned),
+                zone: zone.map(str::to_owned),
+                reasons,
+                pools: BTreeMap::new(),
+            }
+            .to_string()
         };
         assert_eq!(message(None, None, BTreeMap::new()), "there is no node");
         assert_eq!(message(Some("a"), Some("b"), BTreeMap::new()), r#"there is no node "a" in zone "b""#);

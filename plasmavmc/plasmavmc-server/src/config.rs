@@ -1,8 +1,10 @@
 //! PlasmaVMC's configuration.
 
 mod ec2;
+mod pools;
 
 use std::{
+    collections::BTreeMap,
     net::IpAddr,
     path::{Path, PathBuf},
 };
@@ -15,9 +17,10 @@ use photon_runtime::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::ec2::Ec2Config;
+pub use self::{ec2::Ec2Config, pools::PoolConfig};
 use crate::PlasmaVmc;
 
+const FENCING_TIMES_S: std::ops::RangeInclusive<u64> = crate::leases::DURATION_MIN.as_secs()..=600;
 const ZONE_BYTES_MAX: usize = 63;
 /// The number of UIDs reserved for guests, one per guest.
 const GUEST_UID_COUNT: u32 = 65_536;
@@ -82,12 +85,21 @@ pub struct NodeConfig {
     pub cpus: Option<u32>,
     /// The memory available to instances. Default: all but 1 GiB.
     pub memory_mib: Option<u64>,
-    /// The disk space available to volumes. Default: the free space in `data_dir`.
+    /// The disk space available to volumes in `data_dir`. Default: its free space.
     pub disk_gib: Option<u64>,
+    /// Additional directories for volumes, by name. At most 32.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub pools: BTreeMap<String, PoolConfig>,
     /// The first of 65,536 otherwise unused UIDs. Each guest runs as one of them.
     pub first_user: u32,
     /// The directory with UEFI firmware, laid out as in Debian's `ovmf` package.
     pub ovmf_dir: PathBuf,
+    /// How long instances that fail over keep running while this node cannot reach the database, from 8 to
+    /// 600 seconds. Other nodes wait a quarter longer before they restart them.
+    pub fencing_time_s: u64,
+    /// How long the node with a disk's replica may be down before the disk is copied in full to another one.
+    /// A node that returns sooner receives only the changes.
+    pub replica_wait_s: u32,
 }
 
 /// How processors are virtualized.
@@ -97,7 +109,7 @@ pub enum Accelerate {
     /// KVM if it is available and fast enough, otherwise TCG.
     #[default]
     Auto,
-    /// Hardware virtualization. The process fails to start if KVM is unavailable.
+    /// Hardware virtualization, however slow. The process fails to start if KVM is unavailable.
     Kvm,
     /// Software emulation by QEMU.
     Tcg,
@@ -157,8 +169,11 @@ impl Default for NodeConfig {
             cpus: None,
             memory_mib: None,
             disk_gib: None,
+            pools: BTreeMap::new(),
             first_user: DEFAULT_FIRST_UID,
             ovmf_dir: PathBuf::from("/usr/share/OVMF"),
+            fencing_time_s: 60,
+            replica_wait_s: 600,
         }
     }
 }
@@ -210,6 +225,7 @@ impl Config {
 impl NodeConfig {
     fn check(&self, data_dir: &Path) -> Result<(), ConfigError> {
         machine::check(&self.name)?;
+        pools::check(&self.pools)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
         if self.zone.len() > ZONE_BYTES_MAX || !self.zone.bytes().all(is_allowed) {
             let accepted = format!("at most {ZONE_BYTES_MAX} letters, digits, '.', '_' and '-'");
@@ -234,6 +250,14 @@ impl NodeConfig {
                 "{GUEST_UID_COUNT} to {FIRST_UID_MAX}, the first of {GUEST_UID_COUNT} that are otherwise unused"
             );
             return Err(ConfigError::invalid("node.first_user", self.first_user.to_string(), accepted));
+        }
+        if !FENCING_TIMES_S.contains(&self.fencing_time_s) {
+            let accepted = format!("{} to {}", FENCING_TIMES_S.start(), FENCING_TIMES_S.end());
+            return Err(ConfigError::invalid(
+                "node.fencing_time_s",
+                self.fencing_time_s.to_string(),
+                accepted,
+            ));
         }
         if !data_dir.is_absolute() {
             let accepted = "an absolute path, because each guest runs in its own directory";

@@ -4,6 +4,7 @@
 //! instance compares the node's reservations. Callers that find it stale update it.
 
 mod inventory;
+mod pools;
 
 use std::{collections::BTreeMap, fmt, mem, sync::Arc, time::Duration};
 
@@ -13,9 +14,13 @@ use metadata_store::{
 use parking_lot::{Mutex, MutexGuard};
 use plasmavmc_placement::{PlacementRequest, Refusals, Resources};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
+use uuid::Uuid;
 
 use self::inventory::Inventory;
-pub(crate) use self::inventory::{NodeChoice, total_reserved};
+pub(crate) use self::{
+    inventory::{NodeChoice, total_reserved},
+    pools::{PoolRecord, pool_demands, reserved_by_pool},
+};
 use crate::metadata::{
     ServiceStore, keys,
     records::{HostRecord, ReservedRecord},
@@ -82,7 +87,29 @@ impl Hosts {
         request: &PlacementRequest<'_>,
         salt: u64,
     ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
-        Ok(self.synced_inventory().await?.choose_node(request, salt))
+        self.choose_node_for_volumes(request, &ReservedRecord::default(), salt).await
+    }
+
+    /// Chooses a node that also has space for the pooled volumes in `volumes`.
+    pub(crate) async fn choose_node_for_volumes(
+        &self,
+        request: &PlacementRequest<'_>,
+        volumes: &ReservedRecord,
+        salt: u64,
+    ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
+        Ok(self.synced_inventory().await?.choose_node(request, volumes, salt))
+    }
+
+    /// Returns a node's cached reservations in GiB, by named pool.
+    pub(crate) fn reserved_by_pool(&self, node: &str) -> BTreeMap<String, u64> {
+        self.0.inventory.lock().reserved(node).map(reserved_by_pool).unwrap_or_default()
+    }
+
+    /// Returns whether a node's cached reservations include vCPUs for an instance.
+    pub(crate) fn has_reserved_cpus(&self, node: &str, instance: Uuid) -> bool {
+        let inventory = self.0.inventory.lock();
+        let resources = inventory.reserved(node).and_then(|reserved| reserved.instances.get(&instance));
+        resources.is_some_and(|resources| resources.cpus > 0)
     }
 
     /// Updates the cache with a reservation record that the caller has just read.

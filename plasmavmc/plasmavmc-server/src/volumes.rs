@@ -2,7 +2,7 @@
 //!
 //! A volume created from an image is an overlay on the locally cached image. A symlink next to the file names
 //! that backing image, because the guest's QEMU process can write the file's own header. Paths are relative,
-//! so that the data directory can be moved.
+//! so that the data directory can be moved. For a volume in one of the named [`pools`], the file is a symlink.
 //!
 //! # Invariants
 //! - A volume is created atomically, and an existing volume is never replaced.
@@ -10,14 +10,17 @@
 //! - A file's header is validated before the file is modified. A running guest has exclusive access to its
 //!   disks, enforced by QEMU's locks.
 
+mod bitmaps;
 mod content;
 mod files;
 mod markers;
 mod nbd;
+mod new_file;
+mod pools;
 mod trash;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, ErrorKind},
     path::{Path, PathBuf},
@@ -28,18 +31,25 @@ use parking_lot::Mutex;
 use photon_runtime::WholeFile;
 use uuid::Uuid;
 
-use self::files::{create, is_qcow2, is_snapshot_not_found, modify, open, publish, remove_if_exists};
 pub(crate) use self::{
     content::{CHUNK_BYTES, StagedVolume},
-    nbd::NbdDisk,
+    markers::ReplicaState,
+    nbd::{NbdDisk, has_data},
+    pools::Pools,
     trash::TrashEntry,
 };
+use self::{
+    files::{has_entry, is_qcow2, is_snapshot_not_found, modify, remove_if_exists},
+    pools::{Links, PoolFile},
+};
 use crate::{
+    config::PoolConfig,
     hypervisor::{Disk, Format},
     images::{
         CachedImage, InvalidImage,
         files::{create_private_dir, run_blocking},
-        tools::ToolError,
+        headers::Qcow2,
+        tools::{ToolError, grant_tool_access},
     },
 };
 
@@ -49,6 +59,9 @@ pub(crate) struct Volumes {
     data_dir: PathBuf,
     /// Held while a file is moved to its final path.
     rename_lock: Arc<Mutex<()>>,
+    pools: Pools,
+    /// The pool that [`Self::in_pool`] selected. Empty for the data directory.
+    pool: String,
 }
 
 /// An error from an operation on a volume.
@@ -66,6 +79,10 @@ pub(crate) enum VolumeError {
     /// The volume's backing image is missing.
     #[error("the volume's backing image is no longer on this node")]
     NoImage,
+    #[error("the volume's storage pool {0} is not in the node's configuration")]
+    NoPool(String),
+    #[error("the volume's file is missing from storage pool {0}")]
+    NotInPool(String),
 }
 
 impl VolumeError {
@@ -73,7 +90,9 @@ impl VolumeError {
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Disk(_) | Self::Tool(_) => false,
-            Self::Header(_) | Self::NoSnapshot(_) | Self::NoImage => true,
+            Self::Header(_) | Self::NoSnapshot(_) | Self::NoImage | Self::NoPool(_) | Self::NotInPool(_) => {
+                true
+            }
         }
     }
 }
@@ -82,7 +101,32 @@ impl Volumes {
     /// Creates the volume directory if it does not exist.
     pub(crate) fn new(data_dir: &Path) -> io::Result<Self> {
         create_private_dir(&data_dir.join("volumes"))?;
-        Ok(Self { data_dir: data_dir.to_owned(), rename_lock: Arc::default() })
+        Ok(Self {
+            data_dir: data_dir.to_owned(),
+            rename_lock: Arc::default(),
+            pools: Pools::default(),
+            pool: String::new(),
+        })
+    }
+
+    /// Adds named pools. Operations in them wait for [`Pools::start_monitor`].
+    pub(crate) fn with_pools(self, node: &str, configs: &BTreeMap<String, PoolConfig>) -> io::Result<Self> {
+        let pools = Pools::new(&self.links(), node, configs)?;
+        Ok(Self { pools, ..self })
+    }
+
+    pub(crate) fn pools(&self) -> &Pools {
+        &self.pools
+    }
+
+    /// Selects the pool for new files, [`Self::trash`] and [`Self::space`]. Existing volumes are found in any pool.
+    pub(crate) fn in_pool(&self, pool: &str) -> Self {
+        Self { pool: pool.to_owned(), ..self.clone() }
+    }
+
+    /// Returns the named pool that holds a volume's file, if any.
+    pub(crate) fn pool_of(&self, id: Uuid) -> io::Result<Option<String>> {
+        Ok(PoolFile::linked_at(&self.path(id))?.map(|file| file.pool))
     }
 
     /// Creates the volume if it is missing, and grows it if it is too small. An existing volume keeps its
@@ -94,7 +138,7 @@ impl Volumes {
         base: Option<&CachedImage>,
     ) -> Result<Disk, VolumeError> {
         let path = self.path(id);
-        if !path.try_exists()? {
+        if !self.exists(id)? {
             let image_path = base.and_then(|base| base.disk.as_deref());
             self.create_volume(id, size_bytes, image_path.map(|image_path| self.link_target(image_path)))
                 .await?;
@@ -110,17 +154,11 @@ impl Volumes {
         content: File,
         base: &CachedImage,
     ) -> Result<(), VolumeError> {
-        let path = self.path(id);
-        let link = self.link_path(id);
-        let rename_lock = Arc::clone(&self.rename_lock);
         let target = base.disk.as_deref().map(|image_path| self.link_target(image_path));
-        let task = run_blocking(move || {
-            let new_file = WholeFile::create(&path)?;
-            io::copy(&mut &content, &mut new_file.file()?)?;
-            let _guard = rename_lock.lock();
-            publish(new_file, &path, &link, target.as_deref())
-        });
-        Ok(task.await?)
+        let new_file = self.new_file(id).await?;
+        let mut file = new_file.open().await?;
+        run_blocking(move || io::copy(&mut &content, &mut file)).await?;
+        Ok(self.publish(id, new_file, target).await?)
     }
 
     /// Atomically creates an overlay on `base` at `path`. The overlay is not tracked as a volume.
@@ -135,30 +173,36 @@ impl Volumes {
             if is_qcow2(image_path)? { ("qcow2", Format::Qcow2) } else { ("raw", Format::Raw) };
         let target = self.link_target(image_path);
         let backing_name = target.to_string_lossy();
-        let new_file = create(&path, size_bytes, Some((&*backing_name, format_name))).await?;
+        let new_file = WholeFile::create(&path)?;
+        let file = new_file.file()?;
+        grant_tool_access(&file)?;
+        files::format(file, size_bytes, Some((&*backing_name, format_name))).await?;
         run_blocking(move || new_file.finish()).await?;
         let id = Uuid::now_v7();
         let base = Some((image_path.to_owned(), format));
         Ok(Disk { id, path, format: Format::Qcow2, base, is_read_only: false })
     }
 
-    /// Returns whether the volume's file exists.
+    /// Returns whether the volume's file exists. A file in an unavailable pool does.
     pub(crate) fn exists(&self, id: Uuid) -> io::Result<bool> {
-        self.path(id).try_exists()
+        has_entry(&self.path(id))
     }
 
     /// Grows a volume to `bytes` if it is smaller. On failure, its size is unchanged.
     pub(crate) async fn grow(&self, id: Uuid, bytes: u64) -> Result<(), VolumeError> {
-        let (file, header) = open(self.path(id)).await?;
+        let (file, header) = self.open(id).await?;
         if header.disk_bytes >= bytes {
             return Ok(());
         }
+        self.remove_bitmaps(id, true).await?;
         modify(file, &["resize", "-q"], Some(&bytes.to_string())).await
     }
 
     /// Reverts a volume's content to a snapshot, keeping its current size.
     pub(crate) async fn restore(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
-        let (file, header) = open(self.path(id)).await?;
+        let (file, header) = self.open(id).await?;
+        // Bitmaps would not record the change.
+        self.remove_bitmaps(id, false).await?;
         match modify(file, &["snapshot", "-q", "-a", &snapshot.to_string()], None).await {
             Err(error) if is_snapshot_not_found(&error) => Err(VolumeError::NoSnapshot(snapshot)),
             Err(error) => Err(error),
@@ -168,7 +212,7 @@ impl Volumes {
 
     /// Returns a volume's virtual size.
     pub(crate) async fn size_bytes(&self, id: Uuid) -> Result<u64, VolumeError> {
-        let (_file, header) = open(self.path(id)).await?;
+        let (_file, header) = self.open(id).await?;
         Ok(header.disk_bytes)
     }
 
@@ -177,24 +221,27 @@ impl Volumes {
         if !self.exists(id)? {
             return Ok(false);
         }
-        let (file, _header) = open(self.path(id)).await?;
+        let (file, _header) = self.open(id).await?;
         let table = files::snapshot_table(&file).await?;
         Ok(table.contains(&snapshot.to_string()))
     }
 
     /// Creates an internal snapshot named after the ID `snapshot`.
     pub(crate) async fn snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
-        let (file, _header) = open(self.path(id)).await?;
+        let (file, _header) = self.open(id).await?;
         modify(file, &["snapshot", "-q", "-c", &snapshot.to_string()], None).await
     }
 
     /// Deletes a snapshot. Succeeds if the snapshot or the volume does not exist.
     pub(crate) async fn delete_snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
-        let path = self.path(id);
-        if !path.try_exists()? {
+        if !self.exists(id)? {
             return Ok(());
         }
-        let (file, _) = open(path).await?;
+        let (file, _header) = match self.open(id).await {
+            // A lost drive must not block the deletion of an instance.
+            Err(VolumeError::NoPool(_) | VolumeError::NotInPool(_)) => return Ok(()),
+            result => result?,
+        };
         match modify(file, &["snapshot", "-q", "-d", &snapshot.to_string()], None).await {
             Err(error) if is_snapshot_not_found(&error) => Ok(()),
             result => result,
@@ -206,10 +253,11 @@ impl Volumes {
         let path = self.path(id);
         let link = self.link_path(id);
         let creation_marker = self.creation_marker(id);
+        let links = self.links();
         let dir = self.dir();
         let replica_marker = self.replica_marker(id);
         let task = run_blocking(move || {
-            remove_if_exists(&path)?;
+            links.remove(&path)?;
             remove_if_exists(&link)?;
             remove_if_exists(&creation_marker)?;
             remove_if_exists(&replica_marker)?;
@@ -241,22 +289,36 @@ impl Volumes {
         size_bytes: u64,
         target: Option<PathBuf>,
     ) -> Result<(), VolumeError> {
-        let path = self.path(id);
-        let new_file = match &target {
+        let new_file = self.new_file(id).await?;
+        let file = new_file.open().await?;
+        match &target {
             Some(target) => {
                 let format = if is_qcow2(&self.resolve_link_target(target))? { "qcow2" } else { "raw" };
                 let name = target.to_string_lossy();
-                create(&path, size_bytes, Some((&*name, format))).await?
+                files::format(file, size_bytes, Some((&*name, format))).await?;
             }
-            None => create(&path, size_bytes, None).await?,
+            None => files::format(file, size_bytes, None).await?,
+        }
+        Ok(self.publish(id, new_file, target).await?)
+    }
+
+    /// Opens a volume's file, and parses and validates its header.
+    async fn open(&self, id: Uuid) -> Result<(File, Qcow2), VolumeError> {
+        let path = self.path(id);
+        let open = move || files::open(&path);
+        let (file, header) = match self.pool_of(id)? {
+            None => run_blocking(open).await?,
+            Some(pool) if !self.pools.is_configured(&pool) => return Err(VolumeError::NoPool(pool)),
+            Some(pool) => match self.pools.run(&pool, open).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    // The pool may have been unmounted since its latest probe.
+                    self.pools.recheck(&pool).await?;
+                    return Err(VolumeError::NotInPool(pool));
+                }
+                result => result?,
+            },
         };
-        let link = self.link_path(id);
-        let rename_lock = Arc::clone(&self.rename_lock);
-        let task = run_blocking(move || {
-            let _guard = rename_lock.lock();
-            publish(new_file, &path, &link, target.as_deref())
-        });
-        Ok(task.await?)
+        Ok((file, header?))
     }
 
     /// Returns the path and format of a volume's backing image.
@@ -281,6 +343,10 @@ impl Volumes {
     /// Converts a link target back to the cached image's path.
     fn resolve_link_target(&self, target: &Path) -> PathBuf {
         self.data_dir.join(target.strip_prefix("..").unwrap_or(target))
+    }
+
+    fn links(&self) -> Links {
+        Links { dir: self.dir(), rename_lock: Arc::clone(&self.rename_lock) }
     }
 
     fn dir(&self) -> PathBuf {

@@ -20,6 +20,8 @@ use crate::outcome::report;
 pub(crate) enum NodeCommand {
     /// List nodes with their capacity, allocated resources and CPU accelerator.
     List,
+    /// List the storage pools of all nodes, with their space and state.
+    Pools,
     /// Stop scheduling new instances on a node. Existing instances stay.
     Cordon {
         /// Node name, as shown by `photon vm node list`.
@@ -126,6 +128,62 @@ impl Row for NodeRow {
     }
 }
 
+/// Output row for one storage pool of one node.
+#[derive(Debug, Serialize)]
+struct PoolRow {
+    node: String,
+    name: String,
+    path: String,
+    capacity_gib: u64,
+    reserved_gib: u64,
+    /// Nodes report this only for named pools.
+    free_gib: Option<u64>,
+    problem: String,
+}
+
+impl Row for PoolRow {
+    const COLUMNS: &'static [&'static str] = &["NODE", "POOL", "RESERVED", "FREE", "PATH", "STATE"];
+
+    fn cells(&self) -> Vec<String> {
+        let format_gib = |gib: u64| format_size(gib.saturating_mul(GIB));
+        let state = if self.problem.is_empty() { "ready" } else { self.problem.trim_start_matches("is ") };
+        vec![
+            self.node.clone(),
+            self.name.clone(),
+            format!("{} of {}", format_gib(self.reserved_gib), format_gib(self.capacity_gib)),
+            self.free_gib.map(format_gib).unwrap_or_default(),
+            self.path.clone(),
+            state.to_owned(),
+        ]
+    }
+}
+
+/// Returns a node's pools, starting with its data directory.
+fn pool_rows(node: Machine) -> Vec<PoolRow> {
+    let problem = |reported: String| if node.is_dead { "is on a dead node".to_owned() } else { reported };
+    let mut rows = vec![PoolRow {
+        node: node.name.clone(),
+        name: "default".to_owned(),
+        path: String::new(),
+        capacity_gib: node.capacity.unwrap_or_default().disk_gib,
+        reserved_gib: node.reserved.unwrap_or_default().disk_gib,
+        free_gib: None,
+        problem: problem(String::new()),
+    }];
+    for pool in node.pools {
+        rows.push(PoolRow {
+            node: node.name.clone(),
+            name: pool.name,
+            path: pool.path,
+            capacity_gib: pool.capacity_gib,
+            reserved_gib: pool.reserved_gib,
+            free_gib: Some(pool.free_gib),
+            problem: problem(pool.problem),
+        });
+    }
+    rows
+}
+
 /// Runs a node subcommand.
 pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
@@ -133,6 +191,11 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
         NodeCommand::List => {
             let nodes = list_nodes(session).await?;
             let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
+            Ok(session.output.rows(&rows)?)
+        }
+        NodeCommand::Pools => {
+            let nodes = list_nodes(session).await?;
+            let rows: Vec<_> = nodes.into_iter().flat_map(pool_rows).collect();
             Ok(session.output.rows(&rows)?)
         }
         NodeCommand::Cordon { node } => cordon(node, false, session).await,

@@ -5,8 +5,8 @@ use photon_runtime::Action;
 use plasmavmc_proto::v1::{
     AdoptVolumeRequest, CordonMachineRequest, CordonMachineResponse, DiscardVolumeRequest,
     DiscardVolumeResponse, ListMachinesRequest, ListMachinesResponse, ListOrphanVolumesRequest,
-    ListOrphanVolumesResponse, OrphanVolume, RemoveMachineRequest, RemoveMachineResponse, Volume,
-    machines_server::Machines,
+    ListOrphanVolumesResponse, Machine, OrphanVolume, RemoveMachineRequest, RemoveMachineResponse,
+    StoragePool, Volume, machines_server::Machines,
 };
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -33,8 +33,10 @@ impl Machines for Api {
     ) -> Result<Response<ListMachinesResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
         let observation = self.guests.observe().await.map_err(EditError::from)?;
-        let to_proto =
-            |(name, host): (&String, &Host)| wire::node(name, host, observation.reported_unix_ms(name));
+        let to_proto = |(name, host): (&String, &Host)| Machine {
+            pools: self.storage_pools(name, host),
+            ..wire::node(name, host, observation.reported_unix_ms(name))
+        };
         Ok(Response::new(ListMachinesResponse { machines: observation.hosts.iter().map(to_proto).collect() }))
     }
 
@@ -98,6 +100,27 @@ impl Machines for Api {
 }
 
 impl Api {
+    /// Returns a node's named pools, including removed ones that still have volumes.
+    fn storage_pools(&self, node: &str, host: &Host) -> Vec<StoragePool> {
+        let mut reserved = self.editor.hosts().reserved_by_pool(node);
+        let mut pools = Vec::new();
+        for (name, pool) in &host.record.pools {
+            pools.push(StoragePool {
+                name: name.clone(),
+                path: pool.path.clone(),
+                capacity_gib: pool.capacity_gib,
+                reserved_gib: reserved.remove(name).unwrap_or(0),
+                free_gib: pool.free_gib,
+                problem: pool.problem.clone().unwrap_or_default(),
+            });
+        }
+        for (name, reserved_gib) in reserved {
+            let problem = "is not configured".to_owned();
+            pools.push(StoragePool { name, reserved_gib, problem, ..StoragePool::default() });
+        }
+        pools
+    }
+
     async fn orphans(&self) -> Result<Vec<OrphanVolume>, EditError> {
         let mut orphans = Vec::new();
         for node in self.editor.hosts().all().await?.keys() {

@@ -23,6 +23,8 @@ fn rejects_invalid_node_settings() {
     assert!(node_error(|node| node.address = "0.0.0.0".parse().ok()).contains("node.address"));
     assert!(node_error(|node| node.cpus = Some(0)).contains("node.cpus"));
     assert!(node_error(|node| node.disk_gib = Some(0)).contains("node.disk_gib"));
+    assert!(node_error(|node| node.fencing_time_s = 7).contains("8 to 600"));
+    assert!(node_error(|node| node.fencing_time_s = 601).contains("node.fencing_time_s"));
     // Low UIDs belong to users and services.
     assert!(node_error(|node| node.first_user = 1_000).contains("node.first_user"));
     assert!(node_error(|node| node.first_user = u32::MAX).contains("node.first_user"));

@@ -4,31 +4,101 @@ use std::collections::BTreeMap;
 
 use metadata_store::Version;
 use photon_records::read;
-use plasmavmc_placement::{Machine, PlacementRequest, Resources, place};
+use plasmavmc_placement::{Machine, PlacementRequest, Resources, place_with_pools};
+use uuid::Uuid;
 
-use super::{EditError, transaction::Transaction};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    hosts::{NodeChoice, total_reserved},
+    hosts::{NodeChoice, pool_demands, total_reserved},
     metadata::{
         keys,
-        records::{HostRecord, ReservedRecord},
+        records::{HostRecord, InstanceRecord, Power, ReservedRecord},
     },
 };
 
+/// Releases the vCPUs of an instance that is off, such as one whose guest has powered itself off.
+#[derive(Debug)]
+pub(crate) struct ReleaseCpus {
+    pub(crate) id: Uuid,
+}
+
+impl Change for ReleaseCpus {
+    type Output = ();
+
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
+        let (version, record) = transaction.instance(self.id).await?;
+        if record.power != Power::Off {
+            return Ok(());
+        }
+        let key = keys::object(keys::Kind::Instance, transaction.project, self.id);
+        transaction.records.require_unchanged(key, version);
+        transaction.reserve_compute(self.id, &record).await
+    }
+}
+
+/// Checks that an instance that is off could start on an otherwise idle node. Reservations cover the others.
+pub(super) fn check_cpus(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
+    if record.power == Power::Off && record.cpus > host.capacity.cpus {
+        return Err(format!("it has {} vCPUs, and the instance needs {}", host.capacity.cpus, record.cpus));
+    }
+    Ok(())
+}
+
 impl Transaction<'_, '_> {
-    /// Chooses a node and records the new reservation on it.
+    /// Returns the vCPUs and memory that an instance reserves. One that is off reserves no vCPUs, once all nodes
+    /// know to reserve them again when it starts.
+    pub(super) fn compute_resources(&self, record: &InstanceRecord) -> Resources {
+        let is_released = record.power == Power::Off && self.features.is_open();
+        let cpus = if is_released { 0 } else { record.cpus };
+        Resources { cpus, memory_mib: record.memory_mib.into(), disk_gib: 0 }
+    }
+
+    /// Updates an instance's reservation on its node and its destination, after a change of power or size.
+    pub(super) async fn reserve_compute(
+        &mut self,
+        id: Uuid,
+        record: &InstanceRecord,
+    ) -> Result<(), EditError> {
+        let resources = self.compute_resources(record);
+        let update = |reserved: &mut ReservedRecord| {
+            let current = reserved.instances.entry(id).or_insert(resources);
+            // The gate is closed again after a restart, which must not undo a release.
+            let is_released = record.power == Power::Off && current.cpus == 0;
+            *current = if is_released { Resources { cpus: 0, ..resources } } else { resources };
+        };
+        for node in record.destination.iter().chain([&record.machine]) {
+            let version = self.change_reservations(node, update).await?;
+            // Even an unchanged reservation must conflict with a concurrent `ReleaseCpus`.
+            let key = keys::reserved(node);
+            if !self.records.has_version_check(&key) {
+                self.records.require_unchanged(key, version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Chooses a node and records the new reservation on it. The volumes that `add_reservation` adds are
+    /// charged to their pools.
     ///
     /// The node cache may be stale, so the chosen node is verified against the store, and the whole cache is
     /// refreshed before giving up.
     pub(super) async fn schedule(
         &mut self,
         request: &PlacementRequest<'_>,
-        add_reservation: impl FnOnce(&mut ReservedRecord) + Send,
+        add_reservation: impl Fn(&mut ReservedRecord) + Send,
     ) -> Result<String, EditError> {
+        let mut added = ReservedRecord::default();
+        add_reservation(&mut added);
+        let volumes = self.increased_volumes(&ReservedRecord::default(), &added).await?;
+        let mut request = request.clone();
+        if !volumes.pools.is_empty() {
+            request.resources.disk_gib = request.resources.disk_gib.min(total_reserved(&volumes).disk_gib);
+        }
         let salt = rand::random();
         let mut is_refreshed = false;
         loop {
-            let NodeChoice { node, version, reserved } = match self.hosts.choose_node(request, salt).await? {
+            let choice = self.hosts.choose_node_for_volumes(&request, &volumes, salt).await?;
+            let NodeChoice { node, version, reserved, pool_demands: cached_demands } = match choice {
                 Ok(choice) => choice,
                 Err(refusals) if is_refreshed => return Err(refusals.into()),
                 Err(_refusals) => {
@@ -40,11 +110,17 @@ impl Transaction<'_, '_> {
             let key = keys::reserved(&node);
             let (reserved_version, mut record): (_, ReservedRecord) =
                 self.records.read(&key).await?.unwrap_or_default();
-            if total_reserved(&record) != reserved {
+            let has_same_demands = volumes.pools.is_empty()
+                || self
+                    .hosts
+                    .get(&node)
+                    .is_some_and(|host| pool_demands(&host.record, &record, &volumes) == cached_demands);
+            if total_reserved(&record) != reserved || !has_same_demands {
                 self.hosts.update_reserved(&node, reserved_version, record);
                 continue;
             }
             add_reservation(&mut record);
+            record.pools.extend(volumes.pools);
             self.records.replace(key, reserved_version, &record)?;
             self.records.require_unchanged(keys::host(&node), version);
             self.records.require_unchanged(keys::cordon(&node), Version::ABSENT);
@@ -58,13 +134,25 @@ impl Transaction<'_, '_> {
         node: &str,
         change: impl FnOnce(&mut ReservedRecord) + Send,
     ) -> Result<(), EditError> {
+        self.change_reservations(node, change).await.map(drop)
+    }
+
+    /// Returns the version at which the reservations were read.
+    async fn change_reservations(
+        &mut self,
+        node: &str,
+        change: impl FnOnce(&mut ReservedRecord) + Send,
+    ) -> Result<Version, EditError> {
         let key = keys::reserved(node);
         let (version, before): (_, ReservedRecord) = self.records.read(&key).await?.unwrap_or_default();
         let mut after = before.clone();
         change(&mut after);
         if after == before {
-            return Ok(());
+            return Ok(version);
         }
+        let volumes = self.increased_volumes(&before, &after).await?;
+        after.pools.retain(|volume, _| after.volumes.contains_key(volume));
+        after.pools.extend(volumes.pools.clone());
         let total_before = total_reserved(&before);
         let total_after = total_reserved(&after);
         let additional = Resources {
@@ -72,27 +160,31 @@ impl Transaction<'_, '_> {
             memory_mib: total_after.memory_mib.saturating_sub(total_before.memory_mib),
             disk_gib: total_after.disk_gib.saturating_sub(total_before.disk_gib),
         };
-        if additional != Resources::default() {
-            self.ensure_capacity(node, total_before, additional).await?;
+        if additional != Resources::default() || !volumes.pools.is_empty() {
+            self.ensure_capacity(node, &before, additional, &volumes).await?;
         }
-        Ok(self.records.replace(key, version, &after)?)
+        self.records.replace(key, version, &after)?;
+        Ok(version)
     }
 
     /// Checks that a node has the additional resources free. Cordons are ignored.
     async fn ensure_capacity(
         &mut self,
         node: &str,
-        reserved: Resources,
+        reserved: &ReservedRecord,
         additional: Resources,
+        volumes: &ReservedRecord,
     ) -> Result<(), EditError> {
         let key = keys::host(node);
         let not_found = || EditError::NodeNotFound { node: node.to_owned() };
         let (version, host): (_, HostRecord) =
             read(self.records.store(), &key).await?.ok_or_else(not_found)?;
-        let candidate = Machine { capacity: host.capacity, reserved, ..Machine::default() };
+        let candidate =
+            Machine { capacity: host.capacity, reserved: total_reserved(reserved), ..Machine::default() };
         let nodes = BTreeMap::from([(node.to_owned(), candidate)]);
         let request = PlacementRequest { resources: additional, ..PlacementRequest::default() };
-        place(&nodes, &request, 0)?;
+        let demands = BTreeMap::from([(node.to_owned(), pool_demands(&host, reserved, volumes))]);
+        place_with_pools(&nodes, &request, &demands, 0)?;
         self.records.require_unchanged(key, version);
         Ok(())
     }

@@ -7,7 +7,7 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::CreateVolumeRequest;
 use uuid::Uuid;
 
-use super::{Change, EditError, instances::compute_resources, transaction::Transaction};
+use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -36,9 +36,11 @@ impl Change for AdoptVolume<'_> {
         if let Some((_, existing)) = transaction.records.read::<VolumeRecord>(&key).await? {
             return transaction.relocate(id, existing.instance, node).await;
         }
+        let report = transaction.records.peek::<OrphansRecord>(&keys::orphans(node)).await?;
+        let pool = report.and_then(|(_, mut orphans)| orphans.pools.remove(&id)).unwrap_or_default();
         let size_bytes = transaction.take_orphans(node, &[id]).await?;
         let request =
-            CreateVolumeRequest { name: name.to_owned(), size_bytes, ..CreateVolumeRequest::default() };
+            CreateVolumeRequest { name: name.to_owned(), size_bytes, pool, ..CreateVolumeRequest::default() };
         let record = VolumeRecord { machine: Some(node.to_owned()), ..spec::new_volume(&request, None)? };
         transaction.add_volume_as(id, record).await?;
         transaction.reserve(node, |reserved| reserved.volumes.extend([(id, gib(size_bytes))])).await
@@ -68,6 +70,7 @@ impl Transaction<'_, '_> {
         let (version, mut orphans): (_, OrphansRecord) = self.records.read(&key).await?.unwrap_or_default();
         let mut size_bytes = 0;
         for id in ids {
+            orphans.pools.remove(id);
             size_bytes += orphans
                 .volumes
                 .remove(id)
@@ -85,7 +88,7 @@ impl Transaction<'_, '_> {
         if let Some(instance) = instance {
             let (version, record) = self.instance(instance).await?;
             ids = record.disks.iter().map(|disk| disk.volume).collect();
-            reservations.instances.insert(instance, compute_resources(&record));
+            reservations.instances.insert(instance, self.compute_resources(&record));
             old_nodes.extend(record.destination.iter().chain([&record.machine]).cloned());
             self.ensure_lease_if(record.is_leased, node).await?;
             self.update_group_member((instance, &record), node).await?;

@@ -8,9 +8,9 @@ use std::{
 
 use metadata_store::{Entity, Record, Version, decode};
 use photon_runtime::errors::chain;
-use plasmavmc_placement::{Machine, PlacementRequest, Refusals, Resources, place};
+use plasmavmc_placement::{Machine, PlacementRequest, PoolDemand, Refusals, Resources, place_with_pools};
 
-use super::Host;
+use super::{Host, pool_demands};
 use crate::metadata::{
     keys,
     records::{CordonRecord, HostRecord, ReservedRecord},
@@ -43,6 +43,7 @@ pub(crate) struct NodeChoice {
     pub(crate) version: Version,
     /// The cached reservations that the choice was based on.
     pub(crate) reserved: Resources,
+    pub(crate) pool_demands: Vec<PoolDemand>,
 }
 
 impl Inventory {
@@ -96,13 +97,27 @@ impl Inventory {
     pub(super) fn choose_node(
         &mut self,
         request: &PlacementRequest<'_>,
+        volumes: &ReservedRecord,
         salt: u64,
     ) -> Result<NodeChoice, Refusals> {
         self.refresh_liveness();
-        let node = place(&self.nodes, request, salt)?;
+        let mut demands = BTreeMap::new();
+        if !volumes.pools.is_empty() {
+            let empty = ReservedRecord::default();
+            for (name, (_, host)) in &self.hosts {
+                let reserved = self.reserved(name).unwrap_or(&empty);
+                demands.insert(name.clone(), pool_demands(host, reserved, volumes));
+            }
+        }
+        let node = place_with_pools(&self.nodes, request, &demands, salt)?;
         let version = self.hosts.get(&node).map_or(Version::ABSENT, |(version, _)| *version);
         let reserved = self.nodes.get(&node).map(|node| node.reserved).unwrap_or_default();
-        Ok(NodeChoice { node, version, reserved })
+        let pool_demands = demands.remove(&node).unwrap_or_default();
+        Ok(NodeChoice { node, version, reserved, pool_demands })
+    }
+
+    pub(super) fn reserved(&self, node: &str) -> Option<&ReservedRecord> {
+        self.reserved.get(node).map(|(_, reserved)| reserved)
     }
 
     pub(super) fn all(&mut self) -> Arc<BTreeMap<String, Host>> {
@@ -185,9 +200,10 @@ fn put<E: Entity>(
     }
 }
 
-/// Sums a node's reservations.
+/// Sums a node's reservations, except those in named pools.
 pub(crate) fn total_reserved(record: &ReservedRecord) -> Resources {
-    let disks = Resources { disk_gib: record.volumes.values().sum(), ..Resources::default() };
+    let volumes = record.volumes.iter().filter(|(volume, _)| !record.pools.contains_key(volume));
+    let disks = Resources { disk_gib: volumes.map(|(_, size_gib)| size_gib).sum(), ..Resources::default() };
     record.instances.values().fold(disks, |sum, instance| Resources {
         cpus: sum.cpus.saturating_add(instance.cpus),
         memory_mib: sum.memory_mib.saturating_add(instance.memory_mib),

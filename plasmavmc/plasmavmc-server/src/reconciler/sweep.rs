@@ -3,7 +3,12 @@
 //!
 //! Nothing is deleted only because the cached records lack it: the store itself must confirm that.
 
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use metadata_store::{MetadataStore as _, Page, Scan, StoreError, Version};
 use photon_records::unix_ms;
@@ -16,9 +21,11 @@ use uuid::Uuid;
 use super::{backoff::Failure, job::NodeServices};
 use crate::{
     deletions,
+    editor::ReleaseCpus,
     metadata::{
         ServiceStore,
         keys::{self, Kind},
+        records::Power,
     },
     plan::Plan,
     replicas::ReleaseTimes,
@@ -71,7 +78,7 @@ impl Sweeper {
         let mut ticks = interval(SWEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut seen_deletions = BTreeSet::new();
-        let mut released = ReleaseTimes::new();
+        let mut released = BTreeMap::new();
         let mut reviews = interval(REVIEW_INTERVAL);
         reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -108,14 +115,36 @@ impl Sweeper {
         }
     }
 
-    /// Processes the trash and checks for orphans.
-    async fn review(&mut self, released: &mut ReleaseTimes) {
-        self.log_failure("trash", self.services.copies.review_trash(released).await.map_err(Failure::from));
+    /// Processes each pool's trash, releases unused vCPUs and checks for orphans.
+    async fn review(&mut self, released: &mut BTreeMap<String, ReleaseTimes>) {
+        let mut pools = self.services.volumes.pools().available();
+        pools.push(String::new());
+        for pool in pools {
+            let released = released.entry(pool.clone()).or_default();
+            let result = self.services.copies.review_trash(&pool, released).await;
+            self.log_failure("trash", result.map_err(Failure::from));
+        }
         let plan = Arc::clone(&self.plans.borrow());
+        self.log_failure("vCPUs", self.release_cpus(&plan).await);
         self.log_failure("incoming guests", self.services.clear_incoming(&plan).await);
         self.log_failure("temporary snapshots", self.services.clear_temporary_snapshots(&plan).await);
         let unknown = self.report_unknown_volumes(&plan).await;
         self.log_failure("unknown volumes", unknown);
+    }
+
+    /// Releases the vCPUs of guests that powered themselves off, or were stopped by an older release.
+    async fn release_cpus(&self, plan: &Plan) -> Result<(), Failure> {
+        let NodeServices { editor, author, node, .. } = &*self.services;
+        if !editor.features().is_open() {
+            return Ok(());
+        }
+        for (id, instance) in &plan.instances {
+            let record = instance.record();
+            if record.power == Power::Off && !record.is_going && editor.hosts().has_reserved_cpus(node, *id) {
+                editor.edit(instance.project(), author, &ReleaseCpus { id: *id }).await?;
+            }
+        }
+        Ok(())
     }
 
     fn log_failure(&self, what: &str, result: Result<(), Failure>) {

@@ -6,11 +6,12 @@ use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use nix::sys::{statvfs::statvfs, sysinfo::sysinfo};
 use photon_runtime::errors::chain;
 use plasmavmc_placement::Resources;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::{
     config::NodeConfig,
     metadata::{ServiceStore, records::HostRecord},
+    volumes::Pools,
 };
 
 /// The default CPU overcommit ratio.
@@ -63,13 +64,14 @@ fn allocated_bytes(dir: &Path) -> io::Result<u64> {
 }
 
 /// Waits for the store to open, then keeps the host record up to date until cancelled.
-pub(crate) async fn publish_host(key: &str, host: &HostRecord, store: &ServiceStore) {
+pub(crate) async fn publish_host(key: &str, host: &HostRecord, pools: &Pools, store: &ServiceStore) {
     store.opened().await;
     loop {
-        if let Err(error) = write_if_changed(key, host, store).await {
+        let host = HostRecord { pools: pools.records(), ..host.clone() };
+        if let Err(error) = write_if_changed(key, &host, store).await {
             tracing::warn!(error = %chain(&error), "could not report this node's capacity, so it may get no new instances");
         }
-        sleep(CHECK_INTERVAL).await;
+        timeout(CHECK_INTERVAL, pools.until_changed(&host.pools)).await.ok();
     }
 }
 

@@ -9,6 +9,25 @@ use crate::metadata::records::{Format, ImageRecord, VolumeRecord};
 const SECTOR_BYTES: u64 = 512;
 const SIZE_BYTES_MAX: u64 = 64 << 40;
 
+/// The name of a node's data directory as a pool. Records store it as an empty string.
+const DEFAULT_POOL: &str = "default";
+const POOL_NAME_BYTES_MAX: usize = 63;
+pub(crate) const POOL_NAME_RULE: &str = "a name of at most 63 lowercase letters, digits and inner hyphens";
+
+/// Validates a storage pool's name, and returns its stored form.
+pub(crate) fn validate_pool(name: &str) -> Result<String, InvalidField> {
+    let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    if name.len() > POOL_NAME_BYTES_MAX || !name.bytes().all(is_allowed) || name.trim_matches('-') != name {
+        return Err(InvalidField::new("pool", quoted(name), POOL_NAME_RULE));
+    }
+    Ok(if name == DEFAULT_POOL { String::new() } else { name.to_owned() })
+}
+
+/// Converts a pool's stored name to the one that users see.
+pub(crate) fn pool_name(stored: &str) -> &str {
+    if stored.is_empty() { DEFAULT_POOL } else { stored }
+}
+
 /// Builds a new volume's record. `image` provides the initial content, if any.
 pub(crate) fn new_volume(
     request: &CreateVolumeRequest,
@@ -28,6 +47,7 @@ pub(crate) fn new_volume(
         tags: validate_tags(&request.tags)?,
         zone: validate_text("zone", &request.zone)?,
         volume_type: validate_text("volume_type", &request.volume_type)?,
+        pool: validate_pool(&request.pool)?,
         ..VolumeRecord::default()
     })
 }

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use photon_runtime::WholeFile;
 use rustix::fs::{MemfdFlags, memfd_create};
 use uuid::Uuid;
 
 use super::VolumeError;
 use crate::images::{
+    InvalidImage,
     files::{read_range, run_blocking},
     headers::{HEAD_BYTES, Qcow2},
     tools::{QEMU_IMG, STDOUT, Tool, ToolError, grant_tool_access, stdin_as},
@@ -23,15 +23,12 @@ use crate::images::{
 /// The time limit for one `qemu-img` run.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Creates an uncommitted qcow2 file. `base` is the name and format of its backing file.
-pub(super) async fn create(
-    path: &Path,
+/// Formats an empty file as qcow2. `base` is the name and format of its backing file.
+pub(super) async fn format(
+    file: File,
     size_bytes: u64,
     base: Option<(&str, &str)>,
-) -> Result<WholeFile, VolumeError> {
-    let new_file = WholeFile::create(path)?;
-    let file = new_file.file()?;
-    grant_tool_access(&file)?;
+) -> Result<(), VolumeError> {
     let size = size_bytes.to_string();
     let mut arguments = vec!["create", "-q", "-f", "qcow2"];
     if let Some((name, format)) = base {
@@ -39,20 +36,15 @@ pub(super) async fn create(
         arguments.extend(["-u", "-b", name, "-F", format]);
     }
     arguments.extend([STDOUT, &size]);
-    run_qemu_img(&arguments, None, Some(&file)).await?;
-    Ok(new_file)
+    run_qemu_img(&arguments, None, Some(&file)).await
 }
 
-/// Opens a volume's file, and parses and validates its header.
-pub(super) async fn open(path: PathBuf) -> Result<(File, Qcow2), VolumeError> {
-    let task = run_blocking(move || {
-        let file = File::options().read(true).write(true).open(path)?;
-        grant_tool_access(&file)?;
-        let header = Qcow2::read(&read_range(&file, 0, HEAD_BYTES)?, file.metadata()?.len());
-        Ok((file, header))
-    });
-    let (file, header) = task.await?;
-    Ok((file, header?))
+/// Opens a volume's file, and parses and validates its header. Blocks.
+pub(super) fn open(path: &Path) -> io::Result<(File, Result<Qcow2, InvalidImage>)> {
+    let file = File::options().read(true).write(true).open(path)?;
+    grant_tool_access(&file)?;
+    let header = Qcow2::read(&read_range(&file, 0, HEAD_BYTES)?, file.metadata()?.len());
+    Ok((file, header))
 }
 
 /// Runs `qemu-img <arguments> <file> [last_argument]` and syncs the file.
@@ -119,28 +111,39 @@ pub(super) fn remove_if_exists(file: &Path) -> io::Result<()> {
     }
 }
 
-/// Moves a new file to `path` and creates its backing link. Does nothing if `path` exists, because a guest
-/// may already have written to that file.
-pub(super) fn publish(
-    new_file: WholeFile,
-    path: &Path,
-    link: &Path,
-    target: Option<&Path>,
-) -> io::Result<()> {
-    if path.try_exists()? {
-        return Ok(());
+/// Returns whether a directory entry exists, without following a symlink into a pool.
+pub(super) fn has_entry(path: &Path) -> io::Result<bool> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        result => result.map(|_metadata| true),
     }
+}
+
+/// Returns a symlink's target, or `None` if there is no symlink at `path`.
+pub(super) fn read_link_if_any(path: &Path) -> io::Result<Option<PathBuf>> {
+    match fs::read_link(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Replaces a symlink, or removes it if there is no target.
+pub(super) fn set_link(link: &Path, target: Option<&Path>) -> io::Result<()> {
     remove_if_exists(link)?;
-    if let Some(target) = target {
-        symlink(target, link)?;
-    }
-    new_file.finish()
+    target.map_or(Ok(()), |target| symlink(target, link))
 }
 
 /// The table of a volume's snapshots, as `qemu-img` prints it.
 pub(super) async fn snapshot_table(file: &File) -> Result<String, VolumeError> {
-    let mut output = File::from(memfd_create("snapshots", MemfdFlags::CLOEXEC).map_err(io::Error::from)?);
-    run_qemu_img(&["snapshot", "-l", "-U", &stdin_as("qcow2")], Some(file), Some(&output)).await?;
+    inspect(file, &["snapshot", "-l", "-U"]).await
+}
+
+/// Returns the output of `qemu-img <arguments> <file>`.
+pub(super) async fn inspect(file: &File, arguments: &[&str]) -> Result<String, VolumeError> {
+    let name = stdin_as("qcow2");
+    let arguments = [arguments, &[name.as_str()]].concat();
+    let mut output = File::from(memfd_create("qemu-img", MemfdFlags::CLOEXEC).map_err(io::Error::from)?);
+    run_qemu_img(&arguments, Some(file), Some(&output)).await?;
     io::Seek::rewind(&mut output)?;
     Ok(io::read_to_string(output)?)
 }

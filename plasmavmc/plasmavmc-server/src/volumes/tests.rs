@@ -10,7 +10,7 @@ use crate::metadata::records;
 const MIB: u64 = 1 << 20;
 
 /// Creates a data directory with a cached 1 MiB image in which every byte is 1.
-fn setup() -> (TempDir, Volumes, CachedImage) {
+pub(super) fn setup() -> (TempDir, Volumes, CachedImage) {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("images").join(Uuid::now_v7().to_string()).join("disk");
     fs::create_dir_all(disk.parent().unwrap()).unwrap();
@@ -21,7 +21,7 @@ fn setup() -> (TempDir, Volumes, CachedImage) {
 }
 
 /// Runs `qemu-io` commands on a disk in place of a guest. Panics if a read does not match its pattern.
-fn guest_io(disk: &Path, commands: &[&str]) {
+pub(super) fn guest_io(disk: &Path, commands: &[&str]) {
     let mut tool = Command::new("qemu-io");
     for command in commands {
         tool.args(["-c", command]);
@@ -144,4 +144,47 @@ async fn tampered_header_is_rejected() {
         volumes.delete_snapshot(id, Uuid::now_v7()).await.unwrap();
     }
     assert_eq!(fs::read_dir(dir.path().join("volumes")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
+async fn bitmaps_survive_resize_but_not_crash_or_rollback() {
+    let (_dir, volumes, _cached) = setup();
+    let id = Uuid::now_v7();
+    let path = volumes.ensure(id, MIB, None).await.unwrap().path;
+    let try_add_bitmap = || {
+        let mut command = Command::new("qemu-img");
+        command.args(["bitmap", "--add"]).arg(&path).arg("changes").output().unwrap().status.success()
+    };
+    snapshot(&path, id);
+    assert!(try_add_bitmap());
+    volumes.grow(id, 2 * MIB).await.unwrap();
+    assert!(!try_add_bitmap(), "the bitmap still exists");
+
+    Command::new("qemu-io").args(["-c", "sigraise 9"]).arg(&path).status().unwrap();
+    volumes.grow(id, 3 * MIB).await.unwrap();
+    assert!(try_add_bitmap());
+
+    volumes.restore(id, id).await.unwrap();
+    assert!(try_add_bitmap());
+}
+
+#[tokio::test]
+#[ignore = "needs qemu-img, qemu-io"]
+async fn promotion_and_recreation_remove_sync_id() {
+    let (_dir, volumes, _cached) = setup();
+    let id = Uuid::now_v7();
+    let state = ReplicaState { start_version: 7, sync_id: Some(Uuid::now_v7()), is_incomplete: true };
+    volumes.set_replica_state(id, state).await.unwrap();
+    assert_eq!(volumes.replica_state(id).unwrap(), Some(state));
+    volumes.mark_replica(id, 7).unwrap();
+    assert_eq!(volumes.replica_state(id).unwrap().unwrap().sync_id, None);
+
+    volumes.clear_markers(id).unwrap();
+    assert_eq!(volumes.replica_state(id).unwrap(), None);
+    assert!(!volumes.has_trusted_bitmaps(id).unwrap());
+    volumes.trust_new_bitmaps(id).await.unwrap();
+    volumes.clear_markers(id).unwrap();
+    assert!(volumes.has_trusted_bitmaps(id).unwrap());
+    assert!(!volumes.is_copied_since(id, 0));
 }

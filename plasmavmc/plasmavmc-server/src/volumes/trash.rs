@@ -11,7 +11,10 @@ use std::{
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Volumes, create_private_dir, files::remove_if_exists};
+use super::{
+    PoolFile, Volumes, create_private_dir,
+    files::{has_entry, remove_if_exists},
+};
 
 /// A file in the trash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,36 +53,54 @@ impl Volumes {
 
     /// Restores a deleted volume from the trash, unless it already has a file.
     pub(crate) fn undelete(&self, id: Uuid) -> io::Result<()> {
-        let newest = self.trash()?.into_iter().rev().find(|(file, _)| file.id == id && file.is_deleted);
-        let Some(from) = newest.map(|(file, _)| self.trash_path(file)) else { return Ok(()) };
+        let newest = self.trash_entries()?.into_iter().rev().find(|file| file.id == id && file.is_deleted);
+        let Some(from) = newest.map(|file| self.trash_path(file)) else { return Ok(()) };
         self.move_with_link((&from, &from.with_extension("base")), (&self.path(id), &self.link_path(id)))
     }
 
     /// Permanently deletes a file from the trash.
     pub(crate) fn purge(&self, file: TrashEntry) -> io::Result<()> {
-        remove_if_exists(&self.trash_path(file))?;
+        self.links().remove(&self.trash_path(file))?;
         remove_if_exists(&self.trash_path(file).with_extension("base"))?;
         self.remove_unused_tpm(file.id)
     }
 
-    /// Lists the trash with each file's allocated bytes: outdated files first, then oldest first.
+    /// Lists the selected pool's trash with each file's allocated bytes: outdated files first, then oldest first.
     pub(crate) fn trash(&self) -> io::Result<Vec<(TrashEntry, u64)>> {
+        let mut files = Vec::new();
+        for entry in self.trash_entries()? {
+            let path = self.trash_path(entry);
+            let allocated_bytes = match PoolFile::linked_at(&path)? {
+                Some(file) if file.pool == self.pool => self.pools.allocated_bytes(&file),
+                None if self.pool.is_empty() => path.symlink_metadata().ok().map(|file| file.blocks() * 512),
+                _ => continue,
+            };
+            files.push((entry, allocated_bytes.unwrap_or(0)));
+        }
+        Ok(files)
+    }
+
+    /// Lists the trash of all pools, in order.
+    pub(super) fn trash_entries(&self) -> io::Result<Vec<TrashEntry>> {
         let entries = match fs::read_dir(self.trash_dir()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
-        let read = |entry: fs::DirEntry| {
-            let file = TrashEntry::parse(entry.file_name().to_str()?)?;
-            let allocated_bytes = entry.metadata().ok()?.blocks() * 512;
-            Some((file, allocated_bytes))
-        };
+        let read = |entry: fs::DirEntry| TrashEntry::parse(entry.file_name().to_str()?);
         let mut files: Vec<_> = entries.flatten().filter_map(read).collect();
         files.sort_unstable();
         Ok(files)
     }
 
-    /// Returns the free and total bytes of the volumes' file system.
+    /// Returns the free and total bytes of the selected pool's file system.
     pub(crate) fn space(&self) -> io::Result<(u64, u64)> {
+        if !self.pool.is_empty() {
+            let (free_bytes, size_bytes) = self.pools.space(&self.pool)?;
+            // Garbage counts as free, or its slow deletion would cause more of the trash to be purged.
+            let garbage = self.links().garbage(&self.pool)?;
+            let garbage_bytes = garbage.iter().filter_map(|(_, file)| self.pools.allocated_bytes(file)).sum();
+            return Ok((free_bytes.saturating_add(garbage_bytes), size_bytes));
+        }
         let stats = rustix::fs::statvfs(self.dir())?;
         Ok((stats.f_bavail * stats.f_frsize, stats.f_blocks * stats.f_frsize))
     }
@@ -92,7 +113,7 @@ impl Volumes {
         (to, to_link): (&Path, &Path),
     ) -> io::Result<()> {
         let _guard = self.rename_lock.lock();
-        if !from.try_exists()? || to.try_exists()? {
+        if !has_entry(from)? || has_entry(to)? {
             return Ok(());
         }
         remove_if_exists(to_link)?;

@@ -1,0 +1,186 @@
+//! Probes the pools, and reports their state to the scheduler, `photon doctor` and Prometheus.
+
+use std::{collections::BTreeMap, fmt, pin::pin, sync::Arc, time::Duration};
+
+use futures::future::{join, join_all};
+use photon_runtime::{Condition, Context};
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeMetric as _},
+    metrics::{MetricType, gauge::ConstGauge},
+};
+use tokio::time::{sleep, timeout};
+
+use super::{PoolDirectory, PoolProblem, Pools, Usage};
+use crate::{
+    hosts::{Hosts, PoolRecord},
+    images::files::run_blocking,
+};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A pool with less free space gets no new volumes.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+/// Operators are warned when less than `1 / LOW_SPACE_SHARE` of the file system is free.
+const LOW_SPACE_SHARE: u64 = 10;
+
+impl Pools {
+    /// Starts probing the pools and deleting their garbage. Neither uses more than one thread per pool.
+    pub(crate) fn start_monitor(&self, context: &Context, hosts: Hosts, node: String) {
+        context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(self.clone())));
+        let pools = self.clone();
+        let notice = context.health.notice("pools");
+        let shutdown = context.tasks.shutdown();
+        context.tasks.spawn("storage pools", async move {
+            let mut tasks = Vec::new();
+            for directory in pools.directories.values() {
+                tasks.push(join(pools.run_probes(directory), pools.run_collector(directory)));
+            }
+            shutdown
+                .run_until_cancelled(join(join_all(tasks), pools.run_warnings(notice, &hosts, &node)))
+                .await;
+        });
+    }
+
+    /// Returns the pools as the scheduler sees them.
+    pub(crate) fn records(&self) -> BTreeMap<String, PoolRecord> {
+        let states = self.states.borrow();
+        let mut records = BTreeMap::new();
+        for (name, directory) in self.directories.iter() {
+            let mut record = PoolRecord {
+                path: directory.config.path.display().to_string(),
+                capacity_gib: directory.config.disk_gib.unwrap_or(0),
+                ..PoolRecord::default()
+            };
+            match states.get(name) {
+                Some(Ok(usage)) => {
+                    let used_bytes = usage.file_bytes.values().sum();
+                    let detected_gib = usage.free_bytes.saturating_add(used_bytes) >> 30;
+                    record.capacity_gib = directory.config.disk_gib.unwrap_or(detected_gib);
+                    record.free_gib = usage.free_bytes >> 30;
+                    record.problem = (usage.free_bytes < FREE_BYTES_MIN).then(|| "is full".to_owned());
+                }
+                Some(Err(problem)) => record.problem = Some(problem.to_string()),
+                None => record.problem = Some("has not been checked yet".to_owned()),
+            }
+            records.insert(name.clone(), record);
+        }
+        records
+    }
+
+    /// Waits until [`Self::records`] differs from `published`.
+    pub(crate) async fn until_changed(&self, published: &BTreeMap<String, PoolRecord>) {
+        let mut states = self.states.subscribe();
+        while self.records() == *published {
+            states.changed().await.ok();
+        }
+    }
+
+    async fn run_probes(&self, directory: &Arc<PoolDirectory>) {
+        loop {
+            let shared = Arc::clone(directory);
+            let mut probe = pin!(run_blocking(move || Ok(shared.probe())));
+            let result = match timeout(PROBE_TIMEOUT, &mut probe).await {
+                Ok(result) => result,
+                Err(_elapsed) => {
+                    self.set_state(&directory.pool, Err(PoolProblem::Unresponsive));
+                    probe.await
+                }
+            };
+            self.set_state(&directory.pool, result.unwrap_or_else(|error| Err(error.into())));
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn set_state(&self, pool: &str, state: Result<Usage, PoolProblem>) {
+        self.states.send_modify(|states| {
+            let previous = states.get(pool).map(|state| state.as_ref().err());
+            match state.as_ref().err() {
+                problem if Some(problem) == previous => {}
+                Some(problem) => tracing::warn!(pool, %problem, "a storage pool is unavailable"),
+                None => tracing::info!(pool, "a storage pool is available"),
+            }
+            states.insert(pool.to_owned(), state);
+        });
+    }
+
+    /// Separate from the probes, because deleting a large file takes long.
+    async fn run_collector(&self, directory: &Arc<PoolDirectory>) {
+        loop {
+            let shared = Arc::clone(directory);
+            if self.check(&directory.pool).await.is_ok()
+                && let Err(error) = run_blocking(move || shared.collect_garbage()).await
+            {
+                tracing::warn!(pool = directory.pool, %error, "could not remove the files of deleted volumes yet");
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    async fn run_warnings(&self, notice: Condition, hosts: &Hosts, node: &str) {
+        loop {
+            let warnings = self.directories.values().filter_map(|directory| self.warning(directory));
+            let (mut problems, mut fixes): (Vec<_>, Vec<_>) = warnings.unzip();
+            for pool in hosts.reserved_by_pool(node).keys().filter(|pool| !self.is_configured(pool)) {
+                problems.push(format!("storage pool {pool} has volumes, but is not configured"));
+                fixes.push(format!("add [node.pools.{pool}] again, or delete its volumes"));
+            }
+            match fixes.first() {
+                Some(fix) => notice.warn(problems.join(", "), fix),
+                None => notice.ok(),
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Returns a pool's problem and its fix.
+    fn warning(&self, directory: &PoolDirectory) -> Option<(String, String)> {
+        let pool = &directory.pool;
+        let path = directory.config.path.display();
+        let node_dir = directory.path.display();
+        let problem = match self.states.borrow().get(pool)? {
+            Ok(usage) if usage.free_bytes < FREE_BYTES_MIN.max(usage.size_bytes / LOW_SPACE_SHARE) => {
+                let problem = format!("storage pool {pool} has only {} MiB free", usage.free_bytes >> 20);
+                return Some((problem, format!("free up space in {path}")));
+            }
+            Ok(_) => return None,
+            Err(problem) => problem.clone(),
+        };
+        let fix = match problem {
+            PoolProblem::NotMounted => {
+                format!("mount {path}; for a plain directory, create it and set require_mount = false")
+            }
+            PoolProblem::MissingDirectory => {
+                format!("mount {path}; if its drive was replaced: mkdir -m 700 {node_dir}")
+            }
+            PoolProblem::Foreign => {
+                format!("choose another path; if this node was reinstalled: rm {node_dir}/owner")
+            }
+            PoolProblem::NotWritable(_) => {
+                format!("let root write to {path} (NFS: no_root_squash; systemd: photon up --install)")
+            }
+            _ => format!("check the drive or server of {path}"),
+        };
+        Some((format!("storage pool {pool} {problem}"), fix))
+    }
+}
+
+impl Collector for Pools {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let states = self.states.borrow();
+        let mut encode = |name: &str, help: &str, value: fn(&Usage) -> u64| -> fmt::Result {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for pool in self.directories.keys() {
+                let usage = states.get(pool).and_then(|state| state.as_ref().ok());
+                let gauge = ConstGauge::new(usage.map_or(0, value));
+                gauge.encode(family.encode_family(&[("pool", pool.as_str())])?)?;
+            }
+            Ok(())
+        };
+        encode("plasmavmc_pool_available", "Whether a storage pool is available", |_| 1)?;
+        encode("plasmavmc_pool_size_bytes", "Size of a storage pool's file system", |usage| {
+            usage.size_bytes
+        })?;
+        encode("plasmavmc_pool_free_bytes", "Free space in a storage pool", |usage| usage.free_bytes)
+    }
+}
