@@ -1,8 +1,8 @@
 //! `photon image`: the images that instances are launched from.
 
-mod import;
+pub(crate) mod import;
 mod row;
-mod source;
+pub(crate) mod source;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};

@@ -20,6 +20,7 @@ mod storage;
 pub(crate) mod tools;
 mod truncation;
 mod upload;
+mod volumes;
 mod writer;
 
 use std::{
@@ -39,7 +40,6 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-pub(crate) use self::invalid::InvalidImage;
 use self::{
     cache::ImageCache,
     conversion::{ConvertedImage, convert_upload},
@@ -48,6 +48,7 @@ use self::{
     tools::ToolError,
     upload::{DeclaredImage, Uploaded, receive},
 };
+pub(crate) use self::{invalid::InvalidImage, volumes::DiskUpload};
 use crate::{
     ImagesConfig,
     metadata::records::{Format, ImageRecord, PartRecord, Stamp},

@@ -68,7 +68,7 @@ pub(super) struct Import {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Format {
+pub(crate) enum Format {
     /// Raw disk image.
     Raw,
     /// QEMU disk image.
@@ -88,7 +88,7 @@ enum Format {
 }
 
 impl Format {
-    fn to_proto(self) -> i32 {
+    pub(crate) fn to_proto(self) -> i32 {
         let format = match self {
             Self::Raw => ImageFormat::Raw,
             Self::Qcow2 => ImageFormat::Qcow2,
@@ -197,7 +197,7 @@ async fn send(
         if sender.send(header).await.is_err() {
             return Ok(());
         }
-        source.send(sender, progress).await?;
+        source.send(sender, Step::Data, progress).await?;
         header = Step::BeginsInitrd(true);
     }
     Ok(())

@@ -8,7 +8,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use plasmavmc_proto::v1::import_image_request::Step;
 use tokio::{
     fs::File,
     io::AsyncReadExt as _,
@@ -24,11 +23,11 @@ pub(super) const STDIN: &str = "-";
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 
 /// An open source of image data.
-pub(super) struct Source {
+pub(crate) struct Source {
     path: PathBuf,
     file: File,
     /// The size, or `None` for a stream of unknown length.
-    pub(super) bytes: Option<u64>,
+    pub(crate) bytes: Option<u64>,
     /// For a URL, the `curl` process that writes to `file`.
     download: Option<Child>,
 }
@@ -41,7 +40,7 @@ pub(super) fn url(path: &Path) -> Option<&str> {
 
 impl Source {
     /// Opens a file, a URL or stdin.
-    pub(super) async fn open(path: &Path) -> Result<Self> {
+    pub(crate) async fn open(path: &Path) -> Result<Self> {
         let mut download = None;
         let result = if let Some(url) = url(path) {
             // `curl` honours this host's proxy settings and trust store.
@@ -63,7 +62,12 @@ impl Source {
 
     /// Sends all data. Returns `Ok` early if the receiver is dropped, in which case the RPC reports the
     /// error.
-    pub(super) async fn send(&mut self, sender: &mpsc::Sender<Step>, progress: &Progress) -> Result<()> {
+    pub(crate) async fn send<T>(
+        &mut self,
+        sender: &mpsc::Sender<T>,
+        mut to_message: impl FnMut(Vec<u8>) -> T,
+        progress: &Progress,
+    ) -> Result<()> {
         loop {
             let mut data = Vec::new();
             let bytes_read = (&mut self.file).take(CHUNK_BYTES).read_to_end(&mut data).await;
@@ -77,7 +81,7 @@ impl Source {
                     String::from_utf8_lossy(&output.stderr).trim()
                 );
             }
-            if bytes_read == 0 || sender.send(Step::Data(data)).await.is_err() {
+            if bytes_read == 0 || sender.send(to_message(data)).await.is_err() {
                 return Ok(());
             }
             progress.add(bytes_read as u64);

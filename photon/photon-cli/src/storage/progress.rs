@@ -46,7 +46,7 @@ impl Progress {
     }
 
     /// Prints a permanent line above the bar.
-    pub(super) fn print_line(&self, message: &str) {
+    pub(crate) fn print_line(&self, message: &str) {
         self.0.suspend(|| remark(message));
     }
 

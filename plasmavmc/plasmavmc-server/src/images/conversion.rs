@@ -1,6 +1,6 @@
 //! Unpacks, inspects, verifies and converts an uploaded image.
 
-use std::{path::Path, time::Duration};
+use std::{fs::File, path::Path, time::Duration};
 
 use tokio::time::sleep;
 
@@ -68,8 +68,28 @@ pub(super) async fn convert_upload(
         Kind::Qcow2 => (Format::Qcow2, verify_qcow2(image).await?),
         _ => (Format::Qcow2, convert_to_qcow2(image, kind, dir, bytes_max).await?),
     };
-    let disk_bytes = if format == Format::Qcow2 { virtual_size(&disk)? } else { disk.bytes };
+    let disk_bytes = if format == Format::Qcow2 { virtual_size(&disk.file)? } else { disk.bytes };
     Ok(ConvertedImage { format, disk_bytes, parts: vec![("disk", disk)] })
+}
+
+/// Validates a disk image, writes it to `output` as qcow2, and returns its virtual size. Even qcow2 is
+/// converted, so that a volume never has foreign snapshots, bitmaps or tables.
+pub(super) async fn convert_to_volume(
+    upload: WrittenFile,
+    declared: Option<Kind>,
+    dir: &Path,
+    output: &File,
+    bytes_max: u64,
+) -> Result<u64, ImageError> {
+    let (mut image, kind) = identify_format(decompress(upload, dir, bytes_max).await?, declared).await?;
+    match kind {
+        Kind::Kernel => return Err(InvalidImage::NotADisk(kind).into()),
+        Kind::Qcow2 => image = verify_qcow2(image).await?,
+        _ if declared == Some(Kind::Raw) => {}
+        _ => truncation::check(&image, kind, temp_file(dir)?).await?,
+    }
+    write_qcow2(&image, kind, output, bytes_max).await?;
+    virtual_size(output)
 }
 
 /// Decompresses a file, or returns it unchanged if it is not compressed.
@@ -82,23 +102,24 @@ async fn decompress(upload: WrittenFile, dir: &Path, bytes_max: u64) -> Result<W
     let time_limit = tool_timeout(upload.bytes.saturating_mul(16));
     let input = Some(&upload.file);
     let tool = Tool { program, arguments, input, output: None, output_bytes_max: bytes_max, time_limit };
-    match run_into_file(tool, dir).await {
+    let output = temp_file(dir)?;
+    match run_into_file(tool, &output).await {
         Err(ImageError::Tool(ToolError::Missing(_))) => Err(ImageError::NoDecompressor(program)),
-        result => result,
+        Err(error) => Err(error),
+        Ok(()) => Ok(WrittenFile::from_file(output).await?),
     }
 }
 
-/// Runs a tool whose output limit is the project's remaining quota, and returns its output.
-async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<WrittenFile, ImageError> {
-    let output = temp_file(dir)?;
-    let free_bytes = available_bytes(&output)?;
+/// Runs a tool whose output limit is the project's remaining quota.
+async fn run_into_file(tool: Tool<'_>, output: &File) -> Result<(), ImageError> {
+    let free_bytes = available_bytes(output)?;
     let quota_bytes = tool.output_bytes_max;
-    let tool = Tool { output: Some(&output), output_bytes_max: quota_bytes.min(free_bytes), ..tool };
+    let tool = Tool { output: Some(output), output_bytes_max: quota_bytes.min(free_bytes), ..tool };
     // Concurrent imports all start with the same free space, and together would take the guests' reserve.
     let disk_full = async {
         loop {
             sleep(FREE_SPACE_INTERVAL).await;
-            if let Err(error) = available_bytes(&output) {
+            if let Err(error) = available_bytes(output) {
                 return error;
             }
         }
@@ -108,7 +129,7 @@ async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<WrittenFile, ImageE
         error = disk_full => return Err(error.into()),
     };
     match result {
-        Ok(()) => Ok(WrittenFile::from_file(output).await?),
+        Ok(()) => Ok(()),
         Err(ToolError::NoSpace(_)) if quota_bytes < free_bytes => Err(ImageError::OverQuota),
         Err(ToolError::Failed { message, .. }) => Err(InvalidImage::Damaged(message).into()),
         Err(error) => Err(error.into()),
@@ -165,18 +186,29 @@ async fn convert_to_qcow2(
     dir: &Path,
     bytes_max: u64,
 ) -> Result<WrittenFile, ImageError> {
+    let output = temp_file(dir)?;
+    write_qcow2(&image, kind, &output, bytes_max).await?;
+    Ok(WrittenFile::from_file(output).await?)
+}
+
+async fn write_qcow2(
+    image: &WrittenFile,
+    kind: Kind,
+    output: &File,
+    bytes_max: u64,
+) -> Result<(), ImageError> {
     let source = stdin_as(kind.driver());
     let time_limit = tool_timeout(image.bytes.saturating_mul(4));
     let arguments: &[&str] = &["convert", "-q", "-O", "qcow2", &source, STDOUT];
     let input = Some(&image.file);
     let tool =
         Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: bytes_max, time_limit };
-    run_into_file(tool, dir).await
+    run_into_file(tool, output).await
 }
 
 /// Returns a qcow2 file's virtual size, rounded up to whole sectors.
-fn virtual_size(disk: &WrittenFile) -> Result<u64, ImageError> {
-    let header = Qcow2::read(&read_range(&disk.file, 0, HEAD_BYTES)?, disk.bytes)?;
+fn virtual_size(disk: &File) -> Result<u64, ImageError> {
+    let header = Qcow2::read(&read_range(disk, 0, HEAD_BYTES)?, disk.metadata()?.len())?;
     Ok(header.disk_bytes.next_multiple_of(SECTOR_BYTES))
 }
 

@@ -50,11 +50,12 @@ pub(super) enum Detected {
     /// A compressed file, with the program that decompresses it.
     Compressed(&'static str),
     Archive(&'static str),
+    ProxmoxBackup,
 }
 
 /// The offset and magic bytes of each type. Container formats come first, because their contents can also
 /// match the later signatures.
-const SIGNATURES: [(usize, &[u8], Detected); 17] = [
+const SIGNATURES: [(usize, &[u8], Detected); 20] = [
     (0, b"QFI\xfb", Detected::Image(Kind::Qcow2)),
     (0, b"KDMV", Detected::Image(Kind::Vmdk)),
     (0, b"COWD", Detected::Image(Kind::Vmdk)),
@@ -65,6 +66,9 @@ const SIGNATURES: [(usize, &[u8], Detected); 17] = [
     (0, b"\x1f\x8b\x08", Detected::Compressed("gzip")),
     (0, b"\xfd7zXZ\0", Detected::Compressed("xz")),
     (0, b"\x28\xb5\x2f\xfd", Detected::Compressed("zstd")),
+    (0, b"VMA\0\0\0\0", Detected::ProxmoxBackup),
+    (0, b"\x89LZO\0\r\n", Detected::Archive("lzop")),
+    (0, b"\x04\x22\x4d\x18", Detected::Archive("lz4")),
     (0, b"PK\x03\x04", Detected::Archive("zip")),
     (0, b"7z\xbc\xaf\x27\x1c", Detected::Archive("7z")),
     (4, b"1AY&SY", Detected::Compressed("bzip2")),
@@ -100,6 +104,7 @@ pub(super) fn check_upload_start(head: &[u8], declared: Option<Kind>) -> Result<
 /// Reconciles the detected type with the format that the client declared.
 pub(super) fn resolve_kind(detected: Detected, declared: Option<Kind>) -> Result<Kind, InvalidImage> {
     match (detected, declared) {
+        (Detected::ProxmoxBackup, _) => Err(InvalidImage::ProxmoxBackup),
         // A raw disk can contain anything, except the header of another disk format.
         (Detected::Archive(_) | Detected::Image(Kind::Raw | Kind::Iso | Kind::Kernel), Some(Kind::Raw)) => {
             Ok(Kind::Raw)

@@ -11,6 +11,10 @@ pub(crate) enum InvalidImage {
     /// An archive in a format that is not unpacked automatically.
     #[error("this is an archive ({0}); extract the image and import that")]
     Archive(&'static str),
+    #[error(
+        "this is a Proxmox backup (VMA) and not a disk; create an instance from it: photon vm import FILE"
+    )]
+    ProxmoxBackup,
     /// The image has a backing file, which tools would follow.
     #[error(
         "the image has a backing file{}; flatten it first: qemu-img convert -O qcow2 FILE NEW.qcow2",
@@ -36,6 +40,8 @@ pub(crate) enum InvalidImage {
     Damaged(String),
     #[error("the image is empty")]
     Empty,
+    #[error("this is {0} and not a disk; import it as an image")]
+    NotADisk(Kind),
     /// An initrd was sent with an image that is not a kernel.
     #[error("{0} cannot have an initrd; only a Linux kernel can")]
     UnexpectedInitrd(Kind),
@@ -54,7 +60,7 @@ pub(crate) enum InvalidImage {
     )]
     Text,
     /// No single disk could be selected from an archive. Contains the candidates.
-    #[error("the archive has these disks: {0:?}; name the member to import")]
+    #[error("the archive has these disks: {0:?}; name the member to import, or use `photon vm import`")]
     Members(Vec<String>),
 }
 

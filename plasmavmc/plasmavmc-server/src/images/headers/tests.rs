@@ -119,3 +119,11 @@ fn declared_format_must_be_compatible_with_content() {
     assert_eq!(check_upload_start(&fixed[..512], Some(Kind::Vhd)), Ok(()));
     assert!(check_upload_start(&zeros, Some(Kind::Qcow2)).is_err());
 }
+
+#[test]
+fn proxmox_backup_is_not_a_raw_disk() {
+    for declared in [None, Some(Kind::Raw)] {
+        assert_eq!(check_upload_start(b"VMA\0\0\0\0\x01", declared), Err(InvalidImage::ProxmoxBackup));
+    }
+    assert_eq!(check_upload_start(b"\x89LZO\0\r\n\x1a\n", None), Err(InvalidImage::Archive("lzop")));
+}
