@@ -41,6 +41,7 @@ groups:
           or chainfire_disk_free_bytes / chainfire_disk_bytes < 0.1
           or lightningstor_disk_free_bytes / lightningstor_disk_size_bytes < 0.1
           or plasmavmc_disk_free_bytes / plasmavmc_disk_size_bytes < 0.1
+          or plasmavmc_pool_free_bytes / plasmavmc_pool_size_bytes < 0.1
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -183,6 +184,30 @@ groups:
         annotations:
           summary: "{{ $value }} instances at {{ $labels.instance }} are not as they are wanted"
           description: "`photon vm list` names them, and `photon vm show NAME` says why."
+
+      - alert: InstanceIsUnprotected
+        expr: plasmavmc_unprotected_instances > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} instances at {{ $labels.instance }} could not fail over"
+          description: "`photon doctor` names them and the cause. Start the node of their replicas, or add a node with free space."
+
+      - alert: InstanceBackupFails
+        expr: plasmavmc_failed_backups > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled backups of {{ $value }} instances at {{ $labels.instance }} fail"
+          description: "`photon doctor` names them, and `photon vm show NAME` has the error."
+
+      - alert: StoragePoolIsUnavailable
+        expr: plasmavmc_pool_available == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Storage pool {{ $labels.pool }} at {{ $labels.instance }} is unavailable"
+          description: "`photon vm node pools` gives the reason. Mount or repair its file system."
 
       - alert: GuestsCrash
         expr: increase(plasmavmc_crashes_total[15m]) > 2

@@ -17,6 +17,7 @@ use prometheus_client::{
     metrics::{
         MetricType,
         counter::Counter,
+        family::Family,
         gauge::{ConstGauge, Gauge as Level},
         histogram::Histogram,
     },
@@ -44,18 +45,29 @@ type GaugeSample = (&'static str, &'static str, u64);
 pub(crate) struct EventMetrics {
     starts: Histogram,
     crashes: Counter,
+    replica_syncs: Family<[(&'static str, &'static str); 1], Counter>,
     unknown_volumes: Level,
 }
 
 impl EventMetrics {
     fn new() -> Self {
         let starts = Histogram::new(BUCKETS_S);
-        Self { starts, crashes: Counter::default(), unknown_volumes: Level::default() }
+        Self {
+            starts,
+            crashes: Counter::default(),
+            replica_syncs: Family::default(),
+            unknown_volumes: Level::default(),
+        }
     }
 
     /// Sets the number of volumes that have files on this node but no record.
     pub(super) fn set_unknown_volumes(&self, volumes: usize) {
         self.unknown_volumes.set(i64::try_from(volumes).unwrap_or(i64::MAX));
+    }
+
+    pub(super) fn record_replica_sync(&self, is_incremental: bool) {
+        let kind = if is_incremental { "incremental" } else { "full" };
+        self.replica_syncs.get_or_create(&[("kind", kind)]).inc();
     }
 
     /// Records how long a guest took to start.
@@ -85,9 +97,14 @@ impl InstanceMetrics {
     /// Registers this collector and the event metrics, and returns the latter.
     pub(crate) fn register(self, metrics: &Metrics) -> EventMetrics {
         let events = EventMetrics::new();
+        for kind in ["full", "incremental"] {
+            drop(events.replica_syncs.get_or_create(&[("kind", kind)]));
+        }
         metrics.register(|registry| {
             let help = "Time from launching a guest until its vCPUs run";
             registry.register("start_seconds", help, events.starts.clone());
+            let help = "Synchronizations of disk replicas that this node has started";
+            registry.register("replica_syncs", help, events.replica_syncs.clone());
             let help = "Unexpected guest exits";
             registry.register("crashes", help, events.crashes.clone());
             let help = "Volumes with files on this node but no record or pending deletion";
