@@ -11,6 +11,7 @@
 //! references all of its chunks, so backups can be deleted independently. The manifest is written last.
 
 mod chunks;
+mod index;
 mod prune;
 mod repository;
 mod targets;
@@ -20,12 +21,13 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    chunks::Uploader,
+    chunks::{Chunk, Uploader},
+    index::DiskIndex,
     prune::Lock,
     repository::Repository,
     targets::{LOCAL, Targets},
 };
-use crate::hardware::Hardware;
+use crate::{hardware::Hardware, io_limits::IoLimits};
 
 /// The version of this layout.
 pub(crate) const FORMAT: u32 = 1;
@@ -41,8 +43,12 @@ pub(crate) struct Manifest {
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u32,
     pub(crate) hardware: Hardware,
+    #[serde(default)]
+    pub(crate) io_limits: IoLimits,
     pub(crate) disks: Vec<ManifestDisk>,
     pub(crate) is_scheduled: bool,
+    #[serde(default)]
+    pub(crate) read_bytes: u64,
     pub(crate) transferred_bytes: u64,
     pub(crate) created_unix_ms: u64,
 }
@@ -55,6 +61,9 @@ pub(crate) struct ManifestDisk {
     pub(crate) size_bytes: u64,
     pub(crate) pages: Vec<String>,
     pub(crate) tpm_state: Option<String>,
+    /// Empty for the default storage pool.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) pool: String,
 }
 
 impl Manifest {

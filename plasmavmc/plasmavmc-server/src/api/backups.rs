@@ -45,6 +45,7 @@ fn backup_to_proto(manifest: Manifest) -> v1::Backup {
         instance_id: manifest.instance.to_string(),
         instance_name: manifest.name,
         size_bytes: manifest.disks.iter().map(|disk| disk.size_bytes).sum(),
+        read_bytes: manifest.read_bytes,
         transferred_bytes: manifest.transferred_bytes,
         is_scheduled: manifest.is_scheduled,
         created_unix_ms: wire::to_i64(manifest.created_unix_ms),

@@ -9,18 +9,29 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_sigv4::hex;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{ManifestDisk, Repository, repository::CONCURRENCY};
+use super::{
+    ManifestDisk, Repository,
+    index::{CHUNKS_PER_PAGE, DIGEST_BYTES, DiskIndex, ZERO_DIGEST},
+    repository::CONCURRENCY,
+};
 use crate::{
     images::files::run_blocking,
     progress::Progress,
-    volumes::{CHUNK_BYTES, NbdDisk, StagedVolume},
+    volumes::{CHUNK_BYTES, StagedVolume, has_data},
 };
 
-const CHUNKS_PER_PAGE: usize = 1_024;
-const ZERO_DIGEST: [u8; 32] = [0; 32];
+/// [`CHUNK_BYTES`] of a disk, or fewer at its end.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    pub(crate) offset: u64,
+    /// `None` stands for zeros.
+    pub(crate) data: Option<Vec<u8>>,
+}
 
 /// Returns the first 128 bits of a hex digest, which suffice to identify a chunk. A set of these takes 16 MiB
 /// per TiB of data.
@@ -41,6 +52,7 @@ pub(crate) struct Uploader<'a> {
     /// The project's usage when the backup began.
     used_mib: u64,
     limit_mib: u64,
+    read_bytes: AtomicU64,
     transferred_bytes: AtomicU64,
 }
 
@@ -62,6 +74,7 @@ impl<'a> Uploader<'a> {
             added: Mutex::default(),
             used_mib,
             limit_mib,
+            read_bytes: AtomicU64::new(0),
             transferred_bytes: AtomicU64::new(0),
         })
     }
@@ -70,29 +83,55 @@ impl<'a> Uploader<'a> {
         self.transferred_bytes.load(Ordering::Relaxed)
     }
 
-    /// Stores a disk, and returns the digests of its index pages.
-    pub(crate) async fn put_disk(
-        &self,
-        disk: NbdDisk,
-        progress: Progress<'_>,
-    ) -> Result<Vec<String>, Status> {
-        let chunks = stream::try_unfold((disk.offsets(), disk), |(mut offsets, mut disk)| async move {
-            let Some(offset) = offsets.next() else { return Ok::<_, Status>(None) };
-            progress(offset, disk.size_bytes);
-            Ok(Some((disk.read(offset).await?, (offsets, disk))))
-        });
-        let put = |chunk| async move {
-            match chunk {
-                Some(data) => self.put(data).await,
-                None => Ok(ZERO_DIGEST),
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Loads a disk's index from an earlier backup. Fails if the target has lost any of its chunks.
+    pub(crate) async fn load_index(&self, disk: &ManifestDisk) -> Result<DiskIndex, Status> {
+        let mut index = DiskIndex::default();
+        for (number, digest) in disk.pages.iter().enumerate() {
+            let page = self.repository.chunk(self.instance, digest).await?;
+            for digest in page.chunks(DIGEST_BYTES).filter(|digest| *digest != ZERO_DIGEST) {
+                let name = hex(digest);
+                if short_digest(&name).is_none_or(|chunk| self.stored.binary_search(&chunk).is_err()) {
+                    return Err(Status::data_loss(format!("the backup target has lost chunk {name}")));
+                }
             }
-        };
-        let mut digests = chunks.map_ok(put).try_buffered(CONCURRENCY).try_chunks(CHUNKS_PER_PAGE).boxed();
-        let mut pages = Vec::new();
-        while let Some(page) = digests.try_next().await.map_err(|error| error.1)? {
-            pages.push(hex(&self.put(page.concat()).await?));
+            if has_data(&page) {
+                index.set_page(number, page);
+            }
         }
-        Ok(pages)
+        Ok(index)
+    }
+
+    /// Stores chunks and enters them in `index`. Calls `progress` with the offset of each.
+    pub(crate) async fn put_chunks(
+        &self,
+        chunks: mpsc::Receiver<Chunk>,
+        index: &mut DiskIndex,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<(), Status> {
+        let put = |Chunk { offset, data }| async move {
+            let Some(data) = data.filter(|data| has_data(data)) else { return Ok((offset, ZERO_DIGEST)) };
+            self.read_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
+            self.put(data).await.map(|digest| (offset, digest))
+        };
+        let mut digests = ReceiverStream::new(chunks).map(put).buffered(CONCURRENCY).boxed();
+        while let Some((offset, digest)) = digests.try_next().await? {
+            index.set(offset, digest);
+            progress(offset);
+        }
+        Ok(())
+    }
+
+    /// Stores a disk's index, and returns the digests of its pages.
+    pub(crate) async fn put_index(&self, index: DiskIndex, size_bytes: u64) -> Result<Vec<String>, Status> {
+        let mut digests = Vec::new();
+        for page in index.into_pages(size_bytes) {
+            digests.push(hex(&self.put(page).await?));
+        }
+        Ok(digests)
     }
 
     /// Stores one chunk unless the target has it, and returns its digest.

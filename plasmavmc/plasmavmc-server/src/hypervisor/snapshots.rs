@@ -15,6 +15,7 @@ impl Guest {
     /// Snapshots all writable disks atomically.
     pub(crate) async fn snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
+        self.close_backup_view().await?;
         let snapshot_action =
             |device| TransactionAction::BlockdevSnapshotInternalSync { device, name: name.to_string() };
         let actions = self.writable_nodes().map(snapshot_action).collect();
@@ -24,9 +25,17 @@ impl Guest {
         result.map(drop)
     }
 
-    /// Deletes a snapshot from all disks that have it.
+    /// Deletes a snapshot from all disks that have it, or closes the backup view of that name.
     pub(crate) async fn delete_snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
+        let nodes = self.monitor().execute(QueryBlockNodes::all()).await?;
+        let exists = nodes.iter().any(|node| node.has_snapshot(&name.to_string()));
+        if exists || self.backup_view_owner()? == Some(name) {
+            self.close_backup_view().await?;
+        }
+        if !exists {
+            return Ok(());
+        }
         let suspended = self.suspend_mirrors().await?;
         let result = self.delete_from_disks(&name.to_string()).await;
         self.restore_mirrors(suspended).await?;

@@ -1,9 +1,10 @@
 //! Backs up this node's instances, on demand and on schedule.
 
+mod writer;
+
 use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use lightningstor_sigv4::hex;
 use photon_records::unix_ms;
 use tokio::{
     task::JoinSet,
@@ -12,14 +13,11 @@ use tokio::{
 use tonic::{Code, Status};
 use uuid::Uuid;
 
+use self::writer::BackupWriter;
 use super::Reconciler;
 use crate::{
-    backups::{FORMAT, Lock, Manifest, ManifestDisk, Repository, Uploader},
-    editor::{EditError, RecordBackupAttempt},
-    metadata::{backups::BackupSchedule, records::DiskRecord},
-    plan::Instance,
+    backups::Lock, editor::RecordBackupAttempt, metadata::backups::BackupSchedule, plan::Instance,
     progress::Progress,
-    quota::Quota,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,13 +38,28 @@ impl Reconciler {
         keep: Option<u32>,
         progress: Progress<'_>,
     ) -> Result<Uuid, Status> {
+        let _guard = self.services.backup_views.lock_instance(instance).await;
         let repository = self.services.backups.open(target).await?;
         if repository.manifest_keys(&format!("{project}/")).await?.len() >= BACKUPS_MAX {
             return Err(Status::resource_exhausted(format!(
                 "the project has {BACKUPS_MAX} backups at this target; delete some"
             )));
         }
-        let write = Box::pin(self.write_backup(&repository, (project, instance), keep.is_some(), progress));
+        let is_scheduled = keep.is_some();
+        let writer = BackupWriter {
+            reconciler: self,
+            repository: &repository,
+            target,
+            project,
+            instance,
+            is_scheduled,
+            progress,
+        };
+        // The writer holds the guest's monitor, which the next process needs.
+        let write = Box::pin(async {
+            let result = self.services.shutdown.run_until_cancelled(Box::pin(writer.write())).await;
+            result.unwrap_or_else(|| Err(Status::unavailable("plasmavmc is shutting down; try again")))
+        });
         let result = repository.with_lock(instance, Lock::Backup, write).await;
         // Chunks without a manifest count against the quota, and users cannot delete them.
         if result.as_ref().is_err_and(|status| status.code() == Code::ResourceExhausted)
@@ -75,54 +88,6 @@ impl Reconciler {
             )
         })?;
         Ok(id)
-    }
-
-    async fn write_backup(
-        &self,
-        repository: &Repository,
-        (project, instance): (&str, Uuid),
-        is_scheduled: bool,
-        progress: Progress<'_>,
-    ) -> Result<Uuid, Status> {
-        let snapshot = self.take_snapshot(project, instance).await?;
-        let created_unix_ms = unix_ms();
-        let record = snapshot.instance.record();
-        let volumes = &self.services.volumes;
-        let mut sources = Vec::new();
-        for disk in &record.disks {
-            let content = volumes.read(disk.volume, Some(snapshot.id)).await?;
-            let tpm = volumes.tpm_state(disk.volume)?;
-            sources.push((*disk, content, tpm));
-        }
-        let total = sources.iter().map(|(_, content, _)| content.size_bytes).sum();
-        let quotas = self.services.editor.quota_usage(project).await.map_err(EditError::from)?;
-        let (_, limit_mib) = quotas.usage_and_limit(Quota::BackupMib);
-        let uploader = Uploader::new(repository, project, instance, limit_mib).await?;
-        let mut disks = Vec::new();
-        let mut done_bytes = 0;
-        for (DiskRecord { volume, ends_with_instance }, content, tpm) in sources {
-            let size_bytes = content.size_bytes;
-            let pages = uploader.put_disk(content, &|offset, _| progress(done_bytes + offset, total)).await?;
-            let tpm_state = if tpm.is_empty() { None } else { Some(hex(&uploader.put(tpm).await?)) };
-            disks.push(ManifestDisk { volume, ends_with_instance, size_bytes, pages, tpm_state });
-            done_bytes += size_bytes;
-        }
-        self.release_snapshot(&snapshot).await?;
-        let manifest = Manifest {
-            format: FORMAT,
-            id: snapshot.id,
-            project: project.to_owned(),
-            instance,
-            name: record.name.clone(),
-            cpus: record.cpus,
-            memory_mib: record.memory_mib,
-            hardware: record.hardware.clone().unwrap_or_default(),
-            disks,
-            is_scheduled,
-            transferred_bytes: uploader.transferred_bytes(),
-            created_unix_ms,
-        };
-        repository.put_manifest(&manifest).await.map(|()| manifest.id)
     }
 
     /// Runs due backups, one per project at a time, until cancelled.

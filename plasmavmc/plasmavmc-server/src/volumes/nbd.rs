@@ -103,9 +103,7 @@ impl NbdDisk {
     /// Reads the chunk at `offset`. Returns `None` if it is all zeros.
     pub(crate) async fn read(&mut self, offset: u64) -> io::Result<Option<Vec<u8>>> {
         let data = self.request(READ, offset, self.chunk_bytes(offset), &[]).await?;
-        // The data is all zeros if its first byte is zero and it equals itself shifted by one byte.
-        let has_data = data.split_first().is_some_and(|(first, rest)| *first != 0 || !data.starts_with(rest));
-        Ok(has_data.then_some(data))
+        Ok(has_data(&data).then_some(data))
     }
 
     pub(super) async fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -171,6 +169,12 @@ impl NbdDisk {
             }
         }
     }
+}
+
+/// Returns whether any byte is not zero.
+pub(crate) fn has_data(data: &[u8]) -> bool {
+    // The data is all zeros if its first byte is zero and it equals itself shifted by one byte.
+    data.split_first().is_some_and(|(first, rest)| *first != 0 || !data.starts_with(rest))
 }
 
 /// Opens the default export, and returns its size.

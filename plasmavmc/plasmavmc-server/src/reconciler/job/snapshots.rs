@@ -10,6 +10,7 @@ use crate::{
     images::files::run_blocking,
     reconciler::{
         backoff::Failure,
+        backup_views::ViewRequest,
         journal::{History, Journal},
         observed::{SnapshotProgress, StepOutput},
     },
@@ -20,6 +21,12 @@ impl Job<'_> {
     /// Takes a snapshot, or returns the failure reason. Cleans up and retries once, because an earlier
     /// attempt may have left an unrecorded partial snapshot.
     pub(super) async fn take_snapshot(self, id: Uuid) -> Result<(), String> {
+        if self.observed.run.is_some()
+            && let Some(request) = self.services.backup_views.take(id)
+        {
+            let Err(failure) = Box::pin(self.open_backup_view(id, request)).await else { return Ok(()) };
+            tracing::warn!(instance = %self.id, why = failure.reason, "a backup reads from a snapshot, because copy-before-write failed");
+        }
         if self.snapshot_all_disks(id).await.is_ok() {
             return Ok(());
         }
@@ -30,6 +37,21 @@ impl Job<'_> {
             drop(self.delete_from_disks(id).await);
         }
         result.map_err(|failure| failure.reason)
+    }
+
+    async fn open_backup_view(self, id: Uuid, request: ViewRequest) -> Result<(), Failure> {
+        let guest = self.guest()?;
+        for disk in &guest.spec().disks {
+            if !disk.is_read_only {
+                self.drop_untrusted_bitmaps(disk.id).await?;
+            }
+        }
+        guest.freeze().await?;
+        let view = guest.open_backup_view(id, &request.series).await;
+        guest.thaw().await;
+        // If the backup was cancelled, the deletion of its snapshot closes the view.
+        drop(request.response.send(view?));
+        Ok(())
     }
 
     async fn snapshot_all_disks(self, id: Uuid) -> Result<(), Failure> {

@@ -41,7 +41,7 @@ for n in 1 2 3; do
     cp $((n - 1)).raw $n.raw && disk=$n.raw sh -ec "${changes[n]}"
     inside web "disk=/dev/vdb; ${changes[n]}"
     photon -o json vm backup create web --target far > backup.json
-    jq -e "if $n == 1 then .transferred_bytes > 16e6 else .transferred_bytes < 1.1e6 end" backup.json
+    jq -e "if $n == 1 then .transferred_bytes > 16e6 else .transferred_bytes < 1.1e6 and .read_bytes == 1048576 end" backup.json
     ids[n]=$(jq -r .id backup.json)
 done
 photon vm volume export data live.raw && qemu-img compare live.raw 3.raw
