@@ -10,10 +10,12 @@ mod errors;
 mod exec;
 mod group;
 mod hardware;
+mod import;
 mod instance;
 mod key;
 mod launch;
 mod migration;
+mod network;
 pub(crate) mod node;
 mod operation;
 mod orphan;
@@ -47,7 +49,7 @@ const LAUNCH_EXAMPLES: &str = "Examples:
   photon vm launch debian web --cpus 2 --memory 2G --disk 20G --key ada
   photon vm launch debian web --network shop,address=10.0.0.5,group=web --network backup
   photon vm launch debian web --user-data cloud-config.yaml --volume data
-  photon vm launch installer win --disk 64G --firmware secure-boot --tpm --disk-bus sata --nic e1000
+  photon vm launch installer win --os windows --driver-cdrom virtio --disk 64G --firmware secure-boot --tpm
   photon vm launch volume:data rescue --no-network
   photon vm launch template:web";
 
@@ -132,6 +134,9 @@ enum VmCommand {
     /// Create an instance from an image and wait until it is running.
     #[command(after_help = LAUNCH_EXAMPLES)]
     Launch(Box<launch::Launch>),
+    /// Create an instance from an OVA or a Proxmox backup, with all its disks.
+    #[command(after_help = import::EXAMPLES)]
+    Import(Box<import::Import>),
     /// List instances.
     List {
         /// Filter by node.
@@ -150,7 +155,7 @@ enum VmCommand {
     Move(migration::Move),
     /// Change an instance's vCPUs or memory, or grow its disk.
     Resize(instance::Resize),
-    /// Change the name, description, tags, hardware or CD of an instance.
+    /// Change the name, description, tags, hardware, CDs or disk I/O limits of an instance.
     Update(instance::Update),
     /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a
     /// terminal.
@@ -193,6 +198,9 @@ enum VmCommand {
     /// Manage volumes: disks that outlive instances.
     #[command(subcommand, after_help = VOLUME_EXAMPLES)]
     Volume(volume::VolumeCommand),
+    /// Attach and detach an instance's networks.
+    #[command(subcommand, after_help = network::EXAMPLES)]
+    Network(network::NetworkCommand),
     /// Manage SSH public keys for new instances.
     #[command(subcommand, after_help = KEY_EXAMPLES)]
     Key(key::KeyCommand),
@@ -218,6 +226,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Launch(args) => {
             launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok()).await
         }
+        VmCommand::Import(args) => Box::pin(import::run(*args, &session)).await,
         VmCommand::Ssh(args) => {
             ssh::run(args, &session, &PrismNet::connect(context, timeout_s)?, context).await
         }
@@ -247,6 +256,7 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         VmCommand::Snapshot(command) => snapshot::run(command, &session).await,
         VmCommand::Template(command) => template::run(command, &session).await,
         VmCommand::Volume(command) => volume::run(command, &session).await,
+        VmCommand::Network(command) => network::run(command, &session).await,
         VmCommand::Key(command) => key::run(command, &session).await,
         VmCommand::Group(command) => group::run(command, &session).await,
         VmCommand::Orphan(command) => orphan::run(command, &session).await,

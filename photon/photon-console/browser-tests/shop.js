@@ -113,6 +113,13 @@ test("an instance is resized, snapshotted, backed up and given a volume", async 
   await user.act("Change CD");
   await user.act("Resize", { "Memory (MiB)": 320 });
   await user.sees("320 MiB");
+  await user.act("Limit disk I/O", { "Requests per second": 54321 });
+  await user.sees("54321");
+  await user.go("Instances", "copy", "Interfaces");
+  await user.act("Detach");
+  await user.sees("No interfaces");
+  await user.act("Attach network", { Network: "default" });
+  await user.sees("MAC address");
   await user.go("Instances", "Volumes");
   await user.act("Create volume", { Name: "data", "Size (GiB)": 1 });
   await user.act("Grow", { "Size (GiB)": 2 }, "data");

@@ -34,7 +34,7 @@ pub(crate) async fn finish(
             continue;
         }
         // Delete the ports first, because only the instance record lists them.
-        networks.delete_ports(&project, &record.nics).await?;
+        networks.remove_all_ports(&project, id, &record).await?;
         editor.edit(&project, author, &PurgeInstance { id }).await?;
         tracing::info!(instance = %id, machine = node, "deleted an instance whose node is down");
     }

@@ -5,7 +5,11 @@
 
 mod records;
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
 
 use metadata_store::{Entity, StoreError, Version, decode};
 use photon_runtime::errors::chain;
@@ -13,9 +17,13 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::records::{Grouped, Records};
-use crate::metadata::{
-    keys::{self, ResourceId},
-    records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
+use crate::{
+    io_limits::IoLimits,
+    metadata::{
+        keys::{self, ResourceId},
+        records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
+    },
+    quota::QuotaUsage,
 };
 
 /// An in-memory copy of the records that nodes reconcile against.
@@ -36,6 +44,9 @@ pub(crate) struct DesiredState {
     /// The keys of pending volume deletion records.
     #[serde(default)]
     pub(crate) deletions: BTreeSet<String>,
+    /// The caps on disk I/O of the projects that have any.
+    #[serde(default)]
+    pub(crate) io_caps: BTreeMap<String, IoLimits>,
     /// The keys of undecodable records, whose entries here are stale or missing.
     unread: BTreeSet<String>,
 }
@@ -110,6 +121,18 @@ impl DesiredState {
         Ok(())
     }
 
+    /// Reads the caps on disk I/O from a project's record, and returns whether they have changed.
+    fn put_io_caps(&mut self, project: &str, key: &str, value: &[u8]) -> bool {
+        match decode::<QuotaUsage>(key, value).map(|usage| IoLimits::project_caps(&usage)) {
+            Ok(caps) if caps.is_unlimited() => self.io_caps.remove(project).is_some(),
+            Ok(caps) => self.io_caps.insert(project.to_owned(), caps) != Some(caps),
+            Err(error) => {
+                tracing::error!(error = %chain(&error), "cannot read a project's limits on disk I/O");
+                false
+            }
+        }
+    }
+
     /// Copies a record from the previous state.
     fn carry_over(&mut self, record_id: ResourceId, previous: &Self) {
         match record_id {
@@ -146,6 +169,9 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
+        if let Some(project) = key.strip_prefix(keys::PROJECTS) {
+            return self.put_io_caps(project, key, value);
+        }
         if key.starts_with(keys::DELETIONS) {
             return self.deletions.insert(key.to_owned());
         }
@@ -164,6 +190,9 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn remove(&mut self, key: &str) -> bool {
+        if let Some(project) = key.strip_prefix(keys::PROJECTS) {
+            return self.io_caps.remove(project).is_some();
+        }
         if self.deletions.remove(key) {
             return true;
         }

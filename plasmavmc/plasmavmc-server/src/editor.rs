@@ -6,16 +6,21 @@
 
 mod attachments;
 mod capacity;
+mod cdroms;
 mod disks;
+mod firmware;
 mod groups;
 mod hardware;
 mod host_names;
 mod images;
+mod imports;
 mod instances;
+mod interfaces;
 mod key_pairs;
 mod moves;
 mod nodes;
 mod orphans;
+mod pools;
 mod power;
 mod projects;
 mod read;
@@ -43,10 +48,13 @@ pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, ReleaseVolume, SetVolumeNode},
+    capacity::ReleaseCpus,
     groups::{CreateGroup, DeleteGroup},
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
+    imports::ImportVolume,
     instances::{CreateInstance, Created, UpdateInstance},
+    interfaces::{AttachInterface, DetachInterface, ForgetInterface},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
     moves::{CompleteMove, MoveInstance},
     nodes::{CordonNode, RemoveNode},
@@ -129,6 +137,9 @@ pub(crate) enum EditError {
     /// A resource's state does not allow the change.
     #[error("{0}")]
     Precondition(&'static str),
+    /// The change must wait until all nodes are upgraded.
+    #[error("{0}")]
+    NotUpgraded(String),
     #[error("there is no other node")]
     NoOtherNode,
     #[error("the instance is moving to another node; wait until the move has finished")]
@@ -207,6 +218,7 @@ pub(crate) struct Editor {
     hosts: Hosts,
     reserved_names: host_names::ReservedNames,
     metadata: MetadataBudget,
+    features: FeatureGate,
 }
 
 impl Editor {
@@ -216,12 +228,23 @@ impl Editor {
             hosts,
             reserved_names: host_names::ReservedNames::default(),
             metadata: MetadataBudget::new(keys::PREFIX, keys::COLLECTIONS),
+            features: FeatureGate::open(),
         }
     }
 
     /// Makes the default budgets wait until `gate` opens.
     pub(crate) fn with_gate(self, gate: FeatureGate) -> Self {
         Self { metadata: self.metadata.with_gate(gate), ..self }
+    }
+
+    /// Makes the features of level `INSTANCE_PROTECTION` wait until `features` opens.
+    pub(crate) fn with_features(self, features: FeatureGate) -> Self {
+        Self { features, ..self }
+    }
+
+    /// Returns the gate of feature level `INSTANCE_PROTECTION`.
+    pub(crate) fn features(&self) -> &FeatureGate {
+        &self.features
     }
 
     /// Returns the cache of all nodes.

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::{
     desired_state::{DesiredState, ProjectInstance},
+    io_limits::IoLimits,
     metadata::{
         keys,
         records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
@@ -52,6 +53,8 @@ pub(crate) struct Instance {
     /// The images used by the instance and its volumes.
     pub(crate) images: BTreeMap<Uuid, Arc<ImageRecord>>,
     pub(crate) snapshots: BTreeMap<Uuid, Arc<SnapshotRecord>>,
+    /// The instance's own limits, capped by those of its project.
+    pub(crate) io_limits: IoLimits,
 }
 
 impl Plan {
@@ -121,10 +124,12 @@ impl Instance {
             .values()
             .filter_map(|volume| volume.image)
             .chain(entry.record.image)
-            .chain(entry.record.cdrom);
+            .chain(entry.record.cd_images());
         let image = |id: Uuid| Some((id, Arc::clone(desired.images.get(id)?)));
         let images = images.filter_map(image).collect();
-        Self { id, entry, volumes, images, snapshots }
+        let io_caps = desired.io_caps.get(&entry.project).copied().unwrap_or_default();
+        let io_limits = entry.record.io_limits.capped_by(io_caps);
+        Self { id, entry, volumes, images, snapshots, io_limits }
     }
 
     /// Returns the ID of the instance's project.

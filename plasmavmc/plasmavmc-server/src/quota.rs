@@ -29,9 +29,15 @@ pub(crate) enum Quota {
     Templates,
     /// Per backup target. Records hold only the limit; the usage is measured at the target.
     BackupMib,
+    InstanceDiskIops,
+    InstanceDiskMibps,
 }
 
 impl Quota {
+    /// Limits on each instance of a project. They have no usage.
+    pub(crate) const IO_CAPS: [Self; 2] = [Self::InstanceDiskIops, Self::InstanceDiskMibps];
+
+    /// The quotas that have a usage.
     pub(crate) const ALL: [Self; 12] = [
         Self::Instances,
         Self::Cpus,
@@ -63,6 +69,8 @@ impl Countable for Quota {
             Self::Groups => "groups",
             Self::Templates => "templates",
             Self::BackupMib => "backup_mib",
+            Self::InstanceDiskIops => "instance_disk_iops",
+            Self::InstanceDiskMibps => "instance_disk_mibps",
         }
     }
 
@@ -80,6 +88,8 @@ impl Countable for Quota {
             Self::Groups => "group",
             Self::Templates => "template",
             Self::BackupMib => "MiB of backups",
+            Self::InstanceDiskIops => "IOPS per instance",
+            Self::InstanceDiskMibps => "MiB/s per instance",
         }
     }
 
@@ -91,11 +101,13 @@ impl Countable for Quota {
             Self::MemoryMib => 16 << 20,
             Self::VolumeGib => 1 << 20,
             Self::BackupMib => 1 << 30,
+            Self::InstanceDiskIops | Self::InstanceDiskMibps => u64::MAX,
         }
     }
 
     fn is_unit(self) -> bool {
         matches!(self, Self::MemoryMib | Self::VolumeGib | Self::ImageGib | Self::BackupMib)
+            || Self::IO_CAPS.contains(&self)
     }
 }
 

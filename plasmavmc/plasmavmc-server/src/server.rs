@@ -8,17 +8,18 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::PROJECT_ISOLATION,
+    feature_level::{INSTANCE_PROTECTION, PROJECT_ISOLATION},
 };
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         backups_server::BackupsServer, consoles_server::ConsolesServer, copies_server::CopiesServer,
         groups_server::GroupsServer, guests_server::GuestsServer, images_server::ImagesServer,
-        instances_server::InstancesServer, key_pairs_server::KeyPairsServer, machines_server::MachinesServer,
-        operations_server::OperationsServer, projects_server::ProjectsServer,
-        snapshots_server::SnapshotsServer, templates_server::TemplatesServer,
-        transfers_server::TransfersServer, volumes_server::VolumesServer,
+        imports_server::ImportsServer, instances_server::InstancesServer,
+        interfaces_server::InterfacesServer, key_pairs_server::KeyPairsServer,
+        machines_server::MachinesServer, operations_server::OperationsServer,
+        projects_server::ProjectsServer, replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
+        templates_server::TemplatesServer, transfers_server::TransfersServer, volumes_server::VolumesServer,
     },
 };
 
@@ -54,6 +55,7 @@ const STREAMS: &[&str] = &[
 /// program.
 const FINISHING: &[&str] = &[
     "/photon.plasmavmc.v1.Images/ImportImage",
+    "/photon.plasmavmc.v1.Imports/ImportDisks",
     "/photon.plasmavmc.v1.Consoles/RunProgram",
     "/photon.plasmavmc.v1.Copies/ReceiveVolume",
     "/photon.plasmavmc.v1.Backups/DeleteBackup",
@@ -131,7 +133,9 @@ pub(crate) async fn start(
     let verdicts = Verdicts::follow(&config.registry, PlasmaVmc::NAME, context)?;
     let hosts = Hosts::follow(store, Arc::new(move |node: &str| verdicts.has(node)));
     let isolation = context.feature_gate(PROJECT_ISOLATION);
-    let editor = Editor::new(store.clone(), hosts.clone()).with_gate(isolation.clone());
+    let editor = Editor::new(store.clone(), hosts.clone())
+        .with_gate(isolation.clone())
+        .with_features(context.feature_gate(INSTANCE_PROTECTION));
     let images = Images::new(config.images.as_ref(), &config.data_dir)?;
     if config.images.is_some() {
         let cleanup = api::run_image_gc(images.clone(), store.clone());
@@ -186,6 +190,7 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .streams(STREAMS)
         .finishing(FINISHING)
         .service(InstancesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(InterfacesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(OperationsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ConsolesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ImagesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
@@ -195,8 +200,10 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(GroupsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TemplatesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(BackupsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(ImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TransfersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(ReplicasServer::from_arc(Arc::clone(&api)))
         .internal(CopiesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))

@@ -7,8 +7,10 @@
 mod group;
 mod hardware;
 mod image;
+mod import;
 mod instance;
 mod interface;
+mod io_limits;
 mod key_pair;
 mod limits;
 mod snapshot;
@@ -24,12 +26,15 @@ pub(crate) use self::{
     group::new_group,
     hardware::merge_hardware,
     image::validate_image,
+    import::{ImportedVolume, imported_volumes},
     instance::{DISKS_MAX, new_instance, update_instance, validate_client_token, validate_shutdown_timeout},
+    interface::{INTERFACES_MAX, validate_interface},
+    io_limits::merge_io_limits,
     key_pair::new_key_pair,
     limits::parse_limits,
     snapshot::new_snapshot,
     template::{apply_template, new_template},
-    volume::{boot_disk_size, new_volume, update_volume},
+    volume::{POOL_NAME_RULE, boot_disk_size, new_volume, pool_name, update_volume, validate_pool},
 };
 
 /// The maximum length of a DNS label (RFC 1035 §2.3.4).

@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use plasmavmc_proto::v1::{
     backups_client::BackupsClient, consoles_client::ConsolesClient, groups_client::GroupsClient,
-    images_client::ImagesClient, instances_client::InstancesClient, key_pairs_client::KeyPairsClient,
-    machines_client::MachinesClient, operations_client::OperationsClient, projects_client::ProjectsClient,
-    snapshots_client::SnapshotsClient, templates_client::TemplatesClient, transfers_client::TransfersClient,
-    volumes_client::VolumesClient,
+    images_client::ImagesClient, imports_client::ImportsClient, instances_client::InstancesClient,
+    interfaces_client::InterfacesClient, key_pairs_client::KeyPairsClient, machines_client::MachinesClient,
+    operations_client::OperationsClient, projects_client::ProjectsClient, snapshots_client::SnapshotsClient,
+    templates_client::TemplatesClient, transfers_client::TransfersClient, volumes_client::VolumesClient,
 };
 use tonic::Request;
 
@@ -58,6 +58,10 @@ impl PlasmaVmc {
         BackupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
+    pub(crate) fn imports(&self) -> ImportsClient<AuthChannel> {
+        ImportsClient::new(self.channel.clone())
+    }
+
     /// Returns the client for long-running RPCs that read disks.
     pub(crate) fn transfers(&self) -> TransfersClient<AuthChannel> {
         TransfersClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
@@ -73,6 +77,10 @@ impl PlasmaVmc {
 
     pub(crate) fn snapshots(&self) -> SnapshotsClient<AuthChannel> {
         SnapshotsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    pub(crate) fn interfaces(&self) -> InterfacesClient<AuthChannel> {
+        InterfacesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     pub(crate) fn templates(&self) -> TemplatesClient<AuthChannel> {

@@ -165,6 +165,9 @@ impl ProjectUsage {
         let quotas = compute::quota_usage(&project);
         self.add(project.id, project.name, project.is_closed, &quotas);
         for quota in project.stocks {
+            if let Some((_, label)) = compute::IO_CAPS.iter().find(|(name, _)| *name == quota.resource) {
+                self.push(label, None, Some(quota.limit));
+            }
             self.add_metadata("vm", &quota.resource, quota.used, quota.limit);
         }
     }

@@ -11,24 +11,30 @@ pub(crate) const TRANSLATION: Translation =
     Translation { subcommand: "vm", fields: &FIELDS, referenced_fields: &[], list_hints: &LIST_HINTS };
 
 /// Each API field with the option or argument that sets it.
-const FIELDS: [(&str, &str); 30] = [
+const FIELDS: [(&str, &str); 36] = [
     ("expected_version", "--if-version"),
     ("cpus", "--cpus"),
     ("memory_mib", "--memory"),
     ("disk_bytes", "--disk"),
     ("size_bytes", "--size"),
     ("volumes", "--volume"),
+    ("disk_iops", "--disk-iops"),
+    ("disk_mibps", "--disk-mibps"),
+    ("cdrom", "--cdrom"),
+    ("driver_cdrom", "--driver-cdrom"),
     // Network interface fields.
     ("interfaces", "--network"),
     ("network", "--network"),
     ("port", "--port"),
     ("address", "address="),
+    ("mac_address", "mac="),
     ("security_groups", "group="),
     ("has_no_interface", "--no-network"),
     ("key_pairs", "--key"),
     ("user_data", "--user-data"),
     ("machine", "--node"),
     ("zone", "--zone"),
+    ("pool", "--pool"),
     ("group", "--group"),
     ("tags", "--tag"),
     ("recovers", "--recovers"),

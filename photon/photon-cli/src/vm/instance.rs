@@ -113,6 +113,9 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         recovers,
         hardware: devices.request(&Platform::default()),
         cdrom: devices.cdrom,
+        driver_cdrom: devices.driver_cdrom,
+        disk_iops: devices.disk_iops,
+        disk_mibps: devices.disk_mibps,
         tags: (!tags.is_empty()).then(|| Tags { tags: parse::tags(tags) }),
         ..UpdateInstanceRequest::default()
     };

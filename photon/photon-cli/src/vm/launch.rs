@@ -87,9 +87,9 @@ struct Size {
 /// Network options.
 #[derive(Debug, Args)]
 struct NetworkOptions {
-    /// Network name or ID, optionally followed by an address and security groups. Repeatable. Default: the
+    /// Network name or ID, optionally followed by addresses and security groups. Repeatable. Default: the
     /// project's network, or a new default network.
-    #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,group=GROUP]", value_parser = parse::interface)]
+    #[arg(long = "network", value_name = "NETWORK[,address=ADDRESS][,mac=MAC][,group=GROUP]", value_parser = parse::interface)]
     networks: Vec<InterfaceSpec>,
     /// Existing `photon net` port to attach (name or ID). Repeatable. Kept when the instance is deleted.
     #[arg(long = "port", value_name = "PORT", value_delimiter = ',')]
@@ -120,6 +120,9 @@ struct PlacementOptions {
     /// Node to run on. Default: one with capacity.
     #[arg(long, alias = "machine", value_name = "NODE", default_value = "", hide_default_value = true)]
     node: String,
+    /// Storage pool for the new disks. Default: the node's data directory, or the pools of a backup's disks.
+    #[arg(long, value_name = "POOL", default_value = "", hide_default_value = true)]
+    pool: String,
     /// Zone to run in.
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     zone: String,
@@ -160,8 +163,12 @@ impl FirstBoot {
 }
 
 impl Options {
+    pub(super) fn wait(&self) -> Wait {
+        Wait { no_wait: self.wait.no_wait }
+    }
+
     /// Builds the create request by applying these options to `base`.
-    fn into_request(self, base: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
+    pub(super) fn into_request(self, base: CreateInstanceRequest) -> Result<CreateInstanceRequest> {
         let user_data = self.first_boot.user_data()?;
         Ok(CreateInstanceRequest {
             name: self.name.unwrap_or_default(),
@@ -170,6 +177,9 @@ impl Options {
             memory_mib: self.size.memory.unwrap_or_default(),
             hardware: self.devices.request(&self.platform),
             cdrom: self.devices.cdrom.unwrap_or_default(),
+            driver_cdrom: self.devices.driver_cdrom.unwrap_or_default(),
+            disk_iops: self.devices.disk_iops,
+            disk_mibps: self.devices.disk_mibps,
             disk_bytes: self.size.disk.unwrap_or_default(),
             volumes: self.volumes,
             has_no_interface: self.networking.no_network,
@@ -180,6 +190,7 @@ impl Options {
             stays_off: self.off,
             machine: self.placement.node,
             zone: self.placement.zone,
+            pool: self.placement.pool,
             group: self.placement.group,
             tags: parse::tags(self.tags),
             recovers: self.placement.recovers,
@@ -203,7 +214,7 @@ pub(super) async fn launch(
     session: &Session,
     networks: Option<PrismNet>,
 ) -> Result<()> {
-    let wait = Wait { no_wait: options.wait.no_wait };
+    let wait = options.wait();
     let mut request = options.into_request(base)?;
     let needs_key = request.key_pairs.is_empty()
         && !request.has_no_interface
@@ -216,8 +227,13 @@ pub(super) async fn launch(
         "" => "the instance was not created".to_owned(),
         name => format!("instance {name} was not created"),
     })?;
+    finish(pending, &wait, session).await
+}
+
+/// Waits for a new instance, and prints it.
+pub(super) async fn finish(pending: Operation, wait: &Wait, session: &Session) -> Result<()> {
     let name = pending.instance.as_ref().map_or(&pending.instance_id, |instance| &instance.name).clone();
-    let launched = operation::wait_until_done(pending, &wait, session).await.with_context(|| {
+    let launched = operation::wait_until_done(pending, wait, session).await.with_context(|| {
         let log = session.command(&["log", &name]);
         let delete = session.command(&["delete", &name]);
         format!(

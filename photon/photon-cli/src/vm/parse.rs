@@ -75,11 +75,20 @@ pub(super) fn interface(text: &str) -> Result<InterfaceSpec, &'static str> {
             Some(("address", address)) if address.parse::<IpAddr>().is_ok() => {
                 address.clone_into(&mut interface.address);
             }
+            Some(("mac", mac)) if !mac.is_empty() => mac.clone_into(&mut interface.mac_address),
             Some(("group", group)) if !group.is_empty() => interface.security_groups.push(group.to_owned()),
             _ => return Err(expected),
         }
     }
     Ok(interface)
+}
+
+/// Parses a limit on disk I/O. The API represents `unlimited` as 0.
+pub(super) fn io_limit(text: &str) -> Result<u32, &'static str> {
+    if text.eq_ignore_ascii_case("unlimited") {
+        return Ok(0);
+    }
+    text.parse().map_err(|_error| "expected a whole number, or unlimited")
 }
 
 /// Parses `NAME[=VALUE]`. An empty string is accepted and means no tag, but a value without a name is an

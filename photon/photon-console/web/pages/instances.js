@@ -9,7 +9,8 @@ import { html } from "../vendor/preact.js";
 import { backups } from "./instances/backups.js";
 import { Images, KeyPairs, PlacementGroups } from "./instances/catalog.js";
 import { Display } from "./instances/display.js";
-import { changeCd, deleteInstance, launch, move, power, resize, togglePower } from "./instances/lifecycle.js";
+import { interfaces } from "./instances/interfaces.js";
+import { changeCd, deleteInstance, launch, limitIo, move, power, resize, togglePower } from "./instances/lifecycle.js";
 import { snapshots, volumes } from "./instances/volumes.js";
 
 /** @type {Record<string, Tone>} */
@@ -46,13 +47,15 @@ const summary = (instance) => [
       ...Object.fromEntries(Object.entries(COLUMNS).map(([title, cell]) => [title, cell(instance)])),
       Firmware: instance.hardware && fromEnum(instance.hardware.firmware, "FIRMWARE"),
       "Restart after node failure": instance.recovers ? "yes" : "no",
+      "Disk IOPS limit": instance.disk_iops || "none",
+      "Disk MiB/s limit": instance.disk_mibps || "none",
       "SSH keys": instance.key_pairs.join(", "),
       Tags: mono(Object.entries(instance.tags).map((tag) => tag.join("="))),
       Description: instance.description,
       Created: date(instance.created_unix_ms),
       ID: mono(instance.id),
     }),
-    [resize(instance), changeCd(instance), move(instance)],
+    [resize(instance), changeCd(instance), limitIo(instance), move(instance)],
   ),
   volumes(instance),
 ];
@@ -71,6 +74,7 @@ const Instance = ({ id }) =>
         Summary: () => summary(instance),
         Console: () => html`<${Display} instance=${instance} />`,
         Screen: () => html`<${Display} instance=${instance} isScreen />`,
+        Interfaces: () => interfaces(instance),
         Snapshots: () => snapshots(instance),
         Backups: () => backups(instance),
       }),

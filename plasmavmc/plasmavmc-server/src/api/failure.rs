@@ -36,6 +36,7 @@ impl From<EditError> for Status {
             | EditError::Moving
             | EditError::Unsupported { .. }
             | EditError::Precondition(_)
+            | EditError::NotUpgraded(_)
             | EditError::BootVolume { .. }
             | EditError::NotAttached { .. }
             | EditError::VolumeOnOtherNode { .. }

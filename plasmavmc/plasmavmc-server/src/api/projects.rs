@@ -32,6 +32,7 @@ impl Api {
             Some(Stock { resource: quota.name().to_owned(), used, limit })
         };
         let mut quotas: Vec<_> = Quota::ALL.into_iter().filter_map(to_proto).collect();
+        quotas.extend(Quota::IO_CAPS.into_iter().filter_map(to_proto).filter(|cap| cap.limit != u64::MAX));
         for quota in self.editor.metadata_quotas(&id, usage).await? {
             quotas.push(Stock {
                 resource: quota.kind.name().to_owned(),

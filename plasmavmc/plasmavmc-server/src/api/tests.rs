@@ -6,6 +6,7 @@ mod ec2;
 mod fixture;
 mod images;
 mod instances;
+mod interfaces;
 mod metrics;
 mod operations;
 
@@ -55,7 +56,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 69, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 72, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -96,7 +97,7 @@ async fn other_projects_resources_are_not_found() {
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,
             // This request's project is in a nested message.
-            "ImportImage" => continue,
+            "ImportImage" | "ImportDisks" => continue,
             _ => Code::NotFound,
         };
         assert_eq!(server.status_code(&path, Some(other), "default").await, expected, "{path}");

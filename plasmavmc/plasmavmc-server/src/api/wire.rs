@@ -35,6 +35,9 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -
         .into(),
         hardware: record.hardware.map(hardware),
         cdrom_image_id: id_or_empty(record.cdrom),
+        driver_cdrom_image_id: id_or_empty(record.driver_cdrom),
+        disk_iops: record.io_limits.iops,
+        disk_mibps: record.io_limits.mib_per_s,
         backup_schedule: record.backup_schedule.map(schedule),
         id: id.to_string(),
         project_id: project,
@@ -73,6 +76,7 @@ fn hardware(hardware: Hardware) -> v1::Hardware {
     v1::Hardware {
         firmware: firmware.into(),
         has_tpm: hardware.has_tpm,
+        os: if hardware.is_windows { v1::GuestOs::Windows } else { v1::GuestOs::Other }.into(),
         disk_bus: if hardware.has_sata_disks { v1::DiskBus::Sata } else { v1::DiskBus::Virtio }.into(),
         nic_model: if hardware.has_e1000 { v1::NicModel::E1000 } else { v1::NicModel::Virtio }.into(),
         boot_device: if hardware.boots_cdrom_first { v1::BootDevice::Cdrom } else { v1::BootDevice::Disk }
@@ -135,6 +139,7 @@ pub(super) fn volume(stored: Stored<VolumeRecord>) -> v1::Volume {
         copies: record.copies.into_iter().collect(),
         zone: record.zone,
         volume_type: record.volume_type,
+        pool: crate::spec::pool_name(&record.pool).to_owned(),
     }
 }
 
@@ -257,6 +262,7 @@ pub(super) fn node(name: &str, host: &Host, reported_unix_ms: u64) -> v1::Machin
         accelerator_reason: host.record.accelerator_reason.clone(),
         is_cordoned: host.is_cordoned,
         is_dead: host.is_dead,
+        pools: Vec::new(),
         reported_unix_ms: to_i64(reported_unix_ms),
     }
 }

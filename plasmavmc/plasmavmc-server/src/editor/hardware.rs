@@ -1,18 +1,17 @@
-//! The hardware of instances: their CPU, their CD, and the nodes that can run them.
+//! The hardware of instances: their CPU, their devices, and the nodes that can run them.
 
 use std::collections::BTreeSet;
 
 use plasmavmc_proto::v1::UpdateInstanceRequest;
 use uuid::Uuid;
 
-use super::{EditError, attachments::ensure_not_moving, disks::Disks, transaction::Transaction};
+use super::{
+    EditError, attachments::ensure_not_moving, capacity::check_cpus, disks::Disks, transaction::Transaction,
+};
 use crate::{
     hardware::{Firmware, Hardware, SATA_DISKS_MAX, UEFI_VARIABLES_BYTES, shared_features},
-    metadata::{
-        keys::Kind,
-        records::{Format, HostRecord, InstanceRecord, VolumeRecord},
-    },
-    spec::{self, InvalidField, quoted},
+    metadata::records::{HostRecord, InstanceRecord, VolumeRecord},
+    spec::{self, InvalidField},
 };
 
 impl Transaction<'_, '_> {
@@ -76,24 +75,17 @@ impl Transaction<'_, '_> {
         self.hosts.get(node).is_some_and(|host| host.record.capabilities.is_some())
     }
 
-    /// Inserts an ISO image into the CD drive. An empty name ejects the current one.
-    pub(super) async fn insert_cdrom(
-        &mut self,
-        id: Uuid,
-        record: &mut InstanceRecord,
-        id_or_name: &str,
+    /// Fails if the instance gains a setting that an older node would drop from its record.
+    pub(super) async fn require_new_settings(
+        &self,
+        before: Option<&InstanceRecord>,
+        after: &InstanceRecord,
     ) -> Result<(), EditError> {
-        let before = record.cdrom.take();
-        if !id_or_name.is_empty() {
-            let image = self.resolve_id(Kind::Image, id_or_name).await?;
-            if self.image(image).await?.format != Format::Iso {
-                return Err(InvalidField::new("cdrom", quoted(id_or_name), "an ISO image").into());
-            }
-            self.add_image_reference(image, id)?;
-            record.cdrom = Some(image);
+        if after.is_windows() && !before.is_some_and(InstanceRecord::is_windows) {
+            self.require_feature("hardware for Windows").await?;
         }
-        if let Some(ejected) = before.filter(|_| before != record.cdrom && before != record.image) {
-            self.release_image_reference(ejected, id);
+        if !after.io_limits.is_unlimited() && before.is_none_or(|before| before.io_limits.is_unlimited()) {
+            self.require_feature("a limit on disk I/O").await?;
         }
         Ok(())
     }
@@ -105,16 +97,19 @@ impl Transaction<'_, '_> {
         record: &mut InstanceRecord,
         request: &UpdateInstanceRequest,
     ) -> Result<(), EditError> {
-        if request.hardware.is_some() || request.cdrom.is_some() {
-            ensure_not_moving(record)?;
-        }
         if let Some(requested) = &request.hardware {
+            ensure_not_moving(record)?;
             let before = record.hardware.clone().unwrap_or_default();
             let mut after = spec::merge_hardware(Some(requested), before.clone())?;
-            if (after.firmware, after.has_tpm) != (before.firmware, before.has_tpm) {
-                return Err(EditError::Precondition(
-                    "firmware and TPM are chosen when an instance is created",
-                ));
+            if after.has_tpm != before.has_tpm {
+                return Err(EditError::Precondition("a TPM is chosen when an instance is created"));
+            }
+            if after.firmware != before.firmware {
+                // Both changes would rewrite the node's reservations.
+                if request.cpus.is_some() || request.memory_mib.is_some() {
+                    return Err(EditError::Precondition("change firmware and size in separate requests"));
+                }
+                Box::pin(self.change_firmware(id, record, &mut after)).await?;
             }
             if after.has_sata_disks != before.has_sata_disks && !self.is_off(id, record).await? {
                 return Err(EditError::Precondition("stop the instance before its disk bus is changed"));
@@ -126,25 +121,24 @@ impl Transaction<'_, '_> {
                 .await?;
             record.hardware = Some(after);
         }
-        if let Some(id_or_name) = &request.cdrom {
-            self.insert_cdrom(id, record, id_or_name).await?;
-        }
+        self.change_cdroms(id, record, request).await?;
         check_devices(record)
     }
 
-    /// Adds the volume of UEFI variables to a new instance that needs one.
+    /// Adds the volume of UEFI variables to an instance that needs one.
     pub(super) async fn add_firmware_volume(
         &mut self,
         instance: Uuid,
         hardware: &mut Hardware,
         disks: &mut Disks,
     ) -> Result<(), EditError> {
-        if hardware.firmware != Firmware::Bios {
+        if hardware.firmware != Firmware::Bios && hardware.firmware_volume.is_none() {
             let description = "UEFI variables".to_owned();
             let backup = disks.firmware_backup.take();
             let record = VolumeRecord {
                 description,
                 size_bytes: UEFI_VARIABLES_BYTES,
+                pool: disks.pool.clone(),
                 instance: Some(instance),
                 backup,
                 ..VolumeRecord::default()
@@ -159,12 +153,17 @@ impl Transaction<'_, '_> {
 
 /// Checks that a node can start the instance.
 pub(super) fn check_node(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
+    check_cpus(record, host)?;
     record.hardware.as_ref().map_or(Ok(()), |hardware| hardware.check_node(host.capabilities.as_ref()))
 }
 
 /// Rejects incompatible combinations of devices.
 pub(super) fn check_devices(record: &InstanceRecord) -> Result<(), EditError> {
     match &record.hardware {
+        _ if record.driver_cdrom.is_some() && !record.is_windows() => {
+            let accepted = "none: only an instance with --os windows has a second CD drive";
+            Err(InvalidField::new("driver_cdrom", "an ISO image", accepted).into())
+        }
         None if record.cdrom.is_some() => {
             Err(EditError::Precondition("the instance has no CD drive; any change of its hardware adds one"))
         }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
+    capacity::check_cpus,
     disks::Disks,
     hardware::{check_devices, check_node},
     requests::find_by_client_token,
@@ -27,7 +28,7 @@ use crate::{
         },
     },
     quota::Quota,
-    spec::{self, InvalidField},
+    spec::{self, ImportedVolume, InvalidField},
 };
 
 /// Creates an instance and its boot disk on a node with capacity for both.
@@ -41,6 +42,8 @@ pub(crate) struct CreateInstance<'a> {
     pub(crate) nics: Vec<NicRecord>,
     /// The backup that the request names.
     pub(crate) backup: Option<&'a Manifest>,
+    /// Uploaded disks, which take the place of a source. Their data is on the node that the request names.
+    pub(crate) imported: &'a [ImportedVolume],
 }
 
 /// The result of a launch request.
@@ -63,7 +66,10 @@ impl Change for CreateInstance<'_> {
         {
             return Ok(existing);
         }
-        let Origin { mut new, image, template } = transaction.origin(request).await?;
+        let Origin { mut new, image, template } = match self.imported {
+            [] => transaction.origin(request).await?,
+            _ => Origin { new: spec::new_instance(request, None)?, image: None, template: None },
+        };
         let name = spec::validate_host_name(self.host_name)?;
         let mut keys = transaction.public_keys(&request.key_pairs).await?;
         keys.extend(new.first_boot.keys.clone());
@@ -74,19 +80,15 @@ impl Change for CreateInstance<'_> {
             let requested =
                 spec::merge_hardware(request.hardware.as_ref(), backup_hardware.unwrap_or_default())?;
             let mut hardware = transaction.with_cpu_features(requested).await?;
+            transaction.add_imported_volumes(id, self.imported, &mut hardware, &mut disks).await?;
             transaction.add_firmware_volume(id, &mut hardware, &mut disks).await?;
             new.hardware = Some(hardware);
         }
-        let cdrom = match image.as_ref().filter(|(_, record)| record.format == Format::Iso) {
-            Some(_) if !request.cdrom.is_empty() => {
-                return Err(
-                    InvalidField::new("cdrom", "a second ISO image", "one; it can be changed later").into()
-                );
-            }
-            Some((image, _)) => image.to_string(),
-            None => request.cdrom.clone(),
-        };
-        transaction.insert_cdrom(id, &mut new, &cdrom).await?;
+        let installer = image.as_ref().filter(|(_, record)| record.format == Format::Iso);
+        transaction.insert_cdroms(id, &mut new, request, installer.map(|(image, _)| *image)).await?;
+        let saved_limits = backup.map(|manifest| manifest.io_limits).unwrap_or_default();
+        new.io_limits = spec::merge_io_limits(request.disk_iops, request.disk_mibps, saved_limits)?;
+        transaction.require_new_settings(None, &new).await?;
         transaction.usage.allocate(Quota::Instances, 1)?;
         transaction.usage.allocate(Quota::Cpus, new.cpus.into())?;
         transaction.usage.allocate(Quota::MemoryMib, new.memory_mib.into())?;
@@ -147,6 +149,7 @@ impl Change for UpdateInstance<'_> {
         };
         let mut record = spec::update_instance(request, before.clone(), image.as_ref())?;
         transaction.update_hardware(id, &mut record, request).await?;
+        transaction.require_new_settings(Some(&before), &record).await?;
         if (record.cpus < before.cpus || record.memory_mib < before.memory_mib)
             && !transaction.is_off(id, &before).await?
         {
@@ -154,29 +157,23 @@ impl Change for UpdateInstance<'_> {
         }
         transaction.adjust_usage(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
         transaction.adjust_usage(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
-        let resources = compute_resources(&record);
-        if resources != compute_resources(&before) {
-            let add_reservation = |reserved: &mut ReservedRecord| {
-                reserved.instances.insert(id, resources);
-            };
-            transaction.reserve(&record.machine, add_reservation).await?;
-            if let Some(destination) = &record.destination {
-                transaction.reserve(destination, add_reservation).await?;
-            }
+        if record.cpus > before.cpus {
+            transaction.suitable_nodes(Some(&record.machine), |host| check_cpus(&record, host)).await?;
+        }
+        if record.cpus != before.cpus || record.memory_mib != before.memory_mib {
+            transaction.reserve_compute(id, &record).await?;
         }
         transaction.rename(Kind::Instance, id, &before.name, &record.name).await?;
-        if record.cdrom != before.cdrom {
+        if record.firmware_volume() != before.firmware_volume() {
+            return transaction.bump_generation(id, version, record, "change the firmware");
+        }
+        if record.cdrom != before.cdrom || record.driver_cdrom != before.driver_cdrom {
             return transaction.bump_generation(id, version, record, "change the CD");
         }
         let record = InstanceRecord { stamp: transaction.restamp(&before.stamp), ..record };
         transaction.replace((Kind::Instance, id), version, &record)?;
         Ok(record)
     }
-}
-
-/// Returns the CPU and memory that an instance reserves on its node.
-pub(super) fn compute_resources(record: &InstanceRecord) -> Resources {
-    Resources { cpus: record.cpus, memory_mib: record.memory_mib.into(), disk_gib: 0 }
 }
 
 fn non_empty(text: &str) -> Option<&str> {
@@ -237,7 +234,7 @@ impl Transaction<'_, '_> {
             }
             None => None,
         };
-        let resources = compute_resources(record);
+        let resources = self.compute_resources(record);
         let disk_gib = disks.new_gib.values().sum();
         let node = disks.required_node(non_empty(&request.machine))?;
         let suitable = self.suitable_nodes(node, |host| check_node(record, host)).await?;

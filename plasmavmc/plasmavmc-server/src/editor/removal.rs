@@ -70,7 +70,7 @@ impl Change for PurgeInstance {
         transaction.usage.release(Quota::Cpus, record.cpus.into());
         transaction.usage.release(Quota::MemoryMib, record.memory_mib.into());
         transaction.rename(Kind::Instance, id, &record.name, "").await?;
-        for image in record.image.into_iter().chain(record.cdrom) {
+        for image in record.image.into_iter().chain(record.cd_images()) {
             transaction.release_image_reference(image, id);
         }
         transaction.records.delete_unchecked(keys::guest(&record.machine, id));

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{Change, EditError, transaction::Transaction};
+use super::{Change, EditError, interfaces::begin_detachment, transaction::Transaction};
 use crate::metadata::{keys::Kind, records::InstanceRecord};
 
 /// The change to roll back.
@@ -10,6 +10,7 @@ use crate::metadata::{keys::Kind, records::InstanceRecord};
 pub(crate) enum FailedChange {
     Move,
     Attach(Uuid),
+    AttachInterface(Uuid),
 }
 
 /// Rolls a change back, unless a newer one has superseded it. Returns whether the instance is still on the
@@ -45,6 +46,10 @@ impl Change for RollBack<'_> {
             FailedChange::Attach(volume) if record.disks.iter().any(|disk| disk.volume == volume) => {
                 record.disks.retain(|disk| disk.volume != volume);
                 transaction.free_volume(volume, &mut record).await?;
+                record.rollback = rollback;
+            }
+            FailedChange::AttachInterface(port) => {
+                begin_detachment(&mut record, port);
                 record.rollback = rollback;
             }
             FailedChange::Move | FailedChange::Attach(_) => {}

@@ -1,10 +1,14 @@
 //! Fixtures for editor tests, in which several editors can share one store.
 
+mod capacity;
+mod devices;
 mod groups;
 mod images;
+mod imports;
 mod instances;
 mod moves;
 mod nodes;
+mod pools;
 mod projects;
 mod recovery;
 mod removal;
@@ -58,6 +62,7 @@ impl Cloud {
     /// Writes a node's report on an instance.
     async fn report_guest(&self, node: &str, id: Uuid, (generation, state): (u64, GuestState)) {
         let guest = GuestRecord {
+            platform: None,
             refusal: None,
             generation,
             state,
@@ -134,8 +139,14 @@ async fn launch(
         LaunchPlan::Existing(existing) => return Ok(*existing),
         LaunchPlan::New(host_name) => host_name,
     };
-    let change =
-        CreateInstance { backup: None, id: Uuid::now_v7(), request, host_name: &host_name, nics: Vec::new() };
+    let change = CreateInstance {
+        backup: None,
+        imported: &[],
+        id: Uuid::now_v7(),
+        request,
+        host_name: &host_name,
+        nics: Vec::new(),
+    };
     Ok(editor.launch(project, &author(), &change).await?.0)
 }
 

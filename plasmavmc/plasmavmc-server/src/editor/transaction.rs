@@ -7,6 +7,7 @@ use std::{
 
 use metadata_store::{Entity, Version};
 use photon_records::unix_ms;
+use photon_runtime::feature_level::FeatureGate;
 use uuid::Uuid;
 
 use super::{Author, EditError, Editor};
@@ -26,6 +27,7 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) records: &'a mut photon_records::Transaction<'s>,
     pub(super) project: &'a str,
     pub(super) hosts: &'a Hosts,
+    pub(super) features: &'a FeatureGate,
     author: &'a Author,
     /// The project's usage and quotas, including this change.
     pub(super) usage: QuotaUsage,
@@ -44,8 +46,18 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<Self, EditError> {
         let before: (Version, QuotaUsage) = records.read(&keys::project(project)).await?.unwrap_or_default();
         let hosts = &editor.hosts;
+        let features = &editor.features;
         let usage = before.1.clone();
-        Ok(Self { records, project, hosts, author, usage, before, released_images: BTreeMap::new() })
+        Ok(Self {
+            records,
+            project,
+            hosts,
+            features,
+            author,
+            usage,
+            before,
+            released_images: BTreeMap::new(),
+        })
     }
 
     /// Stages the implied writes: the project's usage, and the removal of deleted images that are no longer
@@ -64,6 +76,12 @@ impl<'a, 's> Transaction<'a, 's> {
     /// resources without altering it.
     pub(super) fn require_project_unchanged(&mut self) {
         self.records.require_unchanged(keys::project(self.project), self.before.0);
+    }
+
+    /// Fails if a node does not support `feature` yet.
+    pub(super) async fn require_feature(&self, feature: &str) -> Result<(), EditError> {
+        let result = self.features.require(feature).await;
+        result.map_err(|status| EditError::NotUpgraded(status.message().to_owned()))
     }
 
     /// Reads a resource of the project.

@@ -27,6 +27,7 @@
 use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/plasmavmc/";
+pub(crate) const PROJECTS: &str = "/plasmavmc/projects/";
 /// Prefixes of per-node records.
 pub(crate) const NODES: &str = "/plasmavmc/machines/";
 pub(crate) const HOSTS: &str = "/plasmavmc/hosts/";
@@ -140,7 +141,7 @@ pub(crate) fn token(project: &str, digest: &str) -> String {
 }
 
 pub(crate) fn project(id: &str) -> String {
-    format!("{PREFIX}projects/{id}")
+    format!("{PROJECTS}{id}")
 }
 
 pub(crate) fn host(node: &str) -> String {

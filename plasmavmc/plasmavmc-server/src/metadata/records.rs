@@ -12,7 +12,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::backups::{BackupDisk, BackupSchedule};
-use crate::hardware::{Capabilities, Hardware};
+pub(crate) use super::leases::LeaseRecord;
+use crate::{
+    hardware::{Capabilities, Hardware},
+    io_limits::IoLimits,
+    platform::Platform,
+};
 
 /// The desired state of an instance. Its project is part of the record's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +98,14 @@ pub(crate) struct InstanceRecord {
     pub(crate) rollback: Option<(u64, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup_schedule: Option<BackupSchedule>,
+    /// The image in the second CD drive, which only Windows instances have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) driver_cdrom: Option<Uuid>,
+    /// Detached interfaces whose ports the node has not released yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) detaching_nics: Vec<NicRecord>,
+    #[serde(default, skip_serializing_if = "IoLimits::is_unlimited")]
+    pub(crate) io_limits: IoLimits,
 }
 
 impl InstanceRecord {
@@ -100,6 +113,20 @@ impl InstanceRecord {
     /// as a disk.
     pub(crate) fn firmware_volume(&self) -> Option<Uuid> {
         self.hardware.as_ref()?.firmware_volume
+    }
+
+    pub(crate) fn is_windows(&self) -> bool {
+        self.hardware.as_ref().is_some_and(|hardware| hardware.is_windows)
+    }
+
+    /// Returns the images in both CD drives.
+    pub(crate) fn cd_images(&self) -> impl Iterator<Item = Uuid> {
+        self.cdrom.into_iter().chain(self.driver_cdrom)
+    }
+
+    /// Returns all interfaces that hold a port, including those that are being detached.
+    pub(crate) fn all_nics(&self) -> impl Iterator<Item = &NicRecord> {
+        self.nics.iter().chain(&self.detaching_nics)
     }
 
     /// Returns all disks except the firmware volume.
@@ -199,6 +226,9 @@ pub(crate) struct VolumeRecord {
     pub(crate) zone: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) volume_type: String,
+    /// The storage pool on every node that has a copy. Empty for the data directory.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) pool: String,
 }
 
 impl Entity for VolumeRecord {
@@ -407,6 +437,8 @@ pub(crate) struct HostRecord {
     /// `None` if the node runs the second release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) capabilities: Option<Capabilities>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) pools: BTreeMap<String, crate::hosts::PoolRecord>,
 }
 
 impl Entity for HostRecord {
@@ -434,31 +466,13 @@ pub(crate) struct ReservedRecord {
     /// Disk space in GiB per volume, including unattached volumes and those not yet created on the node.
     #[serde(default)]
     pub(crate) volumes: BTreeMap<Uuid, u64>,
+    /// The named pool of each volume that has one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) pools: BTreeMap<Uuid, String>,
 }
 
 impl Entity for ReservedRecord {
     const KIND: &'static str = "Reserved";
-    const SCHEMA: u32 = 1;
-}
-
-/// Names the owner of a node's leased instances. The node itself is the owner for as long as it renews this
-/// record. If it stops, another node takes over and restarts the instances elsewhere. A renewal changes only
-/// the record's version.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LeaseRecord {
-    /// A node name.
-    pub(crate) owner: String,
-}
-
-impl LeaseRecord {
-    /// Creates a lease owned by the given node.
-    pub(crate) fn new(node: &str) -> Self {
-        Self { owner: node.to_owned() }
-    }
-}
-
-impl Entity for LeaseRecord {
-    const KIND: &'static str = "Lease";
     const SCHEMA: u32 = 1;
 }
 
@@ -476,6 +490,9 @@ pub(crate) struct DeletionRecord {
 pub(crate) struct OrphansRecord {
     /// The size of each volume.
     pub(crate) volumes: BTreeMap<Uuid, u64>,
+    /// The named pool of each volume that has one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) pools: BTreeMap<Uuid, String>,
 }
 
 impl Entity for OrphansRecord {
@@ -491,6 +508,9 @@ impl Entity for DeletionRecord {
 /// An instance's status as reported by a node. Only that node writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestRecord {
+    /// `None` if no guest is running, and on older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) platform: Option<Platform>,
     /// Why the last requested change was rejected, leaving the instance unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) refusal: Option<String>,

@@ -1,4 +1,4 @@
-//! Creates ports for a new instance's interfaces, or claims existing ones.
+//! Creates ports for an instance's interfaces, or claims existing ones.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::{DEVICE_OWNER, Networks, ignore_not_found, parse_field};
-use crate::metadata::records::NicRecord;
+use crate::metadata::records::{InstanceRecord, NicRecord};
 
 /// The instance that a port is for.
 #[derive(Debug, Clone, Copy)]
@@ -63,6 +63,61 @@ impl Networks {
         Ok(())
     }
 
+    /// Creates or claims the port of another interface for an existing instance.
+    pub(crate) async fn add_port(
+        &self,
+        project: &str,
+        instance: Uuid,
+        record: &InstanceRecord,
+        spec: &InterfaceSpec,
+    ) -> Result<NicRecord, Status> {
+        let owner = Owner { project, instance, host_name: &record.first_boot.host_name };
+        self.create_nic(owner, record.nics.len(), spec).await
+    }
+
+    /// Deletes or releases one port. A retry leaves the port alone if it has another user by then.
+    pub(crate) async fn remove_port(
+        &self,
+        project: &str,
+        instance: Uuid,
+        nic: &NicRecord,
+    ) -> Result<(), Status> {
+        let id = nic.port.to_string();
+        if nic.ends_with_instance {
+            return self.delete_port(project, &id).await;
+        }
+        ignore_not_found(match self.get_port(project, &id).await {
+            Ok(port) if port.device_id == instance.to_string() => self.release(project, nic.port).await,
+            result => result.map(drop),
+        })
+    }
+
+    /// Deletes or releases all ports of an instance that is being deleted.
+    pub(crate) async fn remove_all_ports(
+        &self,
+        project: &str,
+        instance: Uuid,
+        record: &InstanceRecord,
+    ) -> Result<(), Status> {
+        for nic in &record.detaching_nics {
+            self.remove_port(project, instance, nic).await?;
+        }
+        self.delete_ports(project, &record.nics).await
+    }
+
+    /// Returns the IDs of the network and the port with this name, as far as they exist.
+    pub(crate) async fn ids_by_name(&self, project: &str, name: &str) -> Result<Vec<String>, Status> {
+        let mut ids = Vec::new();
+        ignore_not_found(self.get_network(project, name).await.map(|network| ids.push(network.id)))?;
+        ignore_not_found(self.get_port(project, name).await.map(|port| ids.push(port.id)))?;
+        Ok(ids)
+    }
+
+    async fn get_port(&self, project: &str, id_or_name: &str) -> Result<Port, Status> {
+        let request = GetPortRequest { project: project.to_owned(), port: id_or_name.to_owned() };
+        self.map_response(self.ports().get_port(request).await)
+    }
+
     pub(super) async fn delete_port(&self, project: &str, port: &str) -> Result<(), Status> {
         let project = project.to_owned();
         let port = port.to_owned();
@@ -80,13 +135,12 @@ impl Networks {
             return self.claim_port(owner, &spec.port).await;
         }
         let network = self.resolve_network(owner.project, &spec.network).await?;
-        let Owner { instance, host_name, .. } = owner;
+        let host_name = owner.host_name;
         let name = if index == 0 { host_name.to_owned() } else { format!("{host_name}-{}", index + 1) };
         let port = match self.create_port(owner, &network, spec, name).await {
-            // The port of a recently deleted instance may still have this name. Port names are only labels,
-            // so use a unique one.
+            // Another port may have this name. Port names are only labels, so use a unique one.
             Err(status) if status.code() == Code::AlreadyExists => {
-                let name = format!("{host_name}-{instance}-{}", index + 1);
+                let name = format!("{host_name}-{}", Uuid::now_v7());
                 self.create_port(owner, &network, spec, name).await
             }
             created => created,
@@ -107,6 +161,7 @@ impl Networks {
             name: Some(name),
             fixed_ips: (!spec.address.is_empty()).then(|| FixedIpSpecs { fixed_ips: vec![address] }),
             security_groups: (!spec.security_groups.is_empty()).then_some(groups),
+            mac_address: (!spec.mac_address.is_empty()).then(|| spec.mac_address.clone()),
             device_id: Some(owner.instance.to_string()),
             device_owner: Some(DEVICE_OWNER.to_owned()),
             dns_name: Some(owner.host_name.to_owned()),
@@ -124,10 +179,8 @@ impl Networks {
     /// Claims an existing, unused port. Leaves `device_owner` unchanged, so that the port is never deleted
     /// with an instance.
     async fn claim_port(&self, owner: Owner<'_>, id_or_name: &str) -> Result<NicRecord, Status> {
-        let project = owner.project.to_owned();
         let instance = owner.instance.to_string();
-        let request = GetPortRequest { project, port: id_or_name.to_owned() };
-        let port = self.map_response(self.ports().get_port(request).await)?;
+        let port = self.get_port(owner.project, id_or_name).await?;
         if !port.device_id.is_empty() && port.device_id != instance {
             let Port { device_owner, device_id, .. } = &port;
             let message = format!("port {id_or_name} already belongs to {device_owner} {device_id}");

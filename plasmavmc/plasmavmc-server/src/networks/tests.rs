@@ -80,6 +80,9 @@ async fn preexisting_port_outlives_its_instance() {
         networks.ports_created_before(u64::MAX).await.unwrap().is_empty(),
         "a claimed port is never an orphan"
     );
+    // A previous user's late retry must not take the port away.
+    networks.remove_port("shop", Uuid::now_v7(), &nics[0]).await.unwrap();
+    assert_eq!(server.port(&id).unwrap().device_id, instance.to_string());
     networks.delete_ports("shop", &nics).await.unwrap();
     assert_eq!(server.port(&id).unwrap().device_id, "");
 }

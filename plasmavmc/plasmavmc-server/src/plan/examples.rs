@@ -50,6 +50,9 @@ pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
     InstanceRecord {
         hardware: None,
         cdrom: None,
+        driver_cdrom: None,
+        detaching_nics: Vec::new(),
+        io_limits: IoLimits::default(),
         live_move: None,
         migration: None,
         detaching: [].into(),
@@ -100,6 +103,7 @@ pub(crate) fn nic(port: Uuid) -> NicRecord {
 pub(crate) fn volume() -> VolumeRecord {
     VolumeRecord {
         backup: None,
+        pool: String::new(),
         volume_type: String::new(),
         zone: String::new(),
         name: String::new(),

@@ -3,9 +3,12 @@
 use photon_records::DesiredState as _;
 
 use super::{examples::PlanFixture, *};
-use crate::metadata::{
-    keys::Kind,
-    records::{Format, SnapshotState, Stamp, TemplateCopy, TemplateState},
+use crate::{
+    metadata::{
+        keys::Kind,
+        records::{Format, SnapshotState, Stamp, TemplateCopy, TemplateState},
+    },
+    quota::{Quota, QuotaUsage},
 };
 
 #[test]
@@ -107,4 +110,27 @@ fn instance_arc_is_reused_until_its_records_change() {
     fixture.remove(Kind::Instance, web);
     let plan = fixture.next_plan();
     assert!(!plan.instances.contains_key(&web) && plan.volumes.contains_key(&disk));
+}
+
+#[test]
+fn project_caps_lower_io_limits() {
+    let mut fixture = PlanFixture::new();
+    let id = Uuid::now_v7();
+    let io_limits = IoLimits { iops: 100, mib_per_s: 0 };
+    fixture.put(Kind::Instance, id, &InstanceRecord { io_limits, ..examples::instance(&[], &[]) });
+    for (project, cap, expected) in [
+        ("other", 1, io_limits),
+        ("shop", 50, IoLimits { iops: 50, mib_per_s: 50 }),
+        ("shop", 500, IoLimits { iops: 100, mib_per_s: 500 }),
+        ("shop", u64::MAX, io_limits),
+    ] {
+        let mut usage = QuotaUsage::default();
+        for quota in Quota::IO_CAPS {
+            usage.limit(quota, cap);
+        }
+        let value = metadata_store::encode(&usage).unwrap();
+        assert!(fixture.desired.put(&keys::project(project), &value));
+        assert!(!fixture.desired.put(&keys::project(project), &value));
+        assert_eq!(fixture.instance(id).io_limits, expected);
+    }
 }

@@ -1,6 +1,6 @@
 //! Validates requested virtual hardware.
 
-use plasmavmc_proto::v1::{self, BootDevice, DiskBus, NicModel};
+use plasmavmc_proto::v1::{self, BootDevice, DiskBus, GuestOs, NicModel};
 
 use super::{InvalidField, validate_text};
 use crate::hardware::{Firmware, Hardware};
@@ -41,6 +41,7 @@ pub(crate) fn merge_hardware(
             BootDevice::Cdrom.into(),
             current.boots_cdrom_first,
         )?,
+        is_windows: enum_to_flag("os", requested.os, GuestOs::Windows.into(), current.is_windows)?,
         cpu_model: match requested.cpu_model.as_str() {
             "" => current.cpu_model,
             "auto" => None,

@@ -6,10 +6,13 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 
 use super::{
-    InvalidField, in_range, interface::validate_interfaces, key_pair::normalize_public_key, quoted,
-    validate_host_name, validate_len, validate_tags, validate_text,
+    InvalidField, in_range, interface::validate_interfaces, key_pair::normalize_public_key, merge_io_limits,
+    quoted, validate_host_name, validate_len, validate_tags, validate_text,
 };
-use crate::metadata::records::{FirstBootRecord, ImageRecord, InstanceRecord, Power, Stamp};
+use crate::{
+    io_limits::IoLimits,
+    metadata::records::{FirstBootRecord, ImageRecord, InstanceRecord, Power, Stamp},
+};
 
 /// The number of CPUs that the xAPIC, which all guests support, can address.
 const CPUS_MAX: u32 = 255;
@@ -93,6 +96,9 @@ fn blank() -> InstanceRecord {
         token: String::new(),
         hardware: None,
         cdrom: None,
+        driver_cdrom: None,
+        detaching_nics: Vec::new(),
+        io_limits: IoLimits::default(),
         live_move: None,
         migration: None,
         detaching: BTreeSet::new(),
@@ -120,6 +126,7 @@ pub(crate) fn update_instance(
             .memory_mib
             .map_or(Ok(current.memory_mib), |requested| validate_memory(requested, image))?,
         recovers: request.recovers.unwrap_or(current.recovers),
+        io_limits: merge_io_limits(request.disk_iops, request.disk_mibps, current.io_limits)?,
         tags: request.tags.as_ref().map_or(Ok(current.tags), |requested| validate_tags(&requested.tags))?,
         ..current
     })

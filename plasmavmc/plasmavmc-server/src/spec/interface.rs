@@ -6,7 +6,7 @@ use plasmavmc_proto::v1::InterfaceSpec;
 
 use super::{InvalidField, quoted, validate_len};
 
-const INTERFACES_MAX: usize = 8;
+pub(crate) const INTERFACES_MAX: usize = 8;
 
 /// Checks the number of interfaces and that their fields are consistent.
 pub(super) fn validate_interfaces(
@@ -22,11 +22,12 @@ pub(super) fn validate_interfaces(
     })
 }
 
-fn validate_interface(spec: &InterfaceSpec) -> Result<(), InvalidField> {
-    let InterfaceSpec { network, port, address, security_groups } = spec;
-    let describes_new_port = !network.is_empty() || !address.is_empty() || !security_groups.is_empty();
+pub(crate) fn validate_interface(spec: &InterfaceSpec) -> Result<(), InvalidField> {
+    let InterfaceSpec { network, port, address, security_groups, mac_address } = spec;
+    let describes_new_port =
+        !network.is_empty() || !address.is_empty() || !security_groups.is_empty() || !mac_address.is_empty();
     if describes_new_port && !port.is_empty() {
-        let accepted = "only a port, which already determines the network, address and security groups";
+        let accepted = "only a port, which already determines the network, addresses and security groups";
         return Err(InvalidField::new("port", quoted(port), accepted));
     }
     match address.parse::<IpAddr>() {

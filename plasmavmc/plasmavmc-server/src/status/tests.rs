@@ -14,6 +14,9 @@ fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
     InstanceRecord {
         hardware: None,
         cdrom: None,
+        driver_cdrom: None,
+        detaching_nics: Vec::new(),
+        io_limits: Default::default(),
         live_move: None,
         migration: None,
         detaching: [].into(),
@@ -51,6 +54,7 @@ fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
 
 fn guest(generation: u64, state: GuestState) -> Option<GuestRecord> {
     Some(GuestRecord {
+        platform: None,
         refusal: None,
         generation,
         state,

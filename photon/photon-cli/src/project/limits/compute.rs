@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use clap::Args;
 use plasmavmc_proto::v1::Project;
 
+use super::unlimited_or;
 use crate::vm::parse::{self, GIB, MIB};
 
 /// The API name and display label of each quota.
@@ -22,6 +23,10 @@ const KINDS: [(&str, &str); 12] = [
     ("templates", "templates"),
     ("backup_mib", "backup MiB"),
 ];
+
+/// The API name and display label of each limit that applies per instance.
+pub(super) const IO_CAPS: [(&str, &str); 2] =
+    [("instance_disk_iops", "instance disk IOPS"), ("instance_disk_mibps", "instance disk MiBps")];
 
 /// PlasmaVMC quotas.
 #[derive(Debug, Args)]
@@ -62,6 +67,12 @@ pub(super) struct ComputeQuotas {
     /// Maximum total size of instance backups at each target, before compression, e.g. 2T.
     #[arg(long, value_name = "SIZE", value_parser = parse::disk, group = "limits")]
     backup_space: Option<u64>,
+    /// Maximum disk reads and writes per second of each instance, or `unlimited`.
+    #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| unlimited_or(text, str::parse))]
+    instance_disk_iops: Option<u64>,
+    /// Maximum MiB that each instance reads and writes per second, or `unlimited`.
+    #[arg(long, value_name = "NUMBER", group = "limits", value_parser = |text: &str| unlimited_or(text, str::parse))]
+    instance_disk_mibps: Option<u64>,
 }
 
 impl ComputeQuotas {
@@ -81,8 +92,10 @@ impl ComputeQuotas {
             self.instance_groups,
             self.templates,
             self.backup_space.map(|bytes| bytes.div_ceil(MIB)),
+            self.instance_disk_iops,
+            self.instance_disk_mibps,
         ];
-        let limits = KINDS.iter().zip(values);
+        let limits = KINDS.iter().chain(&IO_CAPS).zip(values);
         limits.filter_map(|((resource, _), limit)| Some(((*resource).to_owned(), limit?))).collect()
     }
 }

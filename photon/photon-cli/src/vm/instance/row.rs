@@ -71,6 +71,12 @@ pub(in crate::vm) struct InstanceRow {
     cdrom_image_id: String,
     #[serde(skip)]
     cdrom: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    driver_cdrom_image_id: String,
+    #[serde(skip)]
+    driver_cdrom: String,
+    disk_iops: u32,
+    disk_mibps: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_schedule: Option<ScheduleRow>,
 }
@@ -121,6 +127,10 @@ impl InstanceRow {
             hardware: instance.hardware.map(HardwareRow::from),
             cdrom: images.name_or_id(&instance.cdrom_image_id),
             cdrom_image_id: instance.cdrom_image_id,
+            driver_cdrom: images.name_or_id(&instance.driver_cdrom_image_id),
+            driver_cdrom_image_id: instance.driver_cdrom_image_id,
+            disk_iops: instance.disk_iops,
+            disk_mibps: instance.disk_mibps,
             backup_schedule: instance.backup_schedule.map(ScheduleRow::from),
         }
     }
@@ -131,6 +141,12 @@ impl InstanceRow {
 
     fn state(&self) -> String {
         self.state.to_ascii_lowercase()
+    }
+
+    fn io_limits(&self) -> String {
+        let iops = (self.disk_iops > 0).then(|| format!("{} IOPS", self.disk_iops));
+        let bandwidth = (self.disk_mibps > 0).then(|| format!("{} MiB/s", self.disk_mibps));
+        iops.into_iter().chain(bandwidth).collect::<Vec<_>>().join(", ")
     }
 
     fn memory(&self) -> String {
@@ -161,6 +177,8 @@ impl InstanceRow {
             ("image", self.image.clone()),
             ("hardware", self.hardware.as_ref().map(HardwareRow::summary).unwrap_or_default()),
             ("cd", self.cdrom.clone()),
+            ("driver cd", self.driver_cdrom.clone()),
+            ("disk limits", self.io_limits()),
             ("backups", self.backup_schedule.as_ref().map(ScheduleRow::summary).unwrap_or_default()),
         ];
         let disks = self.volumes.iter().map(|volume| ("disk", volume.summary(volumes)));

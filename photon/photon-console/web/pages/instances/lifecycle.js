@@ -7,13 +7,14 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 
 const POLL_INTERVAL_MS = 500;
+const ISO_IMAGES = vm.names("Images/ListImages", ({ format }) => format === "IMAGE_FORMAT_ISO");
 
 /**
  * Starts an operation and follows it in the task list. It polls, because browsers allow only six open streams to a server.
- * @type {(task: Task, method: string, request: Resource) => Promise<void>}
+ * @type {(task: Task, method: string, request: Resource, service?: string) => Promise<void>}
  */
-export async function operate(task, method, request) {
-  let operation = await vm.call(`Instances/${method}`, request);
+export async function operate(task, method, request, service = "Instances") {
+  let operation = await vm.call(`${service}/${method}`, request);
   task.detach();
   while (operation.state === "OPERATION_STATE_RUNNING") {
     task.report(operation.phase, operation.percent / 100);
@@ -67,6 +68,9 @@ export const launch = {
       hint: "A script or #cloud-config for the first boot.",
       advanced: true,
     },
+    { name: "pool", label: "Storage pool", advanced: true },
+    { name: "os", label: "Guest system", options: ["windows"], blank: "other", advanced: true },
+    { name: "driver_cdrom", label: "Driver CD", options: ISO_IMAGES, blank: "None", advanced: true, when: (input) => input.os },
     { name: "firmware", label: "Firmware", options: ["uefi", "secure-boot"], blank: "bios", advanced: true },
     { name: "disk_bus", label: "Disk bus", options: ["sata"], blank: "virtio", advanced: true },
     { name: "nic", label: "NIC model", options: ["e1000"], blank: "virtio", advanced: true },
@@ -74,13 +78,14 @@ export const launch = {
     { name: "recovers", label: "Restart on another node if its node fails", type: "checkbox", advanced: true },
     { name: "off", label: "Do not start it yet", type: "checkbox", advanced: true },
   ],
-  command: ({ name, image, memory, disk, network, security, user_data, disk_bus, ...flags }) =>
+  command: ({ name, image, memory, disk, network, security, user_data, disk_bus, driver_cdrom, ...flags }) =>
     photon("vm launch", [image, name], {
       ...flags,
       memory: unit(memory, "M"),
       disk: unit(disk, "G"),
       network: security ? `${network},group=${security}` : network,
       "disk-bus": disk_bus,
+      "driver-cdrom": driver_cdrom,
       "user-data": user_data && "user-data.txt",
     }),
   run: async ({ name, image, cpus, group, recovers, network, ...input }, task) =>
@@ -91,12 +96,15 @@ export const launch = {
       group,
       recovers,
       memory_mib: input.memory,
+      pool: input.pool,
       disk_bytes: input.disk && input.disk * GIB,
       interfaces: network && [{ network, security_groups: input.security && [input.security] }],
       key_pairs: input.key && [input.key],
       user_data: await base64(input.user_data?.trimStart()),
       stays_off: input.off,
+      driver_cdrom: input.driver_cdrom,
       hardware: {
+        os: toEnum(input.os, "GUEST_OS"),
         firmware: toEnum(input.firmware, "FIRMWARE"),
         disk_bus: toEnum(input.disk_bus, "DISK_BUS"),
         nic_model: toEnum(input.nic, "NIC_MODEL"),
@@ -138,15 +146,32 @@ export const changeCd = (instance) => ({
   label: "Change CD",
   subject: nameOf(instance),
   fields: [
+    { name: "cdrom", label: "ISO image", blank: "None (eject)", options: ISO_IMAGES },
     {
-      name: "cdrom",
-      label: "ISO image",
-      blank: "None (eject)",
-      options: vm.names("Images/ListImages", ({ format }) => format === "IMAGE_FORMAT_ISO"),
+      name: "second",
+      label: "In the driver CD drive",
+      type: "checkbox",
+      when: () => instance.hardware?.os === "GUEST_OS_WINDOWS",
     },
   ],
-  command: ({ cdrom = "" }) => photon("vm update", [nameOf(instance)], { cdrom: [cdrom] }),
-  run: ({ cdrom = "" }) => vm.call("Instances/UpdateInstance", { instance: instance.id, cdrom }),
+  command: ({ cdrom = "", second }) => photon("vm update", [nameOf(instance)], { [second ? "driver-cdrom" : "cdrom"]: [cdrom] }),
+  run: ({ cdrom = "", second }) =>
+    vm.call("Instances/UpdateInstance", { instance: instance.id, [second ? "driver_cdrom" : "cdrom"]: cdrom }),
+});
+
+/** @type {RowAction} */
+export const limitIo = (instance) => ({
+  label: "Limit disk I/O",
+  subject: nameOf(instance),
+  text: "The limits apply at once, to all disks together. Leave a field empty for no limit.",
+  fields: [
+    { name: "disk_iops", label: "Requests per second", type: "number", value: instance.disk_iops || undefined },
+    { name: "disk_mibps", label: "MiB per second", type: "number", value: instance.disk_mibps || undefined },
+  ],
+  command: ({ disk_iops = "unlimited", disk_mibps = "unlimited" }) =>
+    photon("vm update", [nameOf(instance)], { "disk-iops": disk_iops, "disk-mibps": disk_mibps }),
+  run: ({ disk_iops = 0, disk_mibps = 0 }) =>
+    vm.call("Instances/UpdateInstance", { instance: instance.id, disk_iops, disk_mibps }),
 });
 
 /** @type {RowAction} */

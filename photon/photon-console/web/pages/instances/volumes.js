@@ -15,9 +15,9 @@ const SIZE = { name: "size", label: "Size (GiB)", type: "number", required: true
 /** @type {Action} */
 const createVolume = {
   label: "Create volume",
-  fields: [NAME, SIZE],
-  command: ({ name, size }) => photon("vm volume create", [name], { size: unit(size, "G") }),
-  run: ({ name, size }) => vm.call("Volumes/CreateVolume", { name, size_bytes: size * GIB }),
+  fields: [NAME, SIZE, { name: "pool", label: "Storage pool", advanced: true }],
+  command: ({ name, size, pool }) => photon("vm volume create", [name], { size: unit(size, "G"), pool }),
+  run: ({ name, size, pool }) => vm.call("Volumes/CreateVolume", { name, size_bytes: size * GIB, pool }),
 };
 
 /** @type {(row: Resource) => Actions} */
@@ -74,6 +74,7 @@ export function volumes(instance) {
       Size: (row) => bytes(row.size_bytes),
       Instance: (row) => row.owner && link(row.owner, "instances/instance", { id: row.instance_id }),
       Nodes: (row) => [row.machine, ...row.copies].join(", "),
+      Pool: (row) => row.pool,
     },
     rowActions: volumeActions,
   });

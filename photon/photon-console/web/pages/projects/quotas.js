@@ -29,6 +29,7 @@ const titleOf = ({ resource }) => describe(resource)[0].replaceAll("-", " ").rep
 
 /** @param {Resource} quota */
 function usage(quota) {
+  if (quota.resource.startsWith("instance_disk_")) return `${count(quota.limit)} per instance`;
   const [, suffix, scale = 1] = describe(quota.resource);
   const format = suffix ? bytes : count;
   return quota.limit === undefined

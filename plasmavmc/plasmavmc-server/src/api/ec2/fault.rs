@@ -134,6 +134,7 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         EditError::BootVolume { .. } | EditError::NotInSnapshot { .. } => Code::NotPermitted,
         EditError::Unsupported { .. }
         | EditError::Precondition(_)
+        | EditError::NotUpgraded(_)
         | EditError::NotAttached { .. }
         | EditError::NotReady { .. } => Code::IncorrectState,
         EditError::VolumeOnOtherNode { .. } => Code::VolumeZoneMismatch,

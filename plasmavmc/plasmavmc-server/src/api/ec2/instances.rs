@@ -1,7 +1,7 @@
 //! EC2 actions that describe instances and their status.
 
 use photon_runtime::Action;
-use plasmavmc_proto::v1::{AttachedVolume, NetworkInterface, State};
+use plasmavmc_proto::v1::{AttachedVolume, GuestOs, NetworkInterface, State};
 
 use super::{
     Call,
@@ -20,6 +20,7 @@ impl InstanceView {
     fn to_xml(&self) -> Xml {
         let instance = &self.instance;
         let state = self.ec2_state();
+        let is_windows = instance.hardware.as_ref().is_some_and(|hardware| hardware.os() == GuestOs::Windows);
         let network = instance.interfaces.first().map(|nic| ids::to_ec2(ids::NETWORK, &nic.network_id));
         let placement =
             Xml::default().optional_text("availabilityZone", &self.zone).text("tenancy", "default");
@@ -51,6 +52,7 @@ impl InstanceView {
                     .text("httpTokens", "optional")
                     .text("httpProtocolIpv6", "disabled"),
             )
+            .optional_text("platform", if is_windows { "windows" } else { "" })
             .text("architecture", "x86_64")
             .text("rootDeviceType", "ebs")
             .text("rootDeviceName", ROOT_DEVICE)

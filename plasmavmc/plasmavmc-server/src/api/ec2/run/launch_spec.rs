@@ -142,6 +142,7 @@ fn interface(form: &mut Form) -> Result<InterfaceSpec, Fault> {
     Ok(InterfaceSpec {
         network: ids::from_ec2(ids::NETWORK, &form.text("SubnetId")),
         port: String::new(),
+        mac_address: String::new(),
         address: form.text("PrivateIpAddress"),
         security_groups: groups.iter().map(|group| ids::from_ec2(ids::SECURITY_GROUP, group)).collect(),
     })

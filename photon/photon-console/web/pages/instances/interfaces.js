@@ -1,0 +1,58 @@
+// The network interfaces of an instance.
+
+import { nameLookup, nameOf, net, vm } from "../../lib/api.js";
+import { photon } from "../../lib/command.js";
+import { liveTable } from "../../ui/table.js";
+import { mono } from "../../ui/widgets.js";
+import { operate } from "./lifecycle.js";
+
+/** @type {RowAction} */
+const attach = (instance) => ({
+  label: "Attach network",
+  subject: nameOf(instance),
+  text: "The guest gets the new address by DHCP. Most Linux guests must be configured to request it.",
+  fields: [
+    { name: "network", label: "Network", required: true, options: net.names("Networks/ListNetworks") },
+    { name: "address", label: "Address", hint: "Default: any free address." },
+    { name: "group", label: "Security group", options: net.names("SecurityGroups/ListSecurityGroups"), blank: "Default" },
+  ],
+  command({ network, address, group }) {
+    const parts = [network, address && `address=${address}`, group && `group=${group}`];
+    return photon("vm network attach", [nameOf(instance), parts.filter(Boolean).join(",")]);
+  },
+  run({ network, address, group }, task) {
+    const spec = { network, address, security_groups: group && [group] };
+    return operate(task, "AttachInterface", { instance: instance.id, interface: spec }, "Interfaces");
+  },
+});
+
+/** @type {(instance: Resource, nic: Resource) => Action} */
+const detach = (instance, nic) => ({
+  label: "Detach",
+  subject: nic.name,
+  text: nic.ends_with_instance ? "Its port is deleted, which frees its addresses." : "Its port is kept.",
+  command: () => photon("vm network detach", [nameOf(instance), nic.mac_address]),
+  run: (_, task) => operate(task, "DetachInterface", { instance: instance.id, interface: nic.id }, "Interfaces"),
+});
+
+/** @param {Resource} instance */
+export function interfaces(instance) {
+  async function load() {
+    const current = await vm.call("Instances/GetInstance", { instance: instance.id });
+    const networkName = nameLookup(await net.list("Networks/ListNetworks"));
+    /** @param {Resource} nic */
+    const toRow = (nic) => ({ ...nic, id: nic.port_id, name: networkName(nic.network_id) });
+    return current.interfaces.map(toRow);
+  }
+  return liveTable(load, {
+    noun: "interfaces",
+    empty: "Attach a network to connect the instance.",
+    actions: [attach(instance)],
+    columns: {
+      Network: ({ name }) => name,
+      Addresses: ({ addresses }) => mono(addresses),
+      "MAC address": ({ mac_address }) => mono(mac_address),
+    },
+    rowActions: (nic) => [detach(instance, nic)],
+  });
+}
