@@ -31,6 +31,9 @@ pub(crate) struct Hardware {
     pub(crate) has_sata_disks: bool,
     pub(crate) has_e1000: bool,
     pub(crate) boots_cdrom_first: bool,
+    /// Adds Hyper-V enlightenments, a clock in local time and a second CD drive.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_windows: bool,
     /// `None`: [`BASE_CPU`] with `cpu_features`.
     pub(crate) cpu_model: Option<String>,
     pub(crate) cpu_features: BTreeSet<String>,
@@ -50,6 +53,9 @@ pub(crate) enum Firmware {
 #[serde(default)]
 pub(crate) struct Capabilities {
     pub(crate) qemu_version: (u32, u32),
+    /// The vendor that guests see under KVM, whatever their model. `None` under TCG and on older nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cpu_vendor: Option<String>,
     pub(crate) cpu_models: BTreeSet<String>,
     /// The supported subset of [`OPTIONAL_CPU_FEATURES`].
     pub(crate) cpu_features: BTreeSet<String>,
@@ -89,18 +95,6 @@ impl Hardware {
             _ => Ok(()),
         }
     }
-
-    /// Checks that a guest with this hardware can be live-migrated between two nodes.
-    pub(crate) fn check_migration(&self, from: &Capabilities, to: &Capabilities) -> Result<(), String> {
-        match self.cpu_features.difference(&to.cpu_features).next() {
-            Some(feature) => Err(format!("its CPU lacks {feature}")),
-            None if self.cpu_model.as_deref() == Some(HOST_CPU) => {
-                Err("the CPU model host cannot be live-migrated".to_owned())
-            }
-            None if to.qemu_version < from.qemu_version => Err("its QEMU is older".to_owned()),
-            None => Ok(()),
-        }
-    }
 }
 
 /// The optional features that all of these nodes have.
@@ -123,14 +117,9 @@ mod tests {
     }
 
     #[test]
-    fn default_cpu_migrates_between_existing_nodes() {
+    fn default_cpu_has_the_features_of_all_nodes() {
         let nodes = [node("avx avx2 pcid"), node("avx avx2 ibpb")];
-        let hardware = Hardware { cpu_features: shared_features(nodes.iter()), ..Hardware::default() };
-        assert_eq!(hardware.cpu_features, node("avx avx2").cpu_features);
-        assert_eq!(hardware.check_migration(&nodes[0], &nodes[1]), Ok(()));
-        assert_eq!(hardware.check_migration(&nodes[0], &node("avx")).unwrap_err(), "its CPU lacks avx2");
-        let newer = Capabilities { qemu_version: (10, 0), ..nodes[0].clone() };
-        assert_eq!(hardware.check_migration(&newer, &nodes[0]).unwrap_err(), "its QEMU is older");
+        assert_eq!(shared_features(nodes.iter()), node("avx avx2").cpu_features);
     }
 
     #[test]

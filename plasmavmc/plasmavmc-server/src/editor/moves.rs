@@ -10,18 +10,16 @@ use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
-use super::{
-    Change, EditError, disks::node_mismatch, hardware::check_node, instances::compute_resources,
-    transaction::Transaction,
-};
+use super::{Change, EditError, disks::node_mismatch, hardware::check_node, transaction::Transaction};
 use crate::{
     metadata::{
-        keys::Kind,
+        keys::{self, Kind},
         records::{
-            DeletionRecord, GroupRecord, HostRecord, InstanceRecord, LiveMove, ReservedRecord, SnapshotState,
-            VolumeRecord,
+            DeletionRecord, GroupRecord, GuestRecord, HostRecord, InstanceRecord, LiveMove, ReservedRecord,
+            SnapshotState, VolumeRecord,
         },
     },
+    platform::Platform,
     quota::gib,
     spec,
 };
@@ -53,11 +51,14 @@ impl Change for MoveInstance<'_> {
             None => current_destination.is_some(),
         };
         let source = transaction.hosts.get(&record.machine).map(|host| host.record).unwrap_or_default();
+        let report = transaction.records.peek::<GuestRecord>(&keys::guest(&record.machine, id)).await?;
+        let running = report.and_then(|(_, guest)| guest.platform);
+        let platform = running.unwrap_or_else(|| Platform::at_next_start(record.hardware.as_ref(), &source));
         if is_same_destination {
             let Some(destination) = current_destination.filter(|_| mode != MoveMode::Unspecified) else {
                 return Ok(record);
             };
-            let live_move = transaction.live_move(&record, &source, destination, mode)?;
+            let live_move = transaction.live_move(&platform, &source, destination, mode)?;
             if live_move == record.live_move {
                 return Ok(record);
             }
@@ -93,29 +94,18 @@ impl Change for MoveInstance<'_> {
                 _ => check_node(&record, host),
             };
             let can_migrate_live =
-                |host: &HostRecord| can_start(host).and_then(|()| check_live(&record, &source, host));
+                |host: &HostRecord| can_start(host).and_then(|()| platform.check_migration(&source, host));
             let mut preferences = vec![transaction.suitable_nodes(node, can_start).await?];
             if let Ok(Some(live_nodes)) = transaction.suitable_nodes(node, can_migrate_live).await {
                 preferences.insert(0, Some(live_nodes));
             }
             let chosen = transaction.reserve_destination((id, &record), &volumes, node, &preferences).await?;
-            live_move = transaction.live_move(&record, &source, &chosen, mode)?;
+            live_move = transaction.live_move(&platform, &source, &chosen, mode)?;
             destination = Some(chosen);
         }
         transaction.change_destination((id, &record), volumes, destination.as_ref()).await?;
         let record = InstanceRecord { destination, live_move, patience_s: timeout_s, ..record };
         transaction.bump_generation(id, version, record, "move")
-    }
-}
-
-/// Checks that a guest can be live-migrated between two nodes.
-fn check_live(record: &InstanceRecord, from: &HostRecord, to: &HostRecord) -> Result<(), String> {
-    match (&from.capabilities, &to.capabilities) {
-        _ if from.accelerator != to.accelerator => {
-            Err(format!("it uses {}, and not {}", to.accelerator, from.accelerator))
-        }
-        (Some(from), Some(to)) => record.hardware.clone().unwrap_or_default().check_migration(from, to),
-        _ => Err("one of the nodes runs an older release".to_owned()),
     }
 }
 
@@ -186,13 +176,13 @@ impl Transaction<'_, '_> {
     /// Chooses the kind of live migration, or `None` for a move with a restart.
     fn live_move(
         &self,
-        record: &InstanceRecord,
+        platform: &Platform,
         from: &HostRecord,
         to: &str,
         mode: MoveMode,
     ) -> Result<Option<LiveMove>, EditError> {
         let destination = self.hosts.get(to).map(|host| host.record).unwrap_or_default();
-        match (mode, check_live(record, from, &destination)) {
+        match (mode, platform.check_migration(from, &destination)) {
             (MoveMode::Restart, _) | (MoveMode::Unspecified, Err(_)) => Ok(None),
             (_, Err(reason)) => Err(EditError::Unsupported {
                 node: to.to_owned(),
@@ -294,7 +284,7 @@ impl Transaction<'_, '_> {
         };
         let mut members = group.as_ref().map(|group| group.members.clone()).unwrap_or_default();
         members.remove(&id);
-        let compute = compute_resources(record);
+        let compute = self.compute_resources(record);
         let mut last_refusals = None;
         let sizes_gib: BTreeMap<Uuid, u64> =
             volumes.iter().map(|(id, _, volume)| (*id, gib(volume.size_bytes))).collect();

@@ -53,6 +53,7 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
     let exists = |(code, variables)| [code, variables].iter().all(|name| node.ovmf_dir.join(name).exists());
     Ok(Capabilities {
         qemu_version: serde_json::from_value(json!([version["major"], version["minor"]]))?,
+        cpu_vendor: features["vendor"].as_str().filter(|_| accelerator.name == "kvm").map(str::to_owned),
         cpu_models: models.filter_map(|model| model["name"].as_str().map(str::to_owned)).collect(),
         cpu_features: OPTIONAL_CPU_FEATURES
             .split(' ')
@@ -73,12 +74,6 @@ impl Hypervisor {
     pub(crate) fn initial_uefi_variables(&self, firmware: Firmware) -> Result<Vec<u8>, HypervisorError> {
         let path = self.0.ovmf_dir.join(firmware.files().unwrap_or_default().1);
         fs::read(&path).map_err(|error| HypervisorError::File(path, error))
-    }
-
-    /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some
-    /// writes, and 10 does not.
-    pub(crate) fn has_safe_precopy(&self) -> bool {
-        self.0.accelerator.name == "kvm" || self.0.capabilities.qemu_version.0 >= 10
     }
 
     /// Whether the guest's network interfaces can use vhost-net.

@@ -25,7 +25,7 @@ use super::{
     qmp::{QueryChardev, QueryStatus, RunState},
     record::Record,
 };
-use crate::images::files::read_range;
+use crate::{images::files::read_range, platform::Platform};
 
 const SOCKET: &str = "migration";
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -108,6 +108,19 @@ impl Hypervisor {
 }
 
 impl Guest {
+    /// Asks the guest's own process, which may predate a change of the node's QEMU or accelerator.
+    pub(crate) async fn platform(&self) -> Result<Platform, HypervisorError> {
+        let monitor = self.monitor();
+        let version = monitor.call("query-version", json!({})).await?;
+        let version = serde_json::from_value(json!([version["qemu"]["major"], version["qemu"]["minor"]]))?;
+        // QEMU 11 deprecates `query-kvm`, and older versions lack its replacement.
+        let cpus = monitor.call("query-cpus-fast", json!({})).await?;
+        let path = format!("{}/lapic", cpus[0]["qom-path"].as_str().unwrap_or_default());
+        let apic = monitor.call("qom-get", json!({ "path": path, "property": "type" })).await?;
+        let accelerator = if apic == "kvm-apic" { "kvm" } else { "tcg" };
+        Ok(Platform::new(self.spec().hardware.as_ref(), accelerator, version))
+    }
+
     /// Returns the guest's current hardware layout.
     pub(crate) async fn layout(&self) -> Result<Layout, HypervisorError> {
         let is_migrated_clone =
@@ -121,6 +134,8 @@ impl Guest {
 
     /// Starts sending the guest's memory. QEMU throttles a guest that dirties memory faster than it is sent.
     pub(crate) async fn start_migration(&self) -> Result<UnixStream, HypervisorError> {
+        // Wait for any checkpoint of a replica.
+        let _guard = self.lock_devices().await;
         self.set_capabilities(&[("auto-converge", true), ("x-ignore-shared", false)]).await?;
         self.monitor().call("migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
         let socket = self.monitor().socket(SOCKET).await?;

@@ -5,6 +5,10 @@ use plasmavmc_proto::v1::{
 };
 
 use super::*;
+use crate::{
+    hardware::{Capabilities, Hardware},
+    platform::Platform,
+};
 
 fn on_node(node: &str) -> CreateInstanceRequest {
     CreateInstanceRequest { machine: node.to_owned(), ..from_image("debian") }
@@ -92,4 +96,43 @@ async fn concurrent_snapshot_blocks_move() {
     let (id, _) = launch_ok(&editor, "shop", &on_node("host-1")).await;
     let error = edit_error(&editor, "shop", &MoveRacingSnapshot { id, other: &other_editor }).await;
     assert!(error.starts_with("the instance is in use by snapshot "), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn move_mode_follows_cpu_of_running_guest() {
+    let cloud = Cloud::new(&[]).await;
+    let host = HostRecord {
+        capacity: Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 },
+        capabilities: Some(Capabilities::default()),
+        ..HostRecord::default()
+    };
+    let put = async |key, value| {
+        let writes = vec![Write::Put { key, value }];
+        cloud.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
+    };
+    for name in ["host-1", "host-2"] {
+        put(keys::host(name), encode(&host).unwrap()).await;
+    }
+    let editor = cloud.editor();
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &on_node("host-1")).await;
+    let running = Hardware { cpu_model: Some("host".to_owned()), ..Hardware::default() };
+    let report = GuestRecord {
+        platform: Some(Platform::at_next_start(Some(&running), &host)),
+        refusal: None,
+        generation: record.generation,
+        state: GuestState::Running,
+        reason: String::new(),
+        percent: 0,
+        since_unix_ms: 0,
+    };
+    put(keys::guest("host-1", id), encode(&report).unwrap()).await;
+    let live = MoveInstance { mode: MoveMode::Live, ..move_to(id, "host-2") };
+
+    let error = edit_error(&editor, "shop", &live).await;
+    assert!(error.contains("the CPU model host"), "{error}");
+    assert_eq!(edit(&editor, "shop", &move_to(id, "host-2")).await.unwrap().live_move, None);
+
+    cloud.report_guest("host-1", id, (record.generation, GuestState::Off)).await;
+    assert!(edit(&editor, "shop", &live).await.unwrap().live_move.is_some());
 }

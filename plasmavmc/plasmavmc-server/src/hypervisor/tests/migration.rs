@@ -1,7 +1,7 @@
 //! Tests of live migration between two hypervisors.
 
 use super::*;
-use crate::hardware::Hardware;
+use crate::{hardware::Hardware, platform::Platform};
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
@@ -11,6 +11,9 @@ async fn neither_guest_resumes_before_commit_or_cancel() {
     let spec =
         GuestSpec { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::guest_spec() };
     let source = from.hypervisor.start(&spec).await.unwrap();
+    let node = capabilities::probe(&NodeConfig::default(), &from.hypervisor.0.accelerator).await.unwrap();
+    let expected = Platform::new(spec.hardware.as_ref(), "tcg", node.qemu_version);
+    assert_eq!(source.platform().await.unwrap(), expected);
     for is_committed in [false, true] {
         let mut layout = source.layout().await.unwrap();
         layout.spec_mut().migration = Some(Uuid::now_v7());

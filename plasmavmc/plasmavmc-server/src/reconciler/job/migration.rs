@@ -18,6 +18,7 @@ use crate::{
     editor::{CompleteMove, FailedChange, PlaceReplica},
     hypervisor::{Layout, MigrationProgress, MirrorState},
     metadata::records::{LiveMove, Power},
+    platform::Platform,
     progress::percent,
     reconciler::{backoff::Failure, observed::StepOutput},
 };
@@ -96,10 +97,10 @@ impl Job<'_> {
     /// On success, the destination has the paused guest's memory and all of its writes.
     async fn copy_memory(self, id: Uuid) -> Result<(), Failure> {
         let guest = self.guest()?;
+        let platform = guest.platform().await?;
+        self.check_destination(&platform)?;
         let (sender, mut responses) = self.send_guest_state(Some((id, guest.layout().await?))).await?;
-        if self.instance()?.record().live_move == Some(LiveMove::Paused)
-            || !self.services.hypervisor.has_safe_precopy()
-        {
+        if self.instance()?.record().live_move == Some(LiveMove::Paused) || !platform.has_safe_precopy() {
             guest.pause().await?;
         }
         let mut socket = guest.start_migration().await?;
@@ -131,6 +132,17 @@ impl Job<'_> {
         } else {
             Err(Failure::permanent("the destination lacks the guest's last writes"))
         }
+    }
+
+    /// Repeats the API's check, which may have used an outdated report of the guest or of the destination.
+    fn check_destination(self, platform: &Platform) -> Result<(), Failure> {
+        let name = self.instance()?.record().destination.as_deref().ok_or_else(state_changed)?;
+        let hosts = self.services.editor.hosts();
+        let source = hosts.get(&self.services.node).ok_or_else(state_changed)?;
+        let destination = hosts.get(name).ok_or_else(state_changed)?;
+        platform.check_migration(&source.record, &destination.record).map_err(|reason| {
+            Failure::permanent(format!("node {name} cannot run the guest: {reason}; move it with a restart"))
+        })
     }
 
     /// Reports progress until all memory is sent.
