@@ -14,7 +14,10 @@ mod accelerator;
 mod adopt;
 mod agent;
 mod arguments;
+mod backup_view;
+mod bitmaps;
 mod capabilities;
+mod catch_up;
 mod cdrom;
 mod clone;
 mod commands;
@@ -46,14 +49,18 @@ mod qemu_json;
 mod qga;
 mod qmp;
 mod record;
+mod replica_sockets;
+mod replica_watch;
 mod snapshots;
 #[path = "guard/supervise.rs"]
 mod supervise;
 mod template;
+mod throttle;
 mod tpm;
 mod users;
 #[path = "guard/watchdog.rs"]
 mod watchdog;
+mod windows;
 mod wire;
 
 use std::{
@@ -67,7 +74,7 @@ use std::{
 };
 
 use nix::unistd::geteuid;
-use photon_runtime::{ConfigError, StartError};
+use photon_runtime::{Health, StartError};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
@@ -85,6 +92,9 @@ use self::{
 };
 pub(crate) use self::{
     agent::{Program, ProgramOutput},
+    cdrom::CdDrive,
+    backup_view::{BackupSeries, BackupView},
+    catch_up::SYNC_IDS_MAX,
     console::Console,
     error::HypervisorError,
     guest::{Activity, Guest},
@@ -169,6 +179,16 @@ impl Hypervisor {
     /// Returns the accelerator (`kvm` or `tcg`) and why it was chosen.
     pub(crate) fn accelerator(&self) -> (&'static str, &str) {
         (self.0.accelerator.name, &self.0.accelerator.reason)
+    }
+
+    /// Tells the operator if guests are emulated, unless the configuration asks for that.
+    pub(crate) fn warn_of_emulation(&self, configured: Accelerate, health: &Health) {
+        if let (Accelerate::Auto, ("tcg", reason)) = (configured, self.accelerator()) {
+            health.notice("accelerator").warn(
+                format!("instances are emulated and slow, as {reason}"),
+                "enable KVM and restart plasmavmc, or set node.accelerator to kvm or tcg",
+            );
+        }
     }
 
     /// Starts a guest. On return it is running, unless the spec starts it paused.
@@ -304,15 +324,15 @@ impl HypervisorInner {
 }
 
 async fn select_accelerator(configured: Accelerate) -> Result<Accelerator, StartError> {
-    if configured == Accelerate::Tcg {
-        return Ok(Accelerator::emulated("set in the configuration"));
-    }
-    match spawn_blocking(Accelerator::probe_kvm).await? {
-        Ok(kvm) => Ok(kvm),
-        Err(reason) if configured == Accelerate::Auto => Ok(Accelerator::emulated(reason)),
-        Err(reason) => {
-            Err(ConfigError::invalid("node.accelerator", "kvm", format!("auto or tcg, as {reason}")).into())
+    match configured {
+        Accelerate::Tcg => Ok(Accelerator::emulated("set in the configuration")),
+        Accelerate::Auto => {
+            Ok(spawn_blocking(Accelerator::probe_kvm).await?.unwrap_or_else(Accelerator::emulated))
         }
+        // The device may appear later. After a configuration error, the process would not be restarted.
+        Accelerate::Kvm => spawn_blocking(Accelerator::require_kvm)
+            .await?
+            .map_err(|reason| StartError::new(format!("node.accelerator is kvm, but {reason}"))),
     }
 }
 

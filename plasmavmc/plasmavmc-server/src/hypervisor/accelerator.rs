@@ -11,11 +11,12 @@ use std::{
 
 use super::kvm::{BenchmarkVcpu, DEVICE};
 
-/// The probe's loop iterations, which take about a millisecond on real hardware.
-const LOOPS: u32 = 1_000_000;
-/// The iterations run in batches, so that a slow probe can be abandoned early.
-const BATCHES: u32 = 100;
-const TIMEOUT: Duration = Duration::from_millis(250);
+/// The loop iterations of one run, which take about 0.04 ms on real hardware.
+const LOOPS: u32 = 40_000;
+/// KVM is selected as soon as one run is this fast.
+const RUN_TIME_MAX: Duration = Duration::from_millis(10);
+/// The first run includes KVM's own setup, and a busy node can delay any other.
+const RUNS_MAX: u32 = 16;
 /// The minimum and maximum size of TCG's translation cache. QEMU's default exceeds a small guest's memory,
 /// and a much smaller cache causes constant retranslation.
 const TRANSLATION_CACHE_MIB: (u32, u32) = (64, 256);
@@ -39,11 +40,21 @@ impl Accelerator {
 
     /// Selects KVM if it is usable and fast, or returns a human-readable reason why not.
     pub(super) fn probe_kvm() -> Result<Self, String> {
-        let unusable = |error: io::Error| match error.kind() {
-            io::ErrorKind::NotFound => format!("there is no {DEVICE}"),
-            _ => format!("{DEVICE} does not work: {error}"),
+        let mut vcpu = BenchmarkVcpu::new(LOOPS).map_err(unusable)?;
+        let timed_run = || {
+            let start = Instant::now();
+            vcpu.run().map(|()| start.elapsed())
         };
-        let reason = evaluate_benchmark(run_benchmark().map_err(unusable)?)?;
+        Self::kvm(check_speed(timed_run)?)
+    }
+
+    /// Selects KVM at any speed, provided that it can create a vCPU.
+    pub(super) fn require_kvm() -> Result<Self, String> {
+        BenchmarkVcpu::new(LOOPS).map_err(unusable)?;
+        Self::kvm("set in the configuration".to_owned())
+    }
+
+    fn kvm(reason: String) -> Result<Self, String> {
         let metadata = fs::metadata(DEVICE).map_err(unusable)?;
         let group = required_group(metadata.gid(), metadata.mode())?;
         Ok(Self { name: "kvm", reason, group })
@@ -68,28 +79,24 @@ fn translation_cache_mib(memory_mib: u32) -> u32 {
     (memory_mib / 8).clamp(TRANSLATION_CACHE_MIB.0, TRANSLATION_CACHE_MIB.1)
 }
 
-/// Runs a test vCPU. Returns the completed iterations and the elapsed time.
-fn run_benchmark() -> io::Result<(u32, Duration)> {
-    let mut processor = BenchmarkVcpu::new(LOOPS / BATCHES)?;
-    let start = Instant::now();
-    let mut batches = 0;
-    while batches < BATCHES && start.elapsed() < TIMEOUT {
-        processor.run()?;
-        batches += 1;
+fn unusable(error: io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::NotFound => format!("there is no {DEVICE}"),
+        _ => format!("{DEVICE} does not work: {error}"),
     }
-    Ok((batches * (LOOPS / BATCHES), start.elapsed()))
 }
 
-/// Accepts KVM if the benchmark completed. Both outcomes carry an explanation.
-fn evaluate_benchmark((loops, elapsed): (u32, Duration)) -> Result<String, String> {
-    let time_ms = elapsed.as_secs_f64() * 1e3;
-    if loops == LOOPS {
-        return Ok(format!("{DEVICE} runs {LOOPS} loops in {time_ms:.1} ms"));
+/// Judges KVM by its fastest run. Both outcomes carry an explanation.
+fn check_speed(mut timed_run: impl FnMut() -> io::Result<Duration>) -> Result<String, String> {
+    let mut fastest = Duration::MAX;
+    for _ in 0..RUNS_MAX {
+        fastest = fastest.min(timed_run().map_err(unusable)?);
+        if fastest <= RUN_TIME_MAX {
+            return Ok(format!("{DEVICE} runs {LOOPS} loops in {:.2} ms", fastest.as_secs_f64() * 1e3));
+        }
     }
-    let projected_ms = time_ms * f64::from(LOOPS) / f64::from(loops.max(1));
-    Err(format!(
-        "{DEVICE} is too slow: it would take {projected_ms:.0} ms for {LOOPS} loops, and processors take about 1 ms"
-    ))
+    let time_ms = fastest.as_millis();
+    Err(format!("{DEVICE} is too slow: {LOOPS} loops take {time_ms} ms at best, instead of about 0.04 ms"))
 }
 
 /// Returns the group that an unprivileged guest needs for `/dev/kvm`, or `None` if all users have access.
@@ -107,16 +114,27 @@ fn required_group(group: u32, mode: u32) -> Result<Option<u32>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{config::Accelerate, hypervisor::select_accelerator};
 
     #[test]
-    fn incomplete_benchmark_rejects_kvm() {
-        assert_eq!(
-            evaluate_benchmark((LOOPS, Duration::from_micros(1_234))).unwrap(),
-            "/dev/kvm runs 1000000 loops in 1.2 ms"
-        );
-        let slow = evaluate_benchmark((170_000, Duration::from_millis(255))).unwrap_err();
-        assert!(slow.contains("would take 1500 ms for 1000000 loops"), "{slow}");
-        evaluate_benchmark((0, Duration::from_secs(1))).unwrap_err();
+    fn kvm_is_judged_by_its_fastest_run() {
+        let check = |times_ms: &[u64]| {
+            let mut times_ms = times_ms.iter().cycle();
+            check_speed(|| Ok(Duration::from_millis(*times_ms.next().unwrap())))
+        };
+        assert_eq!(check(&[780, 300, 4]).unwrap(), "/dev/kvm runs 40000 loops in 4.00 ms");
+        let slow = check(&[780, 60, 90]).unwrap_err();
+        assert!(slow.contains("take 60 ms at best"), "{slow}");
+        let broken = check_speed(|| Err(io::Error::other("no vCPU")));
+        assert_eq!(broken.unwrap_err(), "/dev/kvm does not work: no vCPU");
+    }
+
+    #[tokio::test]
+    async fn required_kvm_is_not_timed_and_its_absence_is_retried() {
+        match select_accelerator(Accelerate::Kvm).await {
+            Ok(kvm) => assert_eq!((kvm.name, kvm.reason.as_str()), ("kvm", "set in the configuration")),
+            Err(error) => assert!(!error.is_config() && error.to_string().contains(DEVICE), "{error}"),
+        }
     }
 
     #[test]
@@ -126,7 +144,7 @@ mod tests {
             Ok(kvm) => assert_eq!(kvm.name, "kvm"),
             Err(reason) => assert!(reason.contains(DEVICE), "{reason}"),
         }
-        photon_testkit::budget::time("probing KVM", start.elapsed(), TIMEOUT * 10);
+        photon_testkit::budget::time("probing KVM", start.elapsed(), Duration::from_millis(2_500));
     }
 
     #[test]

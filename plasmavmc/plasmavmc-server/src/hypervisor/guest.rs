@@ -15,15 +15,16 @@ use uuid::Uuid;
 use super::{
     console::Console,
     error::HypervisorError,
-    guest_dir::GuestDir,
+    guest_dir::{GuestDir, INTERNAL_ERROR},
     guest_spec::GuestSpec,
     limits::Limits,
     monitor::Monitor,
     peripherals::BIOS_LOG,
     protocol::{GuestExit, INCOMING},
-    qemu_json,
+    qemu_json::{self, BlockRole},
     qmp::{Cont, QueryFdsets, QueryStatus, QueryUuid, Quit, RemoveFd, RunState, Stop, SystemPowerdown},
     record::{History, Record},
+    replica_sockets::ReplicaSockets,
     tpm,
 };
 
@@ -43,7 +44,7 @@ struct GuestInner {
     dir: Arc<GuestDir>,
     monitor: Monitor,
     history: History,
-    device_lock: Mutex<()>,
+    device_lock: Arc<Mutex<()>>,
     agent_lock: Mutex<()>,
     console: Console,
     exit: watch::Receiver<Option<GuestExit>>,
@@ -68,7 +69,15 @@ impl Guest {
         limits: &Limits,
     ) -> Result<Self, HypervisorError> {
         let mut tasks = JoinSet::new();
-        let monitor = Monitor::open(&dir, &mut tasks).await?;
+        // The monitor may be blocked until a request to a replica has failed.
+        let sockets = ReplicaSockets::default();
+        let replica_nodes = record.order.disks.iter().map(|disk| BlockRole::Replica.name(disk.id)).collect();
+        let adoption = sockets.adopt(&dir, &replica_nodes);
+        tasks.spawn(sockets.clone().enforce_deadline(record.order.id, Arc::clone(&dir)));
+        let monitor = Monitor::open(&dir, sockets, &mut tasks).await?;
+        if let Err(error) = adoption {
+            monitor.fail_unwatched_replicas(&error).await?;
+        }
         let uuid = monitor.execute(QueryUuid {}).await?.uuid;
         if uuid.parse::<Uuid>().ok() != Some(record.order.id) {
             return Err(HypervisorError::WrongGuest(record.order.id));
@@ -102,9 +111,10 @@ impl Guest {
         monitor: Monitor,
         record: Record,
         exit: watch::Receiver<Option<GuestExit>>,
-        tasks: JoinSet<()>,
+        mut tasks: JoinSet<()>,
     ) -> Self {
-        let device_lock = Mutex::new(());
+        let device_lock = Arc::default();
+        tasks.spawn(monitor.clone().watch_replicas(Arc::clone(&device_lock)));
         let agent_lock = Mutex::new(());
         let console = Console::new(Arc::clone(&dir));
         let history = History::new(record);
@@ -152,11 +162,16 @@ impl Guest {
         self.0.console.clone()
     }
 
+    /// Returns the run state. A guest that KVM has stopped cannot continue, so it is ended as a crash.
     pub(crate) async fn activity(&self) -> Result<Activity, HypervisorError> {
         let status = self.0.monitor.execute(QueryStatus {}).await?;
         Ok(match status.status {
             RunState::Running => Activity::Running,
             RunState::IoError => Activity::IoError,
+            RunState::InternalError => {
+                self.quit_after_internal_error().await?;
+                return Err(HypervisorError::Exited);
+            }
             _ => Activity::Paused,
         })
     }
@@ -207,7 +222,7 @@ impl Guest {
 
     /// Whether a replica has failed, in which case the guest is paused or about to be.
     pub(crate) fn has_failed_mirror(&self) -> bool {
-        !self.0.monitor.failed_nodes().borrow().is_empty()
+        self.0.monitor.failed_nodes().borrow().iter().any(|node| BlockRole::is_remote(node))
     }
 
     /// Pauses the guest's vCPUs.
@@ -220,7 +235,12 @@ impl Guest {
         if self.is_departing() || self.dir().has_mark(INCOMING)? {
             return Err(HypervisorError::MayRunElsewhere);
         }
-        self.0.monitor.execute(Cont {}).await.map(drop)
+        let result = self.0.monitor.execute(Cont {}).await;
+        if matches!(result, Err(HypervisorError::CommandFailed(..))) {
+            // QEMU refuses after an internal error, which this call handles.
+            self.activity().await?;
+        }
+        result.map(drop)
     }
 
     /// Requests an ACPI shutdown. A guest that has not booted yet ignores it.
@@ -230,6 +250,21 @@ impl Guest {
 
     /// Powers the guest off immediately and waits for its process to exit.
     pub(crate) async fn power_off(&self) -> Result<(), HypervisorError> {
+        self.quit().await?;
+        // The caller requested this exit, so a later process need not learn of it.
+        Ok(self.0.dir.clear_last_exit()?)
+    }
+
+    pub(super) async fn quit_after_internal_error(&self) -> Result<(), HypervisorError> {
+        if self.0.dir.set_mark(INTERNAL_ERROR, true).is_err() {
+            // Without the marker, an orderly exit could be mistaken for the guest's own power-off.
+            return Ok(self.0.dir.kill_processes().await?);
+        }
+        self.quit().await
+    }
+
+    /// Ends QEMU, after it has flushed the disks if it can.
+    async fn quit(&self) -> Result<(), HypervisorError> {
         let quit = async {
             // QEMU may exit before it replies.
             drop(self.0.monitor.execute(Quit {}).await);
@@ -240,8 +275,7 @@ impl Guest {
             self.0.dir.kill_processes().await?;
             self.wait_for_exit().await;
         }
-        // The caller requested this exit, so a later process need not learn of it.
-        Ok(self.0.dir.clear_last_exit()?)
+        Ok(())
     }
 }
 

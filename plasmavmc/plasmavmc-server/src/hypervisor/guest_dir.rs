@@ -49,6 +49,8 @@ const QUARANTINED: &str = "apart";
 pub(super) const DEPARTING: &str = "departing";
 /// A marker that the guest's file systems may be frozen.
 pub(super) const FROZEN: &str = "frozen";
+/// A marker that PlasmaVMC ended QEMU because KVM had stopped the guest.
+pub(super) const INTERNAL_ERROR: &str = "internal-error";
 
 /// A guest's runtime directory.
 #[derive(Debug)]
@@ -63,15 +65,30 @@ pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
+/// The group ffdhe2048 of RFC 7919. Without one, an export spends seconds generating its own.
+const DH_PARAMETERS: &str = "\
+-----BEGIN DH PARAMETERS-----
+MIIBCAKCAQEA//////////+t+FRYortKmq/cViAnPTzx2LnFg84tNpWp4TZBFGQz
++8yTnc4kmz75fS/jY2MMddj2gbICrsRhetPfHtXV/WVhJDP1H18GbtCFY2VVPe0a
+87VXE15/V8k1mE8McODmi3fipona8+/och3xWKE2rec1MKzKT0g6eXq8CrGCsyT7
+YdEIqUuyyOP7uWrat2DX9GgdT0Kj3jlN9K5W7edjcrsZCwenyO4KbXCeAvzhzffi
+7MA0BM0oNC9hkXL+nOmFg/+OTxIy7vKBg8P+OxtMb61zO7X8vC7CIAXFjvGDfRaD
+ssbzSibBsu/6iGtCOGEoXJf//////////wIBAg==
+-----END DH PARAMETERS-----
+";
+
 /// Writes a replica's pre-shared key and opens its directory. QEMU can read the key through the descriptor as
 /// any user, while the private parent blocks access by path.
 pub(super) fn create_key_dir(parent: &Path, key: &str) -> io::Result<OwnedFd> {
     let dir = parent.join("key");
-    let file = parent.join("key/keys.psk");
     fs::create_dir_all(&dir)?;
     fs::set_permissions(&dir, Permissions::from_mode(0o755))?;
-    fs::write(&file, format!("{PSK_USERNAME}:{key}\n"))?;
-    fs::set_permissions(file, Permissions::from_mode(0o444))?;
+    let keys = format!("{PSK_USERNAME}:{key}\n");
+    for (name, content) in [("keys.psk", keys.as_str()), ("dh-params.pem", DH_PARAMETERS)] {
+        let file = dir.join(name);
+        fs::write(&file, content)?;
+        fs::set_permissions(file, Permissions::from_mode(0o444))?;
+    }
     File::open(dir).map(OwnedFd::from)
 }
 
@@ -167,11 +184,17 @@ impl GuestDir {
 
     /// Returns why the last guest exited, if its guard recorded that.
     pub(super) fn last_exit(&self) -> io::Result<Option<GuestExit>> {
-        read_json(&self.file(ENDED))
+        let exit = read_json(&self.file(ENDED))?;
+        // The guard names the cause only if it recognizes QEMU's message.
+        if !matches!(exit, Some(GuestExit::Failed(_))) && self.has_mark(INTERNAL_ERROR)? {
+            return Ok(Some(GuestExit::Failed("KVM internal error".to_owned())));
+        }
+        Ok(exit)
     }
 
     pub(super) fn clear_last_exit(&self) -> io::Result<()> {
-        self.remove(ENDED)
+        self.remove(ENDED)?;
+        self.remove(INTERNAL_ERROR)
     }
 
     /// Lets the guest run regardless of the node's lease.
@@ -205,6 +228,10 @@ impl GuestDir {
     fn live_pid(&self) -> io::Result<Option<Pid>> {
         let guard = self.holder(GUARD)?;
         if guard.is_some() { Ok(guard) } else { self.holder(GUEST) }
+    }
+
+    pub(super) fn guest_pid(&self) -> io::Result<Option<Pid>> {
+        self.holder(GUEST)
     }
 
     /// The process that has locked a file.

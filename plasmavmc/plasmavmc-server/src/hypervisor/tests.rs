@@ -1,7 +1,9 @@
 //! Tests against real QEMU, which require root. The guests run no operating system.
 
 mod adoption;
+mod backup_view;
 mod direct_io;
+mod internal_error;
 mod migration;
 mod mirrors;
 mod templates;
