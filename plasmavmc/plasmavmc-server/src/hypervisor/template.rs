@@ -6,7 +6,7 @@
 use std::{
     env,
     fs::{self, File},
-    io,
+    io::{self, Read as _, Write as _},
     os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
     path::{Path, PathBuf},
     pin::pin,
@@ -15,6 +15,8 @@ use std::{
 
 use futures::StreamExt as _;
 use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::UnixStream,
     task::spawn_blocking,
     time::{sleep, timeout},
 };
@@ -30,8 +32,7 @@ use super::{
     memory::{self, Memory},
     monitor::Monitor,
     qmp::{
-        Getfd, Migrate, MigrateIncoming, MigrateSetCapabilities, MigrationCapabilityStatus, QueryStatus,
-        RunState,
+        Migrate, MigrateIncoming, MigrateSetCapabilities, MigrationCapabilityStatus, QueryStatus, RunState,
     },
     record::{PciSlots, Record},
 };
@@ -49,6 +50,8 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 const AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Saving or loading device state takes only milliseconds.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Device state includes the ROMs and 16 MiB of video memory.
+const STATE_BYTES_MAX: u64 = 128 << 20;
 
 /// A loaded template, from which clones are started.
 #[derive(Debug)]
@@ -250,9 +253,23 @@ async fn wait_for_console_text(console: &Console, text: &str) -> io::Result<()> 
 
 impl Monitor {
     /// Saves a paused guest's device state, without its shared memory.
-    async fn save_device_state(&self, state: File) -> Result<(), HypervisorError> {
-        let uri = self.pass_state_file(state).await?;
+    async fn save_device_state(&self, mut file: File) -> Result<(), HypervisorError> {
+        let (uri, socket) = self.open_state_socket().await?;
         self.execute(Migrate { uri }).await?;
+        let receive = async move {
+            let mut state = Vec::new();
+            let mut limited = socket.take(STATE_BYTES_MAX);
+            limited.read_to_end(&mut state).await?;
+            if limited.limit() == 0 {
+                return Err(HypervisorError::NotCloneable("its device state is too large".to_owned()));
+            }
+            Ok(state)
+        };
+        let (state, ()) = tokio::try_join!(receive, self.wait_until_saved())?;
+        Ok(spawn_blocking(move || file.write_all(&state)).await.map_err(io::Error::from)??)
+    }
+
+    async fn wait_until_saved(&self) -> Result<(), HypervisorError> {
         loop {
             match self.execute(QueryMigration::new()).await?.outcome() {
                 Some(Ok(())) => return Ok(()),
@@ -263,21 +280,35 @@ impl Monitor {
     }
 
     /// Loads device state into a guest that has not started yet, leaving it paused.
-    pub(super) async fn load_device_state(&self, state: File) -> Result<(), HypervisorError> {
-        let uri = self.pass_state_file(state).await?;
+    pub(super) async fn load_device_state(&self, mut file: File) -> Result<(), HypervisorError> {
+        let read = move || {
+            let mut state = Vec::new();
+            file.read_to_end(&mut state).map(|_bytes| state)
+        };
+        let state = spawn_blocking(read).await.map_err(io::Error::from)??;
+        let (uri, mut socket) = self.open_state_socket().await?;
         self.execute(MigrateIncoming { uri }).await?;
+        let send = async move {
+            // QEMU exits if it rejects the state, and the wait reports that.
+            drop(socket.write_all(&state).await);
+            drop(socket);
+            Ok(())
+        };
+        tokio::try_join!(send, self.wait_until_loaded()).map(drop)
+    }
+
+    async fn wait_until_loaded(&self) -> Result<(), HypervisorError> {
         while self.execute(QueryStatus {}).await?.status == RunState::Inmigrate {
             sleep(STATE_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Passes the device state file to QEMU and returns its migration URI.
-    async fn pass_state_file(&self, state: File) -> Result<String, HypervisorError> {
+    /// Returns a migration URI and its socket. QEMU 9.1 deprecates files in `fd:`, and 7.2 has no `file:`.
+    async fn open_state_socket(&self) -> Result<(String, UnixStream), HypervisorError> {
         let capabilities = vec![MigrationCapabilityStatus { capability: "x-ignore-shared", state: true }];
         self.execute(MigrateSetCapabilities { capabilities }).await?;
-        self.execute_with_fd(Getfd { fdname: STATE.to_owned() }, state.into()).await?;
-        Ok(format!("fd:{STATE}"))
+        Ok((format!("fd:{STATE}"), self.socket(STATE).await?))
     }
 }
 
