@@ -12,6 +12,7 @@ use super::{
     guest_spec::{Boot, GuestSpec},
     peripherals, qemu_json,
     record::{PORTS_PER_DEVICE, PciSlots, Record},
+    windows,
 };
 
 const SANDBOX: &str = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny";
@@ -48,6 +49,7 @@ pub(super) struct Files {
     /// `None` if the guest has private memory.
     pub(super) shared: Option<SharedMemory>,
     pub(super) cdrom: Option<RawFd>,
+    pub(super) driver_cdrom: Option<RawFd>,
     /// The UEFI firmware code.
     pub(super) firmware: Option<RawFd>,
     pub(super) tpm: Option<RawFd>,
@@ -79,7 +81,7 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
         format!("{machine_type},{DISABLED_FEATURES},{}{backend}", peripherals::machine_options(spec)),
     );
     args.add("-accel", accelerator.option(spec.memory_mib));
-    args.add("-cpu", peripherals::cpu(spec, accelerator));
+    args.add("-cpu", peripherals::cpu(spec, accelerator) + windows::cpu_options(spec, accelerator));
     args.add("-smp", format!("cpus={}", spec.cpus));
     args.add("-m", format!("size={}M", spec.memory_mib));
     args.add("-display", "none");
@@ -97,6 +99,7 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
     if let Some(hardware) = &spec.hardware {
         args.peripherals(hardware, files);
     }
+    args.windows_devices(spec, files);
     args.ports(slots);
     args.disks(spec, slots, files);
     args.nics(spec, slots, files);
@@ -252,6 +255,7 @@ mod tests {
             Record { is_migrated_clone: false, order: spec, board: "pc-q35-7.2".to_owned(), seats: slots };
         let files = Files {
             cdrom: None,
+            driver_cdrom: None,
             firmware: None,
             tpm: None,
             vhosts: Vec::new(),

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, os::fd::OwnedFd, time::Duration};
 
 use qapi_spec::ErrorClass;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -21,6 +21,7 @@ use super::{
     qmp::{AddFd, BlockResize, BlockdevDel, DeviceDel, Getfd, NetdevDel, QomList, RemoveFd},
     record::Record,
 };
+use crate::images::files::run_blocking;
 
 /// How long one attempt waits for the guest to release a device. Other changes can run between attempts.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,6 +68,7 @@ impl Guest {
     pub(crate) async fn grow_disk(&self, id: Uuid, bytes: u64) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         if self.is_disk_smaller_than(id, bytes).await? {
+            self.monitor().close_views(&[id]).await?;
             let size = i64::try_from(bytes).unwrap_or(i64::MAX);
             self.monitor().execute(BlockResize { node_name: qemu_json::node_name(id), size }).await?;
         }
@@ -93,11 +95,13 @@ impl Guest {
     pub(crate) async fn remove_nic(&self, port: Uuid) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         if self.spec().has_device(port) {
+            self.monitor().set_link_down(port).await?;
             self.monitor().unplug(&qemu_json::nic_name(port), port).await?;
             self.monitor().delete_netdev(port).await?;
-            self.record_removal(port)?;
+            return self.record_removal(port);
         }
-        Ok(())
+        // The device may have been released while PlasmaVMC was not running.
+        self.monitor().delete_netdev(port).await
     }
 
     /// Records a device before it is added, and assigns its slot. Returns `None` if it is already attached.
@@ -135,8 +139,14 @@ impl Monitor {
     async fn add_disk(&self, disk: &Disk, slot: u16, is_tuned: bool) -> Result<(), HypervisorError> {
         // An earlier attempt may have left block nodes behind.
         self.delete_block_nodes(disk.id).await?;
-        let is_direct = is_tuned && files::has_direct_io(&disk.path);
-        let volume = self.add_fd(files::volume(disk, is_direct)?).await?;
+        // Opening a file in a storage pool can hang.
+        let to_open = disk.clone();
+        let open = move || {
+            let is_direct = is_tuned && files::has_direct_io(&to_open.path);
+            Ok((files::volume(&to_open, is_direct), is_direct))
+        };
+        let (file, is_direct) = run_blocking(open).await?;
+        let volume = self.add_fd(file?).await?;
         let base = match &disk.base {
             Some((path, _)) => Some(self.add_fd(files::disk(path, true)?).await?),
             None => None,
@@ -191,11 +201,17 @@ impl Monitor {
             Err(error) => return Err(error),
         }
         let released = async { while deleted_devices.recv().await.as_deref() != Ok(name) {} };
-        timeout(RELEASE_TIMEOUT, released).await.map_err(|_elapsed| HypervisorError::DeviceNotReleased(id))
+        let is_released = tokio::select! {
+            result = timeout(RELEASE_TIMEOUT, released) => result.is_ok(),
+            // The guest is paused until the replica is detached.
+            () = self.wait_for_mirror_failure() => false,
+        };
+        if is_released { Ok(()) } else { Err(HypervisorError::DeviceNotReleased(id)) }
     }
 
     /// Deletes any block nodes of a disk and its replica.
     async fn delete_block_nodes(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        self.close_views(&[disk]).await?;
         self.cancel_mirror_job(disk).await?;
         let open_nodes = self.execute(QueryBlockNodes::all()).await?;
         let parts = BlockRole::ALL.map(|part| part.name(disk));
@@ -205,6 +221,14 @@ impl Monitor {
             }
         }
         self.delete_replica_key(disk).await
+    }
+
+    /// Stops an interface's traffic, whether or not the guest cooperates.
+    async fn set_link_down(&self, port: Uuid) -> Result<(), HypervisorError> {
+        match self.call("set_link", json!({ "name": qemu_json::netdev_name(port), "up": false })).await {
+            Err(error) if !is_device_not_found(&error) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Deletes an interface's network backend, if it exists.

@@ -39,6 +39,8 @@ pub(crate) enum HypervisorError {
     /// Contains QEMU's error message.
     #[error("the copy of a disk at another node failed: {0}")]
     Mirror(String),
+    #[error("the guest's disk could not be read: {0}")]
+    Backup(String),
     /// The guest may not have booted yet.
     #[error("the guest has not released {0}; it may still use it")]
     DeviceNotReleased(Uuid),
@@ -93,6 +95,7 @@ impl HypervisorError {
             | Self::Io(_)
             | Self::CloneInitFailed
             | Self::Mirror(_)
+            | Self::Backup(_)
             | Self::DeviceNotReleased(_) => false,
         }
     }

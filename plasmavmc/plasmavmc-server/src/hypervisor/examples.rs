@@ -24,6 +24,7 @@ pub(super) fn guest_spec() -> GuestSpec {
         seed: None,
         hardware: None,
         cdrom: None,
+        driver_cdrom: None,
         migration: None,
         has_vhost: false,
     }

@@ -105,6 +105,9 @@ impl OpenFiles {
             has_direct_io: spec.hardware.is_some() && spec.disks.iter().all(|disk| has_direct_io(&disk.path)),
             ..Files::default()
         };
+        if let Some((_, path)) = &spec.driver_cdrom {
+            files.driver_cdrom = Some(descriptors.add(disk(path, true)?));
+        }
         if let Boot::Kernel { kernel, initrd, .. } = &spec.boot {
             files.kernel = Some(descriptors.add(boot_file(kernel)?));
             files.initrd =

@@ -38,6 +38,9 @@ pub(crate) struct GuestSpec {
     /// The ID and path of the image in the CD drive.
     #[serde(default)]
     pub(crate) cdrom: Option<(Uuid, PathBuf)>,
+    /// The ID and path of the image in a Windows guest's second CD drive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) driver_cdrom: Option<(Uuid, PathBuf)>,
     /// If set, the guest receives its memory from this migration instead of booting.
     #[serde(default)]
     pub(crate) migration: Option<Uuid>,
