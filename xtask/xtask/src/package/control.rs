@@ -8,6 +8,9 @@ use super::{Entry, PHOTON, Tree, archive::architecture};
 use crate::process::output;
 
 /// Creates the user that the servers run as. It starts nothing; `photon up` does that.
+///
+/// Ubuntu confines `swtpm` with AppArmor. The local rules allow it an instance's TPM state, its lock file and
+/// its socket to QEMU. They are added even if `swtpm` is only installed later.
 const POSTINST: &str = "\
 #!/bin/sh
 set -e
@@ -15,6 +18,14 @@ if [ \"$1\" = configure ]; then
     getent passwd photon > /dev/null ||
         useradd --system --user-group --no-create-home --home-dir /var/lib/photon --shell /usr/sbin/nologin photon
     [ ! -d /run/systemd/system ] || systemctl daemon-reload
+    rules=/etc/apparmor.d/local/usr.bin.swtpm
+    if [ -d /etc/apparmor.d/local ] && ! grep -qs '# PhotonCloud$' $rules; then
+        [ ! -s $rules ] || echo >> $rules
+        printf '%s, # PhotonCloud\\n' '/**/volumes/*.tpm rwk' '/**/guests/*/tpm/guest wk' \\
+            'unix (send, receive) type=stream addr=none' >> $rules
+        profile=/etc/apparmor.d/usr.bin.swtpm
+        [ ! -f $profile ] || apparmor_parser --replace --skip-read-cache $profile || true
+    fi
 fi
 ";
 
@@ -34,6 +45,12 @@ const POSTRM: &str = "\
 #!/bin/sh
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
+rules=/etc/apparmor.d/local/usr.bin.swtpm
+if [ \"$1\" = remove ] && grep -qs '# PhotonCloud$' $rules; then
+    sed -i '/# PhotonCloud$/d' $rules
+    profile=/etc/apparmor.d/usr.bin.swtpm
+    [ ! -f $profile ] || apparmor_parser --replace --skip-read-cache $profile || true
+fi
 if [ \"$1\" = purge ] && [ -d /var/lib/photon ]; then
     rm -rf /var/lib/photon/bin /var/lib/photon/logs
     echo 'The data of PhotonCloud stays in /var/lib/photon and /etc/photon, until you delete it.'
