@@ -17,6 +17,7 @@ let
 
   configured = settings.written own.settings;
   isNodeOf = name: service == name && configured ? node;
+  pools = configured.node.pools or { };
   firmware = lib.optionalAttrs (isNodeOf "plasmavmc") {
     node = { ovmf_dir = "${host.ovmfDir}"; } // configured.node;
   };
@@ -79,6 +80,7 @@ in
           ""
           "${own.package}/bin/${service} serve --config ${file}"
         ];
+        ReadWritePaths = lib.mkIf (pools != { }) (lib.mapAttrsToList (_name: pool: ''"-${pool.path}"'') pools);
         EnvironmentFile = lib.mkIf (own.environmentFile != null) (toString own.environmentFile);
       };
     };

@@ -190,6 +190,7 @@ pub(crate) fn process_unit(process: &layout::Process, layout: &Layout, binaries:
     let (data_dir, disks) = layout.data_dirs(&process.name);
     let extra_dirs =
         disks.into_iter().chain([data_dir]).filter(|dir| *dir != layout.folder.join(&process.name));
+    let extra_dirs = extra_dirs.chain(layout.pool_paths(&process.name).into_iter().map(writable_pool_dir));
     // The `-` prefix lets the process start even if a disk is not mounted.
     let writable_paths = writable_paths.chain(extra_dirs.map(|dir| quoted(&format!("-{}", dir.display()))));
     // Units stop in reverse start order, and draining services still need the stores.
@@ -216,6 +217,13 @@ pub(crate) fn process_unit(process: &layout::Process, layout: &Layout, binaries:
         wanted_by: TARGET,
     };
     unit.render()
+}
+
+/// Returns the directory to make writable for a storage pool. systemd accesses it at each start of the service,
+/// so a parent of the mount point is preferred: a failed drive or NFS server would prevent the start.
+fn writable_pool_dir(pool: PathBuf) -> PathBuf {
+    let parent = ["/mnt", "/media", "/srv"].into_iter().find(|parent| pool.starts_with(parent));
+    parent.map_or(pool, PathBuf::from)
 }
 
 /// Returns the directories that a process writes to.

@@ -81,6 +81,14 @@ impl Layout {
         self.host_configs()?.iter().try_for_each(|(file, text)| write(file, text, SECRET_MODE))
     }
 
+    /// Reads the paths of a process's storage pools from its current configuration file.
+    pub(crate) fn pool_paths(&self, process: &str) -> Vec<PathBuf> {
+        let config = fs::read_to_string(self.config(process)).unwrap_or_default();
+        let config: toml::Table = config.parse().unwrap_or_default();
+        let pools = config.get("node").and_then(|node| node.get("pools")?.as_table());
+        pools.into_iter().flatten().filter_map(|(_, pool)| Some(pool.get("path")?.as_str()?.into())).collect()
+    }
+
     fn host_config(&self, host: &Host) -> Result<String> {
         let node =
             format!("[node]\nname = \"{}\"\nfirst_user = {}\n\n", self.node_name(host.id), host.first_user);

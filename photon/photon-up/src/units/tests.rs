@@ -125,3 +125,16 @@ fn services_that_need_no_rights_have_low_exposure() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }
+
+#[test]
+fn storage_pools_are_writable() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = "[node.pools]\nnfs.path = '/mnt/nas/photon'\ntank.path = '/tank/my vms'\n";
+    fs::create_dir(dir.path().join("config")).unwrap();
+    fs::write(dir.path().join("config/plasmavmc.toml"), config).unwrap();
+
+    let units = all_process_units(dir.path());
+
+    let with_pools = units.iter().filter(|(_, unit)| unit.contains(r#" "-/mnt" "-/tank/my vms""#));
+    assert_eq!(with_pools.count(), 1);
+}
