@@ -21,7 +21,7 @@ use xtask::{
 use crate::{
     cloud::Backend,
     report::{self, ScenarioResult},
-    scenarios::{Scenario, catalog},
+    scenarios::{Scenario, catalog, debian_qemu},
 };
 
 /// Options that select and run scenarios.
@@ -52,6 +52,9 @@ pub(crate) struct Options {
     /// Keep the scenarios' directories even if they pass.
     #[arg(long)]
     keep: bool,
+    /// Use Debian 13's QEMU 10 instead of the host's QEMU. The first run downloads it.
+    #[arg(long)]
+    debian_13_qemu: bool,
     /// Fail if a scenario is skipped.
     #[arg(long)]
     strict: bool,
@@ -177,24 +180,34 @@ fn job(scenario: &Scenario, options: &Options, seed: u64, root: &Path) -> Result
     let name = scenario.name;
     let tier = options.tier();
     let dir = scenario_dir(root, seed, scenario.name);
-    let needs: Vec<_> = scenario.needs.split_whitespace().map(str::to_owned).collect();
+    let mut needs: Vec<_> = scenario.needs.split_whitespace().map(str::to_owned).collect();
     let mut path: Vec<_> = env::split_paths(&needs::search_path()).collect();
+    let needs_qemu = scenario.needs.contains("qemu-");
+    let uses_debian_qemu = scenario.uses_debian_qemu || (options.debian_13_qemu && needs_qemu);
+    let mut deadline = scenario.deadline();
+    if uses_debian_qemu {
+        needs.extend([needs::ROOT, "mmdebstrap"].map(str::to_owned));
+        path.insert(0, debian_qemu::bin_dir(&dir));
+        deadline += debian_qemu::DOWNLOAD_TIME;
+    }
     if tier == Tier::Gate {
         path.insert(0, shadow_undeclared(&needs, root.join("undeclared").join(name))?);
     }
     let mut command = Command::new(env::current_exe()?);
     command.args(["scenario", name, &seed.to_string()]).arg(&dir).args(options.keep.then_some("--keep"));
+    command.args(uses_debian_qemu.then_some("--debian-13-qemu"));
     command.env(TIER_VARIABLE, tier.to_string()).env("PATH", env::join_paths(path)?);
     let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let qemu = if options.debian_13_qemu { " --debian-13-qemu" } else { "" };
     let repro_tier = if tier == Tier::Soak { Tier::Full } else { tier };
     Ok(Job {
         name: name.to_owned(),
         command,
         needs,
-        deadline: scenario.deadline(),
+        deadline,
         exclusive: scenario.is_exclusive || tier == Tier::Perf,
         log: dir.with_extension("log"),
-        repeat: format!("cargo xtask e2e{profile} --tier {repro_tier} --repro {seed}/{name}"),
+        repeat: format!("cargo xtask e2e{profile} --tier {repro_tier} --repro {seed}/{name}{qemu}"),
     })
 }
 

@@ -8,6 +8,7 @@ mod console;
 pub(crate) mod containers;
 mod day_two;
 mod dead_voter;
+pub(crate) mod debian_qemu;
 mod differential;
 mod dns_changes;
 mod dns_cli;
@@ -23,6 +24,7 @@ pub(crate) mod instances;
 mod isolation;
 mod joining;
 mod kills;
+mod kvm_host;
 mod leaders;
 mod leases;
 pub(crate) mod migration;
@@ -43,6 +45,7 @@ mod registry;
 mod released;
 mod replaced_disks;
 mod restores;
+mod replicas;
 mod scale;
 mod scripts;
 mod signatures;
@@ -90,6 +93,8 @@ pub(crate) struct Scenario {
     pub(crate) is_timed: bool,
     /// Whether the scenario must run alone.
     pub(crate) is_exclusive: bool,
+    /// Whether it always runs with [`debian_qemu`].
+    pub(crate) uses_debian_qemu: bool,
     start: fn(Run) -> ScenarioFuture,
 }
 
@@ -100,6 +105,10 @@ impl Scenario {
 
     const fn exclusive(self) -> Self {
         Self { is_exclusive: true, ..self }
+    }
+
+    const fn debian_13_qemu(self) -> Self {
+        Self { uses_debian_qemu: true, ..self }
     }
 
     pub(crate) fn runs_in(&self, tier: Tier) -> bool {
@@ -124,15 +133,20 @@ pub(crate) struct Options {
     dir: PathBuf,
     #[arg(long)]
     keep: bool,
+    #[arg(long)]
+    debian_13_qemu: bool,
 }
 
 /// Runs one scenario in this process. If it passes, its files are deleted, except those that the report
 /// needs.
-pub(crate) async fn run(Options { name, seed, dir, keep }: Options) -> Result<ExitCode> {
+pub(crate) async fn run(Options { name, seed, dir, keep, debian_13_qemu }: Options) -> Result<ExitCode> {
     set_pdeathsig(Signal::SIGTERM)?;
     let (_, scenario) =
         catalog::all().find(|(_, scenario)| scenario.name == name).context("unknown scenario")?;
     fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    if debian_13_qemu {
+        debian_qemu::install(&dir)?;
+    }
     (scenario.start)(Run { seed, dir: dir.clone() }).await?;
     ensure!(
         scenario.is_timed || !budget::was_used(),

@@ -27,6 +27,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("/usr/lib/postgresql", "postgresql"),
     ("/usr/lib/ISOLINUX", "isolinux syslinux-common"),
     ("/usr/share/OVMF", "ovmf"),
+    ("bindfs", "bindfs"),
     ("bird", "bird2"),
     ("birdc", "bird2"),
     ("bpftool", "bpftool"),

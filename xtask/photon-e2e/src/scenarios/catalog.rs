@@ -1,8 +1,9 @@
 //! The catalog of all scenarios, grouped by service.
 //!
 //! A row has the tier, the metadata backend, the typical duration in seconds, the function, its
-//! prerequisites, and the flags `timed` and `exclusive`; [`Scenario`] explains them. A scenario is exclusive
-//! if it saturates the host, or if a concurrent scenario could starve it into a failover.
+//! prerequisites, and the flags `timed`, `exclusive` and `debian_13_qemu`; [`Scenario`] explains them. A
+//! scenario is exclusive if it saturates the host, or if a concurrent scenario could starve it into a
+//! failover.
 
 use xtask::selection::{Service, Tier};
 
@@ -32,6 +33,7 @@ macro_rules! scenarios {
             needs: $needs,
             is_timed: false,
             is_exclusive: false,
+            uses_debian_qemu: false,
             start: start!($module, $name, $needs),
         }$(.$flag())*),+]
     };
