@@ -9,6 +9,7 @@
 
 mod assignment;
 mod backoff;
+mod backup_views;
 mod backups;
 mod claims;
 mod failover;
@@ -22,6 +23,7 @@ mod messages;
 pub(crate) mod metrics;
 mod observed;
 mod power_off;
+mod protection;
 mod replication;
 mod run;
 mod steps;
@@ -46,6 +48,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::{
+    backup_views::ViewRequests,
     claims::Claims,
     failover::FailoverController,
     guests::Guests,
@@ -54,6 +57,7 @@ use self::{
     journal::Journal,
     lease::Lease,
     metrics::InstanceMetrics,
+    protection::ProtectionChecks,
     sweep::Sweeper,
     templates::{TemplateBuilder, Templates},
     transfer_slots::TransferSlots,
@@ -110,6 +114,7 @@ impl Reconciler {
         let node_name = node.node_name()?;
         let data_dir = config.data_dir.as_path();
         let hypervisor = Hypervisor::probe(node, data_dir).await?;
+        hypervisor.warn_of_emulation(node.accelerator, &context.health);
         let host = host_record((node, config), data_dir, &hypervisor, context)?;
         let store = editor.store().clone();
         let condition = context.health.condition("instances");
@@ -118,7 +123,8 @@ impl Reconciler {
             Informer::<DesiredState, Plan>::new(store, keys::PREFIX, data_dir, initial_plan, condition)?;
         let informer = informer.with_takeover(&context.takeover);
         context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
-        let volumes = Volumes::new(data_dir)?;
+        let volumes = Volumes::new(data_dir)?.with_pools(&node_name, &node.pools)?;
+        volumes.pools().start_monitor(context, editor.hosts().clone(), node_name.clone());
         let identity = (node_name.as_str().into(), node.address);
         let copies = Copies::new(identity, editor.clone(), hypervisor.clone(), volumes.clone());
         let templates = Templates::open(data_dir, hypervisor.clone(), plans.clone())?;
@@ -139,6 +145,7 @@ impl Reconciler {
             backups: Targets::new(editor.store().clone(), config),
             claims: Claims::default(),
             transfers: TransferSlots::new(),
+            replica_wait: Duration::from_secs(node.replica_wait_s.into()),
             tunnels: Tunnels::new(editor.hosts().clone(), context),
             images,
             networks,
@@ -148,7 +155,9 @@ impl Reconciler {
             journal: Journal::open(data_dir)?,
             guests: Guests::default(),
             templates,
-            lease: Lease::default(),
+            lease: Lease::new(Duration::from_secs(node.fencing_time_s)),
+            protection: ProtectionChecks::register(context),
+            backup_views: ViewRequests::default(),
             host_shutdown: HostShutdown::new(data_dir),
             shutdown: CancellationToken::new(),
         };
@@ -166,6 +175,10 @@ impl Reconciler {
     /// Returns the replicas that this node stores for other nodes.
     pub(crate) fn copies(&self) -> &Copies {
         &self.services.copies
+    }
+
+    pub(crate) fn volumes(&self) -> &Volumes {
+        &self.services.volumes
     }
 
     pub(crate) fn node_name(&self) -> &str {
@@ -194,6 +207,7 @@ fn host_record(
         node: config.registry.node_name(),
         api: config.advertised_url(context),
         capabilities: Some(hypervisor.capabilities().clone()),
+        ..HostRecord::default()
     })
 }
 
@@ -224,7 +238,8 @@ async fn run_reconciler(
     let mut tasks = spawn_background_tasks(&services, host, (sweeper, template_builder));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
     tasks.spawn(async move {
-        reconciler.services.shutdown.run_until_cancelled(Box::pin(reconciler.run_schedules())).await;
+        let work = futures::future::join(reconciler.run_schedules(), reconciler.run_protection_checks());
+        reconciler.services.shutdown.run_until_cancelled(Box::pin(work)).await;
     });
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
@@ -241,7 +256,7 @@ async fn run_reconciler(
     if timeout(SHUTDOWN_TIMEOUT, join_tasks).await.is_err() {
         tasks.shutdown().await;
     }
-    // The lease stays valid for a few seconds, within which the next process must renew it.
+    // The lease stays valid for the fencing time, within which the next process must renew it.
     lease.shutdown().await;
     // Hand the guests over to the next process.
     drop(turn);
@@ -288,7 +303,8 @@ fn spawn_background_tasks(
     let shared = Arc::clone(services);
     tasks.spawn(async move {
         let key = keys::host(&shared.node);
-        shared.shutdown.run_until_cancelled(reports::publish_host(&key, &host, shared.editor.store())).await;
+        let publisher = reports::publish_host(&key, &host, shared.volumes.pools(), shared.editor.store());
+        shared.shutdown.run_until_cancelled(publisher).await;
     });
     let shutdown = services.shutdown.clone();
     tasks.spawn(async move {

@@ -6,20 +6,22 @@
 //! whenever it changes nodes, which fences a former owner that has not yet noticed the change.
 
 mod files;
+mod locks;
 mod retention;
 mod transfer;
 mod tunnels;
 
 use std::{collections::BTreeSet, io, net::IpAddr, sync::Arc};
 
-use metadata_store::Version;
 use photon_runtime::errors::chain;
-use tokio::sync::Mutex;
 use tonic::Status;
 use uuid::Uuid;
 
-use self::files::Files;
-pub(crate) use self::{retention::ReleaseTimes, tunnels::Tunnels};
+use self::{files::Files, locks::VolumeLocks};
+pub(crate) use self::{
+    retention::ReleaseTimes,
+    tunnels::{OpenReplica, Tunnels},
+};
 use crate::{
     editor::{EditError, Editor, Stored},
     hypervisor::{Disk, Hypervisor},
@@ -27,7 +29,7 @@ use crate::{
         keys::Kind,
         records::{InstanceRecord, VolumeRecord},
     },
-    volumes::{VolumeError, Volumes},
+    volumes::{ReplicaState, VolumeError, Volumes},
 };
 
 /// The replicas that this node holds for other nodes. Clones share state.
@@ -37,8 +39,6 @@ pub(crate) struct Copies {
     /// The address of the replica exports, if it differs from the control API's.
     pub(crate) address: Option<IpAddr>,
     hypervisor: Hypervisor,
-    /// Serializes the opening, closing and deletion of replicas.
-    export_lock: Arc<Mutex<()>>,
 }
 
 /// A node's request for write access to a replica.
@@ -50,10 +50,12 @@ pub(crate) struct Writer {
     pub(crate) node: String,
     /// The export's key, hex-encoded.
     pub(crate) key: String,
-    /// Start a new replica, discarding any existing file.
+    /// Start a synchronization. An existing file is discarded unless it has one of `sync_ids`.
     pub(crate) is_new: bool,
     /// With `is_new`, keep the existing file, whose snapshots have just been transferred.
     pub(crate) keeps_snapshots: bool,
+    /// The states that the writer can bring up to date. `None` for an older release, which never confirms.
+    pub(crate) sync_ids: Option<Vec<Uuid>>,
 }
 
 impl Copies {
@@ -63,36 +65,79 @@ impl Copies {
         hypervisor: Hypervisor,
         volumes: Volumes,
     ) -> Self {
-        let files = Files { node, editor, volumes };
-        Self { files, address, hypervisor, export_lock: Arc::default() }
+        let files = Files { node, editor, volumes, locks: VolumeLocks::default() };
+        Self { files, address, hypervisor }
     }
 
-    /// Exports a replica to the writer and disconnects any previous one. Returns the export's port.
-    pub(crate) async fn open(&self, writer: &Writer) -> Result<u16, Status> {
-        let _guard = self.export_lock.lock().await;
-        let (size_bytes, version) = self.authorize_writer(writer).await?;
-        self.hypervisor.stop_export(writer.volume).await?;
-        if writer.is_new && !writer.keeps_snapshots {
-            self.files.dispose(writer.volume).await?;
-            self.files.volumes.mark_replica(writer.volume, version.0)?;
+    /// Exports a replica to the writer and disconnects any previous one. Returns the export's port, and the
+    /// file's sync ID if the writer knows it.
+    pub(crate) async fn open(&self, writer: &Writer) -> Result<(u16, Option<Uuid>), Status> {
+        let id = writer.volume;
+        let volumes = &self.files.volumes;
+        let _guard = self.files.locks.lock(id).await;
+        let Stored { record, version, .. } = self.authorize_writer(writer).await?;
+        self.hypervisor.stop_export(id).await?;
+        let state = volumes.replica_state(id)?.unwrap_or_default();
+        let known_ids = writer.sync_ids.as_deref().unwrap_or_default();
+        let mut sync_id = state.sync_id.filter(|sync_id| known_ids.contains(sync_id));
+        if sync_id.is_some() && self.is_file_lost(id).await? {
+            sync_id = None;
+        }
+        if writer.is_new {
+            if sync_id.is_none() && !writer.keeps_snapshots {
+                self.files.dispose(id).await?;
+            }
+            let is_incomplete = writer.sync_ids.is_some();
+            volumes
+                .set_replica_state(id, ReplicaState { start_version: version.0, sync_id, is_incomplete })
+                .await?;
+        } else if state.is_incomplete || (sync_id.is_none() && !known_ids.is_empty()) {
+            // The records may have been restored from a backup.
+            return Err(Status::failed_precondition("the copy is incomplete or outdated"));
         }
         let disk = self
-            .prepare_file(writer, size_bytes)
+            .prepare_file(writer, &record)
             .await
             .map_err(|error| Status::unavailable(format!("cannot prepare the copy: {}", chain(&error))))?;
-        Ok(self.hypervisor.export(&disk, &writer.key).await?)
+        Ok((self.hypervisor.export(&disk, &writer.key).await?, sync_id))
+    }
+
+    /// Records that a replica is complete, if its export has one of the `ports` that `node` writes to.
+    pub(crate) async fn confirm(
+        &self,
+        id: Uuid,
+        node: &str,
+        ports: &[u32],
+        sync_id: Uuid,
+    ) -> Result<(), Status> {
+        let Files { volumes, editor, locks, .. } = &self.files;
+        let _guard = locks.lock(id).await;
+        let record: VolumeRecord = editor.find(Kind::Volume, id).await?.record;
+        let is_connected = self.hypervisor.export_port(id)?.is_some_and(|port| ports.contains(&port));
+        if !is_connected || record.machine.as_deref() != Some(node) {
+            return Err(Status::failed_precondition(format!("node {node} does not write to this copy")));
+        }
+        let previous = volumes.replica_state(id)?.unwrap_or_default();
+        let state = ReplicaState { sync_id: Some(sync_id), is_incomplete: false, ..previous };
+        Ok(volumes.set_replica_state(id, state).await?)
+    }
+
+    /// Whether a replica's file is missing or damaged, as opposed to temporarily unavailable.
+    async fn is_file_lost(&self, id: Uuid) -> io::Result<bool> {
+        let volumes = &self.files.volumes;
+        Ok(!volumes.exists(id)? || volumes.size_bytes(id).await.is_err_and(|error| error.is_permanent()))
     }
 
     /// Disconnects a replica's writer. After this returns, a node that has lost the volume can no longer
     /// write to it.
     pub(crate) async fn close(&self, volume: Uuid) -> io::Result<()> {
-        let _guard = self.export_lock.lock().await;
+        let _guard = self.files.locks.lock(volume).await;
         self.hypervisor.stop_export(volume).await
     }
 
     /// Deletes a volume's files if there is a deletion record for them.
     pub(crate) async fn discard(&self, volume: Uuid) -> Result<(), Status> {
-        let _guard = self.export_lock.lock().await;
+        let _guard = self.files.locks.lock(volume).await;
         self.files.discard(volume, self.hypervisor.stop_export(volume)).await
     }
 
@@ -105,14 +150,13 @@ impl Copies {
     }
 
     /// Restores or deletes files that were kept for backups.
-    pub(crate) async fn review_trash(&self, released: &mut ReleaseTimes) -> Result<(), Status> {
-        let _guard = self.export_lock.lock().await;
-        self.files.review_trash(self.files.volumes.space()?, released).await
+    pub(crate) async fn review_trash(&self, pool: &str, released: &mut ReleaseTimes) -> Result<(), Status> {
+        let files = Files { volumes: self.files.volumes.in_pool(pool), ..self.files.clone() };
+        files.review_trash(files.volumes.space()?, released).await
     }
 
-    /// Checks against the current records that the writer may open the replica. Returns the volume's size and
-    /// record version.
-    async fn authorize_writer(&self, writer: &Writer) -> Result<(u64, Version), Status> {
+    /// Checks against the current records that the writer may open the replica. Returns the volume.
+    async fn authorize_writer(&self, writer: &Writer) -> Result<Stored<VolumeRecord>, Status> {
         let Writer { volume, instance, epoch, node, is_new, .. } = writer;
         let Files { node: local_node, editor, .. } = &self.files;
         let owning_project = editor.owning_project(*instance).await.map_err(EditError::from)?;
@@ -121,7 +165,7 @@ impl Copies {
         let owner: Stored<InstanceRecord> = editor.get(Kind::Instance, &project, *instance).await?;
         let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, &project, *volume).await?;
         let owner = owner.record;
-        let record = stored.record;
+        let record = &stored.record;
         if (&owner.machine, owner.epoch, record.instance) != (node, *epoch, Some(*instance))
             || record.machine.as_ref() != Some(node)
         {
@@ -137,16 +181,19 @@ impl Copies {
                 Err(Status::failed_precondition("the copy is an active replica, and would be lost"))
             }
             (false, false) => Err(Status::failed_precondition("the copy is incomplete")),
-            (true, false) | (false, true) => Ok((record.size_bytes, stored.version)),
+            (true, false) | (false, true) => Ok(stored),
         }
     }
 
     /// Prepares the replica's file, which never has a backing image.
-    async fn prepare_file(&self, writer: &Writer, size_bytes: u64) -> Result<Disk, VolumeError> {
-        let volumes = &self.files.volumes;
+    async fn prepare_file(&self, writer: &Writer, record: &VolumeRecord) -> Result<Disk, VolumeError> {
+        let volumes = self.files.volumes.in_pool(&record.pool);
         if (!writer.is_new || writer.keeps_snapshots) && !volumes.exists(writer.volume)? {
             return Err(io::Error::from(io::ErrorKind::NotFound).into());
         }
-        volumes.ensure(writer.volume, size_bytes, None).await
+        let disk = volumes.ensure(writer.volume, record.size_bytes, None).await?;
+        // A guest may have run on this file before it moved.
+        volumes.remove_bitmaps(writer.volume, false).await?;
+        Ok(disk)
     }
 }

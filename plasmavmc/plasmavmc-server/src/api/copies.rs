@@ -3,14 +3,15 @@
 use futures::stream::{self, BoxStream};
 use lightningstor_sigv4::hex;
 use plasmavmc_proto::v1::{
-    CloseCopyRequest, CloseCopyResponse, OpenCopyRequest, OpenCopyResponse, ReceiveGuestRequest,
-    ReceiveGuestResponse, ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server,
+    CloseCopyRequest, CloseCopyResponse, ConfirmReplicaRequest, ConfirmReplicaResponse, OpenCopyRequest,
+    OpenCopyResponse, OpenReplicaRequest, OpenReplicaResponse, ReceiveGuestRequest, ReceiveGuestResponse,
+    ReceiveVolumeRequest, ReceiveVolumeResponse, copies_server, replicas_server,
 };
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::{Api, Caller};
-use crate::{reconciler::Reconciler, replicas::Writer};
+use crate::{hypervisor::SYNC_IDS_MAX, reconciler::Reconciler, replicas::Writer};
 
 const KEY_BYTES: usize = 32;
 
@@ -18,6 +19,33 @@ impl Api {
     fn local_reconciler(&self) -> Result<&Reconciler, Status> {
         self.reconciler.as_ref().ok_or_else(|| {
             Status::failed_precondition("this process serves only the API and stores no volumes")
+        })
+    }
+
+    async fn export_replica(
+        &self,
+        request: OpenCopyRequest,
+        sync_ids: Option<Vec<Uuid>>,
+    ) -> Result<OpenReplicaResponse, Status> {
+        if request.key.len() != KEY_BYTES {
+            return Err(Status::invalid_argument(format!("key: must be {KEY_BYTES} bytes long")));
+        }
+        let writer = Writer {
+            volume: parse_id("volume_id", &request.volume_id)?,
+            instance: parse_id("instance_id", &request.instance_id)?,
+            epoch: request.epoch,
+            node: request.machine,
+            key: hex(&request.key),
+            is_new: request.is_new,
+            keeps_snapshots: request.keeps_snapshots,
+            sync_ids,
+        };
+        let copies = self.local_reconciler()?.copies();
+        let (port, sync_id) = copies.open(&writer).await?;
+        let address = copies.address.map(|address| address.to_string()).unwrap_or_default();
+        Ok(OpenReplicaResponse {
+            copy: Some(OpenCopyResponse { address, port: port.into() }),
+            sync_id: sync_id.map(String::from).unwrap_or_default(),
         })
     }
 }
@@ -58,23 +86,8 @@ impl copies_server::Copies for Api {
         request: Request<OpenCopyRequest>,
     ) -> Result<Response<OpenCopyResponse>, Status> {
         Caller::admit_peer(&request)?;
-        let request = request.into_inner();
-        if request.key.len() != KEY_BYTES {
-            return Err(Status::invalid_argument(format!("key: must be {KEY_BYTES} bytes long")));
-        }
-        let writer = Writer {
-            volume: parse_id("volume_id", &request.volume_id)?,
-            instance: parse_id("instance_id", &request.instance_id)?,
-            epoch: request.epoch,
-            node: request.machine,
-            key: hex(&request.key),
-            is_new: request.is_new,
-            keeps_snapshots: request.keeps_snapshots,
-        };
-        let copies = self.local_reconciler()?.copies();
-        let port = copies.open(&writer).await?.into();
-        let address = copies.address.map(|address| address.to_string()).unwrap_or_default();
-        Ok(Response::new(OpenCopyResponse { address, port }))
+        let response = self.export_replica(request.into_inner(), None).await?;
+        Ok(Response::new(response.copy.unwrap_or_default()))
     }
 
     async fn close_copy(
@@ -85,6 +98,35 @@ impl copies_server::Copies for Api {
         let volume = parse_id("volume_id", &request.get_ref().volume_id)?;
         self.local_reconciler()?.copies().close(volume).await?;
         Ok(Response::new(CloseCopyResponse {}))
+    }
+}
+
+#[tonic::async_trait]
+impl replicas_server::Replicas for Api {
+    async fn open_replica(
+        &self,
+        request: Request<OpenReplicaRequest>,
+    ) -> Result<Response<OpenReplicaResponse>, Status> {
+        Caller::admit_peer(&request)?;
+        let OpenReplicaRequest { copy, sync_ids } = request.into_inner();
+        if sync_ids.len() > SYNC_IDS_MAX {
+            return Err(Status::invalid_argument(format!("sync_ids: at most {SYNC_IDS_MAX} are allowed")));
+        }
+        let sync_ids = sync_ids.iter().map(|id| parse_id("sync_ids", id)).collect::<Result<_, _>>()?;
+        self.export_replica(copy.unwrap_or_default(), Some(sync_ids)).await.map(Response::new)
+    }
+
+    async fn confirm_replica(
+        &self,
+        request: Request<ConfirmReplicaRequest>,
+    ) -> Result<Response<ConfirmReplicaResponse>, Status> {
+        Caller::admit_peer(&request)?;
+        let request = request.into_inner();
+        let volume = parse_id("volume_id", &request.volume_id)?;
+        let sync_id = parse_id("sync_id", &request.sync_id)?;
+        let copies = self.local_reconciler()?.copies();
+        copies.confirm(volume, &request.machine, &request.ports, sync_id).await?;
+        Ok(Response::new(ConfirmReplicaResponse {}))
     }
 }
 

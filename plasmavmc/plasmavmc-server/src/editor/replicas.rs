@@ -56,7 +56,8 @@ impl Change for PlaceReplica<'_> {
         let capable = match record.instance {
             Some(instance) => {
                 let (_, instance): (_, InstanceRecord) = transaction.object(Kind::Instance, instance).await?;
-                transaction.capable_nodes(&instance, &others).unwrap_or_default()
+                let candidates = transaction.nodes_with_pools(&instance, &others).await?;
+                transaction.capable_nodes(&instance, &candidates).unwrap_or_default()
             }
             None => BTreeSet::new(),
         };

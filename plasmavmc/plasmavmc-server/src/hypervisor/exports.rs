@@ -8,7 +8,10 @@ use std::{
     fs::{self, File},
     io,
     net::{Ipv6Addr, SocketAddr, TcpListener},
-    os::fd::{AsRawFd as _, OwnedFd, RawFd},
+    os::{
+        fd::{AsRawFd as _, OwnedFd, RawFd},
+        unix::fs::MetadataExt as _,
+    },
     path::PathBuf,
     sync::Arc,
 };
@@ -20,6 +23,7 @@ use uuid::Uuid;
 use super::{
     Hypervisor, HypervisorInner,
     error::HypervisorError,
+    files::has_direct_io,
     guest_dir::{GuestDir, create_key_dir},
     guest_spec::Disk,
     limits::ProcessLimits,
@@ -59,6 +63,13 @@ impl Hypervisor {
         }
     }
 
+    /// Returns the port of a disk's export, if it is running.
+    pub(crate) fn export_port(&self, disk: Uuid) -> io::Result<Option<u32>> {
+        let Some(dir) = GuestDir::open(self.export_path(disk))? else { return Ok(None) };
+        let Some(pid) = dir.guest_pid()? else { return Ok(None) };
+        Ok(fs::metadata(format!("/proc/{pid}"))?.uid().checked_sub(FIRST_USER))
+    }
+
     fn export_path(&self, disk: Uuid) -> PathBuf {
         self.0.exports_dir.join(disk.to_string())
     }
@@ -78,7 +89,7 @@ impl HypervisorInner {
         let fds = files.each_ref().map(|file| file.as_raw_fd());
         let config = GuardConfig {
             program: DAEMON.into(),
-            arguments: arguments(fds),
+            arguments: arguments(fds, has_direct_io(&path)),
             files: fds.to_vec(),
             user: FIRST_USER + u32::from(port),
             group: Some(GROUP),
@@ -98,8 +109,14 @@ fn listen() -> io::Result<TcpListener> {
 }
 
 /// Returns the daemon's arguments. It opens inherited descriptors through `/proc/self/fd`.
-fn arguments([file, key, listener]: [RawFd; 3]) -> Vec<String> {
-    let layer = json!({ "driver": "file", "filename": format!("/proc/self/fd/{file}"), "discard": "unmap" });
+fn arguments([file, key, listener]: [RawFd; 3], is_direct: bool) -> Vec<String> {
+    let layer = json!({
+        "driver": "file",
+        "filename": format!("/proc/self/fd/{file}"),
+        "discard": "unmap",
+        // Flushing a large page cache would exceed the writer's deadline.
+        "cache": { "direct": is_direct },
+    });
     let disk = json!({
         "driver": "qcow2", "node-name": "disk", "discard": "unmap", "file": layer, "backing": null,
     });

@@ -6,12 +6,13 @@
 //! changed only while the guest is paused, by way of a barrier node that fails all I/O, so no write is lost
 //! if this process crashes midway.
 
-use std::{collections::BTreeMap, os::fd::OwnedFd, time::Duration};
+use std::{collections::BTreeMap, net::TcpStream, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{
+    backup_view::ViewNode,
     commands::{AddNode, AddObject, QueryBlockNodes, Reopen},
     error::HypervisorError,
     guest::Guest,
@@ -19,8 +20,8 @@ use super::{
     monitor::Monitor,
     qemu_json::{self, BlockRole},
     qmp::{
-        AddFd, AddfdInfo, BlockJobCancel, BlockdevDel, BlockdevMirror, Cont, Getfd, JobDismiss, JobStatus,
-        ObjectDel, QueryJobs, QueryStatus, RemoveFd, Stop, XBlockdevChange,
+        AddFd, AddfdInfo, BlockJobCancel, BlockdevDel, BlockdevMirror, Cont, Getfd, JobDismiss, JobInfo,
+        JobStatus, ObjectDel, QueryJobs, QueryStatus, RemoveFd, Stop, XBlockdevChange,
     },
 };
 
@@ -35,9 +36,9 @@ const REPLICA_CHILD: &str = "children.1";
 pub(crate) enum MirrorState {
     /// There is no replica, and the guest writes only to the local file.
     Unmirrored,
-    /// The initial copy is in progress, with the percentage done.
+    /// A full copy or a catch-up is in progress, with the percentage done.
     Syncing(u8),
-    /// The initial copy is complete, and the mirror job forwards new writes.
+    /// All blocks have been sent, and new writes are forwarded.
     Synced,
     /// Writes are acknowledged only after both nodes have them.
     Active,
@@ -48,45 +49,29 @@ pub(crate) enum MirrorState {
 /// A connection to a replica's NBD export, and its pre-shared key.
 #[derive(Debug)]
 pub(crate) struct MirrorTarget {
-    pub(crate) connection: OwnedFd,
+    pub(crate) connection: TcpStream,
     pub(crate) key: String,
 }
 
 impl Guest {
     /// Returns the mirror state of each writable disk.
     pub(crate) async fn mirror_states(&self) -> Result<BTreeMap<Uuid, MirrorState>, HypervisorError> {
-        let nodes = self.monitor().execute(QueryBlockNodes::all()).await?;
-        let jobs = self.monitor().execute(QueryJobs {}).await?;
-        let failed = self.monitor().failed_nodes().borrow().clone();
-        let state_of = |disk: Uuid| {
-            let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
-            let job = jobs.iter().find(|job| job.id == qemu_json::job_name(disk));
-            match job.map(|job| (job.status, percent(job.current_progress, job.total_progress))) {
-                _ if has(BlockRole::Barrier) || failed.contains(&BlockRole::Replica.name(disk)) => {
-                    MirrorState::Failed
-                }
-                Some((JobStatus::Ready | JobStatus::Standby, _)) => MirrorState::Synced,
-                Some((JobStatus::Created | JobStatus::Running | JobStatus::Paused, done)) => {
-                    MirrorState::Syncing(done)
-                }
-                Some(_ended) => MirrorState::Failed,
-                None if has(BlockRole::Quorum) => MirrorState::Active,
-                None if has(BlockRole::Replica) => MirrorState::Failed,
-                None => MirrorState::Unmirrored,
-            }
-        };
         let writable = self.spec().disks.iter().filter(|disk| disk.is_writable_volume());
-        Ok(writable.map(|disk| (disk.id, state_of(disk.id))).collect())
+        let disks: Vec<Uuid> = writable.map(|disk| disk.id).collect();
+        self.monitor().mirror_states(&disks).await
+    }
+
+    /// Returns the remote port of a disk's replica. For an adopted guest, those of all its replicas.
+    pub(crate) fn replica_ports(&self, disk: Uuid) -> Vec<u16> {
+        self.monitor().replica_sockets().ports(&BlockRole::Replica.name(disk))
     }
 
     /// Waits until a replica fails.
     pub(crate) async fn wait_for_mirror_failure(&self) {
-        let mut failed = self.monitor().failed_nodes();
-        // The channel closes only when the monitor is gone.
-        drop(failed.wait_for(|failed| !failed.is_empty()).await);
+        self.monitor().wait_for_mirror_failure().await;
     }
 
-    /// Starts the initial copy to a replica while the guest runs.
+    /// Starts a full copy to a replica while the guest runs.
     pub(crate) async fn start_mirror_sync(
         &self,
         disk: Uuid,
@@ -107,8 +92,28 @@ impl Guest {
         Ok(())
     }
 
-    /// Switches a disk to synchronous mirroring, pausing the guest for a few milliseconds. Either the initial
-    /// copy must be complete, or `target` must be a replica that is already identical.
+    /// Starts sending the blocks that a replica with this sync ID lacks, while the guest runs.
+    pub(crate) async fn start_catch_up(
+        &self,
+        disk: Uuid,
+        sync_id: Uuid,
+        target: MirrorTarget,
+        second_connection: TcpStream,
+    ) -> Result<(), HypervisorError> {
+        let _guard = self.lock_devices().await;
+        let monitor = self.monitor();
+        self.open_replica(disk, target).await?;
+        // This node marks the replica as incomplete, so it must exist before the quorum does.
+        monitor.add_replica_node(disk, BlockRole::CatchUp, second_connection).await?;
+        let was_running = monitor.pause_if_running().await?;
+        let result = monitor.switch_backend(disk, BlockRole::Quorum).await;
+        monitor.resume_if(was_running).await?;
+        result?;
+        monitor.start_catch_up_job(disk, sync_id).await
+    }
+
+    /// Switches a disk to synchronous mirroring, pausing the guest for a few milliseconds. Either the replica
+    /// must be [`MirrorState::Synced`], or `target` must be a replica that is already identical.
     pub(crate) async fn activate_mirror(
         &self,
         disk: Uuid,
@@ -116,6 +121,9 @@ impl Guest {
     ) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         let monitor = self.monitor();
+        if target.is_none() && monitor.has_node(&BlockRole::CatchUp.name(disk)).await? {
+            return monitor.finish_catch_up(disk).await;
+        }
         let was_running = monitor.pause_if_running().await?;
         let activation = async {
             match target {
@@ -126,8 +134,7 @@ impl Guest {
         };
         let result = activation.await;
         if result.is_err() {
-            monitor.switch_backend(disk, BlockRole::Local).await?;
-            monitor.close_replica(disk).await?;
+            monitor.remove_replica(disk).await?;
         }
         monitor.resume_if(was_running).await?;
         result
@@ -139,27 +146,25 @@ impl Guest {
         let _guard = self.lock_devices().await;
         let monitor = self.monitor();
         let was_running = monitor.pause_if_running().await?;
-        monitor.cancel_mirror_job(disk).await?;
-        monitor.replace_replica_with_null(disk).await?;
-        monitor.switch_backend(disk, BlockRole::Local).await?;
-        monitor.close_replica(disk).await?;
+        monitor.remove_replica(disk).await?;
         monitor.resume_if(was_running).await
     }
 
-    /// Temporarily removes mirroring, for QEMU operations that need a plain file. If any mirror was active,
+    /// Temporarily removes mirroring, for QEMU operations that need a plain file. If there is a replica,
     /// the guest stays paused until [`Self::restore_mirrors`]. Returns those disks and whether the guest must
     /// be resumed.
     pub(super) async fn suspend_mirrors(&self) -> Result<(Vec<Uuid>, bool), HypervisorError> {
         let states = self.mirror_states().await?;
-        for (disk, _) in
-            states.iter().filter(|(_, state)| matches!(state, MirrorState::Syncing(_) | MirrorState::Synced))
-        {
-            self.monitor().cancel_mirror_job(*disk).await?;
-            self.monitor().close_replica(*disk).await?;
+        let has_replica = states.values().any(|state| *state != MirrorState::Unmirrored);
+        let was_running = has_replica && self.monitor().pause_if_running().await?;
+        let mut active = Vec::new();
+        for (disk, state) in states {
+            match state {
+                MirrorState::Syncing(_) | MirrorState::Synced => self.monitor().remove_replica(disk).await?,
+                MirrorState::Active => active.push(disk),
+                MirrorState::Unmirrored | MirrorState::Failed => {}
+            }
         }
-        let active = states.into_iter().filter(|(_, state)| *state == MirrorState::Active);
-        let active: Vec<Uuid> = active.map(|(disk, _)| disk).collect();
-        let was_running = !active.is_empty() && self.monitor().pause_if_running().await?;
         for disk in &active {
             self.monitor().switch_backend(*disk, BlockRole::Local).await?;
         }
@@ -188,16 +193,85 @@ impl Guest {
         // QEMU has read the key by now.
         monitor.execute(RemoveFd { fdset_id }).await?;
         added?;
-        let fdname = BlockRole::Replica.name(disk);
-        monitor.execute_with_fd(Getfd { fdname: fdname.clone() }, target.connection).await?;
-        monitor.execute(AddNode(qemu_json::replica_node(disk, &fdname))).await?;
-        Ok(())
+        monitor.add_replica_node(disk, BlockRole::Replica, target.connection).await
     }
 }
 
 impl Monitor {
+    pub(super) async fn mirror_states(
+        &self,
+        disks: &[Uuid],
+    ) -> Result<BTreeMap<Uuid, MirrorState>, HypervisorError> {
+        let nodes = self.execute(QueryBlockNodes::all()).await?;
+        let jobs = self.execute(QueryJobs {}).await?;
+        let state_of = |disk: Uuid| {
+            let has = |role: BlockRole| nodes.iter().any(|node| node.name == role.name(disk));
+            if has(BlockRole::Barrier) || has(BlockRole::Null) || self.has_replica_failed(disk) {
+                return MirrorState::Failed;
+            }
+            match jobs.iter().find(|job| job.id == qemu_json::job_name(disk)) {
+                Some(job) => job_state(job, has(BlockRole::CatchUp)),
+                None if has(BlockRole::CatchUp) => MirrorState::Failed,
+                None if has(BlockRole::Quorum) => MirrorState::Active,
+                None if has(BlockRole::Replica) => MirrorState::Failed,
+                None => MirrorState::Unmirrored,
+            }
+        };
+        Ok(disks.iter().map(|disk| (*disk, state_of(*disk))).collect())
+    }
+
+    pub(super) async fn wait_for_mirror_failure(&self) {
+        let mut failed = self.failed_nodes();
+        // The channel closes only when the monitor is gone.
+        drop(failed.wait_for(|failed| failed.iter().any(|node| BlockRole::is_remote(node))).await);
+    }
+
+    pub(super) fn has_replica_failed(&self, disk: Uuid) -> bool {
+        let failed = self.failed_nodes();
+        BlockRole::REMOTE.iter().any(|role| failed.borrow().contains(&role.name(disk)))
+    }
+
+    async fn has_node(&self, name: &str) -> Result<bool, HypervisorError> {
+        Ok(self.execute(QueryBlockNodes::all()).await?.iter().any(|node| node.name == name))
+    }
+
+    async fn add_replica_node(
+        &self,
+        disk: Uuid,
+        role: BlockRole,
+        connection: TcpStream,
+    ) -> Result<(), HypervisorError> {
+        self.replica_sockets().add(connection.try_clone()?, [role.name(disk)].into());
+        self.execute_with_fd(Getfd { fdname: role.name(disk) }, connection.into()).await?;
+        self.execute(AddNode(qemu_json::replica_node(disk, role))).await.map(drop)
+    }
+
+    /// Removes a replica in any state. The guest must be paused.
+    async fn remove_replica(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        self.cancel_mirror_job(disk).await?;
+        self.replace_replica_with_null(disk).await?;
+        self.switch_backend(disk, BlockRole::Local).await?;
+        self.close_replica(disk).await
+    }
+
+    /// Routes a disk's local I/O through the node `local`. The guest must be paused. An active replica and a full
+    /// copy continue, but a catch-up is cancelled.
+    pub(super) async fn set_local_child(&self, disk: Uuid, local: &str) -> Result<(), HypervisorError> {
+        match self.mirror_states(&[disk]).await?.remove(&disk) {
+            Some(MirrorState::Active) => return self.rebuild_graph(disk, BlockRole::Quorum, local).await,
+            Some(MirrorState::Failed) => {
+                return Err(HypervisorError::Mirror("it is disconnected".to_owned()));
+            }
+            _ => {}
+        }
+        if self.has_node(&BlockRole::CatchUp.name(disk)).await? {
+            self.remove_replica(disk).await?;
+        }
+        self.execute(Reopen::with_options(qemu_json::top_node(disk, local))).await.map(drop)
+    }
+
     /// Pauses the vCPUs and returns whether they were running.
-    async fn pause_if_running(&self) -> Result<bool, HypervisorError> {
+    pub(super) async fn pause_if_running(&self) -> Result<bool, HypervisorError> {
         let status = self.execute(QueryStatus {}).await?;
         if status.running {
             self.execute(Stop {}).await?;
@@ -205,7 +279,7 @@ impl Monitor {
         Ok(status.running)
     }
 
-    async fn resume_if(&self, was_running: bool) -> Result<(), HypervisorError> {
+    pub(super) async fn resume_if(&self, was_running: bool) -> Result<(), HypervisorError> {
         if was_running {
             self.execute(Cont {}).await?;
         }
@@ -215,6 +289,18 @@ impl Monitor {
     /// Puts the local file or the quorum under a disk's top node, and deletes any previous quorum. The guest
     /// must be paused.
     async fn switch_backend(&self, disk: Uuid, backend: BlockRole) -> Result<(), HypervisorError> {
+        // A backup must see every write.
+        let filter = ViewNode::Filter.name(disk);
+        let local = if self.has_node(&filter).await? { filter } else { BlockRole::Local.name(disk) };
+        self.rebuild_graph(disk, backend, &local).await
+    }
+
+    async fn rebuild_graph(
+        &self,
+        disk: Uuid,
+        backend: BlockRole,
+        local: &str,
+    ) -> Result<(), HypervisorError> {
         let nodes = self.execute(QueryBlockNodes::all()).await?;
         let top = qemu_json::node_name(disk);
         let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
@@ -222,14 +308,17 @@ impl Monitor {
         if !has(BlockRole::Barrier) {
             self.execute(AddNode(qemu_json::barrier_node(disk, bytes))).await?;
         }
-        self.execute(Reopen::with_options(qemu_json::top_node(disk, BlockRole::Barrier))).await?;
+        self.execute(Reopen::with_options(qemu_json::top_node(disk, &BlockRole::Barrier.name(disk)))).await?;
         if has(BlockRole::Quorum) {
             self.execute(BlockdevDel { node_name: BlockRole::Quorum.name(disk) }).await?;
         }
-        if backend == BlockRole::Quorum {
-            self.execute(AddNode(qemu_json::quorum_node(disk))).await?;
-        }
-        self.execute(Reopen::with_options(qemu_json::top_node(disk, backend))).await?;
+        let child = if backend == BlockRole::Quorum {
+            self.execute(AddNode(qemu_json::quorum_node(disk, local))).await?;
+            backend.name(disk)
+        } else {
+            local.to_owned()
+        };
+        self.execute(Reopen::with_options(qemu_json::top_node(disk, &child))).await?;
         self.execute(BlockdevDel { node_name: BlockRole::Barrier.name(disk) }).await?;
         Ok(())
     }
@@ -274,7 +363,7 @@ impl Monitor {
     }
 
     /// Waits for a mirror job to conclude and dismisses it. Returns the job's error, if any.
-    async fn dismiss_mirror_job(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
+    pub(super) async fn dismiss_mirror_job(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
         let id = qemu_json::job_name(disk);
         let start = Instant::now();
         while start.elapsed() < JOB_FINISH_TIMEOUT {
@@ -292,7 +381,8 @@ impl Monitor {
     /// Deletes a replica's block nodes, which must no longer be in use.
     async fn close_replica(&self, disk: Uuid) -> Result<(), HypervisorError> {
         let nodes = self.execute(QueryBlockNodes::all()).await?;
-        for node_name in [BlockRole::Replica, BlockRole::Null].map(|part| part.name(disk)) {
+        for node_name in [BlockRole::Replica, BlockRole::CatchUp, BlockRole::Null].map(|part| part.name(disk))
+        {
             if nodes.iter().any(|node| node.name == node_name) {
                 self.execute(BlockdevDel { node_name }).await?;
             }
@@ -300,14 +390,26 @@ impl Monitor {
         self.delete_replica_key(disk).await
     }
 
-    /// Deletes a replica's TLS credentials and clears its failure flag.
+    /// Deletes a replica's TLS credentials and sockets, and clears its failure flags.
     pub(super) async fn delete_replica_key(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        self.clear_failure(&BlockRole::Replica.name(disk));
+        for node in BlockRole::REMOTE.map(|role| role.name(disk)) {
+            self.replica_sockets().remove(&node);
+            self.clear_failure(&node);
+        }
         match self.execute(ObjectDel { id: qemu_json::key_name(disk) }).await {
             // QEMU rejects the command if the object does not exist.
             Ok(_) | Err(HypervisorError::CommandFailed(..)) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+}
+
+fn job_state(job: &JobInfo, is_catch_up: bool) -> MirrorState {
+    match job.status {
+        _ if job.error.is_some() => MirrorState::Failed,
+        JobStatus::Concluded if !is_catch_up => MirrorState::Failed,
+        JobStatus::Concluded | JobStatus::Ready | JobStatus::Standby => MirrorState::Synced,
+        _ => MirrorState::Syncing(percent(job.current_progress, job.total_progress)),
     }
 }
 

@@ -22,6 +22,7 @@ use super::{
     error::HypervisorError,
     guest_dir::{GuestDir, MONITOR},
     qmp::{DeviceDeleted, Getfd, QmpCapabilities, QuorumReportBad},
+    replica_sockets::ReplicaSockets,
     wire::{self, LineSocket},
 };
 
@@ -46,6 +47,7 @@ const NAME_BYTES_MAX: usize = 64;
 pub(super) struct Monitor {
     commands: mpsc::Sender<Request>,
     events: EventChannels,
+    replica_sockets: ReplicaSockets,
 }
 
 /// The channels that publish relevant QMP events.
@@ -74,17 +76,25 @@ struct Event {
 
 impl Monitor {
     /// Connects to a guest's QMP socket. The connection stays open until `tasks` is dropped.
-    pub(super) async fn open(dir: &Arc<GuestDir>, tasks: &mut JoinSet<()>) -> Result<Self, HypervisorError> {
+    pub(super) async fn open(
+        dir: &Arc<GuestDir>,
+        replica_sockets: ReplicaSockets,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Self, HypervisorError> {
         let wire = connect_qmp(dir).await?;
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let events = EventChannels::default();
         tasks.spawn(serve(Arc::clone(dir), wire, receiver, events.clone()));
-        Ok(Self { commands, events })
+        Ok(Self { commands, events, replica_sockets })
     }
 
     /// Returns a monitor for an exited guest, on which every command fails.
     pub(super) fn closed() -> Self {
-        Self { commands: mpsc::channel(1).0, events: EventChannels::default() }
+        Self {
+            commands: mpsc::channel(1).0,
+            events: EventChannels::default(),
+            replica_sockets: ReplicaSockets::default(),
+        }
     }
 
     pub(super) async fn execute<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
@@ -150,6 +160,15 @@ impl Monitor {
     /// Watches the set of mirror block nodes that have reported an I/O error.
     pub(super) fn failed_nodes(&self) -> watch::Receiver<BTreeSet<String>> {
         self.events.failed_nodes.subscribe()
+    }
+
+    pub(super) fn replica_sockets(&self) -> &ReplicaSockets {
+        &self.replica_sockets
+    }
+
+    /// Records a failure of a block node for which QEMU sends no event.
+    pub(super) fn report_failure(&self, name: String) {
+        self.events.failed_nodes.send_if_modified(|failed| failed.len() < FAILED_MAX && failed.insert(name));
     }
 
     /// Clears the failure of a block node that has been deleted.

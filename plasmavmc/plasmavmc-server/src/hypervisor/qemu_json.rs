@@ -43,6 +43,8 @@ pub(super) enum BlockRole {
     Local,
     /// The replica on another node, over NBD.
     Replica,
+    /// A second connection to the replica, for the blocks that it has missed.
+    CatchUp,
     /// Sends each write to both the local file and the replica, and fails if either does.
     Quorum,
     /// A placeholder that fails all reads and writes.
@@ -53,12 +55,27 @@ pub(super) enum BlockRole {
 
 impl BlockRole {
     /// All roles, with parents before their children.
-    pub(super) const ALL: [Self; 5] = [Self::Quorum, Self::Barrier, Self::Local, Self::Replica, Self::Null];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Quorum, Self::Barrier, Self::Local, Self::Replica, Self::CatchUp, Self::Null];
+
+    /// The roles that are connections to a replica.
+    pub(super) const REMOTE: [Self; 2] = [Self::Replica, Self::CatchUp];
+
+    pub(super) fn is_remote(node: &str) -> bool {
+        Self::REMOTE.iter().any(|role| role.disk_of(node).is_some())
+    }
+
+    /// If a node has this role, returns as much of its disk's ID as is needed to name the other nodes.
+    pub(super) fn disk_of(self, node: &str) -> Option<Uuid> {
+        let disk = Uuid::from_u128(u128::from_str_radix(node.get(1..)?, 16).ok()?);
+        (self.name(disk) == node).then_some(disk)
+    }
 
     pub(super) fn name(self, disk: Uuid) -> String {
         let letter = match self {
             Self::Local => 'o',
             Self::Replica => 'f',
+            Self::CatchUp => 'r',
             Self::Quorum => 'b',
             Self::Barrier => 'w',
             Self::Null => 'v',
@@ -70,6 +87,11 @@ impl BlockRole {
 /// Returns the ID of a disk's mirror job.
 pub(super) fn job_name(disk: Uuid) -> String {
     format!("fill-{disk}")
+}
+
+/// The inverse of [`job_name`].
+pub(super) fn job_disk(job: &str) -> Option<Uuid> {
+    job.strip_prefix("fill-")?.parse().ok()
 }
 
 /// Returns the ID of the TLS credentials for a disk's replica.
@@ -98,41 +120,43 @@ pub(super) fn nodes(disk: &Disk, file: &str, base: Option<&str>, is_direct: bool
         node["file"]["cache"] = json!({ "direct": true });
     }
     node["node-name"] = BlockRole::Local.name(disk.id).into();
-    vec![node, top_node(disk.id, BlockRole::Local)]
+    vec![node, top_node(disk.id, &BlockRole::Local.name(disk.id))]
 }
 
 /// Returns the node that a writable disk's device uses. Its child can be replaced at run time.
 ///
 /// It must be a filter: with any other driver, a mirror job treats data from the backing image as
 /// unallocated.
-pub(super) fn top_node(disk: Uuid, child: BlockRole) -> Value {
+pub(super) fn top_node(disk: Uuid, child: &str) -> Value {
     json!({
         "driver": "throttle",
         "throttle-group": UNLIMITED,
         "node-name": node_name(disk),
         "discard": "unmap",
-        "file": child.name(disk),
+        "file": child,
     })
 }
 
 /// Returns the quorum node, which reads from the local file.
-pub(super) fn quorum_node(disk: Uuid) -> Value {
+pub(super) fn quorum_node(disk: Uuid, local: &str) -> Value {
     json!({
         "driver": "quorum",
         "node-name": BlockRole::Quorum.name(disk),
         "vote-threshold": 2,
         "read-pattern": "fifo",
-        "children": [BlockRole::Local.name(disk), BlockRole::Replica.name(disk)],
+        "children": [local, BlockRole::Replica.name(disk)],
     })
 }
 
-/// Returns the NBD node for a replica. `connection` names a socket that was passed to QEMU.
-pub(super) fn replica_node(disk: Uuid, connection: &str) -> Value {
+/// Returns an NBD node for a replica. Its socket must have been passed to QEMU under the node's name.
+pub(super) fn replica_node(disk: Uuid, role: BlockRole) -> Value {
     json!({
         "driver": "nbd",
-        "node-name": BlockRole::Replica.name(disk),
+        "node-name": role.name(disk),
         "discard": "unmap",
-        "server": { "type": "fd", "str": connection },
+        // A catch-up reads discarded blocks as zeros.
+        "detect-zeroes": if role == BlockRole::CatchUp { "unmap" } else { "off" },
+        "server": { "type": "fd", "str": role.name(disk) },
         "export": NBD_EXPORT_NAME,
         "tls-creds": key_name(disk),
     })

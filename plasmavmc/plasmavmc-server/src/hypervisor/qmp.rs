@@ -253,6 +253,7 @@ pub(super) struct StatusInfo {
 pub(super) enum RunState {
     Running,
     IoError,
+    InternalError,
     Inmigrate,
     FinishMigrate,
     Postmigrate,
@@ -284,6 +285,7 @@ mod tests {
         for (name, expected) in [
             ("running", RunState::Running),
             ("io-error", RunState::IoError),
+            ("internal-error", RunState::InternalError),
             ("inmigrate", RunState::Inmigrate),
             ("finish-migrate", RunState::FinishMigrate),
             ("postmigrate", RunState::Postmigrate),

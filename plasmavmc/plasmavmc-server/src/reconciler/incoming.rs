@@ -91,7 +91,7 @@ impl NodeServices {
         for nic in &mut spec.nics {
             nic.device = device::name(nic.port, self.hypervisor.user(spec.id)?);
         }
-        if let Some((image, path)) = &mut spec.cdrom {
+        for (image, path) in spec.cdrom.iter_mut().chain(&mut spec.driver_cdrom) {
             *path = self.fetch_image(*image).await?.disk.unwrap_or_default();
         }
         if let Boot::Kernel { kernel, initrd, .. } = &mut spec.boot {

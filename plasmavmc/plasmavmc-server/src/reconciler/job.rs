@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod first_start;
+mod interfaces;
 mod lease;
 mod migration;
 mod prepare;
@@ -17,6 +18,7 @@ use uuid::Uuid;
 
 use super::{
     backoff::Failure,
+    backup_views::ViewRequests,
     claims::Claims,
     guests::Guests,
     host_shutdown::HostShutdown,
@@ -24,6 +26,7 @@ use super::{
     lease::Lease,
     metrics::EventMetrics,
     observed::{ObservedState, StepOutput},
+    protection::ProtectionChecks,
     steps::Step,
     templates::Templates,
     transfer_slots::TransferSlots,
@@ -31,7 +34,7 @@ use super::{
 use crate::{
     backups::Targets,
     editor::{Author, Editor, FailedChange, ReleaseVolume, RollBack},
-    hypervisor::{Guest, Hypervisor, HypervisorError},
+    hypervisor::{CdDrive, Guest, Hypervisor, HypervisorError},
     images::Images,
     metadata::records::{InstanceRecord, NicRecord, Power},
     networks::Networks,
@@ -53,6 +56,8 @@ pub(super) struct NodeServices {
     pub(super) copies: Copies,
     /// Connections to this node's replicas on other nodes.
     pub(super) tunnels: Tunnels,
+    /// How long a replica's node may be down before the replica is placed elsewhere.
+    pub(super) replica_wait: Duration,
     pub(super) images: Images,
     pub(super) networks: Networks,
     pub(super) editor: Editor,
@@ -62,6 +67,8 @@ pub(super) struct NodeServices {
     pub(super) guests: Guests,
     pub(super) templates: Templates,
     pub(super) lease: Lease,
+    pub(super) protection: ProtectionChecks,
+    pub(super) backup_views: ViewRequests,
     pub(super) host_shutdown: HostShutdown,
     /// Cancelled when this process stops managing its guests. The guests keep running.
     pub(super) shutdown: CancellationToken,
@@ -115,10 +122,9 @@ impl<'a> Job<'a> {
             Step::PartCopy(id) => self.detach_replica(id).await,
             Step::FillCopy(id) => self.start_replica_sync(id).await,
             Step::CountCopy(id) => self.finish_replica_sync(id).await,
-            Step::AddNic(id) => {
-                let nic = self.observed.nics.get(&id).ok_or_else(state_changed)?;
-                without_output(self.guest()?.add_nic(nic).await)
-            }
+            Step::LimitIo => self.limit_io().await,
+            Step::AddNic(id) => self.add_nic(id).await,
+            Step::ReleasePort(id) => Box::pin(self.release_port(id)).await,
             Step::RemoveNic(id) => without_output(self.guest()?.remove_nic(id).await),
             Step::Unplug(id) => {
                 without_output(self.services.networks.unplug(self.instance()?.project(), id).await)
@@ -133,11 +139,8 @@ impl<'a> Job<'a> {
                 let cached = self.fetch_image(image).await?;
                 Ok(StepOutput::Iso(image, cached.disk.unwrap_or_default()))
             }
-            Step::ChangeCdrom(_) => {
-                let guest = self.guest()?;
-                let cdrom = self.observed.cdrom(self.instance()?.record());
-                without_output(guest.change_cdrom(cdrom).await)
-            }
+            Step::ChangeCdrom(image) => self.change_cdrom(CdDrive::Boot, image).await,
+            Step::ChangeDriverCdrom(image) => self.change_cdrom(CdDrive::Drivers, image).await,
             Step::ReleaseVolume(volume) => self.release_volume(volume).await,
             Step::SendSnapshots(id, _) => Box::pin(self.send_snapshots(id)).await,
             Step::Migrate => Box::pin(self.migrate()).await,
@@ -223,6 +226,16 @@ impl<'a> Job<'a> {
         let record_changed =
             desired.wait_for(|latest| latest.as_ref().map(|instance| instance.record()) != previous);
         drop(timeout(Duration::from_secs(1), record_changed).await);
+    }
+
+    async fn change_cdrom(self, drive: CdDrive, image: Option<Uuid>) -> Result<StepOutput, Failure> {
+        without_output(self.guest()?.change_cdrom(drive, self.observed.medium(image)).await)
+    }
+
+    async fn limit_io(self) -> Result<StepOutput, Failure> {
+        let result = self.guest()?.limit_io(self.instance()?.io_limits).await;
+        // The limits are valid, but the guest can eject a disk at any time.
+        without_output(result).map_err(|failure| Failure::transient(failure.reason))
     }
 
     /// Resumes a paused guest.

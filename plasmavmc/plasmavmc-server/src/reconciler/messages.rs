@@ -40,7 +40,7 @@ pub(super) fn busy(
     let is_powering_off = active_steps.contains(&Step::SwitchOff);
     let state = if is_powering_off { GuestState::Stopping } else { current_state(record, observed) };
     let percent = record.destination.as_ref().map_or(0, |_| observed.replication.percent());
-    GuestRecord { percent, ..guest_record(observed.history.generation, state, reason) }
+    GuestRecord { percent, ..guest_record(observed, observed.history.generation, state, reason) }
 }
 
 /// Returns the status once the desired state is reached or nothing more can be done.
@@ -70,7 +70,7 @@ pub(super) fn settled(instance: &Instance, observed: &ObservedState) -> GuestRec
         .chain(&record.rollback)
         .find(|(generation, _)| *generation == record.generation)
         .map(|(_, message)| message.clone());
-    GuestRecord { refusal, ..guest_record(record.generation, state, reason) }
+    GuestRecord { refusal, ..guest_record(observed, record.generation, state, reason) }
 }
 
 /// Returns the status after a step has failed.
@@ -86,10 +86,11 @@ pub(super) fn failed(
         // The requested change failed, but the guest is still running.
         true if observed.run.is_some() => GuestRecord {
             refusal: Some(message.to_owned()),
-            ..guest_record(record.generation, current_state(record, observed), message.to_owned())
+            ..guest_record(observed, record.generation, current_state(record, observed), message.to_owned())
         },
-        true => guest_record(record.generation, GuestState::Failed, message.to_owned()),
+        true => guest_record(observed, record.generation, GuestState::Failed, message.to_owned()),
         false => guest_record(
+            observed,
             observed.history.generation,
             current_state(record, observed),
             format!("{message}; retrying"),
@@ -97,8 +98,9 @@ pub(super) fn failed(
     }
 }
 
-fn guest_record(generation: u64, state: GuestState, reason: String) -> GuestRecord {
-    GuestRecord { refusal: None, generation, state, reason, percent: 0, since_unix_ms: 0 }
+fn guest_record(observed: &ObservedState, generation: u64, state: GuestState, reason: String) -> GuestRecord {
+    let platform = observed.run.as_ref().and_then(|run| run.platform.clone());
+    GuestRecord { platform, refusal: None, generation, state, reason, percent: 0, since_unix_ms: 0 }
 }
 
 /// Derives the state to report while the guest may not have reached the desired state.
@@ -133,15 +135,19 @@ fn wait_reason(record: &InstanceRecord, observed: &ObservedState, now: Instant) 
 /// Returns a step's status message, or `None` if the step has no message of its own.
 fn step_message(step: Step) -> Option<&'static str> {
     Some(match step {
-        Step::PressPowerButton | Step::SettleLease | Step::EndSnapshot(_) | Step::ForgetSnapshot(_) => {
+        Step::PressPowerButton
+        | Step::SettleLease
+        | Step::LimitIo
+        | Step::EndSnapshot(_)
+        | Step::ForgetSnapshot(_) => {
             return None;
         }
         Step::Find => "its state is being determined",
         Step::Disk(_) | Step::GrowDisk(_) => "its disks are being prepared",
         Step::Kernel(_) => "its kernel is being prepared",
-        Step::Port(_) | Step::AddNic(_) | Step::RemoveNic(_) | Step::Unplug(_) => {
-            "its network interfaces are being plugged in"
-        }
+        Step::Port(_) | Step::AddNic(_) => "its network interfaces are being plugged in",
+        Step::RemoveNic(_) => "a network is being detached; waiting for the guest to release its interface",
+        Step::Unplug(_) | Step::ReleasePort(_) => "a network is being detached",
         Step::Seed | Step::Start => "it is being started",
         Step::SwitchOff => "it is being switched off",
         Step::Pause => "it is being paused",
@@ -156,7 +162,7 @@ fn step_message(step: Step) -> Option<&'static str> {
         Step::Arrive | Step::SendSnapshots(..) | Step::Migrate | Step::SettleMigration | Step::Activate => {
             "it is being moved"
         }
-        Step::Iso(_) | Step::ChangeCdrom(_) => "its CD is being changed",
+        Step::Iso(_) | Step::ChangeCdrom(_) | Step::ChangeDriverCdrom(_) => "its CD is being changed",
         Step::TakeSnapshot(_) => "a snapshot is being taken",
         Step::DropSnapshot(_) => "a snapshot is being deleted",
         Step::CheckRestore(_) | Step::Restore(_) => "its disks are being restored from a snapshot",

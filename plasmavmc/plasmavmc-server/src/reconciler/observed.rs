@@ -55,8 +55,8 @@ pub(super) struct ObservedState {
     /// The generation whose requested change was rejected, and the reason.
     pub(super) rejection: Option<(u64, String)>,
     pub(super) history: History,
-    /// The ISO image that was fetched last, and its file.
-    pub(super) iso: Option<(Uuid, PathBuf)>,
+    /// The files of the fetched ISO images.
+    pub(super) isos: BTreeMap<Uuid, PathBuf>,
 }
 
 /// Local progress on a snapshot that is being created or deleted.
@@ -102,9 +102,10 @@ impl ObservedState {
         self.leased.unwrap_or(record.is_leased)
     }
 
-    /// Returns the image and file for the CD drive, once the image has been fetched.
-    pub(super) fn cdrom(&self, record: &InstanceRecord) -> Option<(Uuid, PathBuf)> {
-        self.iso.clone().filter(|(image, _)| record.cdrom == Some(*image))
+    /// Returns the image and file for a CD drive, once the image has been fetched.
+    pub(super) fn medium(&self, image: Option<Uuid>) -> Option<(Uuid, PathBuf)> {
+        let image = image?;
+        Some((image, self.isos.get(&image)?.clone()))
     }
 
     /// Builds the spec for starting the guest. Resources that are not ready are omitted.
@@ -129,7 +130,8 @@ impl ObservedState {
             nics: nics.cloned().collect(),
             seed: self.seed.clone(),
             hardware: record.hardware.clone(),
-            cdrom: self.cdrom(record),
+            cdrom: self.medium(record.cdrom),
+            driver_cdrom: self.medium(record.driver_cdrom),
             migration: None,
             has_vhost: false,
         }
@@ -202,7 +204,7 @@ impl ObservedState {
         self.snapshots.retain(|id, _| instance.snapshots.contains_key(id));
         self.seed = None;
         self.leased = None;
-        self.iso = self.cdrom(record);
+        self.isos.retain(|id, _| record.cd_images().any(|image| image == *id));
         // The instance may have stayed on this node after all.
         self.completed_steps.remove(&Step::Arrive);
         self.replication.on_records_changed();
@@ -216,7 +218,7 @@ impl ObservedState {
         self.nics.clear();
         self.kernel = None;
         self.seed = None;
-        self.iso = None;
+        self.isos.clear();
     }
 
     /// Applies the effects of a completed step.
@@ -230,7 +232,7 @@ impl ObservedState {
         match output {
             StepOutput::Disk(disk) => drop(self.disks.insert(disk.id, disk)),
             StepOutput::Kernel(boot) => self.kernel = Some(boot),
-            StepOutput::Iso(image, path) => self.iso = Some((image, path)),
+            StepOutput::Iso(image, path) => drop(self.isos.insert(image, path)),
             StepOutput::RolledBack => return,
             StepOutput::Nic(nic) => drop(self.nics.insert(nic.port, nic)),
             StepOutput::Seed(seed) => self.seed = Some(seed),

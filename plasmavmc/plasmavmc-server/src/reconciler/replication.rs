@@ -4,7 +4,7 @@
 //! sync. All other replication work runs in the background and never blocks the instance.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -13,8 +13,13 @@ use uuid::Uuid;
 use super::{run::Run, steps::Step};
 use crate::{hypervisor::MirrorState, plan::Instance};
 
-/// Delay before retrying after a replica has failed or could not be synchronized.
+/// Bounds on the delay before retrying after a replica could not be synchronized.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Each loss of a replica stalls the guest, so the delay before reconnecting doubles, up to this limit.
+const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(120);
+/// A replica that is lost this long after it could reconnect starts with the shortest delay again.
+const STABLE_TIME: Duration = Duration::from_secs(120);
 
 /// The observed state of an instance's disk replicas.
 #[derive(Debug, Default)]
@@ -29,6 +34,12 @@ pub(super) struct ReplicationState {
     in_sync: BTreeMap<Uuid, bool>,
     /// The reason and time of the last failure to create a replica.
     last_failure: Option<(String, Instant)>,
+    /// The time of the first of the consecutive failures.
+    failing_since: Option<Instant>,
+    /// The time of the latest loss of a replica, and the delay before reconnecting.
+    last_loss: Option<(Instant, Duration)>,
+    /// The disks whose replicas an earlier process may have attached, possibly without a sync ID.
+    unconfirmed: BTreeSet<Uuid>,
 }
 
 impl ReplicationState {
@@ -98,17 +109,54 @@ impl ReplicationState {
         self.nodes.extend(node.map(|node| (disk, node)));
         self.set_mirrors(mirrors);
         self.last_failure = None;
+        self.failing_since = None;
+        self.unconfirmed.remove(&disk);
     }
 
     /// Resets the mirror states for a new guest process.
     pub(super) fn reset(&mut self, mirrors: BTreeMap<Uuid, MirrorState>) {
         self.set_mirrors(mirrors);
         self.nodes.clear();
+        self.unconfirmed = self.mirrors.keys().copied().collect();
+        self.last_loss = None;
     }
 
     pub(super) fn fail(&mut self, reason: String, now: Instant) {
         self.last_failure = Some((reason, now));
+        self.failing_since.get_or_insert(now);
         self.mark_stale();
+    }
+
+    /// Returns how long the attempts to synchronize have been failing.
+    pub(super) fn failing_for(&self, now: Instant) -> Duration {
+        self.failing_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
+    }
+
+    /// Delays the next synchronization after a failed replica was detached.
+    pub(super) fn on_replica_lost(&mut self, now: Instant) {
+        let delay = match self.last_loss {
+            // Another disk was affected by the same fault.
+            Some((lost_at, delay)) if now < lost_at + delay => delay,
+            Some((lost_at, delay)) if now < lost_at + delay + STABLE_TIME => {
+                (delay * 2).min(RECONNECT_DELAY_MAX)
+            }
+            _ => RETRY_DELAY_MIN,
+        };
+        self.last_loss = Some((now, delay));
+    }
+
+    /// Returns the time until the next attempt to synchronize, or `None` if it need not wait.
+    pub(super) fn retry_delay(&self, now: Instant) -> Option<Duration> {
+        let after_loss = self.last_loss.map(|(lost_at, delay)| lost_at + delay);
+        let after_failure = self.last_failure.as_ref().map(|(_, failed_at)| {
+            *failed_at + (self.failing_for(*failed_at) / 4).clamp(RETRY_DELAY_MIN, RETRY_DELAY)
+        });
+        after_loss.max(after_failure).filter(|due| *due > now).map(|due| due - now)
+    }
+
+    /// Returns whether every disk's replica receives the guest's writes.
+    pub(super) fn is_fully_mirrored(&self) -> bool {
+        self.mirrors.values().all(|mirror| *mirror == MirrorState::Active)
     }
 
     /// Drops the locally remembered in-sync statuses because newer records have arrived.
@@ -134,12 +182,12 @@ impl ReplicationState {
         if !instance.record().recovers || self.is_syncing() {
             return None;
         }
-        let is_retry_due =
-            self.last_failure.as_ref().is_none_or(|(_, failed_at)| now >= *failed_at + RETRY_DELAY);
+        let is_retry_due = self.retry_delay(now).is_none();
         let mut disks = instance.record().disks.iter().map(|disk| disk.volume);
         disks.find_map(|id| match (self.mirror_state(instance, id), self.is_in_sync(instance, id)) {
             _ if !is_retry_due || !run.disks.contains(&id) => None,
             (MirrorState::Synced, _) | (MirrorState::Active, false) => Some(Step::CountCopy(id)),
+            (MirrorState::Active, true) if self.unconfirmed.contains(&id) => Some(Step::CountCopy(id)),
             (MirrorState::Unmirrored, false) => Some(Step::FillCopy(id)),
             _ => None,
         })
@@ -188,6 +236,7 @@ mod tests {
         let spec = GuestSpec {
             hardware: None,
             cdrom: None,
+            driver_cdrom: None,
             migration: None,
             has_vhost: false,
             id: DISK,
@@ -231,6 +280,30 @@ mod tests {
                 *expected,
                 "{mirror:?} {is_in_sync}"
             );
+        }
+    }
+
+    #[test]
+    fn adopted_replica_is_confirmed_once() {
+        let now = Instant::now();
+        let instance = instance(true);
+        let run = run(false, now);
+        let mirrors = BTreeMap::from([(DISK, MirrorState::Active)]);
+        let mut replication = ReplicationState::default();
+        replication.reset(mirrors.clone());
+        assert_eq!(replication.background_step(&instance, &run, now), Some(Step::CountCopy(DISK)));
+        replication.update_replica(DISK, (true, Some("host-2".to_owned())), mirrors);
+        assert_eq!(replication.background_step(&instance, &run, now), None);
+    }
+
+    #[test]
+    fn repeated_losses_delay_reconnection() {
+        let mut now = Instant::now();
+        let mut replication = ReplicationState::default();
+        for (elapsed_s, expected_s) in [(0, 1), (0, 1), (5, 2), (5, 4), (200, 1)] {
+            now += Duration::from_secs(elapsed_s);
+            replication.on_replica_lost(now);
+            assert_eq!(replication.retry_delay(now), Some(Duration::from_secs(expected_s)));
         }
     }
 

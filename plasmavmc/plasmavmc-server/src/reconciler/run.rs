@@ -8,7 +8,10 @@ use std::{
 use uuid::Uuid;
 
 use super::steps::Step;
-use crate::{hypervisor::GuestSpec, metadata::records::InstanceRecord, plan::Instance};
+use crate::{
+    hypervisor::GuestSpec, io_limits::IoLimits, metadata::records::InstanceRecord, plan::Instance,
+    platform::Platform,
+};
 
 /// The restart delay after the second consecutive crash. It doubles with each further crash.
 const CRASH_BACKOFF_BASE: Duration = Duration::from_secs(1);
@@ -32,6 +35,9 @@ pub(super) struct Run {
     pub(super) stop: Option<Stop>,
     /// The image in the CD drive. The outer `None` means that the guest has no drive.
     pub(super) cdrom: Option<Option<Uuid>>,
+    pub(super) driver_cdrom: Option<Option<Uuid>>,
+    /// The limits that all disks have. `None` if that is unknown.
+    pub(super) io_limits: Option<IoLimits>,
     /// The migration that must be committed before this incoming guest may run.
     pub(super) awaited_migration: Option<Uuid>,
     /// Whether another node may already have taken the guest over.
@@ -39,6 +45,8 @@ pub(super) struct Run {
     /// Whether the guest had an I/O error when it was last polled.
     pub(super) has_io_error: bool,
     pub(super) is_unbootable: bool,
+    /// `None` if QEMU did not answer when the guest was started or adopted.
+    pub(super) platform: Option<Platform>,
 }
 
 /// A graceful shutdown in progress.
@@ -64,6 +72,7 @@ pub(super) struct Crash {
 
 impl Run {
     pub(super) fn new(spec: &GuestSpec, is_paused: bool, now: Instant) -> Self {
+        let is_windows = spec.hardware.as_ref().is_some_and(|hardware| hardware.is_windows);
         Self {
             epoch: spec.epoch,
             restarts: spec.restarts,
@@ -76,10 +85,13 @@ impl Run {
             started_at: now,
             stop: None,
             cdrom: spec.hardware.as_ref().map(|_| spec.cdrom.as_ref().map(|(image, _)| *image)),
+            driver_cdrom: is_windows.then(|| spec.driver_cdrom.as_ref().map(|(image, _)| *image)),
+            io_limits: Some(IoLimits::default()),
             awaited_migration: None,
             is_departing: false,
             has_io_error: false,
             is_unbootable: false,
+            platform: None,
         }
     }
 
@@ -94,6 +106,8 @@ impl Run {
         match step {
             Step::Pause => self.is_paused = true,
             Step::ChangeCdrom(image) => self.cdrom = Some(image),
+            Step::ChangeDriverCdrom(image) => self.driver_cdrom = Some(image),
+            Step::LimitIo => self.io_limits = instance.map(|instance| instance.io_limits),
             Step::Resume => self.mark_resumed(),
             Step::PressPowerButton => {
                 // This step resumes a paused guest so that it can handle the button press.
@@ -105,6 +119,8 @@ impl Run {
             }
             Step::AddDisk(id) => {
                 self.disks.insert(id);
+                // A new device starts without limits.
+                self.io_limits = self.io_limits.filter(IoLimits::is_unlimited);
             }
             Step::RemoveDisk(id) => {
                 self.disks.remove(&id);

@@ -3,6 +3,7 @@
 //! Steps that are returned together are independent and run concurrently. Steps that concern the disks'
 //! current content come first. A guest that must stop is stopped before any other change is applied.
 
+mod io_limits;
 mod moves;
 mod prepare;
 mod snapshots;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use self::{
+    io_limits::limit_io_first,
     prepare::{disk_steps, may_need_resize, preparation_steps, unplug_steps},
     snapshots::{pending_restore, snapshot_steps},
 };
@@ -63,6 +65,10 @@ pub(super) enum Step {
     RemoveNic(Uuid),
     /// Unplug a port that the instance no longer has.
     Unplug(Uuid),
+    /// Delete or release the port of a detached interface, and remove it from the record.
+    ReleasePort(Uuid),
+    /// Apply the instance's limits on disk I/O.
+    LimitIo,
     TakeSnapshot(Uuid),
     /// Record a snapshot's outcome in the store.
     EndSnapshot(Uuid),
@@ -77,6 +83,7 @@ pub(super) enum Step {
     /// Fetch the image for the CD drive.
     Iso(Uuid),
     ChangeCdrom(Option<Uuid>),
+    ChangeDriverCdrom(Option<Uuid>),
     /// Record that no guest uses a detaching volume any more.
     ReleaseVolume(Uuid),
     /// Copy a disk's snapshots to the destination, for the move requested at the given generation.
@@ -121,6 +128,7 @@ impl Step {
                 | Self::Kernel(_)
                 | Self::Port(_)
                 | Self::Unplug(_)
+                | Self::ReleasePort(_)
                 | Self::Seed
                 | Self::Iso(_)
                 | Self::SendSnapshots(..)
@@ -150,9 +158,11 @@ pub(super) fn next(instance: Option<&Instance>, observed: &ObservedState, now: I
         None if record.is_going => plan_deletion(instance, observed),
         Some(run) if run.is_departing => single(Step::SettleMigration),
         Some(run) if run.awaited_migration.is_some() => moves::plan_activation(record, observed, run),
-        Some(run) if record.destination.is_some() => moves::plan_running_move(instance, observed, run, now),
+        Some(run) if record.destination.is_some() => {
+            limit_io_first(instance, observed, run, moves::plan_running_move(instance, observed, run, now))
+        }
         None if record.destination.is_some() => moves::plan_stopped_move(instance, observed),
-        Some(run) => plan_running(instance, observed, run, now),
+        Some(run) => limit_io_first(instance, observed, run, plan_running(instance, observed, run, now)),
         None => plan_stopped(instance, observed, now),
     }
 }
@@ -278,9 +288,7 @@ fn hotplug_steps(instance: &Instance, observed: &ObservedState, run: &Run) -> Ve
     let is_desired = |id: &&Uuid| record.nics.iter().any(|nic| nic.port == **id);
     steps.extend(run.nics.iter().filter(|id| !is_desired(id)).map(|id| Step::RemoveNic(*id)));
     steps.extend(unplug_steps(record, observed));
-    if run.cdrom.is_some_and(|inserted| inserted != record.cdrom) {
-        steps.push(prepare::iso_step(record, observed).unwrap_or(Step::ChangeCdrom(record.cdrom)));
-    }
+    steps.extend(prepare::cdrom_step(record, observed, run));
     // Run quick steps first, so that slow preparations do not delay them.
     let (slow, quick): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.is_preparation());
     if quick.is_empty() { slow } else { quick }

@@ -178,6 +178,7 @@ fn guest_spec(
         seed: None,
         hardware: template.hardware.clone(),
         cdrom: None,
+        driver_cdrom: None,
         migration: None,
         has_vhost: false,
     }

@@ -33,6 +33,8 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before reading the store again when the desired state could not be determined.
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Delay after a failed step while a replica has failed.
+const DETACH_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Delay before retrying an instance's removal after a permanent failure.
 const REMOVAL_RETRY_DELAY: Duration = Duration::from_secs(30);
 
@@ -99,7 +101,13 @@ impl Worker {
             self.observed.holds_lease = self.services.lease.is_valid();
             match next(self.instance.as_deref(), &self.observed, Instant::now()) {
                 Next::Do(steps) => {
+                    let awaits_guest =
+                        steps.iter().all(|step| matches!(step, Step::RemoveDisk(_) | Step::RemoveNic(_)));
                     if !self.run_steps(steps).await {
+                        // A guest may never release a device, which must not keep its replicas from catching up.
+                        if awaits_guest && let Some(instance) = self.instance.clone() {
+                            self.run_replication_step(&instance).await;
+                        }
                         let is_being_removed =
                             self.instance.as_ref().is_none_or(|instance| instance.record().is_going);
                         // A removal must finish eventually, so retry it even after a permanent failure.
@@ -107,7 +115,9 @@ impl Worker {
                             .backoff
                             .retry_delay()
                             .or_else(|| is_being_removed.then_some(REMOVAL_RETRY_DELAY));
-                        self.wait(delay).await;
+                        // The guest is paused until the replica is detached.
+                        self.wait(if self.has_failed_mirror() { Some(DETACH_RETRY_DELAY) } else { delay })
+                            .await;
                     }
                 }
                 Next::Wait(delay) => {
@@ -120,11 +130,16 @@ impl Worker {
         }
     }
 
+    fn has_failed_mirror(&self) -> bool {
+        self.observed.run.is_some() && self.guest.as_ref().is_some_and(Guest::has_failed_mirror)
+    }
+
     /// Updates the observed state if the guest has exited on its own.
     async fn detect_exit(&mut self) {
         let (Some(run), Some(guest)) = (&self.observed.run, &self.guest) else { return };
         let Some(exit) = guest.wait_for_exit().now_or_never() else { return };
-        self.observed.history.is_clean = guest.exited_in_sync().await;
+        self.observed.history.is_clean =
+            guest.exited_in_sync().await && self.observed.replication.is_fully_mirrored();
         tracing::info!(instance = %self.id, ending = ?exit, "a guest has exited");
         let record = self.instance.as_ref().map(|instance| instance.record());
         let desired = record.map_or((0, run.restarts), |record| (record.generation, record.restarts));
@@ -219,6 +234,9 @@ impl Worker {
             return;
         }
         let delay = if self.observed.replication.is_syncing() { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
+        // The replica may have failed during this pass, which `wait` would not notice.
+        let delay = if self.has_failed_mirror() { DETACH_RETRY_DELAY } else { delay };
+        let delay = self.observed.replication.retry_delay(Instant::now()).unwrap_or(delay).min(delay);
         if self.wait(Some(delay)).await {
             self.poll_guest().await;
         }

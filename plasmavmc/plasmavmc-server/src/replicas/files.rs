@@ -11,6 +11,7 @@ use photon_records::read;
 use tonic::Status;
 use uuid::Uuid;
 
+use super::locks::VolumeLocks;
 use crate::{
     editor::{EditError, Editor},
     metadata::{
@@ -29,6 +30,7 @@ pub(super) struct Files {
     pub(super) node: Arc<str>,
     pub(super) editor: Editor,
     pub(super) volumes: Volumes,
+    pub(super) locks: VolumeLocks,
 }
 
 impl Files {
@@ -86,6 +88,9 @@ impl Files {
         let mut orphans = OrphansRecord::default();
         for id in orphan_ids.iter().take(ORPHANS_MAX) {
             orphans.volumes.insert(*id, self.volumes.size_bytes(*id).await.unwrap_or(0));
+            if let Ok(Some(pool)) = self.volumes.pool_of(*id) {
+                orphans.pools.insert(*id, pool);
+            }
         }
         let (version, published) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
         if published != orphans {

@@ -52,6 +52,7 @@ impl Files {
             if file.is_deleted
                 && self.editor.owning_project(file.id).await.map_err(EditError::from)?.is_some()
             {
+                let _guard = self.locks.lock(file.id).await;
                 self.volumes.undelete(file.id)?;
             }
         }

@@ -95,14 +95,14 @@ impl Copies {
     ) -> Result<(), Status> {
         let volumes = &self.files.volumes;
         let initial = self.expected_volume(id, source_node).await?;
-        let mut staged = volumes.stage(id, initial.record.size_bytes).await?;
+        let mut staged = volumes.in_pool(&initial.record.pool).stage(id, initial.record.size_bytes).await?;
         while let Some(message) = messages.message().await? {
             if !message.data.is_empty() {
                 staged.write(message.offset, &message.data).await?;
             } else if let Ok(snapshot) = message.snapshot_id.parse() {
                 staged.snapshot(snapshot).await?;
             } else if message.is_complete {
-                let _guard = self.export_lock.lock().await;
+                let _guard = self.files.locks.lock(id).await;
                 if self.expected_volume(id, source_node).await?.version != initial.version {
                     break;
                 }

@@ -1,17 +1,24 @@
 //! Tunnels to the replicas of this node's volumes.
 
-use std::time::Duration;
+use std::{io, net, time::Duration};
 
 use lightningstor_sigv4::hex;
-use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
+use nix::sys::socket::{
+    setsockopt,
+    sockopt::{KeepAlive, TcpKeepIdle, TcpKeepInterval, TcpUserTimeout},
+};
 use photon_runtime::{
     ClientTls, Context,
     client::{BearerToken, Endpoint},
     errors::chain,
 };
-use plasmavmc_proto::v1::{CloseCopyRequest, OpenCopyRequest, OpenCopyResponse, copies_client::CopiesClient};
+use plasmavmc_proto::v1::{
+    CloseCopyRequest, ConfirmReplicaRequest, OpenCopyRequest, OpenCopyResponse, OpenReplicaRequest,
+    OpenReplicaResponse, copies_client::CopiesClient, replicas_client::ReplicasClient,
+};
 use tokio::{net::TcpStream, time::timeout};
-use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
+use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
+use uuid::Uuid;
 
 use crate::{editor::EditError, hosts::Hosts, hypervisor::MirrorTarget};
 
@@ -20,6 +27,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection is dropped. The guest's writes stall
 /// meanwhile.
 const TCP_USER_TIMEOUT_MS: u32 = 3_000;
+/// Probes reveal a lost node while the guest does not write.
+const KEEPALIVE_INTERVAL_S: u32 = 1;
+/// How long a new export may take to start.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A replica that is ready to be attached.
+#[derive(Debug)]
+pub(crate) struct OpenReplica {
+    pub(crate) target: MirrorTarget,
+    /// The replica's sync ID, if it is one of those requested.
+    pub(crate) sync_id: Option<Uuid>,
+    /// A second connection, if the replica is to catch up.
+    pub(crate) catch_up: Option<net::TcpStream>,
+}
 
 /// Connects to replicas on other nodes.
 #[derive(Debug, Clone)]
@@ -34,24 +55,62 @@ impl Tunnels {
     }
 
     /// Requests an export of a node's replica and connects to it. The request's key is generated here.
-    pub(crate) async fn open(&self, node: &str, request: OpenCopyRequest) -> Result<MirrorTarget, Status> {
+    pub(crate) async fn open(
+        &self,
+        node: &str,
+        request: OpenCopyRequest,
+        sync_ids: &[Uuid],
+    ) -> Result<OpenReplica, Status> {
         let endpoint = self.endpoint(node).await?;
         let key: [u8; 32] = rand::random();
         let request = OpenCopyRequest { key: key.to_vec(), ..request };
-        let mut client = CopiesClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
-        let response = timeout(REQUEST_TIMEOUT, client.open_copy(request)).await;
+        let is_new = request.is_new;
+        let response = timeout(REQUEST_TIMEOUT, self.request_export(&endpoint, request, sync_ids)).await;
         let timed_out = |_elapsed| Status::unavailable(format!("node {node} timed out opening its copy"));
-        let OpenCopyResponse { address, port } = response.map_err(timed_out)??.into_inner();
+        let response = response.map_err(timed_out)??;
+        let sync_id = response.sync_id.parse().ok();
+        let OpenCopyResponse { address, port } = response.copy.unwrap_or_default();
         let port =
             u16::try_from(port).map_err(|_error| Status::internal(format!("{port} is not a valid port")))?;
         // URIs enclose IPv6 addresses in brackets.
         let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
         let host = if address.is_empty() { host } else { &address };
-        let connection = connect(host, port).await.map_err(|error| {
-            let reason = format!("cannot connect to node {node} at {host}, port {port}: {error}");
-            Status::unavailable(reason)
-        })?;
-        Ok(MirrorTarget { connection: connection.into(), key: hex(&key) })
+        let unreachable = |error: io::Error| {
+            Status::unavailable(format!("cannot connect to node {node} at {host}, port {port}: {error}"))
+        };
+        let connection = connect(host, port).await.map_err(unreachable)?;
+        let catch_up = match sync_id {
+            Some(_) if is_new => Some(connect(host, port).await.map_err(unreachable)?),
+            _ => None,
+        };
+        Ok(OpenReplica { target: MirrorTarget { connection, key: hex(&key) }, sync_id, catch_up })
+    }
+
+    async fn request_export(
+        &self,
+        endpoint: &Endpoint,
+        copy: OpenCopyRequest,
+        sync_ids: &[Uuid],
+    ) -> Result<OpenReplicaResponse, Status> {
+        let channel = endpoint.connect_lazy();
+        let mut client = ReplicasClient::with_interceptor(channel.clone(), self.tls.bearer());
+        let sync_ids = sync_ids.iter().map(Uuid::to_string).collect();
+        match client.open_replica(OpenReplicaRequest { copy: Some(copy.clone()), sync_ids }).await {
+            // The node runs an older release.
+            Err(status) if status.code() == Code::Unimplemented => {}
+            response => return Ok(response?.into_inner()),
+        }
+        let mut client = CopiesClient::with_interceptor(channel, self.tls.bearer());
+        let export = client.open_copy(copy).await?.into_inner();
+        Ok(OpenReplicaResponse { copy: Some(export), sync_id: String::new() })
+    }
+
+    /// Tells a node that its replica is complete. An older release answers `Unimplemented`.
+    pub(crate) async fn confirm(&self, node: &str, request: ConfirmReplicaRequest) -> Result<(), Status> {
+        let endpoint = self.endpoint(node).await?;
+        let mut client = ReplicasClient::with_interceptor(endpoint.connect_lazy(), self.tls.bearer());
+        let timed_out = |_elapsed| Status::unavailable(format!("node {node} timed out confirming its copy"));
+        timeout(REQUEST_TIMEOUT, client.confirm_replica(request)).await.map_err(timed_out)?.map(drop)
     }
 
     /// Closes the export of a node's replica.
@@ -82,9 +141,15 @@ impl Tunnels {
 
 /// Connects with `TCP_USER_TIMEOUT`, so that the kernel drops a stalled connection even if this process is
 /// not running.
-async fn connect(host: &str, port: u16) -> std::io::Result<std::net::TcpStream> {
-    let connection = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??.into_std()?;
-    connection.set_nonblocking(false)?;
+async fn connect(host: &str, port: u16) -> io::Result<net::TcpStream> {
+    let connection = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??;
     setsockopt(&connection, TcpUserTimeout, &TCP_USER_TIMEOUT_MS)?;
+    setsockopt(&connection, TcpKeepIdle, &KEEPALIVE_INTERVAL_S)?;
+    setsockopt(&connection, TcpKeepInterval, &KEEPALIVE_INTERVAL_S)?;
+    setsockopt(&connection, KeepAlive, &true)?;
+    // QEMU would stall the guest while it waits for the export's greeting.
+    timeout(GREETING_TIMEOUT, connection.peek(&mut [0])).await??;
+    let connection = connection.into_std()?;
+    connection.set_nonblocking(false)?;
     Ok(connection)
 }

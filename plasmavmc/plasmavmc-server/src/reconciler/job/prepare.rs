@@ -24,9 +24,9 @@ impl Job<'_> {
     pub(super) async fn prepare_disk(self, id: Uuid) -> Result<StepOutput, Failure> {
         let instance = self.instance()?;
         let node = &self.services.node;
-        let volumes = &self.services.volumes;
         let not_found = || Failure::permanent(format!("volume {id} no longer exists"));
         let volume = instance.volumes.get(&id).ok_or_else(not_found)?;
+        let volumes = self.services.volumes.in_pool(&volume.pool);
         match &volume.machine {
             Some(volume_node) if volume_node == node => {
                 volumes.undelete(id)?;
@@ -48,6 +48,13 @@ impl Job<'_> {
         }
         // The file may have been another node's replica. It is now the primary.
         self.services.copies.close(id).await?;
+        if volumes.replica_state(id)?.is_some_and(|state| state.is_incomplete) {
+            let marker = volumes.replica_marker(id);
+            return Err(Failure::permanent(format!(
+                "volume {id} on node {node} is a partly synchronized replica; see `photon vm orphan list` for the original. To use it anyway, delete {}",
+                marker.display()
+            )));
+        }
         if !volumes.exists(id)? {
             Box::pin(self.write_initial_content(id, volume)).await?;
         }
@@ -73,6 +80,7 @@ impl Job<'_> {
     /// applies.
     async fn write_initial_content(self, id: Uuid, volume: &VolumeRecord) -> Result<(), Failure> {
         let NodeServices { volumes, backups, hypervisor, reports, .. } = self.services;
+        let volumes = volumes.in_pool(&volume.pool);
         if let Some(source) = &volume.backup {
             let repository = backups.open(&source.target).await?;
             let manifest = repository.manifest(&source.manifest).await?;
@@ -149,6 +157,8 @@ impl Job<'_> {
 
     pub(super) async fn delete_ports(self) -> Result<StepOutput, Failure> {
         let instance = self.instance()?;
-        without_output(self.services.networks.delete_ports(instance.project(), &instance.record().nics).await)
+        without_output(
+            self.services.networks.remove_all_ports(instance.project(), self.id, instance.record()).await,
+        )
     }
 }

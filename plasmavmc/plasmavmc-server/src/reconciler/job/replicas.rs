@@ -1,14 +1,18 @@
 //! Steps that manage the replicas of an instance's disks on another node.
 
-use plasmavmc_proto::v1::OpenCopyRequest;
+use std::time::Instant;
+
+use plasmavmc_proto::v1::{ConfirmReplicaRequest, OpenCopyRequest};
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::{Job, state_changed};
 use crate::{
     editor::{PlaceReplica, SetInSyncReplica, Stored},
-    hypervisor::{MirrorState, MirrorTarget},
+    hypervisor::MirrorState,
     metadata::{keys::Kind, records::VolumeRecord},
     reconciler::{backoff::Failure, observed::StepOutput, steps::Step},
+    replicas::OpenReplica,
 };
 
 impl Job<'_> {
@@ -17,13 +21,18 @@ impl Job<'_> {
     pub(super) async fn attach_replica(self, id: Uuid) -> Result<StepOutput, Failure> {
         let replica_node = self.instance()?.volumes.get(&id).and_then(|volume| volume.copies.first());
         let attach = async {
-            let target = self.open_replica(id, replica_node.ok_or_else(state_changed)?, false).await?;
-            Ok::<_, Failure>(self.guest()?.activate_mirror(id, Some(target)).await?)
+            let node = replica_node.ok_or_else(state_changed)?;
+            let replica = self.open_replica(id, node, false).await?;
+            self.guest()?.activate_mirror(id, Some(replica.target)).await?;
+            if replica.sync_id.is_none() && !self.confirm_replica(id, node).await? {
+                return Err(state_changed());
+            }
+            Ok(())
         };
         match attach.await {
             Ok(()) => self.replica_output(id, true, replica_node.cloned()).await,
             Err(Failure { reason, .. }) => {
-                tracing::warn!(instance = %self.id, volume = %id, why = %reason, "a disk's copy was abandoned, and will be rebuilt");
+                tracing::warn!(instance = %self.id, volume = %id, why = %reason, "a disk's copy cannot be attached, and will be synchronized later");
                 self.detach_replica(id).await
             }
         }
@@ -38,7 +47,7 @@ impl Job<'_> {
     }
 
     /// Grows a disk to its recorded size if it is smaller. Detaches the replica first, because both must have
-    /// the same size.
+    /// the same size. Its node grows it before it catches up.
     pub(super) async fn grow_disk(self, id: Uuid) -> Result<StepOutput, Failure> {
         let instance = self.instance()?;
         let guest = self.guest()?;
@@ -48,12 +57,66 @@ impl Job<'_> {
         }
         let is_unmirrored = self.observed.replication.mirror_state(instance, id) == MirrorState::Unmirrored;
         let output = if is_unmirrored { StepOutput::Done } else { self.detach_replica(id).await? };
+        self.drop_untrusted_bitmaps(id).await?;
         guest.grow_disk(id, bytes).await?;
         Ok(output)
     }
 
-    /// Places a replica on another node and starts synchronizing it.
+    /// Removes the bitmaps of a running guest's disk that may have missed a change. Call this before any use of
+    /// bitmaps.
+    pub(super) async fn drop_untrusted_bitmaps(self, id: Uuid) -> Result<(), Failure> {
+        let volumes = &self.services.volumes;
+        let is_trusted = volumes.has_trusted_bitmaps(id)?;
+        self.guest()?.remove_bitmaps(id, is_trusted).await?;
+        if !is_trusted {
+            volumes.trust_new_bitmaps(id).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts synchronizing a replica, incrementally if possible.
     pub(super) async fn start_replica_sync(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let guest = self.guest()?;
+        let replica_node = match self.awaited_replica_node(id).await? {
+            Some(node) => node,
+            None => self.place_replica(id).await?,
+        };
+        let OpenReplica { target, sync_id, catch_up } = self.open_replica(id, &replica_node, true).await?;
+        match sync_id.zip(catch_up) {
+            Some((sync_id, connection)) => guest.start_catch_up(id, sync_id, target, connection).await?,
+            None => guest.start_mirror_sync(id, target).await?,
+        }
+        let is_incremental = sync_id.is_some();
+        tracing::info!(instance = %self.id, volume = %id, machine = replica_node, is_incremental, "synchronizing a replica");
+        self.services.metrics.record_replica_sync(is_incremental);
+        self.replica_output(id, false, Some(replica_node)).await
+    }
+
+    /// Returns the replica's node if waiting for it is better than a full copy to another one. Fails while that
+    /// node is down.
+    async fn awaited_replica_node(self, id: Uuid) -> Result<Option<String>, Failure> {
+        let instance = self.instance()?;
+        let record = instance.record();
+        let node_of = |volume: Uuid| instance.volumes.get(&volume)?.twin.clone();
+        let Some(node) = node_of(id) else { return Ok(None) };
+        let Some(host) = self.services.editor.hosts().get(&node) else { return Ok(None) };
+        let is_relocating = record.destination.is_some()
+            || record.disks.iter().filter_map(|disk| node_of(disk.volume)).any(|other| other != node);
+        let wait = self.services.replica_wait;
+        let has_waited = self.observed.replication.failing_for(Instant::now()) >= wait;
+        if is_relocating || has_waited || self.guest()?.sync_ids(id).await?.is_empty() {
+            return Ok(None);
+        }
+        if host.is_dead {
+            let wait_s = wait.as_secs();
+            return Err(Failure::transient(format!(
+                "node {node} is down; another node is chosen after {wait_s} s"
+            )));
+        }
+        Ok(Some(node))
+    }
+
+    async fn place_replica(self, id: Uuid) -> Result<String, Failure> {
         let instance = self.instance()?;
         let node = self.services.node.as_str();
         let other_disks = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
@@ -62,10 +125,7 @@ impl Job<'_> {
         let change = PlaceReplica { id, node, preferred_node };
         let (volume, _) =
             self.services.editor.edit(instance.project(), &self.services.author, &change).await?;
-        let replica_node = volume.twin.ok_or_else(state_changed)?;
-        let target = self.open_replica(id, &replica_node, true).await?;
-        self.guest()?.start_mirror_sync(id, target).await?;
-        self.replica_output(id, false, Some(replica_node)).await
+        volume.twin.ok_or_else(state_changed)
     }
 
     /// Activates a fully synchronized replica and records it as in sync.
@@ -78,8 +138,45 @@ impl Job<'_> {
             Some(MirrorState::Active) => {}
             _ => return Err(state_changed()),
         }
+        if !self.confirm_replica(id, replica_node.as_deref().ok_or_else(state_changed)?).await? {
+            return self.detach_replica(id).await;
+        }
         self.set_in_sync_replica(id, replica_node.as_deref()).await?;
         self.replica_output(id, true, replica_node).await
+    }
+
+    /// Gives an active replica a new sync ID. Returns false if the guest is not connected to that node's file.
+    async fn confirm_replica(self, id: Uuid, replica_node: &str) -> Result<bool, Failure> {
+        let guest = self.guest()?;
+        self.drop_untrusted_bitmaps(id).await?;
+        let sync_id = guest.new_sync_id(id).await?;
+        let request = ConfirmReplicaRequest {
+            volume_id: id.to_string(),
+            machine: self.services.node.clone(),
+            sync_id: sync_id.to_string(),
+            ports: guest.replica_ports(id).into_iter().map(u32::from).collect(),
+        };
+        let call = Box::pin(self.services.tunnels.confirm(replica_node, request));
+        let stored_id = match self.unless_replica_fails(call).await? {
+            Ok(()) => Some(sync_id),
+            Err(status) if status.code() == Code::Unimplemented => None,
+            Err(status) if status.code() == Code::FailedPrecondition => return Ok(false),
+            Err(status) => return Err(Failure::transient(status.message())),
+        };
+        guest.retain_sync_id(id, stored_id).await?;
+        Ok(true)
+    }
+
+    /// Abandons a call to another node when a replica fails, because the guest is paused until that is detached.
+    async fn unless_replica_fails<T>(
+        self,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<Result<T, Status>, Failure> {
+        let guest = self.guest()?;
+        tokio::select! {
+            response = call => Ok(response),
+            () = guest.wait_for_mirror_failure() => Err(Failure::transient("the replica's node has stopped answering")),
+        }
     }
 
     /// Checks the cached in-sync status of every replica against the store, because the cache may lag behind
@@ -119,7 +216,7 @@ impl Job<'_> {
     }
 
     /// Opens a connection to a replica, which disconnects all earlier writers.
-    async fn open_replica(self, id: Uuid, replica_node: &str, is_new: bool) -> Result<MirrorTarget, Failure> {
+    async fn open_replica(self, id: Uuid, replica_node: &str, is_new: bool) -> Result<OpenReplica, Failure> {
         let record = self.instance()?.record();
         let send_snapshots = Step::SendSnapshots(id, record.generation);
         let request = OpenCopyRequest {
@@ -131,7 +228,13 @@ impl Job<'_> {
             is_new,
             keeps_snapshots: self.observed.completed_steps.contains(&send_snapshots),
         };
-        Ok(self.services.tunnels.open(replica_node, request).await?)
+        let guest = self.guest()?;
+        self.drop_untrusted_bitmaps(id).await?;
+        let sync_ids = guest.sync_ids(id).await?;
+        let call = Box::pin(self.services.tunnels.open(replica_node, request, &sync_ids));
+        let replica = self.unless_replica_fails(call).await??;
+        guest.retain_sync_id(id, replica.sync_id).await?;
+        Ok(replica)
     }
 
     /// Builds the output of a replication step, including the current mirror states.

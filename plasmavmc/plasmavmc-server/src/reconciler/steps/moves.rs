@@ -49,6 +49,10 @@ pub(super) fn plan_running_move(
             return steps;
         }
     }
+    // A failed replica pauses the guest, and the next copy may take long.
+    if record.power == Power::Running && run.is_paused && !run.has_never_run && !run.has_io_error {
+        return single(Step::Resume);
+    }
     let step = |id: Uuid| match replication.mirror_state(instance, id) {
         MirrorState::Unmirrored if lacks_snapshots(instance, observed, id) => {
             Some(Step::SendSnapshots(id, record.generation))

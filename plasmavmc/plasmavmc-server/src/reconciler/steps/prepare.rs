@@ -3,7 +3,11 @@
 use uuid::Uuid;
 
 use super::{Step, kernel_image};
-use crate::{metadata::records::InstanceRecord, plan::Instance, reconciler::observed::ObservedState};
+use crate::{
+    metadata::records::InstanceRecord,
+    plan::Instance,
+    reconciler::{observed::ObservedState, run::Run},
+};
 
 /// Returns a step for each disk whose file is not ready or is too small.
 pub(super) fn disk_steps(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
@@ -19,19 +23,23 @@ pub(super) fn preparation_steps(instance: &Instance, observed: &ObservedState) -
     steps.extend(kernel_image(instance).filter(|_id| observed.kernel.is_none()).map(Step::Kernel));
     let ports = record.nics.iter().map(|nic| nic.port).filter(|id| !observed.nics.contains_key(id));
     steps.extend(ports.map(Step::Port));
-    steps.extend(iso_step(record, observed));
+    steps.extend(record.cd_images().find_map(|image| iso_step(Some(image), observed)));
     steps.extend(unplug_steps(record, observed));
     steps.extend(observed.seed.is_none().then_some(Step::Seed));
     steps
 }
 
-/// Returns a step for each plugged port that neither the record nor the running guest uses.
+/// Returns a step for each port that neither the record nor the running guest uses. A port is unplugged
+/// before it is released, because it may have another user afterwards.
 pub(super) fn unplug_steps(record: &InstanceRecord, observed: &ObservedState) -> impl Iterator<Item = Step> {
     let is_used = move |id: &Uuid| {
         let is_used_by_guest = observed.run.as_ref().is_some_and(|run| run.nics.contains(id));
         is_used_by_guest || record.nics.iter().any(|nic| nic.port == *id)
     };
-    observed.nics.keys().filter(move |id| !is_used(id)).map(|id| Step::Unplug(*id))
+    let plugged = observed.nics.keys().copied().filter(move |id| !is_used(id));
+    let detaching = record.detaching_nics.iter().map(|nic| nic.port);
+    let unplugged = detaching.filter(move |id| !is_used(id) && !observed.nics.contains_key(id));
+    plugged.map(Step::Unplug).chain(unplugged.map(Step::ReleasePort))
 }
 
 /// Returns whether a disk may be smaller than its record specifies. The step that grows it checks the actual
@@ -41,7 +49,19 @@ pub(super) fn may_need_resize(instance: &Instance, observed: &ObservedState, id:
     instance.volumes.get(&id).is_some_and(|volume| volume.size_bytes > known_size)
 }
 
-/// Returns the step that fetches the CD image, unless it is already fetched.
-pub(super) fn iso_step(record: &InstanceRecord, observed: &ObservedState) -> Option<Step> {
-    record.cdrom.filter(|_| observed.cdrom(record).is_none()).map(Step::Iso)
+/// Returns the next step that makes a running guest's CD drives match its record.
+pub(super) fn cdrom_step(record: &InstanceRecord, observed: &ObservedState, run: &Run) -> Option<Step> {
+    let (image, change) = if run.cdrom.is_some_and(|inserted| inserted != record.cdrom) {
+        (record.cdrom, Step::ChangeCdrom(record.cdrom))
+    } else if run.driver_cdrom.is_some_and(|inserted| inserted != record.driver_cdrom) {
+        (record.driver_cdrom, Step::ChangeDriverCdrom(record.driver_cdrom))
+    } else {
+        return None;
+    };
+    Some(iso_step(image, observed).unwrap_or(change))
+}
+
+/// Returns the step that fetches a CD image, unless it is already fetched.
+fn iso_step(image: Option<Uuid>, observed: &ObservedState) -> Option<Step> {
+    image.filter(|image| !observed.isos.contains_key(image)).map(Step::Iso)
 }

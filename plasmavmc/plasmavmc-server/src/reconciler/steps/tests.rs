@@ -1,6 +1,7 @@
 //! Tests of the step planner: individual cases, and convergence from random states under random failures.
 
 mod cases;
+mod devices;
 mod replication;
 mod sequences;
 

@@ -1,13 +1,14 @@
 //! Executes an instance's steps and applies their results to the observed state.
 
-use std::{pin::pin, time::Instant};
+use std::{future::pending, pin::pin, time::Instant};
 
 use futures::{FutureExt as _, future::join_all};
 use photon_runtime::errors::chain;
 
 use super::Worker;
 use crate::{
-    hypervisor::{Activity, Guest, GuestExit},
+    hypervisor::{Activity, Guest, GuestExit, MirrorState},
+    io_limits::IoLimits,
     plan::Instance,
     reconciler::{
         backoff::Failure,
@@ -39,6 +40,9 @@ impl Worker {
                         self.observed.completed_steps.retain(
                             |completed| !matches!(completed, Step::SendSnapshots(disk, _) if *disk == id),
                         );
+                    }
+                    if let (Step::LimitIo, Some(run)) = (step, &mut self.observed.run) {
+                        run.io_limits = None;
                     }
                     if step == Step::Start {
                         self.observed.invalidate();
@@ -72,8 +76,16 @@ impl Worker {
         if !steps.iter().all(|step| step.is_preparation()) {
             return Some(outcomes.await);
         }
+        let mut mirror_failed = pin!(async {
+            match job.guest.filter(|guest| !guest.has_failed_mirror()) {
+                Some(guest) => guest.wait_for_mirror_failure().await,
+                None => pending().await,
+            }
+        });
         loop {
             tokio::select! {
+                // The guest is paused until the replica is detached.
+                () = &mut mirror_failed => return None,
                 results = &mut outcomes => return Some(results),
                 () = services.shutdown.cancelled() => return None,
                 Ok(()) = desired.changed() => {
@@ -92,11 +104,22 @@ impl Worker {
         if let StepOutput::Guest(guest) = &output {
             self.track_guest(guest.clone(), step == Step::Find).await;
         }
+        let mirrors = &self.observed.replication.mirrors;
+        let is_replica_lost =
+            matches!(step, Step::PartCopy(id) if mirrors.get(&id) == Some(&MirrorState::Failed));
         self.observed.apply_step(step, output, self.instance.as_deref(), Instant::now());
+        if is_replica_lost {
+            self.observed.replication.on_replica_lost(Instant::now());
+        }
+        if matches!(step, Step::PartCopy(_) | Step::CountCopy(_) | Step::GrowDisk(_)) {
+            // A failed write may have paused the guest since it was last polled.
+            self.observed.replication.mark_stale();
+        }
         if step == Step::SwitchOff
             && let Some(guest) = &self.guest
         {
-            self.observed.history.is_clean = guest.exited_in_sync().await;
+            self.observed.history.is_clean =
+                guest.exited_in_sync().await && self.observed.replication.is_fully_mirrored();
         }
     }
 
@@ -120,11 +143,14 @@ impl Worker {
             Ok(mirrors) => self.observed.replication.reset(mirrors),
             Err(_error) => self.observed.replication.mark_stale(),
         }
+        let platform = guest.platform().await.ok();
         let observed = &mut self.observed;
         let has_never_run = !is_adopted && spec.begins_paused;
         observed.on_guest_start(Run {
+            platform,
             has_never_run,
             is_fresh,
+            io_limits: (!is_adopted).then(IoLimits::default),
             is_departing: guest.is_departing(),
             awaited_migration: guest.awaited_migration(),
             ..Run::new(spec, is_paused, now)

@@ -33,7 +33,7 @@ impl Fixture {
         let store = ServiceStore::over(Arc::new(store));
         let editor = Editor::new(store.clone(), Hosts::follow(&store, Arc::new(|_| false)));
         let volumes = Volumes::new(dir.path()).unwrap();
-        let files = Files { node: "host-1".into(), editor, volumes };
+        let files = Files { node: "host-1".into(), editor, volumes, locks: VolumeLocks::default() };
         let fixture =
             Self { files, author: Author { is_operator: false, name: "ada".to_owned() }, _dir: dir };
         let value = encode(&HostRecord {
