@@ -5,6 +5,7 @@
 pub(crate) mod backends;
 pub(crate) mod backups;
 pub(crate) mod keys;
+mod leases;
 pub(crate) mod records;
 
 use metadata_store::{LazyStore, Namespace};

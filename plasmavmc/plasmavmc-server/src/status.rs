@@ -35,7 +35,8 @@ impl InstanceStatus {
     /// Derives the status from the node's report, if there is one, and from whether the node is up.
     pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_node_up: bool) -> Self {
         let node = &record.machine;
-        let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms }) = guest else {
+        let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms, .. }) = guest
+        else {
             let reason = match (is_node_up, record.is_going) {
                 (true, _) => format!("waiting for node {node} to begin"),
                 (false, false) => {

@@ -14,7 +14,7 @@ use plasmavmc_proto::v1::{
 
 use self::row::VolumeRow;
 use super::{
-    Session, check_response, collect_pages, details, instance,
+    Session, check_response, collect_pages, details, import, instance,
     names::Names,
     operation::{self, Wait},
     parse::{self, ExpectedVersion},
@@ -27,6 +27,8 @@ use crate::{image, outcome::report};
 pub(super) enum VolumeCommand {
     /// Create a volume, empty or from an image.
     Create(Create),
+    /// Create a volume from a disk image file, without storing an image.
+    Import(import::ImportVolume),
     /// List volumes.
     List,
     /// Show a volume.
@@ -95,6 +97,9 @@ pub(super) struct Create {
     /// Source image name or ID.
     #[arg(long, value_name = "IMAGE", default_value = "", hide_default_value = true)]
     image: String,
+    /// Storage pool. Default: the node's data directory.
+    #[arg(long, value_name = "POOL", default_value = "", hide_default_value = true)]
+    pool: String,
     /// A tag. Repeatable.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
@@ -107,6 +112,7 @@ pub(super) struct Create {
 pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()> {
     match command {
         VolumeCommand::Create(args) => create(args, session).await,
+        VolumeCommand::Import(args) => print(Box::pin(import::volume(args, session)).await?, session).await,
         VolumeCommand::List => {
             let volumes = list_volumes(session).await?;
             let volume_rows = rows(volumes, session).await?;
@@ -146,13 +152,14 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
 }
 
 async fn create(args: Create, session: &Session) -> Result<()> {
-    let Create { name, size, image, tags, description } = args;
+    let Create { name, size, image, pool, tags, description } = args;
     let request = CreateVolumeRequest {
         project: session.project(),
         name: name.clone(),
         description,
         size_bytes: size.unwrap_or_default(),
         image,
+        pool,
         tags: parse::tags(tags),
         ..Default::default()
     };

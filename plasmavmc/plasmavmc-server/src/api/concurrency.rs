@@ -6,6 +6,7 @@ use tonic::Status;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum CallKind {
     Import,
+    DiskImport,
     Exec,
     Ec2,
 }
@@ -22,6 +23,7 @@ impl Concurrency {
     ) -> Result<BudgetPermit<(CallKind, String)>, Status> {
         let (limit, noun) = match kind {
             CallKind::Import => (8, "image imports"),
+            CallKind::DiskImport => (4, "imports of instances and volumes"),
             CallKind::Exec => (64, "exec calls"),
             CallKind::Ec2 => (128, "EC2 requests"),
         };
@@ -41,7 +43,7 @@ mod tests {
     fn projects_and_kinds_are_counted_separately() {
         let calls = Concurrency::default();
         let mut permits = Vec::new();
-        for (kind, limit) in [(CallKind::Import, 8), (CallKind::Exec, 64), (CallKind::Ec2, 128)] {
+        for (kind, limit) in [(CallKind::Import, 8), (CallKind::DiskImport, 4), (CallKind::Exec, 64), (CallKind::Ec2, 128)] {
             permits.extend((0..limit).map(|_| calls.admit(kind, "lab").unwrap()));
             assert!(calls.admit(kind, "lab").is_err());
             assert!(calls.admit(kind, "shop").is_ok());

@@ -24,6 +24,7 @@ use crate::{
         keys::Kind,
         records::{InstanceRecord, NicRecord, VolumeRecord},
     },
+    spec::ImportedVolume,
 };
 
 /// The default time that a guest is given to shut down.
@@ -33,11 +34,12 @@ const NAME_ATTEMPTS_MAX: u32 = 10;
 
 impl Api {
     /// Creates an instance with its ports, or neither.
-    async fn create(
+    pub(super) async fn create(
         self,
         (project, author): (String, Author),
         request: CreateInstanceRequest,
         backup: Option<Manifest>,
+        imported: Vec<ImportedVolume>,
     ) -> Result<Stored<InstanceRecord>, Status> {
         for _ in 0..NAME_ATTEMPTS_MAX {
             let name = match self.editor.plan_launch(&project, &request).await? {
@@ -52,6 +54,7 @@ impl Api {
                 host_name: &name,
                 nics: nics.clone(),
                 backup: backup.as_ref(),
+                imported: &imported,
             };
             let result = self.editor.launch(&project, &author, &change).await;
             let needs_ports = match &result {
@@ -79,7 +82,7 @@ impl Api {
     }
 
     /// Creates the ports of a new instance.
-    async fn create_ports(
+    pub(super) async fn create_ports(
         &self,
         project: &str,
         (id, name): (Uuid, &str),
@@ -152,7 +155,7 @@ impl Instances for Api {
         let project = self.projects.resolve(&caller, &request.project).await?;
         let backup = self.backup_to_restore(&caller, &mut request).await?;
         // Run detached, so that a cancelled call does not leak ports.
-        let creation = self.clone().create((project, caller.author()), request, backup);
+        let creation = self.clone().create((project, caller.author()), request, backup, Vec::new());
         let stored = self.detached.run("instance creation", creation.boxed()).await?;
         self.operation_response(stored).await
     }

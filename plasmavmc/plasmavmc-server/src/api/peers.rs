@@ -10,7 +10,7 @@ use photon_runtime::{
     client::{BearerToken, ClientError},
     errors::chain,
 };
-use plasmavmc_proto::v1::{consoles_client::ConsolesClient, transfers_client::TransfersClient};
+use plasmavmc_proto::v1::{consoles_client::ConsolesClient, imports_client::ImportsClient, transfers_client::TransfersClient};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataValue},
@@ -47,6 +47,7 @@ pub(super) struct Peer {
     node: String,
     credentials: ClientTls,
     pub(super) consoles: ConsolesClient<InterceptedService<Channel, BearerToken>>,
+    pub(super) imports: ImportsClient<InterceptedService<Channel, BearerToken>>,
     pub(super) transfers: TransfersClient<InterceptedService<Channel, BearerToken>>,
 }
 
@@ -71,8 +72,9 @@ impl Peers {
         let endpoint = credentials.endpoint(api).map_err(unavailable)?.connect_timeout(CONNECT_TIMEOUT);
         let consoles = ConsolesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer())
             .max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let imports = ImportsClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
         let transfers = TransfersClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
-        Ok(Peer { node: node.to_owned(), credentials, consoles, transfers })
+        Ok(Peer { node: node.to_owned(), credentials, consoles, imports, transfers })
     }
 }
 

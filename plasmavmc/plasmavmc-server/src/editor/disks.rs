@@ -26,6 +26,8 @@ pub(super) struct Disks {
     pub(super) new_gib: BTreeMap<Uuid, u64>,
     /// One volume that already has data, and the node that all such volumes must be on.
     pinned_by: Option<(Uuid, String)>,
+    /// The storage pool of new volumes.
+    pub(super) pool: String,
     /// Where the UEFI variables are restored from.
     pub(super) firmware_backup: Option<BackupDisk>,
 }
@@ -80,11 +82,17 @@ impl Transaction<'_, '_> {
         image: Option<&(Uuid, ImageRecord)>,
         backup: Option<&Manifest>,
     ) -> Result<Disks, EditError> {
-        let mut disks = Disks::default();
+        let mut disks = Disks { pool: spec::validate_pool(&request.pool)?, ..Disks::default() };
+        self.check_pool(&disks.pool).await?;
         if let Some(size_bytes) = spec::boot_disk_size(request.disk_bytes, image.map(|(_, record)| record))? {
             let image = image.filter(|(_, record)| record.format != Format::Iso).map(|(id, _)| *id);
-            let volume =
-                VolumeRecord { size_bytes, image, instance: Some(instance), ..VolumeRecord::default() };
+            let volume = VolumeRecord {
+                size_bytes,
+                image,
+                pool: disks.pool.clone(),
+                instance: Some(instance),
+                ..VolumeRecord::default()
+            };
             let (id, volume) = self.add_volume(volume).await?;
             disks.push(id, &volume, true)?;
         }
@@ -95,12 +103,15 @@ impl Transaction<'_, '_> {
                     manifest: manifest.key(),
                     index,
                 });
+                let pool = if request.pool.is_empty() { disk.pool.clone() } else { disks.pool.clone() };
                 if manifest.hardware.firmware_volume == Some(disk.volume) {
+                    disks.pool = pool;
                     disks.firmware_backup = backup;
                     continue;
                 }
                 let volume = VolumeRecord {
                     size_bytes: disk.size_bytes,
+                    pool,
                     instance: Some(instance),
                     backup,
                     ..VolumeRecord::default()
@@ -137,6 +148,7 @@ impl Transaction<'_, '_> {
         id: Uuid,
         record: VolumeRecord,
     ) -> Result<(Uuid, VolumeRecord), EditError> {
+        self.check_pool(&record.pool).await?;
         let record = VolumeRecord { stamp: self.stamp(), ..record };
         self.usage.allocate(Quota::Volumes, 1)?;
         self.usage.allocate(Quota::VolumeGib, gib(record.size_bytes))?;

@@ -65,6 +65,7 @@ impl Change for SetPower {
                 "resume"
             }
         };
+        transaction.reserve_compute(self.id, &record).await?;
         transaction.bump_generation(self.id, version, record, change)
     }
 }

@@ -31,6 +31,7 @@ pub(super) struct VolumeRow {
     #[serde(skip)]
     instance: String,
     machine: String,
+    pool: String,
     copies: Vec<String>,
     tags: BTreeMap<String, String>,
     version: u64,
@@ -51,6 +52,7 @@ impl VolumeRow {
             image_id: volume.image_id,
             instance_id: volume.instance_id,
             machine: volume.machine,
+            pool: volume.pool,
             copies: volume.copies,
             tags: volume.tags.into_iter().collect(),
             version: volume.version,
@@ -68,6 +70,7 @@ impl VolumeRow {
             ("instance", self.instance.clone()),
             ("in guests", guest_path.unwrap_or_default()),
             ("node", self.machine.clone()),
+            ("pool", self.pool.clone()),
             ("copy at", self.copies.join(", ")),
             ("image", self.image.clone()),
             ("tags", tags(&self.tags)),
@@ -79,7 +82,7 @@ impl VolumeRow {
 }
 
 impl Row for VolumeRow {
-    const COLUMNS: &'static [&'static str] = &["VOLUME", "SIZE", "INSTANCE", "NODE", "IMAGE"];
+    const COLUMNS: &'static [&'static str] = &["VOLUME", "SIZE", "INSTANCE", "NODE", "IMAGE", "POOL"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -88,6 +91,7 @@ impl Row for VolumeRow {
             self.instance.clone(),
             self.machine.clone(),
             self.image.clone(),
+            self.pool.clone(),
         ]
     }
 }
@@ -103,11 +107,12 @@ mod tests {
             size_bytes: 100 << 30,
             instance_id: "i".to_owned(),
             machine: "host-1".to_owned(),
+            pool: "fast".to_owned(),
             ..Volume::default()
         };
         let instances = [("i".to_owned(), "web".to_owned())].into_iter().collect();
         let row = VolumeRow::new(volume, &Names::default(), &instances);
-        assert_eq!(row.cells(), ["data", "100 GiB", "web", "host-1", ""]);
+        assert_eq!(row.cells(), ["data", "100 GiB", "web", "host-1", "", "fast"]);
         let details: Vec<_> = row.details().iter().map(|detail| detail.cells().join(": ")).collect();
         assert_eq!(details[..3], ["volume: data", "size: 100 GiB", "instance: web"]);
     }

@@ -19,6 +19,7 @@ use super::*;
 use crate::{
     Config, Ec2Config, NetworksConfig, PlasmaVmc,
     api::ec2::Ec2,
+    config::PoolConfig,
     editor::{Author, Change, Editor},
     hosts::Hosts,
     metadata::{
@@ -29,6 +30,7 @@ use crate::{
     reconciler::metrics::InstanceMetrics,
     reports::Reports,
     server,
+    volumes::Volumes,
 };
 
 /// The store and EC2 endpoint of each started server, by data directory.
@@ -56,6 +58,10 @@ impl Service for WithMembers {
             images: api.images.clone(),
         };
         drop(metrics.register(&context.metrics));
+        let pool = PoolConfig { path: config.data_dir.join("unmounted"), ..PoolConfig::default() };
+        let volumes =
+            Volumes::new(&config.data_dir)?.with_pools(NODE_NAME, &[("fast".to_owned(), pool)].into())?;
+        volumes.pools().start_monitor(&context, api.editor.hosts().clone(), NODE_NAME.to_owned());
         STARTED.lock().unwrap().insert(config.data_dir.clone(), (store, ec2));
         Ok(server::serve(api, &config).tokens(Arc::new(MemberTokens::default())))
     }
@@ -141,7 +147,15 @@ impl TestServer {
     pub(super) async fn report(&self, instance: &str, (generation, state): (u64, GuestState), reason: &str) {
         let reason = reason.to_owned();
         let percent = 40;
-        let guest = GuestRecord { refusal: None, generation, state, reason, percent, since_unix_ms: 5 };
+        let guest = GuestRecord {
+            platform: None,
+            refusal: None,
+            generation,
+            state,
+            reason,
+            percent,
+            since_unix_ms: 5,
+        };
         self.put(keys::guest(NODE_NAME, instance.parse().unwrap()), &guest).await;
     }
 
