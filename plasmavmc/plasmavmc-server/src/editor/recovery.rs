@@ -6,7 +6,7 @@ use metadata_store::Version;
 use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, instances::compute_resources, transaction::Transaction};
+use super::{Change, EditError, Stored, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -218,7 +218,7 @@ impl Transaction<'_, '_> {
         let members = group.as_ref().map(|(_, (_, group))| &group.members).into_iter().flatten();
         let others = members.filter(|(other, node)| **other != id && *node != lost_node);
         let others: BTreeMap<Uuid, String> = others.map(|(other, node)| (*other, node.clone())).collect();
-        let compute = compute_resources(record);
+        let compute = self.compute_resources(record);
         let request = PlacementRequest {
             resources: Resources { disk_gib: disks.new_gib.values().sum(), ..compute },
             machine: None,

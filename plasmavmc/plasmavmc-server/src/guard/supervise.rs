@@ -46,6 +46,9 @@ const WATCHDOG_INTERVAL_MS: u16 = 200;
 const STDERR_TAIL_BYTES: usize = 4 << 10;
 /// QEMU prints this when a signal makes it exit with status 0.
 const SIGNAL_EXIT_MESSAGE: &str = "terminating on signal";
+/// QEMU prints a line that starts with one of these, and then the registers, when KVM stops a guest.
+const KVM_ERROR_PREFIXES: [&str; 4] =
+    ["KVM internal error", "KVM: entry failed", "KVM: unknown exit", "error: kvm run failed"];
 
 /// Runs the guest configured on stdin until it exits.
 pub(crate) fn guard_main() -> ExitCode {
@@ -208,11 +211,12 @@ fn trim_log(log: &File, trimmed_bytes: &mut u64) -> io::Result<()> {
 }
 
 fn classify_exit(status: ExitStatus, stderr_tail: &str) -> GuestExit {
-    let last_error = stderr_tail
-        .lines()
-        .rev()
-        .map(str::trim)
-        .find(|line| !line.is_empty() && !line.contains(": warning: "));
+    let is_kvm_error = |line: &&str| KVM_ERROR_PREFIXES.iter().any(|prefix| line.starts_with(prefix));
+    if let Some(cause) = stderr_tail.lines().find(is_kvm_error) {
+        return GuestExit::Failed(cause.to_owned());
+    }
+    let last_error =
+        stderr_tail.lines().rev().map(str::trim).find(|line| !line.is_empty() && !line.contains("warning: "));
     match (status.code(), status.signal()) {
         (Some(0), _) if stderr_tail.contains(SIGNAL_EXIT_MESSAGE) => GuestExit::Killed,
         (Some(0), _) => GuestExit::SwitchedOff,
@@ -271,6 +275,8 @@ mod tests {
             (0, "qemu: warning: TCG doesn't support it\n", GuestExit::SwitchedOff),
             (0, "qemu: terminating on signal 15 from pid 1 (/sbin/init)\n", GuestExit::Killed),
             (9, "", GuestExit::Killed),
+            (1 << 8, "warning: unknown block size\n", failed("its kernel has panicked")),
+            (0, "KVM internal error. Suberror: 1\nEAX=0\n", failed("KVM internal error. Suberror: 1")),
             (1 << 8, "qemu: warning: slow\nqemu: no such kernel\n\n", failed("qemu: no such kernel")),
             (6, "", failed("QEMU exited with signal: 6 (SIGABRT)")),
         ] {

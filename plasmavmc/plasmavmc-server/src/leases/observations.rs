@@ -4,8 +4,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 use metadata_store::Version;
 
-use super::TAKEOVER_DELAY;
-
 /// How long before a possible takeover this node starts polling the store for the lease. If the store does
 /// not respond, the owner could not renew either, so the takeover timer restarts.
 const POLL_LEAD_TIME: Duration = Duration::from_secs(5);
@@ -19,6 +17,8 @@ pub(crate) struct Observations(BTreeMap<String, Observation>);
 #[derive(Debug)]
 struct Observation {
     version: Version,
+    /// The duration recorded in this version.
+    duration: Duration,
     /// When this version was first observed.
     since: Duration,
     /// Start of the unbroken series of polls that returned this version.
@@ -26,16 +26,26 @@ struct Observation {
 }
 
 impl Observation {
-    fn new(version: Version, since: Duration) -> Self {
-        Self { version, since, confirmed_since: None }
+    fn new(version: Version, duration: Duration, since: Duration) -> Self {
+        Self { version, duration, since, confirmed_since: None }
+    }
+
+    fn restart(&mut self, now: Duration) {
+        *self = Self::new(self.version, self.duration, now);
+    }
+
+    /// Adds a quarter to the duration. That covers the time that a guard needs to kill its guest, and two
+    /// clocks that are slewed apart: chrony changes a clock's rate by up to a twelfth.
+    fn takeover_at(&self) -> Duration {
+        self.since + self.duration + self.duration / 4
     }
 }
 
 impl Observations {
     /// Records a lease write. A newer version restarts the takeover timer.
-    pub(crate) fn observe(&mut self, node: &str, version: Version, now: Duration) {
+    pub(crate) fn observe(&mut self, node: &str, version: Version, duration: Duration, now: Duration) {
         if self.0.get(node).is_none_or(|previous| previous.version < version) {
-            self.0.insert(node.to_owned(), Observation::new(version, now));
+            self.0.insert(node.to_owned(), Observation::new(version, duration, now));
         }
     }
 
@@ -46,31 +56,31 @@ impl Observations {
 
     /// Restarts all takeover timers after a store outage, during which this node may have missed renewals.
     pub(crate) fn reset_timers(&mut self, now: Duration) {
-        self.0.values_mut().for_each(|observation| *observation = Observation::new(observation.version, now));
+        self.0.values_mut().for_each(|observation| observation.restart(now));
     }
 
     /// Returns the nodes whose leases are close enough to takeover that they must be polled.
     pub(crate) fn suspect_nodes(&self, now: Duration) -> Vec<String> {
-        let is_suspect = |observation: &Observation| {
-            now.saturating_sub(observation.since) + POLL_LEAD_TIME >= TAKEOVER_DELAY
-        };
         self.0
             .iter()
-            .filter(|(_, observation)| is_suspect(observation))
+            .filter(|(_, observation)| now + POLL_LEAD_TIME >= observation.takeover_at())
             .map(|(name, _)| name.clone())
             .collect()
     }
 
-    /// Records the version that a poll returned, or `None` if the store did not respond. Returns whether the
-    /// lease may be taken over with a write conditional on that version.
-    pub(crate) fn confirm(&mut self, node: &str, polled_version: Option<Version>, now: Duration) -> bool {
+    /// Records the version and duration that a poll returned, or `None` if it returned no lease. Returns
+    /// whether the lease may be taken over with a write conditional on that version.
+    pub(crate) fn confirm(&mut self, node: &str, polled: Option<(Version, Duration)>, now: Duration) -> bool {
         let Some(observation) = self.0.get_mut(node) else { return false };
-        if polled_version != Some(observation.version) {
-            *observation = Observation::new(polled_version.unwrap_or(observation.version), now);
+        let Some((version, duration)) = polled else {
+            observation.restart(now);
+            return false;
+        };
+        if version != observation.version {
+            *observation = Observation::new(version, duration, now);
             return false;
         }
         let confirmed_since = *observation.confirmed_since.get_or_insert(now);
-        let elapsed = |since: Duration| now.saturating_sub(since);
-        elapsed(observation.since) >= TAKEOVER_DELAY && elapsed(confirmed_since) >= CONFIRMATION_PERIOD
+        now >= observation.takeover_at() && now >= confirmed_since + CONFIRMATION_PERIOD
     }
 }

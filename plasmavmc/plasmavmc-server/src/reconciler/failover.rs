@@ -96,13 +96,13 @@ impl FailoverController {
     fn observe_lease(&mut self, key: &str, value: Option<&[u8]>, version: Version, now: Duration) {
         let node = key.rsplit('/').next().unwrap_or_default();
         let lease = value.and_then(|value| decode::<LeaseRecord>(key, value).ok());
-        let owner = lease.map(|lease| lease.owner).filter(|_| node != self.services.node);
-        if owner.as_ref().is_some_and(|owner| *owner != self.services.node) {
-            self.observations.observe(node, version, now);
+        let lease = lease.filter(|_| node != self.services.node);
+        if let Some(lease) = lease.as_ref().filter(|lease| lease.owner != self.services.node) {
+            self.observations.observe(node, version, lease.duration, now);
             return;
         }
         self.observations.forget(node);
-        if owner.is_some() && self.recovering_nodes.insert(node.to_owned()) {
+        if lease.is_some() && self.recovering_nodes.insert(node.to_owned()) {
             self.recovery_tasks.spawn(recover_node(Arc::clone(&self.services), node.to_owned(), version));
         }
     }
@@ -111,9 +111,12 @@ impl FailoverController {
     async fn poll_suspect_leases(&mut self) {
         let Ok(now) = since_boot() else { return };
         for node in self.observations.suspect_nodes(now) {
-            let polled_version = self.services.read_lease(&node).await.ok().map(|(version, _)| version);
-            if self.observations.confirm(&node, polled_version, now)
-                && let Some(version) = polled_version
+            let stored = self.services.read_lease(&node).await.ok().flatten();
+            let polled = stored.map(|(version, lease)| (version, lease.duration));
+            // A slow read can return a renewal from after its start, so the timer must start after its end.
+            let Ok(now) = since_boot() else { return };
+            if self.observations.confirm(&node, polled, now)
+                && let Some((version, _)) = polled
                 // On success, the resulting watch event starts the recovery.
                 && let Err(error) = self.services.take_lease(&node, version).await
             {
@@ -152,7 +155,7 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
         version = match services.take_lease(&failed_node, version).await {
             Ok(version) => version,
             Err(_error) => match services.read_lease(&failed_node).await {
-                Ok((version, Some(owner))) if owner == services.node => version,
+                Ok(Some((version, lease))) if lease.owner == services.node => version,
                 Ok(_other_owner) => return failed_node,
                 Err(_unavailable) => version,
             },
@@ -161,10 +164,8 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
 }
 
 impl NodeServices {
-    /// Returns the version and owner of a node's lease.
-    async fn read_lease(&self, node: &str) -> Result<(Version, Option<String>), StoreError> {
-        let stored = photon_records::read::<LeaseRecord>(self.editor.store(), &keys::lease(node)).await?;
-        Ok(stored.map_or((Version::ABSENT, None), |(version, lease)| (version, Some(lease.owner))))
+    pub(super) async fn read_lease(&self, node: &str) -> Result<Option<(Version, LeaseRecord)>, StoreError> {
+        photon_records::read(self.editor.store(), &keys::lease(node)).await
     }
 
     /// Takes over or renews another node's lease, if it is still at `version`.

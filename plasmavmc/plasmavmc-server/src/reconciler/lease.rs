@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, encode};
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
 use tokio::{
     sync::watch,
@@ -15,7 +16,7 @@ use super::{backoff::Failure, job::NodeServices};
 use crate::{
     editor::EndLease,
     hypervisor::since_boot,
-    leases::{LEASE_DURATION, LeaseAction, LeaseHolder, RENEW_INTERVAL},
+    leases::{LeaseAction, LeaseHolder, RENEW_INTERVAL},
     metadata::{
         keys,
         records::{InstanceRecord, LeaseRecord, ReservedRecord},
@@ -23,28 +24,41 @@ use crate::{
     plan::Plan,
 };
 
-/// A slower write is abandoned, because a retry may be faster.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A write is abandoned after this time or a quarter of the fencing time, because a retry may be faster.
+const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval between checks that each guest's guard process is running.
 const GUARD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A leased guest is not started if the lease expires within this time.
 const START_MARGIN: Duration = Duration::from_secs(2);
 
-/// The expiry time of the lease, as last renewed by this process. Clones share state.
-#[derive(Debug, Clone)]
-pub(super) struct Lease(watch::Sender<Duration>);
-
-impl Default for Lease {
-    fn default() -> Self {
-        Self(watch::Sender::new(Duration::ZERO))
-    }
+/// This node's lease.
+#[derive(Debug)]
+pub(super) struct Lease {
+    configured_time: Duration,
+    /// The state after this process's last renewal. `None` while the lease's record may be missing.
+    renewed: Mutex<Option<LeaseHolder>>,
 }
 
 impl Lease {
+    pub(super) fn new(configured_time: Duration) -> Self {
+        Self { configured_time, renewed: Mutex::new(None) }
+    }
+
     /// Returns whether the lease has enough time left to start a leased guest.
     pub(super) fn is_valid(&self) -> bool {
-        since_boot().is_ok_and(|now| now + START_MARGIN < *self.0.borrow())
+        let expires_at = self.renewed.lock().as_ref().map_or(Duration::ZERO, LeaseHolder::expires_at);
+        since_boot().is_ok_and(|now| now + START_MARGIN < expires_at)
+    }
+
+    /// Returns whether the lease is shorter than configured.
+    pub(super) fn is_limited(&self) -> bool {
+        self.renewed.lock().as_ref().is_some_and(|holder| holder.fencing_time() < self.configured_time)
+    }
+
+    /// Keeps leased guests from starting until the next renewal.
+    fn invalidate(&self) {
+        *self.renewed.lock() = None;
     }
 }
 
@@ -70,7 +84,7 @@ pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<A
 async fn maintain_lease(services: Arc<NodeServices>, mut plans: watch::Receiver<Arc<Plan>>) {
     services.editor.store().opened().await;
     drop(plans.wait_for(|plan| plan.version > Version::ABSENT).await);
-    let mut holder = LeaseHolder::default();
+    let mut holder = LeaseHolder::new(services.lease.configured_time);
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
         if services.needs_lease(&plan) || !services.release_lease(&plan).await {
@@ -78,10 +92,8 @@ async fn maintain_lease(services: Arc<NodeServices>, mut plans: watch::Receiver<
             sleep(delay).await;
             continue;
         }
-        // From now on, a leased guest cannot start until the lease is reacquired.
-        services.lease.0.send_replace(Duration::ZERO);
         services.hypervisor.remove_lease();
-        holder = LeaseHolder::default();
+        holder = LeaseHolder::new(services.lease.configured_time);
         if plans.wait_for(|plan| services.needs_lease(plan)).await.is_err() {
             return;
         }
@@ -106,6 +118,8 @@ impl NodeServices {
                 // An instance that was just placed on this node may need the lease.
                 return Ok(false);
             }
+            // The release may succeed unnoticed, and another node may then recreate a shorter lease.
+            self.lease.invalidate();
             let change = EndLease { node: &self.node, owner: &self.node, reserved };
             Ok::<_, Failure>(self.editor.edit("", &self.author, &change).await?.0)
         };
@@ -118,17 +132,7 @@ impl NodeServices {
     /// Performs the next lease action. Returns the delay until the following one.
     async fn advance_lease(&self, holder: &mut LeaseHolder) -> Duration {
         match holder.next_action() {
-            LeaseAction::Read => {
-                let key = keys::lease(&self.node);
-                match photon_records::read::<LeaseRecord>(self.editor.store(), &key).await {
-                    Ok(stored) => {
-                        let (version, record) = stored.unwrap_or_default();
-                        holder.on_read(version, record.owner == self.node);
-                        Duration::ZERO
-                    }
-                    Err(error) => on_store_error(&error),
-                }
-            }
+            LeaseAction::Read => self.read_own_lease(holder).await,
             LeaseAction::KillGuests => match self.hypervisor.kill_leased_guests().await {
                 Ok(()) => {
                     holder.on_guests_killed();
@@ -143,24 +147,45 @@ impl NodeServices {
         }
     }
 
+    async fn read_own_lease(&self, holder: &mut LeaseHolder) -> Duration {
+        let stored = match self.read_lease(&self.node).await {
+            Ok(stored) => stored,
+            Err(error) => return on_store_error(&error, holder),
+        };
+        let Ok(now) = since_boot() else { return RETRY_DELAY };
+        let (version, lease) = stored.unzip();
+        let own_duration = lease.filter(|lease| lease.owner == self.node).map(|lease| lease.duration);
+        if own_duration.is_none() {
+            self.lease.invalidate();
+        }
+        holder.on_read(version.unwrap_or(Version::ABSENT), own_duration, now);
+        Duration::ZERO
+    }
+
     async fn write_lease(&self, holder: &mut LeaseHolder, version: Version) -> Duration {
         // Without a clock the expiry cannot be enforced, so leased guests must not run.
         let Ok(started_at) = since_boot() else { return RETRY_DELAY };
+        if self.editor.features().is_open() {
+            holder.on_cloud_upgraded();
+        }
+        let record =
+            LeaseRecord { owner: self.node.clone(), duration: holder.duration_to_record(started_at) };
         let commit = async {
-            let value = encode(&LeaseRecord::new(&self.node))?;
+            let value = encode(&record)?;
             self.editor.store().commit(Commit::put(&keys::lease(&self.node), value, version)).await
         };
-        match timeout(WRITE_TIMEOUT, commit).await {
+        match timeout(WRITE_TIMEOUT_MAX.min(holder.fencing_time() / 4), commit).await {
             Ok(Ok(version)) => holder.on_write(version, started_at),
             Ok(Err(error)) => {
                 holder.on_write_failure();
                 return if matches!(error, StoreError::Conflict(_)) {
                     Duration::ZERO
                 } else {
-                    on_store_error(&error)
+                    on_store_error(&error, holder)
                 };
             }
             Err(_elapsed) => {
+                tracing::warn!("the renewal of this node's lease timed out; retrying");
                 holder.on_write_failure();
                 return Duration::ZERO;
             }
@@ -169,16 +194,16 @@ impl NodeServices {
             tracing::error!(%error, "leased guests will stop soon, because their guards cannot be given the renewed lease");
             return RETRY_DELAY;
         }
-        self.lease.0.send_replace(holder.expires_at());
+        *self.lease.renewed.lock() = Some(holder.clone());
         let elapsed = since_boot().map_or(RENEW_INTERVAL, |now| now.saturating_sub(started_at));
         RENEW_INTERVAL.saturating_sub(elapsed)
     }
 }
 
 /// Logs a store error and returns the retry delay.
-fn on_store_error(error: &StoreError) -> Duration {
+fn on_store_error(error: &StoreError, holder: &LeaseHolder) -> Duration {
     let error = chain(error);
-    let seconds = LEASE_DURATION.as_secs();
+    let seconds = holder.fencing_time().as_secs();
     tracing::warn!(%error, seconds, "could not renew this node's lease; recoverable guests will stop if this persists");
     RETRY_DELAY
 }

@@ -6,9 +6,11 @@ use std::{collections::BTreeMap, mem, time::Duration};
 use metadata_store::Version;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use crate::leases::{LeaseAction, LeaseHolder, Observations, RENEW_INTERVAL};
+use crate::leases::{DURATION_MIN, LeaseAction, LeaseHolder, Observations, RENEW_INTERVAL};
 
 pub(super) const NODE_COUNT: usize = 3;
+/// Each server process starts with one of these fencing times.
+const FENCING_TIMES_S: [u64; 3] = [8, 12, 30];
 const TICK: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the server process takes to notice a stopped guard.
@@ -42,6 +44,8 @@ struct Store {
     revision: u64,
     /// The version and owner of each node's lease.
     leases: BTreeMap<usize, (Version, usize)>,
+    /// The recorded duration of each node's lease.
+    durations: [Duration; NODE_COUNT],
     /// The node that the instance is assigned to.
     assigned_node: usize,
 }
@@ -68,6 +72,7 @@ struct Node {
 struct Write {
     started_at: Duration,
     expected: Version,
+    duration: Duration,
     arrives_at: Duration,
     response_at: Duration,
     outcome: Option<Option<Version>>,
@@ -96,9 +101,10 @@ impl Store {
     }
 
     /// Writes a lease if it is still at the `expected` version.
-    fn write(&mut self, node: usize, owner: usize, expected: Version) -> Option<Version> {
+    fn write(&mut self, node: usize, owner: usize, expected: Version, duration: Duration) -> Option<Version> {
         (self.lease(node).0 == expected).then(|| {
             self.revision += 1;
+            self.durations[node] = duration;
             self.leases.insert(node, (Version(self.revision), owner));
             Version(self.revision)
         })
@@ -192,8 +198,9 @@ impl World {
         for write in &mut self.nodes[index].pending_writes {
             if write.outcome.is_none() && now >= write.arrives_at {
                 let is_available = store.unavailable_until <= now;
-                write.outcome =
-                    Some(is_available.then(|| store.write(index, index, write.expected)).flatten());
+                write.outcome = Some(
+                    is_available.then(|| store.write(index, index, write.expected, write.duration)).flatten(),
+                );
             }
         }
     }
@@ -228,10 +235,18 @@ impl World {
         if now < node.next_action_at || node.pending_writes.iter().any(|write| !write.is_detached) {
             return;
         }
+        if node.holder == LeaseHolder::default() {
+            let seconds = FENCING_TIMES_S[self.rng.random_range(0..FENCING_TIMES_S.len())];
+            node.holder = LeaseHolder::new(Duration::from_secs(seconds));
+        }
+        if self.rng.random_bool(0.3) {
+            node.holder.on_cloud_upgraded();
+        }
         match node.holder.next_action() {
             LeaseAction::Read if is_connected => {
                 let (version, owner) = self.store.lease(index);
-                node.holder.on_read(version, owner == Some(index));
+                let own_duration = (owner == Some(index)).then_some(self.store.durations[index]);
+                node.holder.on_read(version, own_duration, now);
             }
             LeaseAction::Read => {}
             LeaseAction::KillGuests => {
@@ -254,6 +269,7 @@ impl World {
                 node.pending_writes.push(Write {
                     started_at,
                     expected,
+                    duration: node.holder.duration_to_record(now),
                     arrives_at,
                     response_at,
                     outcome,
@@ -273,14 +289,16 @@ impl World {
         for (other, (version, owner)) in self.store.leases.iter().filter(|(other, _)| **other != index) {
             match *owner == index {
                 true => node.observations.forget(&other.to_string()),
-                false => node.observations.observe(&other.to_string(), *version, now),
+                false => {
+                    node.observations.observe(&other.to_string(), *version, self.store.durations[*other], now)
+                }
             }
         }
         for other in node.observations.suspect_nodes(now) {
             let suspect: usize = other.parse().unwrap();
             let (version, _) = self.store.lease(suspect);
-            if node.observations.confirm(&other, Some(version), now) {
-                self.store.write(suspect, index, version);
+            if node.observations.confirm(&other, Some((version, self.store.durations[suspect])), now) {
+                self.store.write(suspect, index, version, DURATION_MIN);
             }
         }
     }

@@ -64,7 +64,9 @@ impl Testbed {
         let config = self.nets.cloud.host_config(node);
         let address = address(End::Node(node));
         let text = fs::read_to_string(&config)?;
-        fs::write(&config, text.replace("[node]\n", &format!("[node]\naddress = \"{address}\"\n")))?;
+        // The scenarios wait for failovers, so they use the shortest fencing time.
+        let section = format!("[node]\naddress = \"{address}\"\nfencing_time_s = 8\n");
+        fs::write(&config, text.replace("[node]\n", &section))?;
         let cloud = &self.nets.cloud;
         let others = (0..NODE_COUNT).filter(|other| *other != node);
         let remote_ports = others.flat_map(|other| cloud.host_ports(other)).chain([cloud.s3_port(0)]);
