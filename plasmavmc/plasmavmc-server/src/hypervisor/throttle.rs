@@ -1,6 +1,8 @@
 //! Limits a guest's disk I/O.
 //!
 //! The limits apply to the devices, above the block graph, so they do not slow replication, moves or backups.
+//! QEMU 7.2 aborts when it resumes such a device in an I/O thread. Older versions therefore use the throttle
+//! filter at the top of each disk's graph, which also counts discards and the reads of a full copy.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -10,6 +12,8 @@ use crate::io_limits::IoLimits;
 
 /// The throttle group in which all disks of a guest share the limits.
 const GROUP: &str = "guest";
+/// The first major version without the `AioContext` lock, whose misuse causes the abort.
+const DEVICE_LIMITS_VERSION: u64 = 9;
 
 /// An entry in the response to `query-block`.
 #[derive(Debug, Deserialize)]
@@ -22,7 +26,9 @@ struct BlockDevice {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 struct Throttle {
+    #[serde(alias = "iops-total")]
     iops: u64,
+    #[serde(alias = "bps-total")]
     bps: u64,
 }
 
@@ -31,6 +37,11 @@ impl Guest {
     pub(crate) async fn limit_io(&self, limits: IoLimits) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         let desired = Throttle { iops: limits.iops.into(), bps: u64::from(limits.mib_per_s) << 20 };
+        if !self.monitor().can_limit_devices().await? {
+            let value = json!({ "iops-total": desired.iops, "bps-total": desired.bps });
+            let arguments = json!({ "path": filter_group(), "property": "limits", "value": value });
+            return self.monitor().call("qom-set", arguments).await.map(drop);
+        }
         for device in self.monitor().block_devices().await? {
             let is_disk =
                 self.spec().disks.iter().any(|disk| device.qdev.contains(&qemu_json::disk_name(disk.id)));
@@ -56,11 +67,29 @@ impl Guest {
 impl Monitor {
     /// Whether any disk has a limit. Draining such a disk lets all of its queued requests through.
     pub(super) async fn is_throttled(&self) -> Result<bool, HypervisorError> {
-        let mut throttles = self.block_devices().await?.into_iter().filter_map(|device| device.inserted);
-        Ok(throttles.any(|throttle| throttle.iops > 0 || throttle.bps > 0))
+        let is_limited = |throttle: Throttle| throttle.iops > 0 || throttle.bps > 0;
+        if self.can_limit_devices().await? {
+            return Ok(self
+                .block_devices()
+                .await?
+                .iter()
+                .any(|device| device.inserted.is_some_and(is_limited)));
+        }
+        let limits = self.call("qom-get", json!({ "path": filter_group(), "property": "limits" })).await?;
+        Ok(is_limited(serde_json::from_value(limits)?))
+    }
+
+    /// Checks the running process, which may be older than the installed QEMU.
+    async fn can_limit_devices(&self) -> Result<bool, HypervisorError> {
+        let version = self.call("query-version", json!({})).await?;
+        Ok(version["qemu"]["major"].as_u64() >= Some(DEVICE_LIMITS_VERSION))
     }
 
     async fn block_devices(&self) -> Result<Vec<BlockDevice>, HypervisorError> {
         Ok(serde_json::from_value(self.call("query-block", json!({})).await?)?)
     }
+}
+
+fn filter_group() -> String {
+    format!("/objects/{}", qemu_json::UNLIMITED)
 }

@@ -40,6 +40,7 @@ photon vm delete setup
 
 photon vm launch small web --memory 192M --os windows --node n1 --recovers
 eventually inside web true
+booted=$(inside web 'cat /proc/sys/kernel/random/boot_id')
 clock=$(inside web 'cat /sys/class/rtc/rtc0/since_epoch')
 (((clock - EPOCHSECONDS + 1800) / 3600 == 9))
 
@@ -53,6 +54,9 @@ is_fast() { [ "$(duration_ms "$1")" -lt 2000 ]; }
 reads='dd if=/dev/vda of=/dev/null bs=4k count=80 iflag=direct'
 photon vm update web --disk-iops 20
 eventually is_slow "$reads"
+photon vm pause web
+photon vm resume web
+is_slow "$reads"
 
 # A hot-plugged disk shares the limit.
 photon vm volume create data --size 64M
@@ -88,4 +92,5 @@ echo "36 MiB of buffered writes at 2 MiB/s took $elapsed_ms ms" > notes
 photon project limit default --instance-disk-mibps unlimited
 eventually is_fast "$writes"
 
+prints "$booted" inside web 'cat /proc/sys/kernel/random/boot_id'
 echo "I/O that needs 4000 ms at its limit took $(xargs < durations) ms" >> notes
