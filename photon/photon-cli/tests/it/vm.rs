@@ -38,7 +38,7 @@ fn invalid_size_network_and_duration_are_rejected() {
     assert_usage_error(
         "vm launch debian --network shop,10.0.0.5",
         expect![[r#"
-            error: invalid value 'shop,10.0.0.5' for '--network <NETWORK[,address=ADDRESS][,group=GROUP]>': expected a network, followed by options for its port, such as shop or shop,address=10.0.0.5,group=web
+            error: invalid value 'shop,10.0.0.5' for '--network <NETWORK[,address=ADDRESS][,mac=MAC][,group=GROUP]>': expected a network, followed by options for its port, such as shop or shop,address=10.0.0.5,group=web
 
             For more information, try '--help'.
         "#]],

@@ -56,7 +56,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 72, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 74, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -91,8 +91,8 @@ async fn other_projects_resources_are_not_found() {
         let expected = match rpc.method.as_str() {
             "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
             | "ListOrphanVolumes" | "ResolvePorts" | "AdoptVolume" | "DiscardVolume" | "OpenCopy"
-            | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget" | "DeleteBackupTarget" | "CloseCopy"
-            | "DescribeGuest" => Code::PermissionDenied,
+            | "OpenReplica" | "ConfirmReplica" | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget"
+            | "DeleteBackupTarget" | "CloseCopy" | "DescribeGuest" => Code::PermissionDenied,
             "ListBackupTargets" => Code::Ok,
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,

@@ -1,5 +1,7 @@
 //! The images in an instance's CD drives. An instance holds one reference to each image that it uses.
 
+use std::collections::BTreeSet;
+
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 use uuid::Uuid;
 
@@ -21,17 +23,16 @@ impl Transaction<'_, '_> {
         request: &CreateInstanceRequest,
         installer: Option<Uuid>,
     ) -> Result<(), EditError> {
-        record.cdrom = self.reference_iso(id, "cdrom", &request.cdrom).await?;
-        record.driver_cdrom = self.reference_iso(id, "driver_cdrom", &request.driver_cdrom).await?;
-        let Some(installer) = installer else { return Ok(()) };
-        self.add_image_reference(installer, id)?;
-        let Some(displaced) = record.cdrom.replace(installer) else { return Ok(()) };
-        if !record.is_windows() || record.driver_cdrom.is_some() {
-            let accepted = "one ISO image, or two with --os windows";
-            return Err(InvalidField::new("cdrom", "another ISO image", accepted).into());
+        record.cdrom = self.resolve_iso("cdrom", &request.cdrom).await?;
+        record.driver_cdrom = self.resolve_iso("driver_cdrom", &request.driver_cdrom).await?;
+        if let Some(displaced) = installer.and_then(|installer| record.cdrom.replace(installer)) {
+            if !record.is_windows() || record.driver_cdrom.is_some() {
+                let accepted = "one ISO image, or two with --os windows";
+                return Err(InvalidField::new("cdrom", "another ISO image", accepted).into());
+            }
+            record.driver_cdrom = Some(displaced);
         }
-        record.driver_cdrom = Some(displaced);
-        Ok(())
+        self.update_cd_references(id, &BTreeSet::new(), record)
     }
 
     /// Changes the images in the drives that a request names.
@@ -41,30 +42,36 @@ impl Transaction<'_, '_> {
         record: &mut InstanceRecord,
         request: &UpdateInstanceRequest,
     ) -> Result<(), EditError> {
-        let previous_images: Vec<Uuid> = record.cd_images().collect();
+        let previous_images = record.cd_images().collect();
         if let Some(id_or_name) = &request.cdrom {
             ensure_not_moving(record)?;
-            record.cdrom = self.reference_iso(id, "cdrom", id_or_name).await?;
+            record.cdrom = self.resolve_iso("cdrom", id_or_name).await?;
         }
         if let Some(id_or_name) = &request.driver_cdrom {
             ensure_not_moving(record)?;
-            record.driver_cdrom = self.reference_iso(id, "driver_cdrom", id_or_name).await?;
+            record.driver_cdrom = self.resolve_iso("driver_cdrom", id_or_name).await?;
         }
-        for previous in previous_images {
-            if !record.cd_images().chain(record.image).any(|image| image == previous) {
-                self.release_image_reference(previous, id);
-            }
+        self.update_cd_references(id, &previous_images, record)
+    }
+
+    fn update_cd_references(
+        &mut self,
+        id: Uuid,
+        previous_images: &BTreeSet<Uuid>,
+        record: &InstanceRecord,
+    ) -> Result<(), EditError> {
+        let images: BTreeSet<Uuid> = record.cd_images().collect();
+        for inserted in images.difference(previous_images) {
+            self.add_image_reference(*inserted, id)?;
+        }
+        for ejected in previous_images.difference(&images).filter(|image| record.image != Some(**image)) {
+            self.release_image_reference(*ejected, id);
         }
         Ok(())
     }
 
-    /// Resolves an ISO image and records its use by an instance. An empty name means no image.
-    async fn reference_iso(
-        &mut self,
-        instance: Uuid,
-        field: &str,
-        id_or_name: &str,
-    ) -> Result<Option<Uuid>, EditError> {
+    /// Resolves an ISO image. An empty name means no image.
+    async fn resolve_iso(&mut self, field: &str, id_or_name: &str) -> Result<Option<Uuid>, EditError> {
         if id_or_name.is_empty() {
             return Ok(None);
         }
@@ -72,7 +79,6 @@ impl Transaction<'_, '_> {
         if self.image(image).await?.format != Format::Iso {
             return Err(InvalidField::new(field, quoted(id_or_name), "an ISO image").into());
         }
-        self.add_image_reference(image, instance)?;
         Ok(Some(image))
     }
 }
