@@ -22,7 +22,7 @@ pub(super) fn nic_name(port: Uuid) -> String {
 /// The thread that serves all virtio disks.
 pub(super) const IO_THREAD: &str = "io";
 
-/// The throttle group of all disks, which sets no limits.
+/// The throttle group of all disks. It has limits only on a QEMU that cannot limit devices.
 pub(super) const UNLIMITED: &str = "unlimited";
 
 /// Returns the ID of an interface's network backend.
@@ -62,13 +62,10 @@ impl BlockRole {
     pub(super) const REMOTE: [Self; 2] = [Self::Replica, Self::CatchUp];
 
     pub(super) fn is_remote(node: &str) -> bool {
-        Self::REMOTE.iter().any(|role| role.disk_of(node).is_some())
-    }
-
-    /// If a node has this role, returns as much of its disk's ID as is needed to name the other nodes.
-    pub(super) fn disk_of(self, node: &str) -> Option<Uuid> {
-        let disk = Uuid::from_u128(u128::from_str_radix(node.get(1..)?, 16).ok()?);
-        (self.name(disk) == node).then_some(disk)
+        let Some(Ok(bits)) = node.get(1..).map(|digits| u128::from_str_radix(digits, 16)) else {
+            return false;
+        };
+        Self::REMOTE.iter().any(|role| role.name(Uuid::from_u128(bits)) == node)
     }
 
     pub(super) fn name(self, disk: Uuid) -> String {
@@ -97,6 +94,11 @@ pub(super) fn job_disk(job: &str) -> Option<Uuid> {
 /// Returns the ID of the TLS credentials for a disk's replica.
 pub(super) fn key_name(disk: Uuid) -> String {
     format!("key-{disk}")
+}
+
+/// The inverse of [`key_name`].
+pub(super) fn key_disk(key: &str) -> Option<Uuid> {
+    key.strip_prefix("key-")?.parse().ok()
 }
 
 /// Returns the ID of the PCIe root port for a hot-plug slot.

@@ -21,7 +21,7 @@ use super::{
     mirrors::MirrorState,
     monitor::Monitor,
     qemu_json::{self, BlockRole},
-    qmp::{JobStatus, QueryJobs, QueryStatus, Transaction},
+    qmp::{JobStatus, QomList, QueryJobs, QueryStatus, Transaction},
     replica_sockets::SAMPLE_INTERVAL,
 };
 
@@ -84,7 +84,8 @@ impl Monitor {
             match result {
                 Ok(false) => continue,
                 Ok(true) => interval = (now.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX),
-                Err(error) => tracing::debug!(error = %chain(&error), "cannot check a guest's replicas"),
+                Err(HypervisorError::Exited) => {}
+                Err(error) => tracing::warn!(error = %chain(&error), "cannot check a guest's replicas"),
             }
             inspected_at = Instant::now();
             received_bytes = sockets.received_bytes();
@@ -104,6 +105,7 @@ impl Monitor {
             // QEMU also closes a connection when it deletes the node or exits, and neither is a failure.
             sockets.remove_disconnected(disconnected, |name| {
                 if nodes.iter().any(|node| node.name == *name) {
+                    tracing::info!(node = name, "the connection to a replica has ended");
                     self.report_failure(name.clone());
                 }
             });
@@ -123,8 +125,10 @@ impl Monitor {
             // The deadline is running already, and draining would only block the monitor.
             return Ok(false);
         }
+        // Unlike its block nodes, a replica's key is named after the whole ID of the disk.
+        let objects = self.execute(QomList { path: "/objects".to_owned() }).await?;
         let disks: Vec<Uuid> =
-            nodes.iter().filter_map(|node| BlockRole::Quorum.disk_of(&node.name)).collect();
+            objects.iter().filter_map(|object| qemu_json::key_disk(&object.name)).collect();
         if !self.try_checkpoints(&disks, device_lock).await? {
             // Even an empty transaction drains all disks.
             self.execute(Transaction { actions: Vec::new() }).await?;

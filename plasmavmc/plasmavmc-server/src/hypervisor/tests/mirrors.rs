@@ -23,6 +23,10 @@ impl Fixture {
 
     /// Starts a guest with an active replica. Also returns the sync ID.
     async fn start_mirrored(&self, disk: &Disk, replica: &Disk) -> (Guest, Uuid) {
+        // An export ignores backing images.
+        let mut convert = process::Command::new("qemu-img");
+        convert.args(["convert", "-O", "qcow2"]).args([&disk.path, &replica.path]);
+        assert!(convert.status().unwrap().success());
         let spec = GuestSpec { disks: vec![disk.clone()], ..examples::guest_spec() };
         let guest = self.hypervisor.start(&spec).await.unwrap();
         guest.activate_mirror(disk.id, Some(self.export_and_connect(replica, KEY).await)).await.unwrap();
@@ -46,6 +50,21 @@ async fn write_block(guest: &Guest, disk: Uuid, block: u32) {
     let command = format!("qemu-io -d {device} \"write -P 7 {} 4k\"", block << 16);
     let output = guest.monitor().call("human-monitor-command", json!({ "command-line": command })).await;
     assert_eq!(output.unwrap(), "");
+}
+
+/// Waits until the background task has emptied all bitmaps.
+async fn wait_for_checkpoint(guest: &Guest) {
+    let is_clean = async || {
+        let nodes = guest.monitor().call("query-named-block-nodes", json!({ "flat": true })).await.unwrap();
+        let lists = nodes.as_array().unwrap().iter().filter_map(|node| node["dirty-bitmaps"].as_array());
+        lists.flatten().all(|bitmap| bitmap["count"] == 0)
+    };
+    let poll = async {
+        while !is_clean().await {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, poll).await.unwrap();
 }
 
 /// Whether two disk images have the same guest-visible contents.
@@ -146,12 +165,15 @@ async fn catch_up_sends_exactly_the_unflushed_and_missed_blocks() {
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn frozen_replica_of_adopted_guest_is_disconnected() {
+async fn replica_of_adopted_guest_has_checkpoints_and_a_deadline() {
     let fixture = Fixture::new().await;
     let disk = fixture.disk();
     let replica = fixture.disk();
     let id = fixture.start_mirrored(&disk, &replica).await.0.spec().id;
     let guest = fixture.hypervisor.adopt(id).await.unwrap().unwrap();
+    write_block(&guest, disk.id, 2).await;
+    wait_for_checkpoint(&guest).await;
+    assert!(!guest.has_failed_mirror());
     let port = fixture.hypervisor.export_port(replica.id).unwrap().unwrap();
     assert_eq!(guest.replica_ports(disk.id), [u16::try_from(port).unwrap()]);
     let export =
