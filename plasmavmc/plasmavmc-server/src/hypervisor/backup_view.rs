@@ -107,22 +107,21 @@ impl Guest {
             if !disk.is_writable_volume() {
                 continue;
             }
-            monitor.add_filter(disk).await?;
+            monitor.add_scratch_file(disk).await?;
             // The bitmap starts before the view does, so it misses no write.
             let base = monitor.rotate_bitmaps(disk.id, id, series).await?;
             bases.extend(base.map(|base| (disk.id, base)));
             disks.push(disk.id);
         }
-        monitor.switch_local_children(&disks, |disk| ViewNode::Filter.name(disk)).await?;
-        for disk in disks {
-            let view = json!({
-                "driver": "snapshot-access",
-                "node-name": ViewNode::View.name(disk),
-                "file": ViewNode::Filter.name(disk),
-                "read-only": true,
-            });
-            monitor.execute(AddNode(view)).await?;
-        }
+        // One pause gives all disks the same point in time. It also takes them off their I/O thread: QEMU 7.2
+        // aborts if a node is added on top of one in that thread.
+        let insert = async {
+            for disk in &disks {
+                monitor.insert_view(*disk).await?;
+            }
+            Ok(())
+        };
+        monitor.while_paused(insert).await?;
         Ok(BackupView { guest: self.clone(), id, target: series.target.clone(), bases })
     }
 
@@ -152,7 +151,13 @@ impl Monitor {
             self.remove_backup_job(*disk).await?;
             self.delete_view_node(*disk, ViewNode::View).await?;
         }
-        self.switch_local_children(&disks, |disk| BlockRole::Local.name(disk)).await?;
+        let bypass_filters = async {
+            for disk in &disks {
+                self.set_local_child(*disk, &BlockRole::Local.name(*disk)).await?;
+            }
+            Ok(())
+        };
+        self.while_paused(bypass_filters).await?;
         for disk in disks {
             self.delete_view_node(disk, ViewNode::Filter).await?;
             self.delete_view_node(disk, ViewNode::Scratch).await?;
@@ -168,26 +173,17 @@ impl Monitor {
         Ok(())
     }
 
-    /// Redirects the local writes of all disks during one pause of the guest.
-    async fn switch_local_children(
+    async fn while_paused(
         &self,
-        disks: &[Uuid],
-        child: fn(Uuid) -> String,
+        work: impl Future<Output = Result<(), HypervisorError>>,
     ) -> Result<(), HypervisorError> {
         let was_running = self.pause_if_running().await?;
-        let switch = async {
-            for disk in disks {
-                self.set_local_child(*disk, &child(*disk)).await?;
-            }
-            Ok(())
-        };
-        let result = switch.await;
+        let result = work.await;
         self.resume_if(was_running).await?;
         result
     }
 
-    /// Adds a disk's filter and scratch file, without redirecting writes yet.
-    async fn add_filter(&self, disk: &Disk) -> Result<(), HypervisorError> {
+    async fn add_scratch_file(&self, disk: &Disk) -> Result<(), HypervisorError> {
         let local = BlockRole::Local.name(disk.id);
         let nodes = self.execute(QueryBlockNodes::all()).await?;
         let size_bytes = nodes.iter().find(|node| node.name == local).map_or(0, |node| node.bytes());
@@ -203,16 +199,29 @@ impl Monitor {
         });
         let added = self.execute(AddNode(scratch)).await;
         self.execute(RemoveFd { fdset_id }).await?;
-        added?;
+        added.map(drop)
+    }
+
+    /// Routes a disk's writes through a new filter, and adds its view. The guest must be paused.
+    async fn insert_view(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        let filter_name = ViewNode::Filter.name(disk);
         let filter = json!({
             "driver": "copy-before-write",
-            "node-name": ViewNode::Filter.name(disk.id),
-            "file": local,
-            "target": ViewNode::Scratch.name(disk.id),
+            "node-name": filter_name,
+            "file": BlockRole::Local.name(disk),
+            "target": ViewNode::Scratch.name(disk),
             "discard": "unmap",
             "on-cbw-error": "break-snapshot",
         });
-        self.execute(AddNode(filter)).await.map(drop)
+        self.execute(AddNode(filter)).await?;
+        self.set_local_child(disk, &filter_name).await?;
+        let view = json!({
+            "driver": "snapshot-access",
+            "node-name": ViewNode::View.name(disk),
+            "file": filter_name,
+            "read-only": true,
+        });
+        self.execute(AddNode(view)).await.map(drop)
     }
 
     /// Starts the bitmap of the backup `id`, removes obsolete ones, and returns the disk's base. The base's

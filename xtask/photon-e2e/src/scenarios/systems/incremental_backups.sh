@@ -1,10 +1,9 @@
 #!/bin/bash
-# Backups of a replicated guest read only changes, unless the bitmap or the last backup cannot be trusted.
+# Backups of a running guest read only changes, unless the bitmap or the last backup cannot be trusted.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 
 up
-join 2
 python3 "$(dirname "$0")/holding_proxy.py" &
 photon storage bucket create safe
 photon -o json storage key create > key.json
@@ -15,10 +14,10 @@ head -c 32M /dev/urandom > expected.raw
 photon image import expected.raw --name random
 photon image import guest/disk.qcow2 --name small
 photon vm volume create data --image random --size 32M
-photon vm launch small web --memory 128M --volume data --no-network --machine n1 --recovers
+photon vm launch small web --memory 128M --volume data --no-network
 id=$(of web .id)
-is_protected() { curl -fs 127.0.0.1:7305/metrics | grep -x 'plasmavmc_unprotected_instances 0'; }
-is_ready() { eventually inside web true && eventually is_protected; }
+has_replicas() { photon -o json vm volume list | jq -e 'all(.copies == ["n2"])'; }
+is_ready() { eventually inside web true; }
 is_ready
 
 # change MIB...: writes new data at these offsets, in the guest and in expected.raw.
@@ -56,11 +55,9 @@ echo 'A stalled target delays no write, and later writes stay out of the backup.
 hold_backup
 cp expected.raw before.raw
 change 26 27
-refused backup photon vm move web n2
 rm hold
 wait "$backup_pid"
 verify '== 28' before.raw
-is_protected
 
 echo 'The bitmap survives a restart and a resize.' >&2
 photon vm restart web
@@ -109,11 +106,20 @@ back_up
 verify '> 32'
 
 echo 'The replica has received the writes that were made during a backup.' >&2
+photon vm snapshot delete before
+join 2
+photon vm update web --recovers true
+photon vm restart web
+is_ready
+eventually has_replicas
 hold_backup
+cp expected.raw before.raw
 change 29
+refused backup photon vm move web n2
 rm hold
 wait "$backup_pid"
-photon vm snapshot delete before
+verify '== 28' before.raw
+has_replicas
 eventually has_no_snapshot
 photon vm move web n2
 photon vm volume export data moved.raw
