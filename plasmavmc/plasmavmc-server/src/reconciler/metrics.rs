@@ -47,6 +47,8 @@ pub(crate) struct EventMetrics {
     crashes: Counter,
     replica_syncs: Family<[(&'static str, &'static str); 1], Counter>,
     unknown_volumes: Level,
+    pub(super) unprotected_instances: Level,
+    pub(super) failed_backups: Level,
 }
 
 impl EventMetrics {
@@ -57,6 +59,8 @@ impl EventMetrics {
             crashes: Counter::default(),
             replica_syncs: Family::default(),
             unknown_volumes: Level::default(),
+            unprotected_instances: Level::default(),
+            failed_backups: Level::default(),
         }
     }
 
@@ -109,6 +113,10 @@ impl InstanceMetrics {
             registry.register("crashes", help, events.crashes.clone());
             let help = "Volumes with files on this node but no record or pending deletion";
             registry.register("unknown_volumes", help, events.unknown_volumes.clone());
+            let help = "Running instances that should fail over, but could not";
+            registry.register("unprotected_instances", help, events.unprotected_instances.clone());
+            let help = "Instances whose last scheduled backup failed";
+            registry.register("failed_backups", help, events.failed_backups.clone());
         });
         metrics.register_unprefixed(|registry| registry.register_collector(Box::new(self)));
         events

@@ -17,15 +17,9 @@ const NAMES_MAX: usize = 3;
 /// The checks of this node's instances.
 #[derive(Debug)]
 pub(super) struct ProtectionChecks {
-    failover: Check,
-    backups: Check,
+    failover: Condition,
+    backups: Condition,
     fencing: Condition,
-}
-
-#[derive(Debug)]
-struct Check {
-    condition: Condition,
-    count: Gauge,
 }
 
 impl ProtectionChecks {
@@ -35,29 +29,23 @@ impl ProtectionChecks {
             condition.ok();
             condition
         };
-        let failover = Check { condition: condition("failover"), count: Gauge::default() };
-        let backups = Check { condition: condition("instance backups"), count: Gauge::default() };
-        context.metrics.register(|registry| {
-            let help = "Running instances that should fail over, but could not";
-            registry.register("unprotected_instances", help, failover.count.clone());
-            let help = "Instances whose last scheduled backup failed";
-            registry.register("failed_backups", help, backups.count.clone());
-        });
-        Self { failover, backups, fencing: condition("fencing") }
+        Self {
+            failover: condition("failover"),
+            backups: condition("instance backups"),
+            fencing: condition("fencing"),
+        }
     }
 }
 
-impl Check {
-    fn report(&self, instances: &[String], problem: &str, fix: &str) {
-        self.count.set(i64::try_from(instances.len()).unwrap_or(i64::MAX));
-        if instances.is_empty() {
-            self.condition.ok();
-            return;
-        }
-        let (named, others) = instances.split_at(instances.len().min(NAMES_MAX));
-        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        self.condition.warn(format!("{problem}: {}{more}", named.join(", ")), fix);
+fn report(condition: &Condition, count: &Gauge, instances: &[String], problem: &str, fix: &str) {
+    count.set(i64::try_from(instances.len()).unwrap_or(i64::MAX));
+    if instances.is_empty() {
+        condition.ok();
+        return;
     }
+    let (named, others) = instances.split_at(instances.len().min(NAMES_MAX));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    condition.warn(format!("{problem}: {}{more}", named.join(", ")), fix);
 }
 
 impl Reconciler {
@@ -87,10 +75,23 @@ impl Reconciler {
             }
         }
         let checks = &self.services.protection;
+        let metrics = &self.services.metrics;
         let fix = "photon vm show NAME; wait for its replica, start or add a node, or restart the instance";
-        checks.failover.report(&unprotected, "unprotected instances cannot fail over", fix);
+        report(
+            &checks.failover,
+            &metrics.unprotected_instances,
+            &unprotected,
+            "unprotected instances cannot fail over",
+            fix,
+        );
         let fix = "read the error in: photon vm show NAME";
-        checks.backups.report(&failed_backups, "the last scheduled backup has failed", fix);
+        report(
+            &checks.backups,
+            &metrics.failed_backups,
+            &failed_backups,
+            "the last scheduled backup has failed",
+            fix,
+        );
     }
 
     fn check_fencing_time(&self) {
