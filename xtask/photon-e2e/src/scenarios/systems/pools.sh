@@ -9,7 +9,6 @@ mount -t tmpfs -o size=200M none medium
 spawn share bindfs -f exported share
 eventually mountpoint share
 up
-join 2
 service() { ip netns pids "$1" | grep -xFf <(pgrep -f 'plasmavmc serve'); }
 # restart NODE: `photon up` starts the service again, with the edited configuration.
 restart() { kill -KILL "$(service "$1")"; }
@@ -22,12 +21,10 @@ has_data() { eventually prints precious inside "$1" 'head -c 8 /dev/vdb'; }
 small=(--memory 128M --no-network)
 
 add_pool n1 share
-add_pool n2 share
 cp n1/config/plasmavmc.toml without-drive.toml
 add_pool n1 drive
 restart n1
-restart n2
-eventually pool_is n2 share ''
+eventually pool_is n1 share ''
 eventually pool_is n1 drive 'is not mounted'
 photon image import guest/disk.qcow2 --name small
 refused 'accepted: default, drive, share' photon vm volume create data --size 1M --pool typo
@@ -36,32 +33,14 @@ refused 'storage pool drive on n1 is not mounted' photon vm launch small web "${
 mount --bind medium drive
 eventually pool_is n1 drive ''
 
-# Placement, capacity, snapshots and backups.
+# Placement, capacity and snapshots.
 photon vm volume create data --size 16M --pool drive
 photon vm launch small web "${small[@]}" --pool share --volume data
 eventually inside web 'echo precious > /dev/vdb; sync'
 has_files 1 medium
 has_files 1 exported/share@n1
 refused 'storage pool drive on n1 has too little disk space' photon vm volume grow data 7G
-refused 'storage pool drive on n2 is not configured' photon vm move web n2
 photon vm snapshot create web before
-backup=$(photon -o json vm backup create web | jq -r .id)
-photon vm backup restore "$backup" same --no-network --off
-eventually has_files 2 medium
-photon vm backup restore "$backup" mover --no-network --pool share --node n1
-has_data mover
-
-# A move between two directories of the share deletes only the source's files.
-photon vm move mover n2
-eventually has_files 2 exported/share@n1
-has_files 2 exported/share@n2
-photon vm restart mover --now
-has_data mover
-photon vm update mover --recovers true
-has_replicas() { photon -o json vm volume list | jq -e 'map(select(.copies == ["n1"])) | length == 2'; }
-eventually has_replicas
-has_files 4 exported/share@n1
-photon vm delete mover
 
 # A full drive pauses the guest until there is space again.
 fails dd if=/dev/zero of=medium/filler bs=1M
@@ -77,6 +56,11 @@ eventually inside web 'test -e /written'
 inside web '(sleep 1; poweroff -f) > /dev/null 2>&1 &'
 no_cpus_are_reserved() { photon -o json vm node list | jq -e 'all(.reserved.cpus == 0)'; }
 eventually no_cpus_are_reserved
+
+# A restore keeps the pools.
+backup=$(photon -o json vm backup create web | jq -r .id)
+photon vm backup restore "$backup" same --no-network --off
+eventually has_files 2 medium
 
 # Without its drive, an instance waits, and no disk is created in its place.
 umount drive
@@ -117,8 +101,29 @@ eventually pool_is n1 share 'does not respond'
 photon vm delete local
 kill -CONT "${pids[share]}"
 has_data web
+backup=$(photon -o json vm backup create web | jq -r .id)
+photon vm stop web --now
 
+# A move between two directories of the share deletes only the source's files.
+join 2
+add_pool n2 share
+restart n2
+eventually pool_is n2 share ''
+refused 'storage pool drive on n2 is not configured' photon vm move web n2
 photon vm delete web
+photon vm backup restore "$backup" mover --no-network --pool share --node n1
+has_data mover
+photon vm move mover n2
+eventually has_files 0 exported/share@n1
+has_files 2 exported/share@n2
+photon vm restart mover --now
+has_data mover
+photon vm update mover --recovers true
+has_replicas() { photon -o json vm volume list | jq -e 'map(select(.copies == ["n1"])) | length == 2'; }
+eventually has_replicas
+has_files 2 exported/share@n1
+photon vm delete mover
+
 for volume in $(photon -o json vm volume list | jq -r '.[].id'); do photon vm volume delete "$volume" --yes; done
 eventually has_files 0 medium
 eventually has_files 0 exported
