@@ -1,6 +1,6 @@
 #!/bin/bash
-# Builds the disk, kernel and initrd of a Debian 13 host for the mock LAN. It runs any script that arrives on port 2222 as root, so it
-# must only be booted in a test's own network.
+# Builds the disk, kernel and initrd of a Debian 13 host for the mock LAN. It runs any script sent to
+# port 2222 as root, so it must only be booted in a test's own network.
 set -euo pipefail
 umask 022
 system=linux-image-cloud-amd64,zstd,systemd-sysv,udev,dbus,kmod,apparmor,procps,iproute2,nftables
