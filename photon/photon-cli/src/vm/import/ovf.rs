@@ -117,7 +117,8 @@ fn read_item(item: &Element, guest: &mut Guest) -> Result<()> {
         ETHERNET => {
             let model = match subtype.as_str() {
                 "" => "e1000",
-                "virtio-net" => "virtio",
+                // An appliance may list several alternatives.
+                models if models.contains("virtio") => "virtio",
                 model => model,
             };
             guest.nics.push(Nic { model: model.to_owned(), mac: parse_mac(item.child_text("Address")) });
@@ -177,6 +178,7 @@ fn controller_name(item: &Element) -> String {
         "ahci" | "vmware.sata.ahci" => "sata",
         "virtualscsi" => "pvscsi",
         "" => "scsi",
+        names if names.split(' ').any(|name| name == "virtio") => "virtio",
         name => name,
     };
     name.to_owned()

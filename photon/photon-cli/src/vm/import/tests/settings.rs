@@ -164,6 +164,14 @@ fn vmware_descriptor_uses_its_default_option() {
 }
 
 #[test]
+fn virtio_is_chosen_among_alternative_devices() {
+    let descriptor = VMWARE.replace("VirtualSCSI", "lsilogic virtio").replace("VmxNet3", "VMXNET3 virtio");
+    let guest = from_ovf(&descriptor);
+    assert_eq!(guest.controller, "virtio");
+    assert_eq!(guest.nics[0].model, "virtio");
+}
+
+#[test]
 fn virtualbox_section_supplies_firmware_and_mac() {
     let uefi = r#"<Firmware type="EFI"/><TrustedPlatformModule type="v2_0"/>"#;
     let descriptor = VIRTUALBOX.replace("<Firmware/>", uefi).replace("Debian_64", "Windows11_64");
