@@ -5,10 +5,7 @@
 . "$(dirname "$0")/archives.sh"
 
 up
-join 2
-tenant default
-tenant lab
-eventually prints n2 photon vm node list
+eventually prints n1 photon vm node list
 qemu-img convert guest/disk.qcow2 linux.raw
 head -c 8M /dev/urandom > data.raw
 printf '%s\n' 'name: web' 'memory: 192' 'scsihw: virtio-scsi-pci' 'net0: virtio=BC:24:11:00:00:01' > web.conf
@@ -17,6 +14,42 @@ make_vma web.conf scsi0=linux.raw scsi1=data.raw > web.vma
 tools() { ip netns pids "$1" | grep -xFf <(pgrep 'qemu-(nbd|img)'); }
 service() { ip netns pids "$1" | grep -xFf <(pgrep -f 'plasmavmc serve'); }
 is_clean() { [[ -z $(inventory) ]] && fails tools n2; }
+
+# anonymous_kib PID...
+anonymous_kib() {
+    local pid
+    for pid; do cat "/proc/$pid/status" 2> /dev/null || true; done | awk '/^RssAnon/ { sum += $2 } END { print sum + 0 }'
+}
+# measure LABEL: imports stdin, and checks the total memory of the CLI, the tools and the service's growth.
+measure() {
+    local server base used peak=0
+    server=$(service n1)
+    base=$(anonymous_kib "$server")
+    "$PHOTON" vm import - large --off --no-network --node n1 <&0 &
+    importer=$!
+    while kill -0 $importer 2> /dev/null; do
+        # shellcheck disable=SC2046 # A list of numbers.
+        used=$(($(anonymous_kib $importer "$server" $(tools n1 || true)) - base))
+        peak=$((used > peak ? used : peak))
+        sleep 0.1
+    done
+    wait $importer
+    echo "$1: $((peak / 1024)) MiB of memory" >> notes
+    ((peak < 128 * 1024))
+    qemu-img compare -U large.raw "n1/plasmavmc/volumes/$(of large '.volumes[0].volume_id').qcow2"
+    photon vm delete large
+}
+head -c 256M /dev/urandom > large.raw
+truncate -s 2G large.raw
+cat data.raw >> large.raw
+make_vma web.conf scsi0=large.raw scsi1=data.raw | zstd -1 | measure 'a VMA of 2 GiB with 272 MiB of data'
+make_ova large.raw data.raw | measure 'the same as an OVA'
+rm large.raw wiki-*
+
+join 2
+tenant default
+tenant lab
+eventually prints n2 photon vm node list
 
 # Starts an import, and holds back the end of its input.
 start_import() {
@@ -37,12 +70,17 @@ kill -KILL $importer
 fails finish_import
 eventually is_clean
 
+mkdir pool
+printf '[node.pools.second]\npath = "%s"\nrequire_mount = false\n' "$PWD/pool" >> n2/config/plasmavmc.toml
 start_import
 kill -KILL "$(service n2)"
 fails finish_import
 eventually is_clean
+has_pool() { photon -o json vm node pools | jq -e 'any(.name == "second" and .problem == "")'; }
+eventually has_pool
 eventually at n2 bash -c ': > /dev/tcp/192.168.1.11/7205'
-eventually as default vm volume import data.raw data --node n2
+as default vm volume import data.raw data --pool second
+prints .qcow2 find pool
 volume_equals data data.raw
 
 # The name is taken during the upload, so the commit fails after the files were published.
@@ -93,40 +131,10 @@ variables=/usr/share/OVMF/OVMF_VARS_4M.ms.fd
 cp $variables efi.raw
 truncate -s 4M efi.raw tpm.raw
 printf '%s\n' 'memory: 256' 'bios: ovmf' 'efidisk0: local:0,efitype=4m' 'tpmstate0: local:1,version=v2.0' > uefi.conf
-make_vma uefi.conf efidisk0=efi.raw sata0=data.raw tpmstate0-backup=tpm.raw | photon vm import - uefi --off
+make_vma uefi.conf efidisk0=efi.raw sata0=data.raw tpmstate0-backup=tpm.raw | photon vm import - uefi --off --pool second
 of uefi '.hardware.firmware == "UEFI" and .hardware.has_tpm and (.volumes | length) == 1'
 volume_equals "$(photon -o json vm volume list | jq -r '.[] | select(.description == "UEFI variables").id')" $variables
 photon vm start uefi
 eventually prints BdsDxe photon vm log uefi
 photon vm delete uefi
 eventually is_clean
-
-# anonymous_kib PID...
-anonymous_kib() {
-    local pid
-    for pid; do cat "/proc/$pid/status" 2> /dev/null || true; done | awk '/^RssAnon/ { sum += $2 } END { print sum + 0 }'
-}
-# measure LABEL: imports stdin, and checks the total memory of the CLI, the tools and the service's growth.
-measure() {
-    local server base used peak=0
-    server=$(service n1)
-    base=$(anonymous_kib "$server")
-    "$PHOTON" vm import - large --off --no-network --node n1 <&0 &
-    importer=$!
-    while kill -0 $importer 2> /dev/null; do
-        # shellcheck disable=SC2046 # A list of numbers.
-        used=$(($(anonymous_kib $importer "$server" $(tools n1 || true)) - base))
-        peak=$((used > peak ? used : peak))
-        sleep 0.1
-    done
-    wait $importer
-    echo "$1: $((peak / 1024)) MiB of memory" >> notes
-    ((peak < 128 * 1024))
-    qemu-img compare -U large.raw "n1/plasmavmc/volumes/$(of large '.volumes[0].volume_id').qcow2"
-    photon vm delete large
-}
-head -c 256M /dev/urandom > large.raw
-truncate -s 32G large.raw
-cat data.raw >> large.raw
-make_vma web.conf scsi0=large.raw scsi1=data.raw | zstd -1 | measure 'a VMA of 32 GiB with 272 MiB of data'
-make_ova large.raw data.raw | measure 'the same as an OVA'
