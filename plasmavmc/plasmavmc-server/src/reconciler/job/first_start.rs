@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::Job;
+use super::{Job, state_changed};
 use crate::{
     hypervisor::{Disk, Guest, GuestSpec, HypervisorError},
     images::CachedImage,
@@ -19,7 +19,8 @@ impl Job<'_> {
         base: &CachedImage,
     ) -> Result<Disk, Failure> {
         let instance = self.instance()?;
-        let volumes = &self.services.volumes;
+        let volume = instance.volumes.get(&id).ok_or_else(state_changed)?;
+        let volumes = self.services.volumes.in_pool(&volume.pool);
         let templates = &self.services.templates;
         let record = instance.record();
         let image = record.image.and_then(|image| instance.images.get(&image));
@@ -43,6 +44,12 @@ impl Job<'_> {
     pub(super) async fn launch(self, spec: &GuestSpec) -> Result<Guest, Failure> {
         let hypervisor = &self.services.hypervisor;
         let templates = &self.services.templates;
+        // The disks may have been prepared for an earlier run, and the hypervisor opens them without a deadline.
+        for disk in &spec.disks {
+            if self.services.volumes.pool_of(disk.id)?.is_some() {
+                self.services.volumes.size_bytes(disk.id).await?;
+            }
+        }
         let is_new = spec.epoch == 1 && hypervisor.is_new(self.id)?;
         let template_id = self.instance()?.record().template.filter(|_| is_new);
         if let Some(template_id) = template_id

@@ -1,11 +1,11 @@
 #!/bin/bash
-# The Debian package under real systemd, with umask 027 and a second disk.
+# The Debian package under real systemd, with umask 027, a second disk and a storage pool.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/common.sh"
 
 cp -a debian/root root
 cp -L photon.deb guest/disk.qcow2 root/root
-mkdir -m 750 disk2
+mkdir -m 750 disk2 pool
 # As udev would.
 echo 'z /dev/net/tun 0666' > root/etc/tmpfiles.d/tun.conf
 boot() {
@@ -13,7 +13,7 @@ boot() {
     mount -t bpf bpf /sys/fs/bpf
     spawn container env SYSTEMD_NSPAWN_API_VFS_WRITABLE=network systemd-nspawn --directory root --machine "photon-$$" --boot --register=no --keep-unit \
         --console=passive --private-network --resolv-conf=off --link-journal=no --capability=CAP_BPF,CAP_PERFMON --system-call-filter=bpf \
-        --bind /sys/fs/bpf --bind "$PWD/disk2:/mnt/disk2"
+        --bind /sys/fs/bpf --bind "$PWD/disk2:/mnt/disk2" --bind "$PWD/pool:/mnt/pool"
     eventually inside 'systemctl is-active multi-user.target'
 }
 # shellcheck disable=SC2154 # It is common.sh's.
@@ -24,10 +24,11 @@ inside() { nsenter --all --target "$(init)" env -i HOME=/root PATH=/usr/sbin:/us
 boot
 inside 'dpkg -i photon.deb; test -e /usr/share/doc/photon/docs/operations/install.md; photon up --install'
 printf '[disks]\nfolders = ["/var/lib/photon/lightningstor", "/mnt/disk2"]\n' >> root/etc/photon/lightningstor.toml
+printf '[node.pools.second]\npath = "/mnt/pool"\ndisk_gib = 5\nrequire_mount = false\n' >> root/etc/photon/plasmavmc.toml
 inside 'photon up --install
     photon dns zone create example.org
     photon storage bucket create kept; head -c 100000 /dev/urandom > object; photon storage object put object kept/one
-    photon image import disk.qcow2 --name small; photon vm launch small web --memory 128M
+    photon image import disk.qcow2 --name small; photon vm launch small web --memory 128M --pool second
     photon net group allow default tcp:80 --from hosts; photon lb create site --listen 80 --member instance:web:80'
 works() {
     inside 'photon status --wait-s 90; photon doctor; photon storage object get kept/one - | cmp - object; photon logs flashdns | grep serving'
@@ -36,6 +37,7 @@ works() {
 }
 works
 prints 2 inside 'photon storage disk list | grep -c https'
+ls pool/second@*/*.qcow2
 
 # An upgrade keeps the guest; a reboot shuts it down and starts it again.
 first=$(inside 'curl -fsS 127.0.0.1/cgi-bin/who')
