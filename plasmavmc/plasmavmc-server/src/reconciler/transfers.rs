@@ -40,8 +40,16 @@ impl Reconciler {
         project: &str,
         instance: Uuid,
     ) -> Result<TemporarySnapshot, Status> {
+        self.take_snapshot_as(Uuid::now_v7(), project, instance).await
+    }
+
+    pub(super) async fn take_snapshot_as(
+        &self,
+        id: Uuid,
+        project: &str,
+        instance: Uuid,
+    ) -> Result<TemporarySnapshot, Status> {
         let services = &self.services;
-        let id = Uuid::now_v7();
         let guards = (services.claims.try_claim(id), services.transfers.acquire(project).await?);
         let (_, version) = services
             .editor

@@ -10,7 +10,15 @@ use crate::metadata::{NAMESPACE, records::GuestState};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn guest(generation: u64, state: GuestState) -> GuestRecord {
-    GuestRecord { refusal: None, generation, state, reason: String::new(), percent: 0, since_unix_ms: 0 }
+    GuestRecord {
+        platform: None,
+        refusal: None,
+        generation,
+        state,
+        reason: String::new(),
+        percent: 0,
+        since_unix_ms: 0,
+    }
 }
 
 #[test]

@@ -23,6 +23,14 @@ pub(super) async fn backups_restore_here_and_in_a_new_cloud(run: Run) -> Result<
     with_small_guest(run, "systems/backups.sh").await
 }
 
+pub(super) async fn backups_read_only_changes_while_the_bitmap_is_trusted(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/incremental_backups.sh").await
+}
+
+pub(super) async fn fencing_time_outlasts_a_short_partition(run: Run) -> Result<()> {
+    script(run, "systems/fencing.sh").await
+}
+
 pub(super) async fn guest_migrates_ten_times_and_survives_failed_moves(run: Run) -> Result<()> {
     with_small_guest(run, "systems/moves.sh").await
 }
@@ -31,8 +39,20 @@ pub(super) async fn guest_installs_itself_from_an_iso_and_shows_its_screen(run: 
     with_small_guest(run, "systems/iso.sh").await
 }
 
+pub(super) async fn networks_attach_to_and_detach_from_instances(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/interfaces.sh").await
+}
+
+pub(super) async fn guest_sees_windows_hardware_and_io_limits(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/windows_and_limits.sh").await
+}
+
 pub(super) async fn states_are_accurate_after_panics_full_disks_and_held_volumes(run: Run) -> Result<()> {
     with_small_guest(run, "systems/states.sh").await
+}
+
+pub(super) async fn storage_pools_keep_disks_when_unmounted_full_or_hung(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/pools.sh").await
 }
 
 pub(super) async fn opentofu_applies_plans_and_destroys_the_example(run: Run) -> Result<()> {
@@ -50,4 +70,12 @@ pub(super) async fn debian_boots_by_bios_and_uefi_and_as_a_clone(run: Run) -> Re
     })?;
     symlink(debian.join("debian.qcow2"), run.dir.join("debian.qcow2"))?;
     script(run, "systems/debian.sh").await
+}
+
+pub(super) async fn ova_and_vma_import_and_boot(run: Run) -> Result<()> {
+    script(run, "systems/import.sh").await
+}
+
+pub(super) async fn imports_cross_nodes_in_bounded_memory_and_leave_nothing(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/import_cluster.sh").await
 }
