@@ -92,9 +92,9 @@ use self::{
 };
 pub(crate) use self::{
     agent::{Program, ProgramOutput},
-    cdrom::CdDrive,
     backup_view::{BackupSeries, BackupView},
     catch_up::SYNC_IDS_MAX,
+    cdrom::CdDrive,
     console::Console,
     error::HypervisorError,
     guest::{Activity, Guest},

@@ -43,7 +43,9 @@ mod tests {
     fn projects_and_kinds_are_counted_separately() {
         let calls = Concurrency::default();
         let mut permits = Vec::new();
-        for (kind, limit) in [(CallKind::Import, 8), (CallKind::DiskImport, 4), (CallKind::Exec, 64), (CallKind::Ec2, 128)] {
+        for (kind, limit) in
+            [(CallKind::Import, 8), (CallKind::DiskImport, 4), (CallKind::Exec, 64), (CallKind::Ec2, 128)]
+        {
             permits.extend((0..limit).map(|_| calls.admit(kind, "lab").unwrap()));
             assert!(calls.admit(kind, "lab").is_err());
             assert!(calls.admit(kind, "shop").is_ok());

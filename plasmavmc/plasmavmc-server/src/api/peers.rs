@@ -10,7 +10,9 @@ use photon_runtime::{
     client::{BearerToken, ClientError},
     errors::chain,
 };
-use plasmavmc_proto::v1::{consoles_client::ConsolesClient, imports_client::ImportsClient, transfers_client::TransfersClient};
+use plasmavmc_proto::v1::{
+    consoles_client::ConsolesClient, imports_client::ImportsClient, transfers_client::TransfersClient,
+};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataValue},

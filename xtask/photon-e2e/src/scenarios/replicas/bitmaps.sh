@@ -66,14 +66,14 @@ photon vm start writer
 kill -KILL "$(process n1 "guest=$id")"
 was_copied_in_full 'a crash of QEMU'
 
-# A release without bitmaps deletes the marker before it rolls a volume back.
+# An operator who changes a volume's file by hand deletes its marker.
 lose_replica
 power_off
 rm "$(file_at n1 copied)"
-qemu-img snapshot -a 1 "$(file_at n1)"
+qemu-io -c 'write -P 7 9M 64k' "$(file_at n1)"
 up_at n2
 photon vm start writer
-was_copied_in_full "an older release's rollback"
+was_copied_in_full 'a manual change'
 
 # Restored records can assign a volume to a node whose file has since become a replica.
 power_off

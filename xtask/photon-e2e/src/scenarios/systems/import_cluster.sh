@@ -96,6 +96,8 @@ photon vm volume delete data
 qemu-img create -qf qcow2 -b "$PWD/data.raw" -F raw overlay.qcow2
 qemu-img create -qf qcow2 huge.qcow2 60T
 refused 'backing file' as lab vm volume import overlay.qcow2 bad
+refused 'too little disk space' as lab vm volume import huge.qcow2 bad
+photon project limit lab --volume-space 100G
 refused 'volume quota' as lab vm volume import huge.qcow2 bad
 refused 'photon vm import' as lab vm volume import web.vma bad
 refused damaged as lab vm volume import <(head -c 1M guest/disk.qcow2) bad

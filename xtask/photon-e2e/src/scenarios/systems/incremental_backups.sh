@@ -16,7 +16,7 @@ photon image import guest/disk.qcow2 --name small
 photon vm volume create data --image random --size 32M
 photon vm launch small web --memory 128M --volume data --no-network
 id=$(of web .id)
-has_replicas() { photon -o json vm volume list | jq -e 'all(.copies == ["n2"])'; }
+has_replicas() { photon -o json vm volume list | jq -e 'map(select(.copies == ["n2"])) | length == 2'; }
 is_ready() { eventually inside web true; }
 is_ready
 
@@ -70,7 +70,7 @@ verify '== 3'
 
 echo 'It also survives a crash of the service during a backup.' >&2
 hold_backup
-kill -KILL "$(ss -Hltnp 'sport = 7205' | grep -oP -m1 'pid=\K\d+')"
+kill -KILL "$(ss -Hltnp 'sport = 7205' | grep -oP 'pid=\K\d+' | sort -u)"
 fails wait "$backup_pid"
 rm hold
 eventually has_no_snapshot
