@@ -48,6 +48,7 @@ const OTHER_BITMAPS_MAX: usize = 6;
 pub(crate) struct BackupSeries {
     pub(crate) target: String,
     pub(crate) backups: BTreeSet<Uuid>,
+    pub(crate) is_cloud_upgraded: bool,
 }
 
 /// A handle to a view. Dropping it does not close the view.
@@ -232,6 +233,7 @@ impl Monitor {
         id: Uuid,
         series: &BackupSeries,
     ) -> Result<Option<Uuid>, HypervisorError> {
+        let is_persistent = self.may_save_bitmaps(disk, series.is_cloud_upgraded).await?;
         let mut bitmaps = self.bitmaps(disk).await?;
         // Newest first, because IDs start with their creation time.
         bitmaps.sort_by(|left, right| right.name.cmp(&left.name));
@@ -251,7 +253,7 @@ impl Monitor {
                 self.remove_bitmap(disk, &bitmap.name).await?;
             }
         }
-        self.add_bitmap(disk, &bitmap_name(id, &series.target), BITMAP_GRANULARITY, true).await?;
+        self.add_bitmap(disk, &bitmap_name(id, &series.target), BITMAP_GRANULARITY, is_persistent).await?;
         Ok(base)
     }
 }

@@ -3,6 +3,8 @@
 //! Bitmaps belong to the node of the local file, so they see every write, whatever the nodes above it. QEMU
 //! saves a persistent bitmap in that file when it exits cleanly, and continues it at the next start. After a
 //! crash, the bitmap is missing or untrusted, and its user must read the whole disk.
+//!
+//! Version 0.2 cannot roll back a file that has bitmaps, so none are saved while a downgrade is allowed.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -16,6 +18,7 @@ pub(super) struct Bitmap {
     pub(super) name: String,
     /// Whether QEMU has recorded every write since the bitmap was created.
     pub(super) is_trusted: bool,
+    is_persistent: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -61,9 +64,19 @@ impl Monitor {
         let convert = |info: BitmapInfo| {
             // Temporary bitmaps may be disabled on purpose.
             let has_gaps = info.inconsistent || (info.persistent && !info.recording);
-            Some(Bitmap { name: info.name?, is_trusted: !has_gaps })
+            Some(Bitmap { name: info.name?, is_trusted: !has_gaps, is_persistent: info.persistent })
         };
         Ok(local.dirty_bitmaps.into_iter().filter_map(convert).collect())
+    }
+
+    /// Returns whether a disk's new bitmaps may be saved. A saved one proves the upgrade to a process that
+    /// has restarted and not yet reached all nodes.
+    pub(super) async fn may_save_bitmaps(
+        &self,
+        disk: Uuid,
+        is_cloud_upgraded: bool,
+    ) -> Result<bool, HypervisorError> {
+        Ok(is_cloud_upgraded || self.bitmaps(disk).await?.iter().any(|bitmap| bitmap.is_persistent))
     }
 
     /// Adds an empty bitmap with one bit per `granularity` bytes.

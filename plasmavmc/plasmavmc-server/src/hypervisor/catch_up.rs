@@ -40,7 +40,11 @@ impl Guest {
     }
 
     /// Flushes an active replica, and returns an ID for its node to store.
-    pub(crate) async fn new_sync_id(&self, disk: Uuid) -> Result<Uuid, HypervisorError> {
+    pub(crate) async fn new_sync_id(
+        &self,
+        disk: Uuid,
+        is_cloud_upgraded: bool,
+    ) -> Result<Uuid, HypervisorError> {
         let _guard = self.lock_devices().await;
         let monitor = self.monitor();
         let ids = monitor.sync_ids(disk).await?;
@@ -48,7 +52,8 @@ impl Guest {
             Some(unconfirmed) => *unconfirmed,
             None => {
                 let id = Uuid::now_v7();
-                monitor.add_bitmap(disk, &bitmap_name(id), BLOCK_BYTES, true).await?;
+                let is_persistent = monitor.may_save_bitmaps(disk, is_cloud_upgraded).await?;
+                monitor.add_bitmap(disk, &bitmap_name(id), BLOCK_BYTES, is_persistent).await?;
                 id
             }
         };

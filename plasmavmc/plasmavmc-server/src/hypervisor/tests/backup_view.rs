@@ -32,7 +32,8 @@ async fn write(guest: &Guest, disk: Uuid, arguments: &str) {
 
 async fn open(guest: &Guest, target: &str, backups: &[Uuid]) -> (Uuid, BackupView) {
     let id = Uuid::now_v7();
-    let series = BackupSeries { target: target.to_owned(), backups: backups.iter().copied().collect() };
+    let backups = backups.iter().copied().collect();
+    let series = BackupSeries { target: target.to_owned(), backups, is_cloud_upgraded: true };
     (id, guest.open_backup_view(id, &series).await.unwrap())
 }
 
@@ -105,5 +106,21 @@ async fn stalled_upload_blocks_neither_writes_nor_a_resize() {
         if !is_resized {
             assert_eq!(chunks, [(0, 1), (1, 0), (2, 0), (3, 0)].into());
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root, qemu-system-x86_64, qemu-img"]
+async fn bitmaps_are_saved_only_once_all_nodes_were_upgraded() {
+    let fixture = Fixture::new().await;
+    let (mut guest, disk) = start(&fixture).await;
+    for (is_cloud_upgraded, saved_count) in [(false, 0), (true, 1), (false, 1)] {
+        let series = BackupSeries { target: "local".to_owned(), backups: [].into(), is_cloud_upgraded };
+        guest.open_backup_view(Uuid::now_v7(), &series).await.unwrap();
+
+        guest.power_off().await.unwrap();
+        guest = fixture.hypervisor.start(guest.spec()).await.unwrap();
+
+        assert_eq!(guest.monitor().bitmaps(disk).await.unwrap().len(), saved_count);
     }
 }

@@ -30,7 +30,7 @@ impl Fixture {
         let spec = GuestSpec { disks: vec![disk.clone()], ..examples::guest_spec() };
         let guest = self.hypervisor.start(&spec).await.unwrap();
         guest.activate_mirror(disk.id, Some(self.export_and_connect(replica, KEY).await)).await.unwrap();
-        let sync_id = guest.new_sync_id(disk.id).await.unwrap();
+        let sync_id = guest.new_sync_id(disk.id, true).await.unwrap();
         (guest, sync_id)
     }
 }

@@ -88,7 +88,8 @@ impl BackupWriter<'_> {
         let manifests = self.repository.manifest_keys(&self.scope()).await?;
         let target = if self.target.is_empty() { LOCAL } else { self.target };
         let backups = manifests.iter().filter_map(|key| keys::id_of(key)).collect();
-        Ok(BackupSeries { target: target.to_ascii_lowercase(), backups })
+        let is_cloud_upgraded = self.reconciler.services.editor.features().is_open();
+        Ok(BackupSeries { target: target.to_ascii_lowercase(), backups, is_cloud_upgraded })
     }
 
     fn scope(&self) -> String {

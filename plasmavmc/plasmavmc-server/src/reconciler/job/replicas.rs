@@ -149,7 +149,7 @@ impl Job<'_> {
     async fn confirm_replica(self, id: Uuid, replica_node: &str) -> Result<bool, Failure> {
         let guest = self.guest()?;
         self.drop_untrusted_bitmaps(id).await?;
-        let sync_id = guest.new_sync_id(id).await?;
+        let sync_id = guest.new_sync_id(id, self.services.editor.features().is_open()).await?;
         let request = ConfirmReplicaRequest {
             volume_id: id.to_string(),
             machine: self.services.node.clone(),
