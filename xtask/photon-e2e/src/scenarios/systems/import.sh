@@ -55,3 +55,11 @@ for name in wiki shop; do
     volume_equals "$(of $name '.volumes[1].volume_id')" data.raw
     photon vm delete $name
 done
+
+# A node that has fallen back to emulation says so.
+doctor() { photon doctor 2>&1 || true; }
+if photon -o json vm node list | jq -e 'any(.accelerator == "tcg")'; then
+    prints 'instances are emulated' doctor
+else
+    fails prints 'instances are emulated' doctor
+fi

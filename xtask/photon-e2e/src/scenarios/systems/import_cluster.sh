@@ -121,7 +121,7 @@ make_ova linux.raw data.raw | as default vm import - --memory 192M --disk-bus vi
 for firmware in secure-boot bios; do
     photon vm start wiki
     eventually of wiki '.reason == ""'
-    photon vm stop wiki --force
+    photon vm stop wiki --now
     photon vm update wiki --firmware $firmware
 done
 photon vm start wiki
