@@ -233,8 +233,10 @@ impl Api {
             data: b"hello\n".to_vec(),
             ..OpenConsoleRequest::default()
         };
-        // Keep the input stream open, so that the session continues.
-        let input = stream::iter([line]).chain(stream::pending());
+        // The session lasts as long as its input. If it outlived this call, its unread output would make the
+        // HTTP/2 client close the connection.
+        let (_session, input) = futures::channel::mpsc::channel(0);
+        let input = stream::iter([line]).chain(input);
         let listen = async {
             let mut responses = self.consoles().open_console(input).await?.into_inner();
             let mut output = Vec::new();
