@@ -298,6 +298,7 @@ impl HypervisorInner {
     ) -> Result<(), HypervisorError> {
         let (mut descriptors, mut files) = OpenFiles::for_guest(dir, spec)?;
         files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
+        files.uses_io_thread = qemu_json::is_io_thread_safe(self.capabilities.qemu_version);
         if let Some((code, _)) = spec.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
             files.firmware = Some(descriptors.add(files::disk(&self.ovmf_dir.join(code), true)?));
         }

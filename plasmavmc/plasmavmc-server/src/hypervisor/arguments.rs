@@ -59,6 +59,7 @@ pub(super) struct Files {
     pub(super) has_direct_io: bool,
     /// Whether this QEMU version can exit with a failure when the guest panics.
     pub(super) exits_on_panic: bool,
+    pub(super) uses_io_thread: bool,
 }
 
 #[derive(Debug, Default)]
@@ -197,7 +198,12 @@ impl CommandLine {
             let devices = match &spec.hardware {
                 _ if spec.is_firmware(disk.id) => continue,
                 Some(hardware) if hardware.has_sata_disks => vec![peripherals::sata_disk(disk.id, index)],
-                Some(_) => qemu_json::disk_devices(disk, slot, Some(index + peripherals::FIRST_DISK), true),
+                Some(_) => qemu_json::disk_devices(
+                    disk,
+                    slot,
+                    Some(index + peripherals::FIRST_DISK),
+                    files.uses_io_thread,
+                ),
                 None => qemu_json::disk_devices(disk, slot, Some(index + 1), false),
             };
             devices.iter().for_each(|device| self.device(device));
@@ -261,6 +267,7 @@ mod tests {
             vhosts: Vec::new(),
             has_direct_io: false,
             exits_on_panic: false,
+            uses_io_thread: false,
             monitor: 10,
             console: 11,
             agent: 12,

@@ -5,7 +5,9 @@ use std::{fs, io, path::Path, process::Stdio, time::Duration};
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt as _, process::Command, time::timeout};
 
-use super::{GuestSpec, Hypervisor, HypervisorError, accelerator::Accelerator, files, template, tpm};
+use super::{
+    GuestSpec, Hypervisor, HypervisorError, accelerator::Accelerator, files, monitor::Monitor, template, tpm,
+};
 use crate::{
     NodeConfig,
     hardware::{Capabilities, Firmware, OPTIONAL_CPU_FEATURES},
@@ -63,6 +65,14 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
         has_uefi: Firmware::Uefi.files().is_some_and(exists),
         has_tpm: template::resolve_program(Path::new(tpm::PROGRAM)).is_absolute(),
     })
+}
+
+impl Monitor {
+    /// Returns the version of the running process, which may be older than the installed QEMU.
+    pub(super) async fn qemu_version(&self) -> Result<(u32, u32), HypervisorError> {
+        let version = self.call("query-version", json!({})).await?;
+        Ok(serde_json::from_value(json!([version["qemu"]["major"], version["qemu"]["minor"]]))?)
+    }
 }
 
 impl Hypervisor {

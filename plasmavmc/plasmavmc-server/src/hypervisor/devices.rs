@@ -159,7 +159,8 @@ impl Monitor {
             self.execute(RemoveFd { fdset_id: fd_set }).await?;
         }
         added?;
-        for device in qemu_json::disk_devices(disk, slot, None, is_tuned) {
+        let uses_io_thread = is_tuned && qemu_json::is_io_thread_safe(self.qemu_version().await?);
+        for device in qemu_json::disk_devices(disk, slot, None, uses_io_thread) {
             self.execute(AddDevice(device)).await?;
         }
         Ok(())

@@ -111,8 +111,7 @@ impl Guest {
     /// Asks the guest's own process, which may predate a change of the node's QEMU or accelerator.
     pub(crate) async fn platform(&self) -> Result<Platform, HypervisorError> {
         let monitor = self.monitor();
-        let version = monitor.call("query-version", json!({})).await?;
-        let version = serde_json::from_value(json!([version["qemu"]["major"], version["qemu"]["minor"]]))?;
+        let version = monitor.qemu_version().await?;
         // QEMU 11 deprecates `query-kvm`, and older versions lack its replacement.
         let cpus = monitor.call("query-cpus-fast", json!({})).await?;
         let path = format!("{}/lapic", cpus[0]["qom-path"].as_str().unwrap_or_default());

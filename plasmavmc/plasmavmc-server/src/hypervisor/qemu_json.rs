@@ -205,6 +205,12 @@ pub(super) fn format_node(format: Format, file: &str, is_read_only: bool, base: 
     }
 }
 
+/// Whether disks can use the I/O thread. Since QEMU 8.2, that thread defers interrupts, and can lose the one
+/// for a request that completes while the guest is being paused. The guest's disk then hangs forever.
+pub(super) fn is_io_thread_safe(qemu_version: (u32, u32)) -> bool {
+    qemu_version < (8, 2)
+}
+
 /// Returns the guest-visible devices of a disk.
 pub(super) fn disk_devices(
     disk: &Disk,

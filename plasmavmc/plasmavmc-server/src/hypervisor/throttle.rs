@@ -12,8 +12,8 @@ use crate::io_limits::IoLimits;
 
 /// The throttle group in which all disks of a guest share the limits.
 const GROUP: &str = "guest";
-/// The first major version without the `AioContext` lock, whose misuse causes the abort.
-const DEVICE_LIMITS_VERSION: u64 = 9;
+/// The first version without the `AioContext` lock, whose misuse causes the abort.
+const DEVICE_LIMITS_VERSION: (u32, u32) = (9, 0);
 
 /// An entry in the response to `query-block`.
 #[derive(Debug, Deserialize)]
@@ -79,10 +79,8 @@ impl Monitor {
         Ok(is_limited(serde_json::from_value(limits)?))
     }
 
-    /// Checks the running process, which may be older than the installed QEMU.
     async fn can_limit_devices(&self) -> Result<bool, HypervisorError> {
-        let version = self.call("query-version", json!({})).await?;
-        Ok(version["qemu"]["major"].as_u64() >= Some(DEVICE_LIMITS_VERSION))
+        Ok(self.qemu_version().await? >= DEVICE_LIMITS_VERSION)
     }
 
     async fn block_devices(&self) -> Result<Vec<BlockDevice>, HypervisorError> {

@@ -63,6 +63,17 @@ photon vm volume create data --size 64M
 photon vm volume attach data web
 eventually inside web 'test -b /dev/vdc'
 is_slow 'for disk in vda vdc; do dd if=/dev/$disk of=/dev/null bs=4k count=40 iflag=direct & done; wait'
+
+# The limit keeps a request pending at each pause. With an I/O thread, QEMU 10 often loses its interrupt.
+for disk in vda vdc; do
+    inside web "(dd if=/dev/$disk of=/dev/null bs=4k count=150 iflag=direct && touch /$disk.done) > /dev/null 2>&1 &"
+done
+for _ in {1..30}; do
+    photon vm pause web
+    photon vm resume web
+done
+eventually inside web 'ls /vda.done /vdc.done'
+
 photon vm move web n2 --mode live
 is_slow "$reads"
 
