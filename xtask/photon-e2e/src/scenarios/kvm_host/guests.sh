@@ -68,7 +68,7 @@ spawn emulator nsenter --net=/run/netns/router qemu-system-x86_64 -nodefaults -d
 
 eventually host 'test -c /dev/kvm'
 host 'tar -b 2048 -xf /dev/vdb; mv usr.bin.swtpm /etc/apparmor.d; dpkg --force-unsafe-io -i photon.deb'
-host 'mv config /etc/photon; chown -R photon /etc/photon; systemctl start prismnet plasmavmc'
+host 'mv config/* /etc/photon; chown -R photon /etc/photon; systemctl start prismnet plasmavmc'
 eventually photon net list
 eventually node_has '.accelerator == "kvm" and .accelerator_reason == "set in the configuration"'
 
