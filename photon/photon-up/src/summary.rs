@@ -161,7 +161,7 @@ mod tests {
     use crate::{paths::Paths, plan};
 
     fn summary(attaches_ports: bool, runs_instances: bool) -> String {
-        let paths = Paths { data: "/cloud".into(), configs: "/etc/photon".into() };
+        let paths = Paths { data: "/cloud".into(), configs: "/cloud/config".into() };
         let layout = plan::layout(&paths, 1, attaches_ports, runs_instances);
         render_summary(&layout, Path::new("photon"), Duration::from_millis(1234), "Ctrl-C stops everything.")
     }
