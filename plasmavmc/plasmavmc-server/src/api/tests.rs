@@ -100,7 +100,9 @@ async fn other_projects_resources_are_not_found() {
             "ImportImage" | "ImportDisks" => continue,
             _ => Code::NotFound,
         };
-        assert_eq!(server.status_code(&path, Some(other), "default").await, expected, "{path}");
+        // The first field of this request is a message, which a project's name would not decode as.
+        let project = if rpc.method == "OpenReplica" { "" } else { "default" };
+        assert_eq!(server.status_code(&path, Some(other), project).await, expected, "{path}");
     }
     let operation = server.launch(editor, "web").await;
     let id = operation.instance_id.as_str();
