@@ -12,6 +12,9 @@ released = pathlib.Path(sys.argv[1])
 for file in released.glob("*.json"):
     found = json.loads(pathlib.Path(file.name).read_text())
     for then, now in zip(json.loads(file.read_text()), found, strict=True):
+        if then.get("hardware"):
+            # Instances from before this field have its default.
+            then["hardware"].setdefault("os", "OTHER")
         for name in then.keys() - STATUS:
             assert then[name] == now[name], (file.name, name, then[name], now[name])
 
