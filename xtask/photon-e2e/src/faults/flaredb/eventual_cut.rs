@@ -46,6 +46,7 @@ impl Nemesis<Flaredb> {
         self.hold(duration.saturating_sub(started.elapsed())).await;
         let partition_ms = u64::try_from(started.elapsed().as_millis())?;
         let lag_ms = self.check_reported_lag(&reader, partition_ms, &marker).await?;
+        self.check_session_is_refused(victim, &writer).await?;
         let dropped = partition.heal()?;
         ensure!(dropped > 0, "no packet was dropped");
         let convergence_time = self.measure_convergence(&reader, &writer, &marker).await?;
@@ -55,7 +56,7 @@ impl Nemesis<Flaredb> {
                 self.name(victim)
             ),
             effect: format!(
-                "it reported a lag of {lag_ms} ms; a read that allows 1,000 ms was \
+                "it reported a lag of {lag_ms} ms; a read that allows 1,000 ms and the writer's session were \
                  refused; it converged in {} ms and the delete stayed",
                 convergence_time.as_millis()
             ),
@@ -79,6 +80,17 @@ impl Nemesis<Flaredb> {
                 Err(error).context("a read with a smaller allowed lag failed with an unexpected error")
             }
             Ok(read) => bail!("a read that allows 1,000 ms of lag was answered: {read:?}"),
+        }
+    }
+
+    /// Checks that the partitioned follower does not serve a session whose writes it has missed.
+    async fn check_session_is_refused(&self, victim: usize, writer: &RdbClient) -> Result<()> {
+        let reader = self.cluster.client(&[victim], READ_TIMEOUT)?;
+        reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
+        match reader.raw_get(EVENTUAL, DELETED_KEY).await {
+            Err(Error::Unavailable { .. }) => Ok(()),
+            Err(error) => Err(error).context("a session's read failed with an unexpected error"),
+            Ok(read) => bail!("a session was served without its writes: {read:?}"),
         }
     }
 
