@@ -16,6 +16,7 @@ pub(crate) mod network;
 mod options;
 mod services;
 mod subject;
+mod sync_block;
 mod v3;
 mod verdict;
 

@@ -14,8 +14,6 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The system calls that flush data to disk.
 pub(crate) const SYNCS: &str = "fdatasync,fsync";
-/// An injection that blocks syncs for a minute, by which time the process has been killed.
-pub(crate) const BLOCK_SYNCS: &str = "delay_enter=60000000";
 /// The marker that strace appends to a delayed call.
 pub(crate) const DELAYED: &str = "(DELAYED)";
 
@@ -64,7 +62,7 @@ impl Tracer {
     }
 
     /// Kills strace, which works even while it is delaying a call, and returns the trace.
-    pub(crate) fn kill(mut self) -> Result<String> {
+    pub(crate) fn kill(&mut self) -> Result<String> {
         self.strace.kill_9()?;
         self.calls()
     }

@@ -19,6 +19,7 @@ use super::{
     cluster::{Disk, DiskKind, Plan, RunDirs},
     nemesis::{Fault, Proof, fault_name},
     services::{MetadataBackend, Services},
+    sync_block::{Log, SyncBlock},
 };
 use crate::wait::wait_for;
 
@@ -143,14 +144,13 @@ impl Node {
 
     /// Kills every process during a blocked sync and discards its unsynced writes.
     async fn power_cut(&mut self) -> Result<Proof> {
-        let mut cuts = Vec::new();
-        for (name, program) in self.services.programs() {
-            cuts.push((name, power::PowerCut::begin(program.pid(), &self.dirs.logs()).await?));
+        let mut blocks = Vec::new();
+        for (_, program) in self.services.programs() {
+            blocks.push(SyncBlock::begin(program.pid(), Log::RocksDb, &self.dirs.logs()).await?);
         }
         let mut losses = Vec::new();
-        for ((name, program), (_, cut)) in self.services.programs().zip(cuts) {
-            let bytes = cut
-                .finish(program)
+        for ((name, program), block) in self.services.programs().zip(blocks) {
+            let bytes = power::cut(program, block)
                 .await
                 .with_context(|| format!("cannot simulate power loss for {name}"))?;
             losses.push(format!("{name} lost {bytes} bytes"));

@@ -4,23 +4,26 @@
 //! is killed during one, and its log writes since the last completed sync are zeroed, either entirely or from
 //! the middle of a record. This node has acknowledged none of them.
 
-use std::{collections::BTreeMap, fs::File, os::unix::fs::FileExt as _, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, ensure};
+use futures::future::join_all;
 use rand::RngExt as _;
 
 use super::{Nemesis, Proof};
-use crate::{
-    faults::subject::{Load as _, Subject},
-    trace::{BLOCK_SYNCS, SYNCS, Tracer},
-    wait::wait_for,
+use crate::faults::{
+    subject::{Load as _, Subject},
+    sync_block::{Log, SyncBlock},
 };
 
-const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
-const WRITES: &str = ",pwrite64";
 /// How long clients keep sending while all syncs are blocked.
 const BLACKOUT_DURATION: Duration = Duration::from_millis(700);
-const LOG_FILE: &str = ".raftlog>";
 
 /// The byte range of one write to a log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,17 +47,10 @@ impl<S: Subject> Nemesis<S> {
         let (leader, _) = self.cluster.leader().await?;
         let pid = self.cluster.pid(victim)?;
         let logs = self.cluster.dirs().logs();
-        let tracer = Tracer::attach(pid, &logs, BLOCK_SYNCS, WRITES).await?;
-        let wait_result = wait_for("a sync of the log to block", WRITE_TIMEOUT, async || {
-            tracer
-                .calls()
-                .ok()
-                .filter(|calls| !unsynced(calls).is_empty() && has_blocked_sync(calls))
-                .map(drop)
-        })
-        .await;
+        let mut block = SyncBlock::begin(pid, Log::Raft, &logs).await?;
+        let wait_result = block.wait_for_sync().await;
         self.cluster.kill_without_waiting(victim)?;
-        let calls = tracer.kill()?;
+        let calls = block.end()?;
         let exit = self.cluster.kill_9(victim)?;
         let since_ms = self.now_ms();
         wait_result?;
@@ -84,15 +80,11 @@ impl<S: Subject> Nemesis<S> {
     pub(super) async fn blackout(&mut self) -> Result<Proof> {
         let members = self.cluster.members();
         let logs = self.cluster.dirs().logs();
-        let mut tracers = Vec::new();
+        let mut blocks = Vec::new();
         for &slot in &members {
-            tracers.push(Tracer::attach(self.cluster.pid(slot)?, &logs, BLOCK_SYNCS, WRITES).await?);
+            blocks.push(SyncBlock::begin(self.cluster.pid(slot)?, Log::Raft, &logs).await?);
         }
-        let has_written = |tracer: &Tracer| tracer.calls().is_ok_and(|calls| !unsynced(&calls).is_empty());
-        let wait_result = wait_for("each node to write to its log", WRITE_TIMEOUT, async || {
-            tracers.iter().all(has_written).then_some(())
-        })
-        .await;
+        let wait_results = join_all(blocks.iter_mut().map(SyncBlock::wait_for_write)).await;
         let before = self.load.recorder().totals();
         self.hold(BLACKOUT_DURATION).await;
         let after = self.load.recorder().totals();
@@ -100,8 +92,8 @@ impl<S: Subject> Nemesis<S> {
             self.cluster.kill_without_waiting(slot)?;
         }
         let mut lost = Vec::new();
-        for (&slot, tracer) in members.iter().zip(tracers) {
-            let lost_writes = unsynced(&tracer.kill()?);
+        for (&slot, block) in members.iter().zip(blocks) {
+            let lost_writes = unsynced(&block.end()?);
             self.cluster.kill_9(slot)?;
             tear(&lost_writes, 0)?;
             let bytes: u64 = lost_writes.iter().map(|write| write.bytes).sum();
@@ -111,7 +103,7 @@ impl<S: Subject> Nemesis<S> {
         for &slot in &members {
             self.cluster.run(slot, &[])?;
         }
-        wait_result?;
+        wait_results.into_iter().collect::<Result<()>>()?;
         let downtime = self.load.wait_for_new_write(since_ms).await?;
         Ok(Proof {
             evidence: lost.join(", "),
@@ -122,13 +114,6 @@ impl<S: Subject> Nemesis<S> {
             ),
         })
     }
-}
-
-/// Whether a sync of the log has started since the last write.
-fn has_blocked_sync(calls: &str) -> bool {
-    calls.lines().rev().take_while(|line| !line.contains("pwrite64")).any(|line| {
-        line.contains(LOG_FILE) && SYNCS.split(',').any(|name| line.contains(&format!("{name}(")))
-    })
 }
 
 /// Returns the log writes in order. All are unsynced: one thread alternates between writing and syncing, and
@@ -142,7 +127,7 @@ fn parse_log_write(line: &str) -> Option<LogWrite> {
     let (_, rest) = line.split_once("pwrite64(")?;
     let (_, rest) = rest.split_once('<')?;
     let (path, rest) = rest.split_once('>')?;
-    path.ends_with(LOG_FILE.trim_end_matches('>')).then_some(())?;
+    Log::Raft.has_file(Path::new(path)).then_some(())?;
     let (arguments, _) = rest.split_once(')').or_else(|| rest.split_once(" <unfinished"))?;
     let mut numbers = arguments.rsplit(", ");
     let offset = numbers.next()?.parse().ok()?;
@@ -178,8 +163,6 @@ mod tests {
     fn log_writes_are_parsed_from_trace() {
         let log = LogWrite { file: "/d/log/0000000000000001.raftlog".into(), offset: 4096, bytes: 300 };
         assert_eq!(unsynced(CALLS), [log]);
-        assert!(has_blocked_sync(CALLS));
-        assert!(!has_blocked_sync(CALLS.rsplit_once("71 fdatasync").unwrap().0));
     }
 
     #[test]
