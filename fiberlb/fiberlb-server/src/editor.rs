@@ -212,6 +212,7 @@ impl<C: Change> photon_records::Change for Edit<'_, C> {
         let mut transaction =
             Transaction::new(self.editor, (self.project, self.author), &self.vip, records).await?;
         let output = self.change.decide(&mut transaction).await?;
+        Box::pin(transaction.ensure_attached_pools_do_not_loop()).await?;
         Box::pin(transaction.check_host_names()).await?;
         let may_grow = self.author.is_operator || C::IS_MAINTENANCE;
         Box::pin(self.editor.metadata.admit(

@@ -20,6 +20,7 @@ impl Transaction<'_, '_> {
         before: &BTreeSet<Uuid>,
         after: &BTreeSet<Uuid>,
     ) -> Result<(), EditError> {
+        self.attached_pools.extend(after.difference(before).map(|pool| (listener, *pool)));
         after
             .difference(before)
             .try_for_each(|pool| self.set_dependency(*pool, Kind::Listener, listener, true))?;

@@ -147,10 +147,46 @@ impl Transaction<'_, '_> {
         address: SocketAddr,
         member: &MemberRecord,
     ) -> Result<(), EditError> {
+        if self.is_loop(balancer, pool, address, member).await? {
+            return Err(InvalidField::new(
+                "address",
+                address,
+                "another server; this is the load balancer itself",
+            )
+            .into());
+        }
+        Ok(())
+    }
+
+    /// Rejects pointing a listener at a pool that already has this listener as a member.
+    pub(super) async fn ensure_attached_pools_do_not_loop(&mut self) -> Result<(), EditError> {
+        for (id, pool) in std::mem::take(&mut self.attached_pools) {
+            let key = keys::object(Kind::Listener, self.project, id);
+            let Some(listener) = self.current::<ListenerRecord>(&key).await? else { continue };
+            for (address, _, member) in self.editor.members(self.project, pool).await? {
+                if address.port() == listener.port
+                    && self.is_loop(listener.balancer, pool, address, &member).await?
+                {
+                    let accepted =
+                        format!("a pool without the member {address}, which is the listener itself");
+                    return Err(InvalidField::new("pool", pool, accepted).into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_loop(
+        &mut self,
+        balancer: Uuid,
+        pool: Uuid,
+        address: SocketAddr,
+        member: &MemberRecord,
+    ) -> Result<bool, EditError> {
         let Some(balancer_record) =
             self.current::<BalancerRecord>(&keys::object(Kind::Balancer, self.project, balancer)).await?
         else {
-            return Ok(());
+            return Ok(false);
         };
         let is_balancer_address = balancer_record.vip.map(|vip| vip.subnet)
             == member.guest.map(|guest| guest.subnet)
@@ -167,14 +203,9 @@ impl Transaction<'_, '_> {
                     .await?
                 && listener.pools().contains(&pool)
             {
-                return Err(InvalidField::new(
-                    "address",
-                    address,
-                    "another server; this is the load balancer itself",
-                )
-                .into());
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec, MemberSpec, PoolSpec};
+use fiberlb_proto::v1::{
+    ListenerProtocol, ListenerSpec, LoadBalancerSpec, MemberSpec, PolicySpec, PoolProtocol, PoolSpec,
+};
 use metadata_store::{EmbeddedStore, MetadataStore as _};
 use tempfile::TempDir;
 
@@ -169,4 +171,48 @@ async fn batches_reject_load_balancer_as_its_own_member() {
     let replace = ReplaceMembers { pool, specs: &looping.members, is_additive: false };
     let error = editor.edit("shop", &ada, &replace).await.unwrap_err();
     assert!(error.to_string().ends_with("this is the load balancer itself"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listener_rejects_pool_that_has_it_as_member() {
+    let (_dir, store) = temporary_store().await;
+    let editor = Editor::new(store, Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
+    let address = Some("10.0.0.200".to_owned());
+    let protocol = ListenerProtocol::Http.into();
+    let on_port = |port| ListenerSpec { protocol, protocol_port: Some(port), ..ListenerSpec::default() };
+    let spec = LoadBalancerSpec {
+        vip_address: address.clone(),
+        listeners: vec![on_port(80)],
+        ..LoadBalancerSpec::default()
+    };
+    editor.edit("shop", &ada, &CreateBalancer { spec: &spec }).await.unwrap();
+    let listener = editor.objects::<ListenerRecord>(Kind::Listener, "shop").await.unwrap().remove(0);
+    let balancer = listener.record.balancer;
+    let member =
+        |port| MemberSpec { address: address.clone(), protocol_port: Some(port), ..MemberSpec::default() };
+    let spec = PoolSpec {
+        protocol: PoolProtocol::Http.into(),
+        members: vec![member(80), member(81)],
+        ..PoolSpec::default()
+    };
+    let ((pool, _), _) = editor.edit("shop", &ada, &CreatePool { balancer, spec: &spec }).await.unwrap();
+
+    let create = CreateListener { balancer, spec: &on_port(81), pool: Some(pool) };
+    let spec = ListenerSpec { default_pool: Some(pool.to_string()), ..ListenerSpec::default() };
+    let update =
+        UpdateListener { id: listener.id, spec: &spec, pool: Some(pool), expected: listener.version };
+    let spec = PolicySpec { redirect_pool: Some(pool.to_string()), ..PolicySpec::default() };
+    let route = CreatePolicy { listener: listener.id, spec: &spec };
+    let errors = [
+        editor.edit("shop", &ada, &create).await.unwrap_err(),
+        editor.edit("shop", &ada, &update).await.unwrap_err(),
+        editor.edit("shop", &ada, &route).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert!(error.to_string().ends_with("which is the listener itself"), "{error}");
+    }
+
+    let other_port = CreateListener { balancer, spec: &on_port(82), pool: Some(pool) };
+    editor.edit("shop", &ada, &other_port).await.unwrap();
 }

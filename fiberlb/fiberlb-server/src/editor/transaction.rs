@@ -56,6 +56,8 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) node_addresses: Option<BTreeSet<IpAddr>>,
     /// The members that this change adds, each with its pool and address.
     pub(super) new_members: Vec<(Uuid, SocketAddr, MemberRecord)>,
+    /// The listeners that this change points at another pool, each with that pool.
+    pub(super) attached_pools: Vec<(Uuid, Uuid)>,
     /// The project's usage after the change.
     pub(super) usage: QuotaUsage,
     /// The version and content of the usage record before the change.
@@ -101,6 +103,7 @@ impl<'a, 's> Transaction<'a, 's> {
             orders: Vec::new(),
             staged_budgets: None,
             new_members: Vec::new(),
+            attached_pools: Vec::new(),
             usage: stored_usage.1.clone(),
             stored_usage,
         })
