@@ -75,7 +75,8 @@ impl ReadinessWait<'_> {
 /// Returns a progress bar on a terminal. Otherwise prints one line and returns a hidden bar.
 fn progress_bar(processes: usize) -> ProgressBar {
     if !stderr().is_terminal() {
-        remark(&format!("starting {processes} processes"));
+        let noun = if processes == 1 { "process" } else { "processes" };
+        remark(&format!("starting {processes} {noun}"));
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::new(u64::try_from(processes).unwrap_or(u64::MAX));

@@ -153,7 +153,7 @@ async fn import_guest(
                 Event::Failed(error) => return Err(error),
                 // The UEFI variables are dropped if the command line chose another firmware.
                 Event::Message(message) if (message.disk as usize) < disk_count => {
-                    // If the call has ended, it reports the reason.
+                    // If the call is already closed, its status gives the reason.
                     drop(sender.send(*message).await);
                 }
                 _ => {}

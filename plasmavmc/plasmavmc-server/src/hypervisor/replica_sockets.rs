@@ -117,7 +117,7 @@ impl ReplicaSockets {
         self.state.lock().connections.clear();
     }
 
-    /// Returns the nodes whose connections have ended.
+    /// Returns the nodes whose connections are closed.
     pub(super) fn disconnected_nodes(&self) -> BTreeSet<String> {
         let state = self.state.lock();
         let closed = state.connections.iter().filter(|connection| !connection.latest.is_open);

@@ -105,7 +105,7 @@ impl Monitor {
             // QEMU also closes a connection when it deletes the node or exits, and neither is a failure.
             sockets.remove_disconnected(disconnected, |name| {
                 if nodes.iter().any(|node| node.name == *name) {
-                    tracing::info!(node = name, "the connection to a replica has ended");
+                    tracing::info!(node = name, "the connection to a replica was closed");
                     self.report_failure(name.clone());
                 }
             });

@@ -63,7 +63,7 @@ impl Sink {
     }
 
     fn send(&self, event: Event) -> Result<()> {
-        self.events.blocking_send(event).map_err(|_closed| anyhow!("the upload has ended"))
+        self.events.blocking_send(event).map_err(|_closed| anyhow!("the upload was interrupted"))
     }
 }
 

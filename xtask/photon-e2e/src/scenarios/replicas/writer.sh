@@ -5,8 +5,9 @@
 
 DISK_BYTES=$((64 << 20))
 
-# The guest stores N in sector N and then prints a newline, for N = 1, 2, ... The BIOS flushes each write. The guest also rewrites
-# eight scattered blocks, so that about 1 % of its disk keeps changing. The rest is random data.
+# The guest stores N in sector N and then prints a newline, for N = 1, 2, ... The BIOS flushes each write.
+# The guest also rewrites eight scattered blocks, so that about 1 % of its disk keeps changing.
+# The rest is random data.
 make_image() {
     python3 - "$DISK_BYTES" > writer.raw << 'END'
 import os, sys
@@ -48,7 +49,8 @@ has_acknowledged() { (($(acknowledged) >= $1)); }
 keeps_writing() { eventually has_acknowledged $(($(acknowledged) + 12)); }
 has_copies() { photon -o json vm volume show "$volume" | jq -e ".copies | join(\",\") == \"$1\""; }
 
-# Waits for the replica, and compares it with the disk. Sets `sent` to the traffic since the previous call, in 0.01 % of the disk.
+# Waits for the replica, and compares it with the disk.
+# Sets `sent` to the traffic since the previous call, in 0.01 % of the disk.
 synchronize() {
     keeps_writing
     eventually has_copies "$replica"

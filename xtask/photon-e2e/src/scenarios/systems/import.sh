@@ -56,7 +56,7 @@ for name in wiki shop; do
     photon vm delete $name
 done
 
-# A node that has fallen back to emulation says so.
+# A node that has fallen back to emulation reports it.
 doctor() { photon doctor 2>&1 || true; }
 if photon -o json vm node list | jq -e 'any(.accelerator == "tcg")'; then
     prints 'instances are emulated' doctor

@@ -10,7 +10,8 @@ join 2
 # The test kernel has no SATA driver, so the BIOS reads the CDs. Each prints its name, and reboots after any input.
 for name in x y; do
     mkdir $name
-    # mov dx, 0x3f8; mov al, NAME; out dx, al; mov dl, 0xfd; wait: in al, dx; test al, 1; jz wait; mov al, 0xfe; out 0x64, al; hlt
+    # mov dx, 0x3f8; mov al, NAME; out dx, al; mov dl, 0xfd
+    # wait: in al, dx; test al, 1; jz wait; mov al, 0xfe; out 0x64, al; hlt
     printf '\xba\xf8\x03\xb0%s\xee\xb2\xfd\xec\xa8\x01\x74\xfb\xb0\xfe\xe6\x64\xf4' $name > $name/boot
     truncate -s 2K $name/boot
     xorriso -as mkisofs -quiet -o $name.iso -b boot -no-emul-boot $name
