@@ -100,6 +100,7 @@ pub(crate) use self::{
     guest::{Activity, Guest},
     guest_spec::{Boot, Disk, Format, GuestSpec, Nic},
     lease::since_boot,
+    leased::LeaseFile,
     migration::{Layout, MigrationProgress},
     mirrors::{MirrorState, MirrorTarget},
     protocol::GuestExit,

@@ -68,7 +68,7 @@ use crate::{
     config::{Config, NodeConfig},
     desired_state::DesiredState,
     editor::{Author, Editor},
-    hypervisor::{Guest, Hypervisor},
+    hypervisor::{Guest, Hypervisor, LeaseFile},
     images::Images,
     metadata::{
         keys,
@@ -113,7 +113,14 @@ impl Reconciler {
         let ReconcilerDeps { node, config, editor, images, networks, context } = deps;
         let node_name = node.node_name()?;
         let data_dir = config.data_dir.as_path();
-        let hypervisor = Hypervisor::probe(node, data_dir).await?;
+        let fencing_time = Duration::from_secs(node.fencing_time_s);
+        // During a takeover, the old process still renews the lease.
+        let inherited_lease = LeaseFile::inherited(data_dir).filter(|_| !context.takeover.is_in_progress());
+        let renewal = lease::renew_during_startup(inherited_lease, &node_name, &editor, fencing_time);
+        let hypervisor = tokio::select! {
+            probed = Hypervisor::probe(node, data_dir) => probed?,
+            never = Box::pin(renewal) => match never {},
+        };
         hypervisor.warn_of_emulation(node.accelerator, &context.health);
         let host = host_record((node, config), data_dir, &hypervisor, context)?;
         let store = editor.store().clone();
@@ -155,7 +162,7 @@ impl Reconciler {
             journal: Journal::open(data_dir)?,
             guests: Guests::default(),
             templates,
-            lease: Lease::new(Duration::from_secs(node.fencing_time_s)),
+            lease: Lease::new(fencing_time),
             protection: ProtectionChecks::register(context),
             backup_views: ViewRequests::default(),
             host_shutdown: HostShutdown::new(data_dir),

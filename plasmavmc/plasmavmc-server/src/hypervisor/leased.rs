@@ -5,7 +5,6 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
@@ -21,13 +20,16 @@ use super::{
 
 /// A directory on tmpfs. Its parent is world-writable, so its owner must be checked.
 const SHM_DIR: &str = "/dev/shm/plasmavmc";
+/// The lease file in the data directory, used if [`SHM_DIR`] is not.
+const FALLBACK_FILE: &str = "lease";
+const STARTUP_EXTENSION: &str = "starting";
 
 /// Returns the path of a data directory's lease file. It is kept in memory, because a slow or full disk would
 /// otherwise stop all leased guests.
 pub(super) fn lease_path(data_dir: &Path) -> PathBuf {
     shm_lease_path(data_dir).unwrap_or_else(|error| {
         tracing::warn!(folder = SHM_DIR, %error, "a slow or full disk will stop recoverable guests, because their lease is stored on it");
-        data_dir.join("lease")
+        data_dir.join(FALLBACK_FILE)
     })
 }
 
@@ -43,20 +45,45 @@ fn shm_lease_path(data_dir: &Path) -> io::Result<PathBuf> {
     Ok(dir.join(format!("{}-{}", data_metadata.dev(), data_metadata.ino())))
 }
 
-impl Hypervisor {
+/// The file from which the guards of leased guests read their deadline.
+#[derive(Debug)]
+pub(crate) struct LeaseFile(PathBuf);
+
+impl LeaseFile {
+    /// Returns the file that an earlier process has left, if any.
+    pub(crate) fn inherited(data_dir: &Path) -> Option<Self> {
+        let path = shm_lease_path(data_dir).unwrap_or_else(|_unusable| data_dir.join(FALLBACK_FILE));
+        path.exists().then_some(Self(path))
+    }
+
     /// Lets leased guests run until `deadline`, measured from the node's boot.
-    pub(crate) async fn write_lease(&self, deadline: Duration) -> io::Result<()> {
-        let inner = Arc::clone(&self.0);
+    pub(crate) async fn write(&self, deadline: Duration) -> io::Result<()> {
+        let path = self.0.clone();
         let write_file = move || {
             let until_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
-            write_json(&inner.lease_path, &Lease { boot: boot_id()?, until_ms })
+            write_json(&path, &Lease { boot: boot_id()?, until_ms })
         };
         spawn_blocking(write_file).await?
     }
 
-    /// Removes the lease file once no guest on this node is leased.
-    pub(crate) fn remove_lease(&self) {
-        let _removed = fs::remove_file(&self.0.lease_path);
+    /// Removes the file once no guest on this node is leased.
+    pub(crate) fn remove(&self) {
+        let _removed = fs::remove_file(&self.0);
+    }
+
+    /// Records that a process is starting. Returns false if the previous start never finished.
+    pub(crate) fn begin_startup(&self) -> bool {
+        fs::File::create_new(self.0.with_extension(STARTUP_EXTENSION)).is_ok()
+    }
+
+    pub(crate) fn finish_startup(&self) {
+        let _removed = fs::remove_file(self.0.with_extension(STARTUP_EXTENSION));
+    }
+}
+
+impl Hypervisor {
+    pub(crate) fn lease_file(&self) -> LeaseFile {
+        LeaseFile(self.0.lease_path.clone())
     }
 
     /// Kills all leased guests and waits for them to exit.
@@ -98,6 +125,16 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+
+    #[test]
+    fn unfinished_startup_is_remembered_until_one_finishes() {
+        let dir = TempDir::new().unwrap();
+        let file = LeaseFile(dir.path().join(FALLBACK_FILE));
+        assert!(file.begin_startup());
+        assert!(!file.begin_startup());
+        file.finish_startup();
+        assert!(file.begin_startup());
+    }
 
     #[test]
     #[ignore = "needs root"]

@@ -164,7 +164,7 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
 }
 
 impl NodeServices {
-    pub(super) async fn read_lease(&self, node: &str) -> Result<Option<(Version, LeaseRecord)>, StoreError> {
+    async fn read_lease(&self, node: &str) -> Result<Option<(Version, LeaseRecord)>, StoreError> {
         photon_records::read(self.editor.store(), &keys::lease(node)).await
     }
 

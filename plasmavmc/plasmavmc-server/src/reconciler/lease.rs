@@ -1,7 +1,7 @@
 //! Renews this node's lease while it has leased instances. [`crate::leases`] explains how this prevents an
 //! instance from running twice.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, encode};
 use parking_lot::Mutex;
@@ -14,8 +14,8 @@ use tokio::{
 
 use super::{backoff::Failure, job::NodeServices};
 use crate::{
-    editor::EndLease,
-    hypervisor::since_boot,
+    editor::{Editor, EndLease},
+    hypervisor::{LeaseFile, since_boot},
     leases::{LeaseAction, LeaseHolder, RENEW_INTERVAL},
     metadata::{
         keys,
@@ -31,6 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const GUARD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A leased guest is not started if the lease expires within this time.
 const START_MARGIN: Duration = Duration::from_secs(2);
+/// How long a process that is still starting may renew the lease.
+const STARTUP_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// This node's lease.
 #[derive(Debug)]
@@ -62,9 +64,31 @@ impl Lease {
     }
 }
 
+/// Renews an earlier process's lease until this future is dropped, because probing the hypervisor on a busy node
+/// can outlast the lease.
+///
+/// A lost lease is not reacquired. A process that hangs or keeps failing at startup must not prevent a failover,
+/// so this is limited to the first attempt and to [`STARTUP_TIME_MAX`].
+pub(super) async fn renew_during_startup(
+    inherited: Option<LeaseFile>,
+    node: &str,
+    editor: &Editor,
+    fencing_time: Duration,
+) -> Infallible {
+    if let Some(file) = inherited
+        && file.begin_startup()
+    {
+        let lease = Lease::new(fencing_time);
+        let writer = LeaseWriter { node, editor, file, lease: &lease };
+        let _elapsed = timeout(STARTUP_TIME_MAX, writer.renew_until_lost()).await;
+    }
+    pending().await
+}
+
 /// Spawns the tasks that renew the lease and check the guards of leased guests. Dropping the returned set
 /// stops them.
 pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<Arc<Plan>>) -> JoinSet<()> {
+    services.hypervisor.lease_file().finish_startup();
     let mut tasks = JoinSet::new();
     tasks.spawn(maintain_lease(Arc::clone(services), plans));
     let services = Arc::clone(services);
@@ -92,7 +116,7 @@ async fn maintain_lease(services: Arc<NodeServices>, mut plans: watch::Receiver<
             sleep(delay).await;
             continue;
         }
-        services.hypervisor.remove_lease();
+        services.hypervisor.lease_file().remove();
         holder = LeaseHolder::new(services.lease.configured_time);
         if plans.wait_for(|plan| services.needs_lease(plan)).await.is_err() {
             return;
@@ -131,8 +155,10 @@ impl NodeServices {
 
     /// Performs the next lease action. Returns the delay until the following one.
     async fn advance_lease(&self, holder: &mut LeaseHolder) -> Duration {
+        let file = self.hypervisor.lease_file();
+        let writer = LeaseWriter { node: &self.node, editor: &self.editor, file, lease: &self.lease };
         match holder.next_action() {
-            LeaseAction::Read => self.read_own_lease(holder).await,
+            LeaseAction::Read => writer.read(holder).await,
             LeaseAction::KillGuests => match self.hypervisor.kill_leased_guests().await {
                 Ok(()) => {
                     holder.on_guests_killed();
@@ -143,12 +169,36 @@ impl NodeServices {
                     RETRY_DELAY
                 }
             },
-            LeaseAction::Write(version) => self.write_lease(holder, version).await,
+            LeaseAction::Write(version) => writer.write(holder, version).await,
+        }
+    }
+}
+
+/// Reads and writes this node's lease. Each step returns the delay until the following one.
+struct LeaseWriter<'a> {
+    node: &'a str,
+    editor: &'a Editor,
+    file: LeaseFile,
+    lease: &'a Lease,
+}
+
+impl LeaseWriter<'_> {
+    async fn renew_until_lost(&self) {
+        self.editor.store().opened().await;
+        let mut holder = LeaseHolder::new(self.lease.configured_time);
+        loop {
+            let delay = match holder.next_action() {
+                LeaseAction::Read => self.read(&mut holder).await,
+                LeaseAction::Write(version) => self.write(&mut holder, version).await,
+                LeaseAction::KillGuests => return,
+            };
+            sleep(delay).await;
         }
     }
 
-    async fn read_own_lease(&self, holder: &mut LeaseHolder) -> Duration {
-        let stored = match self.read_lease(&self.node).await {
+    async fn read(&self, holder: &mut LeaseHolder) -> Duration {
+        let key = keys::lease(self.node);
+        let stored = match photon_records::read::<LeaseRecord>(self.editor.store(), &key).await {
             Ok(stored) => stored,
             Err(error) => return on_store_error(&error, holder),
         };
@@ -162,17 +212,17 @@ impl NodeServices {
         Duration::ZERO
     }
 
-    async fn write_lease(&self, holder: &mut LeaseHolder, version: Version) -> Duration {
+    async fn write(&self, holder: &mut LeaseHolder, version: Version) -> Duration {
         // Without a clock the expiry cannot be enforced, so leased guests must not run.
         let Ok(started_at) = since_boot() else { return RETRY_DELAY };
         if self.editor.features().is_open() {
             holder.on_cloud_upgraded();
         }
         let record =
-            LeaseRecord { owner: self.node.clone(), duration: holder.duration_to_record(started_at) };
+            LeaseRecord { owner: self.node.to_owned(), duration: holder.duration_to_record(started_at) };
         let commit = async {
             let value = encode(&record)?;
-            self.editor.store().commit(Commit::put(&keys::lease(&self.node), value, version)).await
+            self.editor.store().commit(Commit::put(&keys::lease(self.node), value, version)).await
         };
         match timeout(WRITE_TIMEOUT_MAX.min(holder.fencing_time() / 4), commit).await {
             Ok(Ok(version)) => holder.on_write(version, started_at),
@@ -190,7 +240,7 @@ impl NodeServices {
                 return Duration::ZERO;
             }
         }
-        if let Err(error) = self.hypervisor.write_lease(holder.expires_at()).await {
+        if let Err(error) = self.file.write(holder.expires_at()).await {
             tracing::error!(%error, "leased guests will stop soon, because their guards cannot be given the renewed lease");
             return RETRY_DELAY;
         }

@@ -64,7 +64,7 @@ async fn guest_of_newer_version_keeps_running() {
 async fn released_guest_survives_lease_loss() {
     let fixture = Fixture::new().await;
     let deadline = since_boot().unwrap() + Duration::from_secs(3_600);
-    fixture.hypervisor.write_lease(deadline).await.unwrap();
+    fixture.hypervisor.lease_file().write(deadline).await.unwrap();
     let spec = || GuestSpec { is_leased: true, ..examples::guest_spec() };
     let leased = fixture.hypervisor.start(&spec()).await.unwrap();
     let released = fixture.hypervisor.start(&spec()).await.unwrap();

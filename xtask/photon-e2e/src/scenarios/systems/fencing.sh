@@ -47,3 +47,17 @@ fails guests
 eventually guests
 echo "fenced after $fenced_s s, restarted after $((SECONDS - cut_at)) s" > notes
 eventually unprotected n1 1
+
+# The guest outlasts a restart of its node's services, although probing QEMU takes longer than the lease.
+cat > slow-qemu << 'END'
+#!/bin/sh
+[ "$*" != '-machine help' ] || sleep 12
+exec qemu-system-x86_64 "$@"
+END
+chmod +x slow-qemu
+eventually prints RUNNING of web .state
+second=$(guests)
+stop n1 KILL
+PLASMAVMC__NODE__QEMU=$PWD/slow-qemu PLASMAVMC__NODE__FENCING_TIME_S=8 up
+fails timeout 10 tail --pid "$second" -f /dev/null
+[[ $(guests) == "$second" ]]
