@@ -10,7 +10,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().compile_fds(descriptors)?;
+    // `Machine` was released with these traits, but prost omits them once a message has a list of messages.
+    tonic_prost_build::configure()
+        .message_attribute(".photon.plasmavmc.v1.Machine", "#[derive(Eq, Hash)]")
+        .compile_fds(descriptors)?;
     photon_grpc_build::share_unary_calls()?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
