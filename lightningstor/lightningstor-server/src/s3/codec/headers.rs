@@ -66,7 +66,7 @@ fn storage_class(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {
 }
 
 /// The time and the version ID that an imported object had, as numbers. Backdating makes lifecycle rules
-/// delete sooner, so it is only for unscoped keys of the bucket's project.
+/// delete sooner, so it needs credentials for the bucket's whole project. They may expire, as sessions do.
 fn import_fields(context: &RequestInfo<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField>> {
     let text = |name: &str| context.headers.get(name).and_then(|value| value.to_str().ok());
     let mut fields = Vec::new();
@@ -79,10 +79,8 @@ fn import_fields(context: &RequestInfo<'_>, bucket: &Bucket) -> S3Result<Vec<Hea
     if let Some(version) = bucket.record.versioning.and_then(|_| text(SOURCE_VERSION)) {
         fields.push((SOURCE_VERSION, VersionId::from_request(version).nonce()));
     }
-    let may_import = context
-        .identity
-        .signature()
-        .is_some_and(|key| key.scope.is_none() && key.owner.project == bucket.record.project);
+    let may_import = context.identity.bucket_scope().is_none()
+        && context.identity.owner().is_some_and(|owner| owner.project == bucket.record.project);
     if !fields.is_empty() && !may_import {
         return Err(denied());
     }
