@@ -17,7 +17,7 @@ use metadata_store::{
 use photon_runtime::{Context, Principal, TokenSource, TokensUnread, errors::chain};
 use tokio::{
     sync::{Notify, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use crate::{
@@ -28,6 +28,8 @@ use crate::{
 /// How often to check whether the namespace has been created. The first token can take this long to become
 /// valid.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// The first delay between polls while the database has not responded. Until it does, stored tokens fail.
+const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a lookup waits for one poll while the namespace is not open yet.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Covers projects and tokens, including their name and account indexes.
@@ -140,6 +142,7 @@ impl Projects {
 
     /// Polls until the namespace can be opened.
     async fn poll_until_open(&self, config: &MetadataConfig, credentials: &Credentials) {
+        let started = Instant::now();
         loop {
             let state = match open_shared(config, NAMESPACE, credentials.clone()).await {
                 Ok(store) => CacheState::Records(Arc::new(Records::new(store))),
@@ -153,11 +156,15 @@ impl Projects {
                 }
             };
             let is_open = matches!(state, CacheState::Records(_));
+            let delay = match state {
+                CacheState::Loading => (started.elapsed() / 10).clamp(LOADING_POLL_INTERVAL, POLL_INTERVAL),
+                _ => POLL_INTERVAL,
+            };
             self.0.state.send_replace(state);
             if is_open {
                 return;
             }
-            let _notified = timeout(POLL_INTERVAL, self.0.poll_requested.notified()).await;
+            let _notified = timeout(delay, self.0.poll_requested.notified()).await;
         }
     }
 }

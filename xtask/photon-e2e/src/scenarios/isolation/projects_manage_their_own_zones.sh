@@ -43,6 +43,8 @@ as b dns zone create cdn.example
 as b dns record create cdn.example www A 192.0.2.66
 stop n1 TERM
 up
+eventually as a lb list
+eventually as b dns zone list
 eventually prints 192.0.2.66 lookup b www.cdn.example
 prints 192.0.2.66 public www.cdn.example
 is_forwarded a www.cdn.example
