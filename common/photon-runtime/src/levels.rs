@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = INSTANCE_PROTECTION;
+pub const CURRENT: u32 = DISASTER_RECOVERY;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -10,3 +10,6 @@ pub const PROJECT_ISOLATION: u32 = 2;
 /// The level that adds incremental replicas, the fencing time setting, storage pools, disk I/O limits and
 /// Windows instances.
 pub const INSTANCE_PROTECTION: u32 = 3;
+
+/// The level that adds the control component, backups of all data, recorded maintenance and agreed time.
+pub const DISASTER_RECOVERY: u32 = 4;
