@@ -1,0 +1,56 @@
+//! Delivers a notification as an HTTP request.
+
+use std::sync::Arc;
+
+use http::{Request, header};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use ring::hmac;
+use rustls::{ClientConfig, RootCertStore};
+
+use super::{
+    channel::{BoxError, Channel},
+    ledger::Event,
+};
+
+pub(super) async fn send(channel: &Channel, event: &Event) -> Result<(), BoxError> {
+    let mut document = serde_json::to_value(event)?;
+    document["text"] = chat_text(event).into();
+    let body = document.to_string();
+    let mut request = Request::post(channel.uri())
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::USER_AGENT, concat!("PhotonCloud/", env!("CARGO_PKG_VERSION")));
+    if !channel.secret.is_empty() {
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, channel.secret.as_bytes()), body.as_bytes());
+        let hex: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        request = request.header("x-photon-signature", format!("sha256={hex}"));
+    }
+    let client = Client::builder(TokioExecutor::new()).build(connector(channel)?);
+    let status = client.request(request.body(body)?).await?.status();
+    if status.is_success() { Ok(()) } else { Err(format!("it answered {status}").into()) }
+}
+
+/// The field that chat services display. Users' names in it must not become links or mentions.
+fn chat_text(event: &Event) -> String {
+    let text = format!("{}\n{}", event.title(), event.message);
+    format!("```\n{}\n```", text.replace('`', "'").replace('<', "‹").replace('>', "›"))
+}
+
+fn connector(channel: &Channel) -> Result<HttpsConnector<HttpConnector>, rustls::Error> {
+    let mut certificates = channel.trusted();
+    if certificates.is_empty() && channel.uri().scheme_str() == Some("https") {
+        certificates = rustls_native_certs::load_native_certs().certs;
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    Ok(HttpsConnector::from((tcp, config)))
+}
