@@ -21,6 +21,7 @@ mod deprecated;
 mod endpoint;
 mod error;
 mod lists;
+mod locks;
 mod meter;
 pub mod multipart;
 mod objects;
@@ -54,6 +55,7 @@ pub use self::{
     connection::{OpenError, Trusted},
     error::S3Error,
     lists::{Bucket, Listed, Pages},
+    locks::Lock,
     meter::{Attempt, Meter},
     objects::{ObjectDownload, ObjectRef, text},
     payload::Data,
@@ -108,6 +110,8 @@ pub struct S3 {
     active_uploads: Mutex<Vec<Upload>>,
     /// A hint for the user, appended to certificate errors.
     certificate_hint: &'static str,
+    /// Added to every request.
+    headers: HeaderMap,
 }
 
 impl fmt::Debug for S3 {
@@ -139,6 +143,7 @@ impl S3 {
             has_responded: AtomicBool::new(false),
             active_uploads: Mutex::default(),
             certificate_hint: "",
+            headers: HeaderMap::new(),
         })
     }
 
@@ -146,6 +151,21 @@ impl S3 {
     #[must_use]
     pub fn with_certificate_hint(self, certificate_hint: &'static str) -> Self {
         Self { certificate_hint, ..self }
+    }
+
+    /// Returns a client that shares this one's connections, and adds `headers` to every request.
+    #[must_use]
+    pub fn with_headers(&self, headers: HeaderMap) -> Self {
+        Self {
+            http: self.http.clone(),
+            account: Mutex::new(self.account()),
+            default_endpoint: self.default_endpoint.clone(),
+            redirects: Mutex::new(self.redirects.lock().clone()),
+            has_responded: AtomicBool::new(self.has_responded.load(Ordering::Relaxed)),
+            active_uploads: Mutex::default(),
+            certificate_hint: self.certificate_hint,
+            headers,
+        }
     }
 
     /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is
@@ -174,7 +194,9 @@ impl S3 {
     ) -> Result<Response<Incoming>, S3Error> {
         let endpoint = self.endpoint_for(spec.bucket);
         let now = OffsetDateTime::now_utc();
-        let request = request::build_signed(spec, &endpoint, &self.account(), &payload, now)?;
+        let mut extended = spec.clone();
+        extended.headers.extend(self.headers.clone());
+        let request = request::build_signed(&extended, &endpoint, &self.account(), &payload, now)?;
         let watchdog = payload.body.watchdog.clone();
         let response = tokio::select! {
             response = self.http.request(request.map(|()| payload.body)) => response,

@@ -191,14 +191,15 @@ impl S3 {
         self.send(spec, bytes, data).await.map(drop)
     }
 
-    /// Sends data with a trailing checksum, unless the request has a `Content-MD5` header.
+    /// Sends data with a trailing checksum, unless a header already has one.
     pub(crate) async fn send(
         &self,
         mut spec: RequestSpec<'_>,
         bytes: u64,
         data: Data,
     ) -> Result<HeaderMap, S3Error> {
-        if spec.headers.contains_key(MD5) {
+        let has_checksum = spec.headers.keys().any(|name| name.as_str().starts_with("x-amz-checksum-"));
+        if has_checksum || spec.headers.contains_key(MD5) {
             return self.send_payload(&spec, Payload::plain(data, bytes)).await;
         }
         let encoding = match text(&spec.headers, CONTENT_ENCODING.as_str()) {

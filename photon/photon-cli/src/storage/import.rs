@@ -1,26 +1,27 @@
 //! `photon storage import`: copies buckets and their contents from another S3 service.
 //!
 //! The import keeps no state: it compares the source with the destination. Rerunning an interrupted import
-//! therefore copies only missing or changed objects.
+//! therefore copies only missing, changed or unreadable objects.
 
 mod bucket;
 mod keys;
-
 mod plan;
+mod route;
 mod settings;
 
 use std::{env, fs, path::PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
-use lightningstor_client::{Account, S3, Trusted};
+use lightningstor_client::{Account, Pages, S3, Trusted};
 use photon_runtime::{
     operator::Misuse,
     output::{Output, Row},
 };
 use serde::Serialize;
 
+use self::route::Route;
 use super::{local_cloud::Cloud, open, progress::Progress};
 use crate::connect::LightningStor;
 
@@ -31,9 +32,12 @@ const SESSION_TOKEN_ENV: &str = "AWS_SESSION_TOKEN";
 /// The source S3 service and the buckets to import.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// Buckets to import. Default: all that the access key can list.
+    /// Buckets to import, or one BUCKET/PREFIX with --to. Default: all that the access key can list.
     #[arg(value_name = "BUCKET")]
     buckets: Vec<String>,
+    /// Destination bucket for a single source. A prefix is removed from the keys.
+    #[arg(long, value_name = "BUCKET")]
+    to: Option<String>,
     /// Source S3 endpoint.
     #[arg(long, value_name = "URL")]
     from: String,
@@ -49,6 +53,15 @@ pub(crate) struct Import {
     /// CA certificate for the source (PEM). Default: the system trust store.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Delete objects that the source does not have, instead of reporting them.
+    #[arg(long, requires = "buckets")]
+    delete: bool,
+    /// Read existing copies to the end to find lost data. Default: only their first block.
+    #[arg(long)]
+    verify: bool,
+    /// Do not copy retention periods and legal holds.
+    #[arg(long)]
+    without_locks: bool,
 }
 
 /// The result of importing one bucket.
@@ -60,6 +73,9 @@ struct BucketRow {
     unchanged: u64,
     failed: u64,
     copied_bytes: u64,
+    /// Objects and versions that only the destination has.
+    extra: u64,
+    deleted: u64,
     /// Whether the bucket was imported without failures.
     complete: bool,
 }
@@ -119,6 +135,26 @@ impl Import {
         open(account, &self.ca.clone().map_or(Trusted::System, Trusted::Ca))
     }
 
+    async fn routes(&self, source: &S3) -> Result<Vec<Route>> {
+        let mut routes = Vec::new();
+        for name in self.bucket_names(source).await? {
+            let route = Route::parse(&name, self.to.as_deref())?;
+            // A mistyped source must neither pass as complete nor empty the destination.
+            if self.delete || !route.prefix.is_empty() {
+                let has_versions =
+                    source.versioning(&route.source).await.is_ok_and(|status| status.is_some());
+                let mut pages = Pages::new(source, &route.source, &route.prefix, has_versions);
+                let page = pages.next().await.with_context(|| format!("cannot list {name}"))?;
+                ensure!(
+                    page.is_some_and(|page| !page.is_empty()) || !pages.is_at_end(),
+                    Misuse(format!("{name} has no objects at the source, and nothing was changed"))
+                );
+            }
+            routes.push(route);
+        }
+        Ok(routes)
+    }
+
     /// Returns the buckets given on the command line or, by default, all source buckets.
     async fn bucket_names(&self, source: &S3) -> Result<Vec<String>> {
         if !self.buckets.is_empty() {
@@ -146,13 +182,17 @@ pub(super) async fn run(
     context: Option<&str>,
     output: Output,
 ) -> Result<()> {
+    ensure!(
+        import.to.is_none() || import.buckets.len() == 1,
+        Misuse("--to needs exactly one source bucket".to_owned())
+    );
     let source = import.source()?;
     let cloud = Cloud::open(client, context).await?;
     let progress = Progress::new(None);
     let import_all = async {
         let mut rows = Vec::new();
-        for bucket in import.bucket_names(&source).await? {
-            rows.push(bucket::import(&bucket, &source, &cloud.s3, &progress).await);
+        for route in import.routes(&source).await? {
+            rows.push(Box::pin(bucket::import(&route, &import, &source, &cloud.s3, &progress)).await);
         }
         Ok::<_, anyhow::Error>(rows)
     };

@@ -1,9 +1,13 @@
 //! Plans an import by comparing the listings of both sides. Pure.
 
+use std::collections::HashSet;
+
 use lightningstor_client::{Listed, copy::is_md5};
 
 /// The length of `2026-12-18T05:20:54`. Not all servers report sub-second precision.
 const TIMESTAMP_SECONDS_LEN: usize = 19;
+/// Replaces the size of a version whose data is lost, so that it matches no source version.
+pub(super) const LOST_BYTES: u64 = u64::MAX;
 
 /// Returns the source versions to copy: those after the last one that exists at the destination. Both lists
 /// are ordered oldest first. An unversioned object counts as a single version.
@@ -16,16 +20,31 @@ pub(super) fn missing<'a>(source: &'a [Listed], existing: &[Listed]) -> &'a [Lis
             && existing.iter().any(|older| older.etag == source.etag);
         is_copy(source, newest) && !is_older
     });
-    let mut existing = existing.iter();
-    // The destination may have extra versions in between, which were written locally or have since been
-    // deleted at the source.
-    let copied_count =
-        source.iter().take_while(|source| existing.any(|existing| is_copy(source, existing))).count();
+    let copied_count = copies(source, existing).count();
     // The source may have deleted its newest version or marker since the last import. The previous one is
     // then copied again to make it current at the destination too.
     let copied_count =
         if is_current { copied_count } else { copied_count.min(source.len().saturating_sub(1)) };
     source.get(copied_count..).unwrap_or_default()
+}
+
+/// Pairs the oldest source versions with their copies, up to the first that has none.
+pub(super) fn copies<'a>(
+    source: &'a [Listed],
+    existing: &'a [Listed],
+) -> impl Iterator<Item = (&'a Listed, &'a Listed)> {
+    let mut existing = existing.iter();
+    // The destination may have extra versions in between, which were written locally or have since been
+    // deleted at the source.
+    source.iter().map_while(move |source| Some((source, existing.find(|copy| is_copy(source, copy))?)))
+}
+
+/// Returns the destination's versions whose data no source version has.
+pub(super) fn extra<'a>(source: &'a [Listed], existing: &'a [Listed]) -> impl Iterator<Item = &'a Listed> {
+    let etags: HashSet<_> = source.iter().map(|version| &version.etag).collect();
+    let matched: HashSet<_> = copies(source, existing).map(|(_, copy)| &copy.version).collect();
+    let versions = existing.iter().filter(|version| version.version.is_some() && !version.is_marker);
+    versions.filter(move |version| !etags.contains(&version.etag) && !matched.contains(&version.version))
 }
 
 /// Whether `existing` is a copy of `source`.
@@ -110,6 +129,22 @@ mod tests {
         assert_eq!(count(&[version(B, 10), version(A, 11), marker(12), version(B, 13), version(B, 14)]), 1);
         // A version with a matching ETag counts as copied regardless of timestamps.
         assert_eq!(count(&[version(A, 0), marker(0)]), 2);
+    }
+
+    #[test]
+    fn lost_version_is_copied_again_with_its_successors() {
+        let source = [version(A, 1), version(B, 2)];
+        let lost = Listed { bytes: LOST_BYTES, ..version(A, 11) };
+        let existing = [lost, version(B, 12), version(A, 13), version(B, 14)];
+        assert_eq!(missing(&source, &existing[..2]), source);
+        assert_eq!(missing(&source, &existing), []);
+    }
+
+    #[test]
+    fn version_deleted_at_the_source_is_extra() {
+        let source = [version(B, 2), version("1-3", 3)];
+        let existing = [version(A, 11), version(B, 12), marker(13), version("2-2", 14)];
+        assert_eq!(extra(&source, &existing).collect::<Vec<_>>(), [&existing[0]]);
     }
 
     #[test]

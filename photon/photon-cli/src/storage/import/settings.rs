@@ -2,6 +2,7 @@
 
 use lightningstor_client::{S3, S3Error};
 
+use super::route::Route;
 use crate::storage::progress::Progress;
 
 /// The S3 subresource name and display name of each setting.
@@ -14,18 +15,30 @@ const PUBLIC_ACCESS: &str = "publicAccessBlock";
 ///
 /// Fails if either server is unavailable or the destination rejects a setting. After a rejection, the
 /// remaining settings are still copied.
-pub(super) async fn copy(bucket: &str, from: &S3, to: &S3, progress: &Progress) -> Result<(), S3Error> {
+pub(super) async fn copy(route: &Route, from: &S3, to: &S3, progress: &Progress) -> Result<(), S3Error> {
+    let bucket = &route.destination;
+    if matches!(from.setting(&route.source, "encryption").await, Ok(Some(_)))
+        && matches!(to.setting(bucket, "encryption").await, Ok(None))
+    {
+        progress.print_line(&format!("{bucket}: its default encryption is not copied"));
+    }
     let mut outcome = Ok(());
     for (setting, name) in SETTINGS {
         let report_error =
             |error: &S3Error| progress.print_line(&format!("{bucket}: could not copy its {name}: {error}"));
-        match from.setting(bucket, setting).await {
+        match from.setting(&route.source, setting).await {
             Ok(None) => {}
+            Ok(Some(_)) if setting == "policy" && route.source != *bucket => {
+                progress.print_line(&format!(
+                    "{bucket}: the policy is not copied, because it names {}",
+                    route.source
+                ));
+            }
             Ok(Some(document)) => {
                 let mut result = to.set(bucket, setting, &document).await;
                 let is_blocked =
                     result.as_ref().is_err_and(|error| error.to_string().contains("BlockPublicPolicy"));
-                if is_blocked && allows_public_access(bucket, from).await {
+                if is_blocked && allows_public_access(&route.source, from).await {
                     to.unset(bucket, PUBLIC_ACCESS).await?;
                     progress.print_line(&format!("{bucket} is public here, as it is at the source"));
                     result = to.set(bucket, setting, &document).await;

@@ -10,7 +10,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    23 objects::acknowledged_objects_survive_kills "python3",
     Gate Flaredb    25 objects::applications_work_with_scoped_keys_acls_and_proxies "root ip python3 docker-registry nft iptables qemu-system-x86_64 qemu-img",
     Gate Embedded   33 objects::bucket_import_resumes_after_interruption "python3",
-    Full Flaredb   120 objects::replication_to_minio_converges_after_kills "root ip python3",
+    Full Flaredb    40 objects::import_keeps_protection_and_replaces_lost_data "root ip python3 micromamba",
+    Full Flaredb   120 objects::replication_to_minio_converges_after_kills "root ip python3 micromamba",
     Full Flaredb   600 objects::acknowledged_objects_survive_twenty_kills "python3",
     Full Flaredb   120 objects::requests_stay_fast_when_two_of_eight_nodes_die "python3" timed,
     Full Flaredb   900 objects::bucket_of_a_million_keys_is_listed_in_milliseconds "" timed,
@@ -34,4 +35,5 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Embedded  600 power_cuts::acknowledged_objects_survive_power_cuts "qemu-system-x86_64 busybox e2fsck" exclusive,
     Full Embedded  600 signatures::hundred_thousand_requests_that_botocore_signs_are_accepted "python3",
     Full Embedded    5 signatures::requests_that_botocore_signs_are_accepted "python3",
+    Full Flaredb    25 isolation::fast_clock_expires_no_objects "root ip jq cc python3 curl openssl",
 };

@@ -20,3 +20,9 @@ pub(in crate::scenarios) async fn replication_to_minio_converges_after_kills(run
     fs::write(run.dir.join("seed"), run.seed.to_string())?;
     script(run, "objects/applications/replication.sh").await
 }
+
+pub(in crate::scenarios) async fn import_keeps_protection_and_replaces_lost_data(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    symlink(install_peer_stores()?, run.dir.join("stores"))?;
+    script(run, "objects/applications/imports.sh").await
+}
