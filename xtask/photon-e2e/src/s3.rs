@@ -5,21 +5,17 @@
 mod connection;
 mod write_id;
 
-use std::{path::PathBuf, process::Command};
-
 use anyhow::{Context as _, Result};
 use lightningstor_sigv4::{Endpoint, Request, Signer};
 use serde::Deserialize;
 use time::OffsetDateTime;
+pub(crate) use xtask::peer_stores::install as install_peer_stores;
 
 pub(crate) use self::{
     connection::{Connection, HttpResponse},
     write_id::{WRITE_ID_HEADER, data, parse_listing, verified_write_id},
 };
-use crate::{
-    cloud::Cloud,
-    scenarios::suites::{cached_dir, run_in_dir},
-};
+use crate::cloud::Cloud;
 
 /// The payload hash for a request whose body is not signed.
 pub(crate) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
@@ -107,15 +103,6 @@ impl Key {
     fn host(&self) -> &str {
         self.endpoint.trim_start_matches("http://")
     }
-}
-
-/// Returns a directory with MinIO and SeaweedFS in `bin`, installing them from conda-forge on first use.
-pub(crate) fn install_peer_stores() -> Result<PathBuf> {
-    let create = "create --yes --quiet --prefix ./env --channel conda-forge minio-server=2025.01.20.14.49.07 seaweedfs=4.18";
-    let cache_dir = cached_dir("minio-2025.01.20-seaweedfs-4.18", |dir| {
-        run_in_dir(dir, Command::new("micromamba").args(create.split(' '))).map(drop)
-    });
-    Ok(cache_dir?.join("env"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub mod cache;
 pub mod image;
 pub mod needs;
 pub mod package;
+pub mod peer_stores;
 pub mod process;
 pub mod runner;
 pub mod selection;

@@ -20,11 +20,15 @@ pub const ROOT: &str = "root";
 /// The checker of the Rust API. Debian has no package of it, so `cargo xtask setup --tier full` compiles it.
 pub const SEMVER_CHECKS: &str = "cargo-semver-checks";
 
+/// The installer of conda-forge's programs, such as MinIO. Debian has no package of it.
+pub const MICROMAMBA: &str = "micromamba";
+
 /// External programs, or files by their absolute path, with their Debian packages.
 pub const PROGRAMS: &[(&str, &str)] = &[
     ("age", "age"),
     ("/usr/include/bpf/bpf_helpers.h", "libbpf-dev"),
     ("/usr/lib/postgresql", "postgresql"),
+    ("/usr/lib/python3/dist-packages/aiosmtpd", "python3-aiosmtpd"),
     ("/usr/lib/ISOLINUX", "isolinux syslinux-common"),
     ("/usr/share/OVMF", "ovmf"),
     ("bindfs", "bindfs"),
@@ -41,6 +45,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("dbus-daemon", "dbus"),
     ("dhclient", "isc-dhcp-client"),
     ("dhcpcd", "dhcpcd-base"),
+    ("delv", "bind9-dnsutils"),
     ("dig", "bind9-dnsutils"),
     ("dnsperf", "dnsperf"),
     ("docker", "docker.io"),
@@ -140,6 +145,7 @@ fn is_met(need: &str) -> Result<bool> {
     static HAS_VENV: LazyLock<bool> = LazyLock::new(|| succeeds("python3", &["-c", "import ensurepip"]));
     Ok(match need {
         ROOT => is_privileged(),
+        MICROMAMBA => on_path(need),
         "python3" => *HAS_VENV,
         SEMVER_CHECKS => succeeds("cargo", &["semver-checks", "--version"]),
         // rustup's proxies exist without their components.
@@ -175,6 +181,9 @@ pub fn package(program: &str) -> Option<&'static str> {
 /// The command line that provides all missing needs.
 pub fn remedy(missing: &[String]) -> String {
     let lacks_root = missing.iter().any(|need| need == ROOT);
+    if missing.iter().any(|need| need == MICROMAMBA) {
+        return "cargo xtask setup --tier full  # with micromamba in PATH".to_owned();
+    }
     if missing.iter().any(|need| need == SEMVER_CHECKS) {
         let rerun = if lacks_root { " && cargo xtask test --tier full  # as root" } else { "" };
         return format!("cargo xtask setup --tier full{rerun}");

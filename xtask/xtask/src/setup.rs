@@ -96,7 +96,15 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
 /// Installs the prerequisites of a tier.
 pub(crate) fn for_tier(tier: Tier) -> Result<()> {
     run(Scope::Test)?;
-    if tier != Tier::Full || needs::missing(&[needs::SEMVER_CHECKS])?.is_empty() {
+    if tier != Tier::Full {
+        return Ok(());
+    }
+    if on_path(needs::MICROMAMBA) {
+        xtask::peer_stores::install()?;
+    } else {
+        progress::print_line("scenarios with MinIO are skipped until micromamba is installed");
+    }
+    if needs::missing(&[needs::SEMVER_CHECKS])?.is_empty() {
         return Ok(());
     }
     let mut cargo = Command::new("cargo");

@@ -64,23 +64,10 @@ async fn run_suites(
 
 /// Returns the cache directory `name`, calling `populate` to fill it on first use.
 pub(crate) fn cached_dir(name: &str, populate: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    let suites = cache::dir()?.join("suites");
-    fs::create_dir_all(&suites)?;
-    // Another scenario may be populating the same directory.
-    let lock = fs::File::create(suites.join(format!("{name}.lock")))?;
-    lock.lock()?;
-    let dir = suites.join(name);
-    let ready = dir.join("ready");
-    if !ready.exists() {
+    cache::suite(name, |dir| {
         tracing::info!(name, "fetching a suite");
-        if dir.exists() {
-            fs::remove_dir_all(&dir)?;
-        }
-        fs::create_dir_all(&dir)?;
-        populate(&dir).with_context(|| format!("{name} cannot be fetched and built"))?;
-        fs::write(ready, "")?;
-    }
-    Ok(dir)
+        populate(dir)
+    })
 }
 
 /// Runs a command in `dir` and returns its stdout. Fails on a non-zero exit status.
