@@ -1,18 +1,23 @@
 //! Runs admin commands against the cloud in a data directory, regardless of the user's current context.
 
 mod chainfire;
+mod services;
 
 use std::{
     env, fs,
     net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
     process::Command,
+    sync::Mutex,
     thread::sleep,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, ensure};
-use photon_runtime::output::remark;
+use anyhow::{Context as _, Result, bail, ensure};
+use photon_runtime::{
+    operator::{Context, Contexts},
+    output::remark,
+};
 
 use crate::{
     binaries::{Binaries, Servers},
@@ -20,12 +25,13 @@ use crate::{
     layout::{Database, Layout},
     paths::Paths,
     plan::plan,
-    process::Process,
+    process::{Process, configure_child_signals},
     readiness,
 };
 
 /// How long FlareDB may take to open its data.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
+const SHARED_SLOTS: usize = 64;
 
 /// A private temporary directory for one backup or restore, inside the data directory. Removed on drop.
 #[derive(Debug)]
@@ -33,6 +39,7 @@ pub struct Workspace {
     pub(crate) paths: Paths,
     pub(crate) servers: Servers,
     binaries: Binaries,
+    dir: PathBuf,
     _lock: fs::File,
 }
 
@@ -43,6 +50,8 @@ pub struct Admin {
     pub layout: Layout,
     binaries: Binaries,
     context: PathBuf,
+    /// Temporary services by binary, which stop before the databases.
+    services: Mutex<Vec<(&'static str, Process)>>,
     /// Database processes started by this handle. They stop when it is dropped.
     databases: Vec<Process>,
 }
@@ -63,16 +72,34 @@ impl Workspace {
             lock.lock()?;
         }
         let dir = paths.data.join(Self::DIR_NAME);
+        Self::create(paths, servers, dir, lock)
+    }
+
+    fn create(paths: Paths, servers: Servers, dir: PathBuf, lock: fs::File) -> Result<Self> {
         if dir.exists() {
             fs::remove_dir_all(&dir)?;
         }
         create_private_dir(&dir)?;
-        Ok(Self {
-            binaries: Binaries::link(&dir, &env::current_exe()?, servers)?,
-            paths,
-            servers,
-            _lock: lock,
-        })
+        let binaries = Binaries::link(&dir, &env::current_exe()?, servers)?;
+        Ok(Self { paths, servers, binaries, dir, _lock: lock })
+    }
+
+    /// Creates a workspace for a command that may run beside a backup or restore.
+    ///
+    /// # Errors
+    /// If the data directory cannot be written, or 64 such commands are running.
+    pub fn open_unlocked(data: Option<&Path>, servers: Servers) -> Result<Self> {
+        let paths = Paths::find(data)?;
+        // Slots are reused, so the next command removes the files of a killed one.
+        for slot in 0..SHARED_SLOTS {
+            let slot_dir = paths.data.join(format!("{}.{slot}", Self::DIR_NAME));
+            create_private_dir(&slot_dir)?;
+            let lock = fs::File::open(&slot_dir)?;
+            if lock.try_lock().is_ok() {
+                return Self::create(paths, servers, slot_dir.join("files"), lock);
+            }
+        }
+        bail!("{SHARED_SLOTS} backup commands are running in {}; wait for one to end", paths.data.display())
     }
 
     /// Returns the cloud's data directory.
@@ -82,7 +109,7 @@ impl Workspace {
 
     /// Returns the path for a temporary file or directory.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.paths.data.join(Self::DIR_NAME).join(name)
+        self.dir.join(name)
     }
 
     /// Returns true if the data directory already belongs to a cloud.
@@ -108,6 +135,7 @@ impl Workspace {
             layout,
             binaries: self.binaries.clone(),
             context: self.path(context),
+            services: Mutex::default(),
             databases: Vec::new(),
         };
         admin.run("photon", &admin.layout.context_command("local"))?;
@@ -146,12 +174,21 @@ impl Drop for Workspace {
 }
 
 impl Admin {
+    /// Returns the operator's context for this cloud.
+    pub fn context(&self) -> Result<Context> {
+        let contexts = Contexts::read(&self.context)?;
+        let (_, context) = contexts.select(None)?;
+        Ok(context.clone())
+    }
+
     /// Runs `photon`, `flaredb` or `chainfire` and returns its stdout.
     ///
     /// # Errors
     /// If the program fails. The error contains its stderr.
     pub fn run<A: AsRef<std::ffi::OsStr>>(&self, program: &str, arguments: &[A]) -> Result<String> {
         let mut command = Command::new(self.binaries.path(program));
+        // A command that outlived a killed restore would race with the next attempt.
+        configure_child_signals(&mut command);
         self.binaries.output(program, command.args(arguments).env_clear().env("PHOTON_CONFIG", &self.context))
     }
 

@@ -131,7 +131,7 @@ impl Drop for Process {
 
 /// Clears the signal mask that the child would inherit, and has the kernel kill the child when the spawning
 /// thread exits.
-fn configure_child_signals(command: &mut Command) -> &mut Command {
+pub(crate) fn configure_child_signals(command: &mut Command) -> &mut Command {
     let prepare = || {
         SigSet::empty().thread_set_mask()?;
         prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from)

@@ -32,6 +32,9 @@ use crate::{
 
 /// Marks a recovery in progress. Contains the command that resumes it.
 const RECOVERY_MARKER_FILE: &str = "unfinished-recovery";
+const REBUILD_COMMAND: &str = "photon restore";
+/// The journal of a restore in place, which exists while the records are incomplete.
+pub const RESTORE_JOURNAL: &str = "unfinished-restore.json";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The inputs for rebuilding a node from a backup.
@@ -62,7 +65,19 @@ pub struct Recovery {
 pub(crate) fn ensure_finished(paths: &Paths) -> Result<()> {
     let command = fs::read_to_string(paths.data.join(RECOVERY_MARKER_FILE)).unwrap_or_default();
     ensure!(command.is_empty(), "a recovery of this node was interrupted; run `{command}` again");
+    ensure!(
+        !paths.data.join(RESTORE_JOURNAL).exists(),
+        "a restore of this cloud was interrupted; run `photon restore` again"
+    );
     Ok(())
+}
+
+impl Workspace {
+    /// Returns true if a rebuild of this node was interrupted.
+    pub fn is_rebuilding(&self) -> bool {
+        let command = fs::read_to_string(self.data().join(RECOVERY_MARKER_FILE));
+        command.is_ok_and(|command| command.starts_with(REBUILD_COMMAND))
+    }
 }
 
 impl Recovery {
@@ -78,7 +93,7 @@ impl Recovery {
             anyhow::Ok(LocalNode::first(name, address))
         });
         let node = node.transpose()?;
-        begin(paths, node.as_ref(), "photon restore --rebuild")?;
+        begin(paths, node.as_ref(), REBUILD_COMMAND)?;
         set_aside(paths)?;
         create_private_dir(&paths.pki())?;
         paths.credential_store().write_files(backup.keys)?;
@@ -99,6 +114,7 @@ impl Recovery {
     /// If this node is running or is not a voter, or if another voter is reachable.
     pub fn force_quorum(workspace: &Workspace) -> Result<Self> {
         let paths = &workspace.paths;
+        node::ensure_not_removed(paths)?;
         let old_layout = workspace.admin()?.layout;
         let node =
             LocalNode::read(paths)?.context("this cloud has only one host, and so no quorum to lose")?;
@@ -127,11 +143,12 @@ impl Recovery {
         Ok(Self { admin, deployment })
     }
 
-    /// Stops the databases and removes the recovery marker, so that `photon up` can start the node.
+    /// Stops the processes and removes the recovery marker, so that `photon up` can start the node.
     ///
     /// # Errors
     /// If the data directory cannot be written.
-    pub fn finish(self) -> Result<()> {
+    pub fn finish(mut self) -> Result<()> {
+        self.admin.stop_services()?;
         drop(self.admin);
         backends::accept_new_address(&self.deployment.layout)?;
         let data = &self.deployment.layout.folder;

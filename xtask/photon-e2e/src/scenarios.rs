@@ -53,6 +53,7 @@ pub(crate) mod suites;
 mod syscalls;
 mod systems;
 mod test_vm;
+mod total_loss;
 mod up;
 mod versions;
 mod writers;

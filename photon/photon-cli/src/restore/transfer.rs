@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,9 +14,10 @@ use metadata_store::{
     Namespace, SERVICES,
     maintenance::{EmbeddedAdmin, GateState, RestoreTarget},
 };
-use photon_up::admin::Workspace;
+use photon_up::admin::{Admin, Workspace};
 use serde::{Deserialize, Serialize};
 
+use super::Source;
 use crate::backup::{
     archive::Archive,
     dump,
@@ -73,6 +74,44 @@ pub(super) type Targets = Vec<(Namespace, Box<dyn RestoreTarget>)>;
 /// The services that keep their current records, with the reason.
 pub(super) type Skipped = BTreeMap<&'static str, &'static str>;
 
+/// Loads the whole backup into the source's scratch database, only to be read there.
+pub(super) async fn load(source: &Source<'_>) -> Result<()> {
+    let Source { workspace, archive, records, .. } = *source;
+    records.admin.snapshot("flaredb", "restore", &archive.flaredb)?;
+    let mut snapshot = None;
+    for service in SERVICES {
+        let mut file = archive.dump(service);
+        match archive.store_of(service, records).await? {
+            Store::Flaredb => continue,
+            Store::Chainfire => {
+                file = workspace.path("chainfire.records");
+                dump_chainfire(workspace, archive, &mut snapshot, service, &file).await?;
+            }
+            Store::Embedded(_) | Store::External => {}
+        }
+        records.delete_namespace(service).await?;
+        if file.exists() {
+            dump::load(&file, &*records.open(service.prefix).await?).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Dumps a service's records from the backup's ChainFire, which is started in `snapshot` on first use.
+async fn dump_chainfire(
+    workspace: &Workspace,
+    archive: &Archive,
+    snapshot: &mut Option<Admin>,
+    service: Namespace,
+    file: &Path,
+) -> Result<()> {
+    let admin = match snapshot {
+        Some(admin) => admin,
+        empty => empty.insert(workspace.scratch_chainfire(&archive.chainfire)?),
+    };
+    dump::save(&connect_chainfire(admin, service).await?.store(), service, file).await
+}
+
 impl Transfer<'_> {
     /// Loads the whole backup into the scratch database.
     pub(super) async fn stage(&self, archive: &Archive) -> Result<Skipped> {
@@ -89,11 +128,7 @@ impl Transfer<'_> {
             } else if origin.needs_dump() {
                 file = archive.dump(service);
             } else if origin == Store::Chainfire {
-                let admin = match &mut snapshot {
-                    Some(admin) => admin,
-                    empty => empty.insert(self.workspace.scratch_chainfire(&archive.chainfire)?),
-                };
-                dump::save(&connect_chainfire(admin, service).await?.store(), service, &file).await?;
+                dump_chainfire(self.workspace, archive, &mut snapshot, service, &file).await?;
             } else if is_migrated && self.scratch.migration(service).await?.is_none() {
                 dump::save(&*self.scratch.open(service.prefix).await?, service, &file).await?;
             } else {
@@ -152,6 +187,16 @@ impl Transfer<'_> {
             target.release().await?;
         }
         self.live.admin.snapshot("flaredb", "restore", &self.workspace.path(PREPARED_SNAPSHOT))
+    }
+
+    /// Returns the records that `split` took out to the scratch database.
+    pub(super) async fn rejoin(&self) -> Result<()> {
+        for service in SERVICES.into_iter().filter(|service| *self.live.store_for(*service) != Store::Flaredb)
+        {
+            self.scratch.delete_namespace(service).await?;
+            dump::load(&self.dump_file(service), &*self.scratch.open(service.prefix).await?).await?;
+        }
+        Ok(())
     }
 
     fn skip_reason(

@@ -1,0 +1,93 @@
+//! Restores one bucket, zone or instance into a running cloud.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{ArgGroup, Args};
+use photon_projects::{Editor, NAMESPACE};
+use photon_up::admin::Workspace;
+
+use super::{Cloud, DRY_RUN_RESULT, Restore, Selection, Source, gaps, instances, objects, transfer, zones};
+use crate::{
+    backup::{
+        RESTORE_JOURNAL,
+        source::Opened,
+        stores::{StoreMap, Stores},
+    },
+    outcome::report,
+};
+
+/// The options that select one resource.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("resource").conflicts_with_all(["rebuild", "address", "workers", "with_revoked"])))]
+pub(super) struct ResourceOptions {
+    /// Restore only this bucket, into the running cloud.
+    #[arg(long, value_name = "NAME", group = "resource")]
+    bucket: Option<String>,
+    /// Restore only this DNS zone, into the running cloud.
+    #[arg(long, value_name = "NAME", group = "resource")]
+    zone: Option<String>,
+    /// Restore only this instance or detached volume, into the running cloud.
+    #[arg(long, visible_alias = "volume", value_name = "NAME", group = "resource")]
+    instance: Option<String>,
+    /// The project that owns the resource in the backup.
+    #[arg(long, value_name = "NAME", requires = "resource")]
+    project: Option<String>,
+    /// Restore the resource as a copy with this name.
+    #[arg(long = "as", value_name = "NAME", requires = "resource")]
+    new_name: Option<String>,
+}
+
+impl ResourceOptions {
+    pub(super) fn name(&self) -> Option<&str> {
+        self.bucket.as_deref().or(self.zone.as_deref()).or(self.instance.as_deref())
+    }
+}
+
+pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restore, name: &str) -> Result<()> {
+    ensure!(
+        !workspace.is_rebuilding() && !workspace.data().join(RESTORE_JOURNAL).exists(),
+        "a restore of the whole cloud was interrupted; run it again first"
+    );
+    let admin = workspace.admin()?;
+    ensure!(admin.is_running(), "the cloud is not running; start it with `photon up`");
+    let live = Stores::locate(&admin).await?;
+    let cloud = Cloud { stores: &live, is_new_host: false };
+    let scratch_admin = workspace.scratch()?;
+    let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
+    let source = Source::new(workspace, backup, &scratch);
+    Box::pin(transfer::load(&source)).await?;
+    let options = &restore.only;
+    let project = match &options.project {
+        Some(project) => Some(resolve_project(&scratch, &live, project).await?),
+        None => None,
+    };
+    let selection = Selection {
+        name: name.to_owned(),
+        project,
+        new_name: options.new_name.clone(),
+        dry_run: restore.dry_run,
+        yes: restore.yes,
+    };
+    let gaps = if options.bucket.is_some() {
+        Box::pin(objects::restore_one(&source, &cloud, &selection)).await?
+    } else if options.zone.is_some() {
+        Box::pin(zones::restore_one(&source, &cloud, &selection)).await?
+    } else {
+        Box::pin(instances::restore_one(&source, &cloud, &selection)).await?
+    };
+    if restore.dry_run {
+        gaps::print("The backup lacks:", &gaps);
+        ensure!(gaps.is_empty() || restore.allow_incomplete, "the restore would be incomplete");
+        return Ok(report(DRY_RUN_RESULT)?);
+    }
+    let success = format!("Restored {}.", options.new_name.as_deref().unwrap_or(name));
+    gaps::conclude(&gaps, restore.allow_incomplete, &success, &[])
+}
+
+/// Returns the project's ID. Its name may belong to another project by now.
+async fn resolve_project(backup: &Stores<'_>, live: &Stores<'_>, name: &str) -> Result<String> {
+    let earlier = Editor::new(backup.open(NAMESPACE.prefix).await?);
+    let project = earlier.project(name).await.context("cannot find the project in the backup")?;
+    let current = Editor::new(live.open(NAMESPACE.prefix).await?);
+    current.project(&project.id).await.context("cannot find the backup's project in this cloud")?;
+    Ok(project.id)
+}
