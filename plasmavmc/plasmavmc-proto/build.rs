@@ -5,7 +5,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let files = ["plasmavmc.proto", "copies.proto", "guests.proto", "imports.proto"]
+    let files = ["plasmavmc.proto", "archives.proto", "copies.proto", "guests.proto", "imports.proto"]
         .map(|name| format!("photon/plasmavmc/v1/{name}"));
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");

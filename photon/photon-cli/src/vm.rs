@@ -272,3 +272,12 @@ pub(crate) fn check_response<T>(
 ) -> Result<T> {
     errors::TRANSLATION.check_response(response, error_context)
 }
+
+/// Waits for an operation that another command has started.
+pub(crate) async fn wait_for_operation(
+    client: PlasmaVmc,
+    pending: plasmavmc_proto::v1::Operation,
+) -> Result<()> {
+    let session = Session { client, project: String::new(), output: Output::Table };
+    operation::wait_until_done(pending, &operation::Wait { no_wait: false }, &session).await.map(drop)
+}

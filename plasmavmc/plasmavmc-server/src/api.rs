@@ -1,6 +1,7 @@
 //! The control API: thin handlers over [`crate::editor`], [`crate::status`] and the node agent. A handler
 //! authorizes the request, resolves names and delegates. Business rules live elsewhere.
 
+mod archives;
 mod backups;
 mod concurrency;
 mod consoles;

@@ -11,6 +11,7 @@
 //! references all of its chunks, so backups can be deleted independently. The manifest is written last.
 
 mod chunks;
+mod description;
 mod index;
 mod prune;
 mod repository;
@@ -22,12 +23,13 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     chunks::{Chunk, Uploader},
+    description::{Description, restored_volume_id, serial_number},
     index::DiskIndex,
     prune::Lock,
     repository::Repository,
     targets::{LOCAL, Targets},
 };
-use crate::{hardware::Hardware, io_limits::IoLimits};
+use crate::{hardware::Hardware, io_limits::IoLimits, networks::SavedPort};
 
 /// The version of this layout.
 pub(crate) const FORMAT: u32 = 1;
@@ -51,6 +53,11 @@ pub(crate) struct Manifest {
     pub(crate) read_bytes: u64,
     pub(crate) transferred_bytes: u64,
     pub(crate) created_unix_ms: u64,
+    /// The position among the instance's backups at this target, whatever the clock. 0 in earlier releases.
+    #[serde(default)]
+    pub(crate) sequence: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ports: Vec<SavedPort>,
 }
 
 /// A disk in a backup. Digests are hex-encoded.
@@ -64,6 +71,8 @@ pub(crate) struct ManifestDisk {
     /// Empty for the default storage pool.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) pool: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) name: String,
 }
 
 impl Manifest {

@@ -2,7 +2,7 @@
 //!
 //! If the node returns, it stops the remaining guests and finds the deletion records for their volumes.
 
-use photon_records::read;
+use photon_records::{read, unix_ms};
 use tonic::Status;
 
 use crate::{
@@ -14,11 +14,12 @@ use crate::{
     networks::Networks,
 };
 
-/// Removes the records and ports of a node's instances whose deletion was requested at or before the cutoff.
+/// Removes the records and ports of a node's instances whose deletion was requested at least `delay_ms`
+/// ago. A request that is as far in the future was timed by a wrong clock, and also counts.
 pub(crate) async fn finish(
     (editor, networks): (&Editor, &Networks),
     author: &Author,
-    (node, cutoff_unix_ms): (&str, u64),
+    (node, delay_ms): (&str, u64),
 ) -> Result<(), Status> {
     let result = read::<ReservedRecord>(editor.store(), &keys::reserved(node)).await;
     let reserved = result.map_err(EditError::from)?.map(|(_, record)| record).unwrap_or_default();
@@ -30,7 +31,8 @@ pub(crate) async fn finish(
             result => result?.record,
         };
         // An instance that is migrating to this node is still its source node's responsibility.
-        if !record.is_going || record.machine != node || record.changed_unix_ms > cutoff_unix_ms {
+        if !record.is_going || record.machine != node || record.changed_unix_ms.abs_diff(unix_ms()) < delay_ms
+        {
             continue;
         }
         // Delete the ports first, because only the instance record lists them.

@@ -24,10 +24,12 @@ mod pools;
 mod power;
 mod projects;
 mod read;
+mod reclaims;
 mod recovery;
 mod removal;
 mod replicas;
 mod requests;
+mod restores;
 mod rollback;
 mod schedules;
 mod snapshots;
@@ -61,9 +63,11 @@ pub(crate) use self::{
     orphans::{AdoptVolume, DiscardVolume},
     power::{PowerAction, SetPower},
     projects::{CloseProject, LimitProject},
+    reclaims::ReclaimDisks,
     recovery::{EndLease, RecoverInstance, Recovery, SyncLeaseMode},
     removal::{DeleteInstance, PurgeInstance},
     replicas::{PlaceReplica, SetInSyncReplica},
+    restores::RestoreArchived,
     rollback::{FailedChange, RollBack},
     schedules::{RecordBackupAttempt, ScheduleBackups},
     snapshots::{

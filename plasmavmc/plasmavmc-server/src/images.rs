@@ -129,6 +129,16 @@ impl ImageError {
         }
     }
 
+    /// Whether object storage answers, but does not deliver the image's data.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        match self {
+            Self::Storage(S3Error::Broken(_) | S3Error::Changed) => true,
+            Self::Storage(error) => error.status().is_some() && error.is_retryable(),
+            Self::Fetch(cause) => cause.is_unreadable(),
+            _ => false,
+        }
+    }
+
     /// Whether retrying cannot help.
     pub(crate) fn is_permanent(&self) -> bool {
         match self {

@@ -8,6 +8,7 @@ pub(crate) mod device;
 mod lookup;
 mod orphans;
 mod ports;
+mod saved;
 
 use std::{error::Error as _, str::FromStr, time::Duration};
 
@@ -15,6 +16,7 @@ use photon_runtime::{ClientTls, ConfigError, Context, client::ClientError, error
 use prismnet_proto::v1::{networks_client::NetworksClient, ports_client::PortsClient};
 use tonic::{Code, Response, Status, transport::Channel};
 
+pub(crate) use self::{orphans::OrphanPort, saved::SavedPort};
 use crate::config::NetworksConfig;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

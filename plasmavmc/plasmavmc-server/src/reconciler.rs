@@ -7,6 +7,7 @@
 //! Guests keep running when this process exits, and the next process adopts them. Only one process manages
 //! them at a time, and it reports no status until it has found them all.
 
+mod archives;
 mod assignment;
 mod backoff;
 mod backup_views;
@@ -34,7 +35,12 @@ mod transfers;
 mod worker;
 mod workers;
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    fs::{File, TryLockError},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use metadata_store::Version;
 use photon_records::Informer;
@@ -88,6 +94,9 @@ const VERSION_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long background tasks, such as status reporting, may take to finish at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// `photon restore` locks this file in the data directory while it puts the disks of a new host back.
+const RESTORE_LOCK_FILE: &str = "restore.lock";
 
 /// The dependencies needed to start the reconciler.
 #[derive(Debug)]
@@ -169,6 +178,12 @@ impl Reconciler {
             shutdown: CancellationToken::new(),
         };
         let reconciler = Self { plans: plans.clone(), services: Arc::new(services) };
+        if is_being_restored(data_dir) {
+            tracing::info!("a restore is in progress, so this process starts no instances");
+            let task = publish_host(Arc::clone(&reconciler.services), host, context.shutdown.draining());
+            context.tasks.spawn("host", task);
+            return Ok(reconciler);
+        }
         let task = run_reconciler(Arc::clone(&reconciler.services), host, plans, context.clone());
         context.tasks.spawn_critical("reconciler", task);
         Ok(reconciler)
@@ -196,6 +211,17 @@ impl Reconciler {
     pub(crate) fn plan(&self) -> Arc<Plan> {
         Arc::clone(&self.plans.borrow())
     }
+}
+
+fn is_being_restored(data_dir: &Path) -> bool {
+    let lock = File::open(data_dir.join(RESTORE_LOCK_FILE));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+async fn publish_host(services: Arc<NodeServices>, host: HostRecord, shutdown: CancellationToken) {
+    let key = keys::host(&services.node);
+    let publisher = reports::publish_host(&key, &host, services.volumes.pools(), services.editor.store());
+    shutdown.run_until_cancelled(publisher).await;
 }
 
 /// Builds the record that advertises this node's capacity and capabilities.
@@ -307,12 +333,7 @@ fn spawn_background_tasks(
     tasks.spawn(async move {
         shared.reports.run_writer(&shared.node, shared.editor.store(), &shared.shutdown).await
     });
-    let shared = Arc::clone(services);
-    tasks.spawn(async move {
-        let key = keys::host(&shared.node);
-        let publisher = reports::publish_host(&key, &host, shared.volumes.pools(), shared.editor.store());
-        shared.shutdown.run_until_cancelled(publisher).await;
-    });
+    tasks.spawn(publish_host(Arc::clone(services), host, services.shutdown.clone()));
     let shutdown = services.shutdown.clone();
     tasks.spawn(async move {
         shutdown.run_until_cancelled(sweeper.run()).await;

@@ -69,9 +69,16 @@ impl Reports {
     /// Updates the message and progress of an instance's current operation.
     pub(crate) fn progress(&self, instance: Uuid, reason: &str, percent: u8) {
         let previous = self.0.latest.lock().get(&instance).cloned().flatten();
-        if let Some(previous) = previous {
+        // The reason for a failure stays visible until a retry succeeds.
+        if let Some(previous) = previous.filter(|previous| previous.state != GuestState::Failed) {
             self.set_status(instance, GuestRecord { reason: reason.to_owned(), percent, ..previous });
         }
+    }
+
+    /// Returns the reason if an instance has failed.
+    pub(crate) fn failure(&self, instance: Uuid) -> Option<String> {
+        let guest = self.0.latest.lock().get(&instance).cloned().flatten()?;
+        (guest.state == GuestState::Failed).then_some(guest.reason)
     }
 
     /// Returns the number of instances whose latest status is `state`.

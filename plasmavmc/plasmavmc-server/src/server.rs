@@ -14,8 +14,8 @@ use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         backups_server::BackupsServer, consoles_server::ConsolesServer, copies_server::CopiesServer,
-        groups_server::GroupsServer, guests_server::GuestsServer, images_server::ImagesServer,
-        imports_server::ImportsServer, instances_server::InstancesServer,
+        disk_archives_server::DiskArchivesServer, groups_server::GroupsServer, guests_server::GuestsServer,
+        images_server::ImagesServer, imports_server::ImportsServer, instances_server::InstancesServer,
         interfaces_server::InterfacesServer, key_pairs_server::KeyPairsServer,
         machines_server::MachinesServer, operations_server::OperationsServer,
         projects_server::ProjectsServer, replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
@@ -45,6 +45,7 @@ const STREAMS: &[&str] = &[
     "/photon.plasmavmc.v1.Consoles/OpenConsole",
     "/photon.plasmavmc.v1.Consoles/OpenScreen",
     "/photon.plasmavmc.v1.Copies/ReceiveGuest",
+    "/photon.plasmavmc.v1.DiskArchives/ReadDisks",
     "/photon.plasmavmc.v1.Transfers/CreateBackup",
     "/photon.plasmavmc.v1.Transfers/ExportVolume",
     "/photon.plasmavmc.v1.Transfers/CaptureImage",
@@ -56,6 +57,7 @@ const STREAMS: &[&str] = &[
 const FINISHING: &[&str] = &[
     "/photon.plasmavmc.v1.Images/ImportImage",
     "/photon.plasmavmc.v1.Imports/ImportDisks",
+    "/photon.plasmavmc.v1.DiskArchives/RestoreDisks",
     "/photon.plasmavmc.v1.Consoles/RunProgram",
     "/photon.plasmavmc.v1.Copies/ReceiveVolume",
     "/photon.plasmavmc.v1.Backups/DeleteBackup",
@@ -203,6 +205,7 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(ImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TransfersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(DiskArchivesServer::from_arc(Arc::clone(&api)))
         .internal(ReplicasServer::from_arc(Arc::clone(&api)))
         .internal(CopiesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

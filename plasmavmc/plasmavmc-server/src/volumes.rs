@@ -23,6 +23,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, ErrorKind},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -216,6 +217,18 @@ impl Volumes {
         Ok(header.disk_bytes)
     }
 
+    /// Returns a text that changes with the content of a volume that no guest has open.
+    pub(crate) async fn fingerprint(&self, id: Uuid) -> Result<String, VolumeError> {
+        let (file, header) = self.open(id).await?;
+        let metadata = run_blocking(move || file.metadata()).await?;
+        Ok(format!("{}:{}:{}.{}", metadata.ino(), header.disk_bytes, metadata.mtime(), metadata.mtime_nsec()))
+    }
+
+    /// Returns whether a prepared disk still has its file's backing image. A restored file has none.
+    pub(crate) fn is_current(&self, disk: &Disk) -> Result<bool, VolumeError> {
+        Ok(self.exists(disk.id)? && self.backing_image(disk.id)? == disk.base)
+    }
+
     /// Returns whether a volume contains a snapshot. Works while a guest is using the volume.
     pub(crate) async fn has_snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<bool, VolumeError> {
         if !self.exists(id)? {
@@ -229,7 +242,7 @@ impl Volumes {
     /// Creates an internal snapshot named after the ID `snapshot`.
     pub(crate) async fn snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
         let (file, _header) = self.open(id).await?;
-        modify(file, &["snapshot", "-q", "-c", &snapshot.to_string()], None).await
+        files::modify_snapshots(file, "-c", snapshot).await
     }
 
     /// Deletes a snapshot. Succeeds if the snapshot or the volume does not exist.
@@ -242,7 +255,7 @@ impl Volumes {
             Err(VolumeError::NoPool(_) | VolumeError::NotInPool(_)) => return Ok(()),
             result => result?,
         };
-        match modify(file, &["snapshot", "-q", "-d", &snapshot.to_string()], None).await {
+        match files::modify_snapshots(file, "-d", snapshot).await {
             Err(error) if is_snapshot_not_found(&error) => Ok(()),
             result => result,
         }

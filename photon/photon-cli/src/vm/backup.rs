@@ -37,7 +37,8 @@ enum BackupCommand {
         /// Filter by the name or ID that the instance had.
         instance: Option<String>,
     },
-    /// Create a new instance from a backup.
+    /// Create a new instance from a backup. It keeps its disk serial numbers, and its volume names and
+    /// addresses if they are free.
     Restore {
         /// Backup ID.
         backup: String,

@@ -9,6 +9,7 @@ use crate::{
     backups::{LOCAL, Manifest},
     editor::ScheduleBackups,
     metadata::{backups::TargetRecord, keys::Kind},
+    networks::SavedPort,
 };
 
 impl Api {
@@ -21,6 +22,7 @@ impl Api {
     pub(super) async fn backup_to_restore(
         &self,
         caller: &Caller,
+        project: &str,
         request: &mut v1::CreateInstanceRequest,
     ) -> Result<Option<Manifest>, Status> {
         if request.backup.is_empty() {
@@ -28,7 +30,16 @@ impl Api {
         }
         let repository = self.backups.open(&request.backup_target).await?;
         let scope = self.backup_scope(caller, "").await?;
-        let manifest = repository.find(&scope, &request.backup).await?;
+        let mut manifest = repository.find(&scope, &request.backup).await?;
+        let saved = std::mem::take(&mut manifest.ports);
+        if manifest.project == project && !request.has_no_interface {
+            let mut notes = Vec::new();
+            let ports = self.networks.restorable_ports(project, &saved, &mut notes).await?;
+            // If a network or security group is gone, as in another cloud, the defaults of a launch apply.
+            if notes.is_empty() {
+                manifest.ports = ports.into_iter().map(SavedPort::unprivileged).collect();
+            }
+        }
         for (requested, saved) in
             [(&mut request.cpus, manifest.cpus), (&mut request.memory_mib, manifest.memory_mib)]
         {

@@ -47,7 +47,12 @@ impl Api {
                 LaunchPlan::New(name) => name,
             };
             let id = Uuid::now_v7();
-            let nics = self.create_ports(&project, (id, &name), &request).await?;
+            let nics = match backup.as_ref().filter(|_| !request.has_no_interface) {
+                Some(Manifest { ports, .. }) => {
+                    self.networks.recreate_ports(&project, id, &name, &request.interfaces, ports).await?
+                }
+                None => self.create_ports(&project, (id, &name), &request).await?,
+            };
             let change = CreateInstance {
                 id,
                 request: &request,
@@ -94,7 +99,7 @@ impl Api {
         }
     }
 
-    async fn clean_up_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
+    pub(super) async fn clean_up_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
         if let Err(status) = self.networks.delete_ports(project, nics).await {
             // A node will garbage-collect the ports later.
             tracing::warn!(%instance, why = status.message(), "could not remove the ports of a missing instance");
@@ -153,7 +158,7 @@ impl Instances for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let mut request = request.into_inner();
         let project = self.projects.resolve(&caller, &request.project).await?;
-        let backup = self.backup_to_restore(&caller, &mut request).await?;
+        let backup = self.backup_to_restore(&caller, &project, &mut request).await?;
         // Run detached, so that a cancelled call does not leak ports.
         let creation = self.clone().create((project, caller.author()), request, backup, Vec::new());
         let stored = self.detached.run("instance creation", creation.boxed()).await?;

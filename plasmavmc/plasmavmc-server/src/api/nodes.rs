@@ -59,7 +59,7 @@ impl Machines for Api {
         let RemoveMachineRequest { machine: node } = request.into_inner();
         let author = caller.author();
         // Complete the node's pending deletions. Any other instance remains and blocks the removal.
-        deletions::finish((&self.editor, &self.networks), &author, (&node, u64::MAX)).await?;
+        deletions::finish((&self.editor, &self.networks), &author, (&node, 0)).await?;
         let change = RemoveNode { node };
         // Deleting the node's instance reports may take several commits.
         while !self.editor.edit(NO_PROJECT, &author, &change).await?.0 {}

@@ -56,7 +56,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 74, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 78, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -92,7 +92,8 @@ async fn other_projects_resources_are_not_found() {
             "ListMachines" | "CordonMachine" | "RemoveMachine" | "LimitProject" | "CloseProject"
             | "ListOrphanVolumes" | "ResolvePorts" | "AdoptVolume" | "DiscardVolume" | "OpenCopy"
             | "OpenReplica" | "ConfirmReplica" | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget"
-            | "DeleteBackupTarget" | "CloseCopy" | "DescribeGuest" => Code::PermissionDenied,
+            | "DeleteBackupTarget" | "CloseCopy" | "DescribeGuest" | "ReadDisks" | "FindDisks"
+            | "CheckRestore" | "RestoreDisks" => Code::PermissionDenied,
             "ListBackupTargets" => Code::Ok,
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,

@@ -6,17 +6,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use photon_records::unix_ms;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use uuid::Uuid;
 
 use super::{Repository, chunks::short_digest, repository::CONCURRENCY};
-use crate::metadata::keys;
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(60);
-/// An older lock is assumed to have been left by a crash.
-const EXPIRY_S: u64 = 600;
+/// A lock is assumed to have been left by a crash if its time differs by this much from that of a new lock.
+/// Both times are the target's, so the clocks of nodes do not matter.
+const EXPIRY: Duration = Duration::from_secs(600);
 
 /// The kind of a lock. Locks of the same kind do not exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,17 +37,24 @@ impl Repository {
             if lock == Lock::Backup { ("backup", "prune") } else { ("prune", "backup") };
         let new_key = || format!("locks/{instance}/{own_kind}/{}", Uuid::now_v7());
         let other_prefix = format!("locks/{instance}/{other_kind}/");
-        let mut key = new_key();
+        let first_key = new_key();
+        let mut key = first_key.clone();
         self.put(&key, Bytes::new()).await?;
         let exclusive = async {
-            for id in self.list(&other_prefix, keys::id_of).await? {
-                if id
-                    .get_timestamp()
-                    .is_some_and(|created_at| created_at.to_unix().0 + EXPIRY_S > unix_ms() / 1_000)
-                {
+            let prefix = format!("locks/{instance}/");
+            let parse = |name: &str, modified: &str| {
+                Some((format!("{prefix}{name}"), OffsetDateTime::parse(modified, &Rfc3339).ok()))
+            };
+            let locks = self.list_with_times(&prefix, parse).await?;
+            let now = locks.iter().find(|(key, _)| *key == first_key).and_then(|(_, time)| *time);
+            for (key, written_at) in locks {
+                if !key.starts_with(&other_prefix) {
+                    continue;
+                }
+                if now.zip(written_at).is_none_or(|(now, time)| (now - time).unsigned_abs() < EXPIRY) {
                     return Ok(None);
                 }
-                self.delete(&format!("{other_prefix}{id}")).await?;
+                self.delete(&key).await?;
             }
             work.await.map(Some)
         };

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_client::{ObjectRef, Pages, S3, S3Error, with_retries};
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
+use uuid::Uuid;
 
 use super::{FORMAT, Manifest};
 use crate::{metadata::keys, spec::quoted};
@@ -72,11 +73,22 @@ impl Repository {
         dir: &str,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<Vec<T>, Status> {
+        self.list_with_times(dir, move |key, _modified| parse(key)).await
+    }
+
+    /// Like [`Self::list`], but `parse` also receives the modification time, by the target's clock.
+    pub(super) async fn list_with_times<T>(
+        &self,
+        dir: &str,
+        parse: impl Fn(&str, &str) -> Option<T>,
+    ) -> Result<Vec<T>, Status> {
         let dir = format!("{}{dir}", self.prefix);
         let mut items = Vec::new();
         let mut pages = Pages::new(&self.s3, &self.bucket, &dir, false);
         while let Some(page) = pages.next().await.map_err(to_status)? {
-            items.extend(page.iter().filter_map(|object| parse(object.key.strip_prefix(&dir)?)));
+            items.extend(
+                page.iter().filter_map(|object| parse(object.key.strip_prefix(&dir)?, &object.modified)),
+            );
         }
         Ok(items)
     }
@@ -108,6 +120,23 @@ impl Repository {
         }
         manifests.sort_by_key(|manifest| manifest.id);
         Ok(manifests)
+    }
+
+    /// Returns the sequence number and ID of the latest backup in an instance's scope. Skips damaged
+    /// manifests, which must not prevent a new backup.
+    pub(crate) async fn latest(&self, scope: &str) -> Result<(u64, Uuid), Status> {
+        let mut reads = stream::iter(self.manifest_keys(scope).await?)
+            .map(|key| async move { self.manifest(&key).await })
+            .buffer_unordered(CONCURRENCY);
+        let mut latest = (0, Uuid::nil());
+        while let Some(manifest) = reads.next().await {
+            match manifest {
+                Ok(manifest) => latest = latest.max((manifest.sequence, manifest.id)),
+                Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => {}
+                Err(status) => return Err(status),
+            }
+        }
+        Ok(latest)
     }
 
     /// The manifest with this id in a scope.

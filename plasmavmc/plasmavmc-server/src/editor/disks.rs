@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{EditError, transaction::Transaction};
 use crate::{
-    backups::Manifest,
+    backups::{Manifest, restored_volume_id},
     metadata::{
         backups::BackupDisk,
         keys::{self, Kind},
@@ -78,6 +78,7 @@ impl Transaction<'_, '_> {
     pub(super) async fn prepare_disks(
         &mut self,
         instance: Uuid,
+        instance_name: &str,
         request: &CreateInstanceRequest,
         image: Option<&(Uuid, ImageRecord)>,
         backup: Option<&Manifest>,
@@ -110,13 +111,14 @@ impl Transaction<'_, '_> {
                     continue;
                 }
                 let volume = VolumeRecord {
+                    name: self.free_volume_name(&disk.name, instance_name).await?,
                     size_bytes: disk.size_bytes,
                     pool,
                     instance: Some(instance),
                     backup,
                     ..VolumeRecord::default()
                 };
-                let (id, volume) = self.add_volume(volume).await?;
+                let (id, volume) = self.add_volume_as(restored_volume_id(disk.volume, index), volume).await?;
                 disks.push(id, &volume, disk.ends_with_instance)?;
             }
         }
@@ -133,6 +135,24 @@ impl Transaction<'_, '_> {
             disks.push(id, &volume, false)?;
         }
         Ok(disks)
+    }
+
+    /// Returns the name for a restored volume: its earlier one, else that with the instance's name, else none.
+    pub(super) async fn free_volume_name(
+        &self,
+        name: &str,
+        instance_name: &str,
+    ) -> Result<String, EditError> {
+        for candidate in [name.to_owned(), format!("{name}-{instance_name}")] {
+            if name.is_empty() || candidate.len() > spec::TEXT_BYTES_MAX {
+                break;
+            }
+            match self.resolve_id(Kind::Volume, &candidate).await {
+                Err(EditError::Missing { .. }) => return Ok(candidate),
+                result => result?,
+            };
+        }
+        Ok(String::new())
     }
 
     /// Adds a volume to the project.

@@ -73,7 +73,7 @@ impl Change for CreateInstance<'_> {
         let name = spec::validate_host_name(self.host_name)?;
         let mut keys = transaction.public_keys(&request.key_pairs).await?;
         keys.extend(new.first_boot.keys.clone());
-        let mut disks = transaction.prepare_disks(id, request, image.as_ref(), backup).await?;
+        let mut disks = transaction.prepare_disks(id, &name, request, image.as_ref(), backup).await?;
         if template.is_none() {
             let backup_hardware =
                 backup.map(|manifest| Hardware { firmware_volume: None, ..manifest.hardware.clone() });
@@ -220,7 +220,7 @@ impl Transaction<'_, '_> {
     }
 
     /// Schedules a new instance and adds it to its group.
-    async fn place(
+    pub(super) async fn place(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
         request: &CreateInstanceRequest,

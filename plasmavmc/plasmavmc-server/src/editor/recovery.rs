@@ -70,7 +70,8 @@ impl Change for RecoverInstance<'_> {
                 VolumeRecord { machine: node, twin: replica_node, copies: BTreeSet::new(), ..before };
             transaction.replace((Kind::Volume, volume), version, &record)?;
         }
-        transaction.fail_snapshots(id, lost_node).await?;
+        let reason = format!("it was stored on node {lost_node}, which was lost");
+        transaction.fail_snapshots(id, &reason, |_| true).await?;
         let epoch = record.epoch + 1;
         let destination = None;
         let record = InstanceRecord { machine: node.clone(), destination, epoch, ..record };
@@ -168,13 +169,18 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Marks an instance's snapshots as failed, because they exist only on the lost node.
-    async fn fail_snapshots(&mut self, instance: Uuid, lost_node: &str) -> Result<(), EditError> {
+    /// Marks those snapshots of an instance as failed whose data is lost.
+    pub(super) async fn fail_snapshots(
+        &mut self,
+        instance: Uuid,
+        reason: &str,
+        is_lost: impl Fn(Uuid) -> bool + Send,
+    ) -> Result<(), EditError> {
         let snapshots = self.snapshots_of(instance).await?;
         let is_live = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
         for Stored { id, version, record, .. } in snapshots {
-            if is_live(record.state) {
-                let error = format!("it was stored on node {lost_node}, which was lost");
+            if is_live(record.state) && is_lost(id) {
+                let error = reason.to_owned();
                 let record = SnapshotRecord { state: SnapshotState::Failed, error, ..record };
                 self.replace((Kind::Snapshot, id), version, &record)?;
             }

@@ -12,6 +12,7 @@ mod pools;
 mod projects;
 mod recovery;
 mod removal;
+mod restores;
 mod snapshots;
 mod templates;
 mod volumes;

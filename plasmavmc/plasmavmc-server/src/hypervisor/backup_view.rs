@@ -58,6 +58,7 @@ pub(crate) struct BackupView {
     id: Uuid,
     target: String,
     bases: BTreeMap<Uuid, Uuid>,
+    is_ordered: bool,
 }
 
 /// The block nodes of one disk's view.
@@ -84,6 +85,11 @@ impl ViewNode {
 }
 
 impl BackupView {
+    /// Makes reads send their chunks in ascending order, at the cost of one request at a time.
+    pub(crate) fn in_order(self) -> Self {
+        Self { is_ordered: true, ..self }
+    }
+
     /// Returns the newest backup since which all changes to a disk are known.
     pub(crate) fn base(&self, disk: Uuid) -> Option<Uuid> {
         self.bases.get(&disk).copied()
@@ -123,7 +129,7 @@ impl Guest {
             Ok(())
         };
         monitor.while_paused(insert).await?;
-        Ok(BackupView { guest: self.clone(), id, target: series.target.clone(), bases })
+        Ok(BackupView { guest: self.clone(), id, target: series.target.clone(), bases, is_ordered: false })
     }
 
     /// Returns the backup that opened the latest view.

@@ -278,7 +278,7 @@ pub(super) fn nic_device(nic: &Nic, slot: u16) -> Value {
 /// Returns the serial number that appears in the guest's `/dev/disk/by-id`: the UUID's last 20 hex digits,
 /// the most that fit.
 pub(super) fn serial(disk: Uuid) -> String {
-    format!("{:020x}", disk.as_u128() & (u128::MAX >> 48))
+    format!("{:020x}", crate::backups::serial_number(disk))
 }
 
 /// Pins a device to a slot, because QEMU's own choice could be an occupied one.

@@ -12,7 +12,7 @@ use prismnet_proto::v1::{
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{DEVICE_OWNER, Networks, ignore_not_found, parse_field};
+use super::{DEVICE_OWNER, Networks, SavedPort, ignore_not_found, parse_field};
 use crate::metadata::records::{InstanceRecord, NicRecord};
 
 /// The instance that a port is for.
@@ -33,10 +33,29 @@ impl Networks {
         host_name: &str,
         specs: &[InterfaceSpec],
     ) -> Result<Vec<NicRecord>, Status> {
+        self.recreate_ports(project, instance, host_name, specs, &[]).await
+    }
+
+    /// Like [`Self::create_ports`], with the `saved` ports as defaults. An interface in the network of the
+    /// saved port at its position gets that port's settings, and its addresses if they are available.
+    pub(crate) async fn recreate_ports(
+        &self,
+        project: &str,
+        instance: Uuid,
+        host_name: &str,
+        specs: &[InterfaceSpec],
+        saved: &[SavedPort],
+    ) -> Result<Vec<NicRecord>, Status> {
         let owner = Owner { project, instance, host_name };
-        let default_specs = [InterfaceSpec::default()];
+        let mut default_specs: Vec<_> = saved.iter().map(SavedPort::interface).collect();
+        if default_specs.is_empty() {
+            default_specs.push(InterfaceSpec::default());
+        }
         let specs = if specs.is_empty() { &default_specs[..] } else { specs };
-        let attempts = specs.iter().enumerate().map(|(index, spec)| self.create_nic(owner, index, spec));
+        let attempts = specs
+            .iter()
+            .enumerate()
+            .map(|(index, spec)| self.create_nic(owner, index, spec, saved.get(index)));
         let mut created = Vec::new();
         let mut first_error = None;
         for nic in join_all(attempts).await {
@@ -72,7 +91,7 @@ impl Networks {
         spec: &InterfaceSpec,
     ) -> Result<NicRecord, Status> {
         let owner = Owner { project, instance, host_name: &record.first_boot.host_name };
-        self.create_nic(owner, record.nics.len(), spec).await
+        self.create_nic(owner, record.nics.len(), spec, None).await
     }
 
     /// Deletes or releases one port. A retry leaves the port alone if it has another user by then.
@@ -113,7 +132,7 @@ impl Networks {
         Ok(ids)
     }
 
-    async fn get_port(&self, project: &str, id_or_name: &str) -> Result<Port, Status> {
+    pub(super) async fn get_port(&self, project: &str, id_or_name: &str) -> Result<Port, Status> {
         let request = GetPortRequest { project: project.to_owned(), port: id_or_name.to_owned() };
         self.map_response(self.ports().get_port(request).await)
     }
@@ -130,22 +149,47 @@ impl Networks {
         owner: Owner<'_>,
         index: usize,
         spec: &InterfaceSpec,
+        saved: Option<&SavedPort>,
     ) -> Result<NicRecord, Status> {
         if !spec.port.is_empty() {
             return self.claim_port(owner, &spec.port).await;
         }
         let network = self.resolve_network(owner.project, &spec.network).await?;
+        let saved = saved.filter(|saved| saved.network == network.id).cloned().unwrap_or_default();
+        let is_customized = *spec != InterfaceSpec { network: spec.network.clone(), ..Default::default() };
+        if !saved.port.is_empty() && !is_customized {
+            match self.claim_port(owner, &saved.port).await {
+                Err(status) if is_refusal(&status) => {}
+                result => return result,
+            }
+        }
+        match self.create_named_port(owner, &network, index, spec, &saved).await {
+            Err(status) if !saved.mac.is_empty() && is_refusal(&status) => {
+                self.create_named_port(owner, &network, index, spec, &saved.without_addresses()).await
+            }
+            result => result,
+        }
+    }
+
+    async fn create_named_port(
+        &self,
+        owner: Owner<'_>,
+        network: &Network,
+        index: usize,
+        spec: &InterfaceSpec,
+        saved: &SavedPort,
+    ) -> Result<NicRecord, Status> {
         let host_name = owner.host_name;
         let name = if index == 0 { host_name.to_owned() } else { format!("{host_name}-{}", index + 1) };
-        let port = match self.create_port(owner, &network, spec, name).await {
+        let port = match self.create_port(owner, network, spec, saved, name).await {
             // Another port may have this name. Port names are only labels, so use a unique one.
             Err(status) if status.code() == Code::AlreadyExists => {
                 let name = format!("{host_name}-{}", Uuid::now_v7());
-                self.create_port(owner, &network, spec, name).await
+                self.create_port(owner, network, spec, saved, name).await
             }
             created => created,
         };
-        nic_record(&port?, &network, true)
+        nic_record(&port?, network, true)
     }
 
     async fn create_port(
@@ -153,11 +197,12 @@ impl Networks {
         owner: Owner<'_>,
         network: &Network,
         spec: &InterfaceSpec,
+        saved: &SavedPort,
         name: String,
     ) -> Result<Port, Status> {
         let address = FixedIpSpec { address: spec.address.clone(), ..FixedIpSpec::default() };
         let groups = Texts { texts: spec.security_groups.clone() };
-        let spec = PortSpec {
+        let mut spec = PortSpec {
             name: Some(name),
             fixed_ips: (!spec.address.is_empty()).then(|| FixedIpSpecs { fixed_ips: vec![address] }),
             security_groups: (!spec.security_groups.is_empty()).then_some(groups),
@@ -167,6 +212,7 @@ impl Networks {
             dns_name: Some(owner.host_name.to_owned()),
             ..PortSpec::default()
         };
+        saved.complete(&mut spec);
         let request = CreatePortRequest {
             project: owner.project.to_owned(),
             network: network.id.clone(),
@@ -251,10 +297,22 @@ impl Networks {
         }
     }
 
-    async fn get_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {
+    pub(super) async fn get_network(&self, project: &str, id_or_name: &str) -> Result<Network, Status> {
         let request = GetNetworkRequest { project: project.to_owned(), network: id_or_name.to_owned() };
         self.map_response(self.networks().get_network(request).await)
     }
+}
+
+/// Whether PrismNET has rejected a request, rather than failed to answer it.
+fn is_refusal(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::AlreadyExists
+            | Code::FailedPrecondition
+            | Code::InvalidArgument
+            | Code::NotFound
+            | Code::PermissionDenied
+    )
 }
 
 fn nic_record(port: &Port, network: &Network, ends_with_instance: bool) -> Result<NicRecord, Status> {

@@ -76,10 +76,7 @@ async fn preexisting_port_outlives_its_instance() {
     assert_eq!(server.port(&id).unwrap().device_id, instance.to_string());
     let error = networks.create_ports("shop", Uuid::now_v7(), "db", &specs).await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition);
-    assert!(
-        networks.ports_created_before(u64::MAX).await.unwrap().is_empty(),
-        "a claimed port is never an orphan"
-    );
+    assert!(networks.instance_ports().await.unwrap().is_empty(), "a claimed port is never an orphan");
     // A previous user's late retry must not take the port away.
     networks.remove_port("shop", Uuid::now_v7(), &nics[0]).await.unwrap();
     assert_eq!(server.port(&id).unwrap().device_id, instance.to_string());
@@ -102,12 +99,11 @@ async fn plug_rejects_port_bound_on_another_node() {
 }
 
 #[tokio::test]
-async fn only_ports_older_than_cutoff_are_orphan_candidates() {
+async fn created_ports_are_orphan_candidates() {
     let (server, networks, _tasks) = setup(&["office"]).await;
     let instance = Uuid::now_v7();
     networks.create_ports("shop", instance, "web", &[]).await.unwrap();
-    assert!(networks.ports_created_before(prismnet::CREATED_UNIX_MS).await.unwrap().is_empty());
-    let orphans = networks.ports_created_before(prismnet::CREATED_UNIX_MS + 1).await.unwrap();
+    let orphans = networks.instance_ports().await.unwrap();
     assert_eq!(orphans.iter().map(|orphan| orphan.instance).collect::<Vec<_>>(), [instance]);
     networks.delete_orphan(&orphans[0]).await.unwrap();
     assert_eq!(server.port_count(), 0);

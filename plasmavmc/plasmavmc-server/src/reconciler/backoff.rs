@@ -12,6 +12,8 @@ use crate::{editor::EditError, hypervisor::HypervisorError, images::ImageError, 
 const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 /// After this long, a transient failure is reported as failed so that clients stop waiting. Retries continue.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The same for an image that object storage cannot read. Its data may be lost, or on a restarting node.
+const UNREADABLE_IMAGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A step's failure, with a message for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub(super) struct Failure {
     pub(super) reason: String,
     /// Whether retrying is pointless.
     pub(super) is_permanent: bool,
+    /// How long retries may fail before the failure is reported.
+    timeout: Duration,
 }
 
 /// Tracks consecutive failures to reach the same desired state.
@@ -31,11 +35,11 @@ pub(super) struct Backoff {
 
 impl Failure {
     pub(super) fn permanent(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), is_permanent: true }
+        Self { reason: reason.into(), is_permanent: true, timeout: FAILURE_TIMEOUT }
     }
 
     pub(super) fn transient(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), is_permanent: false }
+        Self { reason: reason.into(), is_permanent: false, timeout: FAILURE_TIMEOUT }
     }
 }
 
@@ -66,25 +70,42 @@ impl Backoff {
     /// Returns whether the failure is permanent or has lasted so long that clients should stop waiting.
     pub(super) fn should_report_failure(&self, now: Instant) -> bool {
         let elapsed = self.since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
-        self.retry_delay().is_none() || elapsed >= FAILURE_TIMEOUT
+        self.retry_delay().is_none() || self.last.as_ref().is_some_and(|failure| elapsed >= failure.timeout)
     }
 }
 
 impl From<HypervisorError> for Failure {
     fn from(error: HypervisorError) -> Self {
-        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
+        Self {
+            reason: chain(&error).to_string(),
+            is_permanent: error.is_permanent(),
+            timeout: FAILURE_TIMEOUT,
+        }
     }
 }
 
 impl From<ImageError> for Failure {
     fn from(error: ImageError) -> Self {
-        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
+        if error.is_unreadable() {
+            let reason =
+                format!("the image's data is lost or unavailable ({}); see: photon doctor", chain(&error));
+            return Self { reason, is_permanent: error.is_permanent(), timeout: UNREADABLE_IMAGE_TIMEOUT };
+        }
+        Self {
+            reason: chain(&error).to_string(),
+            is_permanent: error.is_permanent(),
+            timeout: FAILURE_TIMEOUT,
+        }
     }
 }
 
 impl From<VolumeError> for Failure {
     fn from(error: VolumeError) -> Self {
-        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
+        Self {
+            reason: chain(&error).to_string(),
+            is_permanent: error.is_permanent(),
+            timeout: FAILURE_TIMEOUT,
+        }
     }
 }
 
@@ -95,7 +116,7 @@ impl From<Status> for Failure {
             status.code(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Internal | Code::Unknown
         );
-        Self { reason: status.message().to_owned(), is_permanent: !is_transient }
+        Self { reason: status.message().to_owned(), is_permanent: !is_transient, timeout: FAILURE_TIMEOUT }
     }
 }
 

@@ -23,6 +23,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A failed backup is retried after this many seconds, unless its schedule's interval is shorter.
 const RETRY_S: u32 = 600;
+/// A last attempt that is further in the future was timed by a wrong clock, and a backup is due at once.
+const CLOCK_SKEW_MS: u64 = 60_000;
 /// Maximum number of backups per project and target.
 const BACKUPS_MAX: usize = 10_000;
 /// Maximum number of concurrent scheduled backups on a node. Each belongs to a different project.
@@ -73,6 +75,7 @@ impl Reconciler {
             if let Some(keep) = keep {
                 let mut older = repository.manifests(&format!("{project}/{instance}/")).await?;
                 older.retain(|manifest| manifest.is_scheduled && manifest.id != id);
+                older.sort_by_key(|manifest| manifest.sequence);
                 older.truncate((older.len() + 1).saturating_sub(keep as usize));
                 for manifest in older {
                     repository.delete(&manifest.key()).await?;
@@ -145,7 +148,31 @@ fn next_backup(instance: &Instance) -> Option<(u64, &BackupSchedule)> {
     let record = instance.record();
     let schedule =
         record.backup_schedule.as_ref().filter(|_| record.destination.is_none() && !record.is_going)?;
+    Some((due_unix_ms(schedule, unix_ms()), schedule))
+}
+
+fn due_unix_ms(schedule: &BackupSchedule, now_unix_ms: u64) -> u64 {
+    if schedule.last_attempt_unix_ms > now_unix_ms + CLOCK_SKEW_MS {
+        return 0;
+    }
     let interval_s =
         if schedule.error.is_empty() { schedule.interval_s } else { schedule.interval_s.min(RETRY_S) };
-    Some((schedule.last_attempt_unix_ms + 1_000 * u64::from(interval_s), schedule))
+    schedule.last_attempt_unix_ms + 1_000 * u64::from(interval_s)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_with_a_wrong_clock_delays_no_backup() {
+        let year_ms = 365 * 86_400_000;
+        let now = 50 * year_ms;
+        for (last_attempt_unix_ms, is_due) in
+            [(now + year_ms, true), (now - year_ms, true), (now + 1_000, false), (now - 1_000, false)]
+        {
+            let schedule = BackupSchedule { interval_s: 3_600, last_attempt_unix_ms, ..Default::default() };
+            assert_eq!(due_unix_ms(&schedule, now) <= now, is_due);
+        }
+    }
 }

@@ -1,5 +1,5 @@
-//! Reports this node's instances that could not fail over, or whose scheduled backup has failed, as metrics
-//! and as warnings for `photon doctor`.
+//! Reports this node's instances that have failed, could not fail over, or whose scheduled backup has failed,
+//! as metrics and as warnings for `photon doctor`.
 
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ pub(super) struct ProtectionChecks {
     failover: Condition,
     backups: Condition,
     fencing: Condition,
+    failed: Condition,
 }
 
 impl ProtectionChecks {
@@ -33,12 +34,17 @@ impl ProtectionChecks {
             failover: condition("failover"),
             backups: condition("instance backups"),
             fencing: condition("fencing"),
+            failed: condition("instance-failed"),
         }
     }
 }
 
 fn report(condition: &Condition, count: &Gauge, instances: &[String], problem: &str, fix: &str) {
     count.set(i64::try_from(instances.len()).unwrap_or(i64::MAX));
+    warn_of(condition, instances, problem, fix);
+}
+
+fn warn_of(condition: &Condition, instances: &[String], problem: &str, fix: &str) {
     if instances.is_empty() {
         condition.ok();
         return;
@@ -62,6 +68,7 @@ impl Reconciler {
         let hosts = self.services.editor.hosts();
         let is_alive = |node: &str| hosts.get(node).is_some_and(|host| !host.is_dead);
         let mut unprotected = Vec::new();
+        let mut failed = Vec::new();
         let mut failed_backups = Vec::new();
         for instance in self.plan().instances.values() {
             let record = instance.record();
@@ -70,11 +77,16 @@ impl Reconciler {
             if is_running && let Some(obstacle) = failover_obstacle(instance, &is_alive) {
                 unprotected.push(format!("{name} ({obstacle})"));
             }
+            if !record.is_going && self.services.reports.failure(instance.id).is_some() {
+                failed.push(format!("{name} ({})", instance.id));
+            }
             if record.backup_schedule.as_ref().is_some_and(|schedule| !schedule.error.is_empty()) {
                 failed_backups.push(name);
             }
         }
         let checks = &self.services.protection;
+        let fix = "read the reason in: photon vm show ID; then start, restore or delete the instance";
+        warn_of(&checks.failed, &failed, "instances have failed", fix);
         let metrics = &self.services.metrics;
         let fix = "photon vm show NAME; wait for its replica, start or add a node, or restart the instance";
         report(

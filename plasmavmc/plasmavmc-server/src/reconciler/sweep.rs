@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use metadata_store::{MetadataStore as _, Page, Scan, StoreError, Version};
@@ -27,6 +27,7 @@ use crate::{
         keys::{self, Kind},
         records::Power,
     },
+    networks::OrphanPort,
     plan::Plan,
     replicas::ReleaseTimes,
 };
@@ -53,6 +54,8 @@ pub(super) struct Sweeper {
     sweep_count: u32,
     /// Volumes without a record that have already been logged.
     unknown_volumes: BTreeSet<Uuid>,
+    /// When each port was first seen without an instance. Its creation time may be from a wrong clock.
+    orphan_ports: BTreeMap<OrphanPort, Instant>,
 }
 
 impl Sweeper {
@@ -68,6 +71,7 @@ impl Sweeper {
             used_images: BTreeSet::new(),
             sweep_count: 0,
             unknown_volumes: BTreeSet::new(),
+            orphan_ports: BTreeMap::new(),
         }
     }
 
@@ -107,7 +111,8 @@ impl Sweeper {
             seen_deletions.clone_from(&plan.deletions);
             if is_sweep_due {
                 self.log_failure("instances", self.sweep_instances(&plan).await);
-                self.log_failure("ports", self.sweep_ports().await);
+                let ports = self.sweep_ports().await;
+                self.log_failure("ports", ports);
                 self.log_failure("instances of dead nodes", self.finish_overdue_deletions().await);
                 let images = self.sweep_images(&plan).await;
                 self.log_failure("images", images);
@@ -203,18 +208,18 @@ impl Sweeper {
     }
 
     /// Deletes the ports of instances whose creation never finished. Nodes take turns at this.
-    async fn sweep_ports(&self) -> Result<(), Failure> {
+    async fn sweep_ports(&mut self) -> Result<(), Failure> {
         if !self.has_turn().await? {
             return Ok(());
         }
-        let candidates =
-            self.services.networks.ports_created_before(unix_ms().saturating_sub(SWEEP_INTERVAL_MS)).await?;
+        let candidates = self.services.networks.instance_ports().await?;
         if candidates.is_empty() {
             return Ok(());
         }
         let instances =
             list_ids(self.services.editor.store(), &keys::collection_prefix(Kind::Instance, None)).await?;
-        for port in candidates.iter().filter(|port| !instances.contains(&port.instance)) {
+        let orphans = candidates.into_iter().filter(|port| !instances.contains(&port.instance));
+        for port in &overdue(&mut self.orphan_ports, orphans.collect(), Instant::now()) {
             tracing::info!(instance = %port.instance, "deleting an orphaned port whose instance was never created");
             self.services.networks.delete_orphan(port).await?;
         }
@@ -230,9 +235,8 @@ impl Sweeper {
         if dead_nodes.is_empty() || !self.has_turn().await? {
             return Ok(());
         }
-        let cutoff_unix_ms = unix_ms().saturating_sub(DELETION_TAKEOVER_DELAY_MS);
         for node in &dead_nodes {
-            deletions::finish((editor, networks), author, (node, cutoff_unix_ms)).await?;
+            deletions::finish((editor, networks), author, (node, DELETION_TAKEOVER_DELAY_MS)).await?;
         }
         Ok(())
     }
@@ -242,6 +246,18 @@ impl Sweeper {
         let nodes = list_names(self.services.editor.store(), keys::NODES).await?;
         Ok(is_turn(&nodes, &self.services.node, unix_ms() / SWEEP_INTERVAL_MS))
     }
+}
+
+/// Updates the time at which each item was first seen, and returns those that are a sweep interval old.
+fn overdue<T: Ord + Clone>(
+    first_seen: &mut BTreeMap<T, Instant>,
+    current: BTreeSet<T>,
+    now: Instant,
+) -> Vec<T> {
+    first_seen.retain(|item, _| current.contains(item));
+    let is_old =
+        |item: &T| now.duration_since(*first_seen.entry(item.clone()).or_insert(now)) >= SWEEP_INTERVAL;
+    current.into_iter().filter(is_old).collect()
 }
 
 /// Returns whether round-robin assigns `turn` to the given node. A node that is down misses its turn.
@@ -275,6 +291,15 @@ async fn list_ids(store: &ServiceStore, prefix: &str) -> Result<BTreeSet<Uuid>, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn orphan_is_overdue_only_after_a_whole_interval() {
+        let mut first_seen = BTreeMap::new();
+        let start = Instant::now();
+        assert!(overdue(&mut first_seen, ["leaked", "launching"].into(), start).is_empty());
+        assert_eq!(overdue(&mut first_seen, ["leaked", "new"].into(), start + SWEEP_INTERVAL), ["leaked"]);
+        assert!(!first_seen.contains_key("launching"));
+    }
 
     #[test]
     fn nodes_take_turns() {

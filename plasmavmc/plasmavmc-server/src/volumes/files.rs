@@ -60,6 +60,17 @@ pub(super) async fn modify(
     Ok(run_blocking(move || file.sync_all()).await?)
 }
 
+/// Creates (`-c`) or deletes (`-d`) a snapshot. Keeps the file's modification time, which tells backups
+/// whether the content has changed.
+pub(super) async fn modify_snapshots(file: File, action: &str, snapshot: Uuid) -> Result<(), VolumeError> {
+    let handle = file.try_clone()?;
+    let (modified, handle) = run_blocking(move || Ok((handle.metadata()?.modified()?, handle))).await?;
+    modify(file, &["snapshot", "-q", action, &snapshot.to_string()], None).await?;
+    // A failure only makes the next backup read the volume again.
+    drop(run_blocking(move || handle.set_modified(modified)).await);
+    Ok(())
+}
+
 async fn run_qemu_img(
     arguments: &[&str],
     input: Option<&File>,

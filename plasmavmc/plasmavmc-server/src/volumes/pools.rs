@@ -110,7 +110,7 @@ impl Pools {
     }
 
     /// Waits for a pool's first probe, and fails unless the pool is available.
-    pub(super) async fn check(&self, pool: &str) -> io::Result<()> {
+    pub(crate) async fn check(&self, pool: &str) -> io::Result<()> {
         if self.is_configured(pool) {
             let mut states = self.states.subscribe();
             drop(states.wait_for(|states| states.contains_key(pool)).await);

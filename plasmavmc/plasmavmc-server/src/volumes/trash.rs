@@ -2,6 +2,7 @@
 //! `trash/<id>.<revision>.<reason>`.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, ErrorKind},
     os::unix::fs::MetadataExt as _,
@@ -56,6 +57,11 @@ impl Volumes {
         let newest = self.trash_entries()?.into_iter().rev().find(|file| file.id == id && file.is_deleted);
         let Some(from) = newest.map(|file| self.trash_path(file)) else { return Ok(()) };
         self.move_with_link((&from, &from.with_extension("base")), (&self.path(id), &self.link_path(id)))
+    }
+
+    /// Returns the volumes that [`Self::undelete`] can restore.
+    pub(crate) fn deleted_ids(&self) -> io::Result<BTreeSet<Uuid>> {
+        Ok(self.trash_entries()?.into_iter().filter(|file| file.is_deleted).map(|file| file.id).collect())
     }
 
     /// Permanently deletes a file from the trash.

@@ -27,6 +27,14 @@ pub(super) async fn backups_read_only_changes_while_the_bitmap_is_trusted(run: R
     with_small_guest(run, "systems/incremental_backups.sh").await
 }
 
+pub(super) async fn cloud_backups_restore_one_instance_with_its_identity(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/cloud_backups.sh").await
+}
+
+pub(super) async fn lost_disks_come_back_in_place_and_on_a_new_host(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/lost_disks.sh").await
+}
+
 pub(super) async fn fencing_time_outlasts_a_short_partition(run: Run) -> Result<()> {
     script(run, "systems/fencing.sh").await
 }

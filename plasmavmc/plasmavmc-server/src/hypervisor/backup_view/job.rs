@@ -53,7 +53,9 @@ impl BackupView {
         let mut receiver = JoinSet::new();
         let socket = monitor.socket(&ViewNode::Target.name(disk)).await?;
         receiver.spawn(receive(socket, size_bytes, chunks.clone()));
-        monitor.start_backup_job(disk, base.map(|base| bitmap_name(base, &self.target))).await?;
+        monitor
+            .start_backup_job(disk, base.map(|base| bitmap_name(base, &self.target)), self.is_ordered)
+            .await?;
         drop(guard);
 
         let job = loop {
@@ -87,12 +89,20 @@ impl BackupView {
 }
 
 impl Monitor {
-    async fn start_backup_job(&self, disk: Uuid, bitmap: Option<String>) -> Result<(), HypervisorError> {
+    async fn start_backup_job(
+        &self,
+        disk: Uuid,
+        bitmap: Option<String>,
+        is_ordered: bool,
+    ) -> Result<(), HypervisorError> {
         let view = ViewNode::View.name(disk);
         let target = ViewNode::Target.name(disk);
         let server = json!({ "type": "fd", "str": target });
         self.execute(AddNode(json!({ "driver": "nbd", "node-name": target, "server": server }))).await?;
-        let request_limits = self.request_limits().await?;
+        let mut request_limits = self.request_limits().await?;
+        if is_ordered {
+            request_limits["max-workers"] = 1.into();
+        }
         let mut job = json!({
             "job-id": job_name(disk),
             "device": view,

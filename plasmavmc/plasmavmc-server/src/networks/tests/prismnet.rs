@@ -15,9 +15,6 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 use uuid::Uuid;
 
-/// The creation time of every port.
-pub(crate) const CREATED_UNIX_MS: u64 = 1_000;
-
 type RpcResult<T> = Result<Response<T>, Status>;
 
 #[derive(Debug)]
@@ -125,7 +122,6 @@ impl ports_server::Ports for FakePrismNet {
             device_id: spec.device_id.unwrap_or_default(),
             device_owner: spec.device_owner.unwrap_or_default(),
             dns_name: spec.dns_name.unwrap_or_default(),
-            created_unix_ms: CREATED_UNIX_MS.try_into().unwrap(),
             ..Port::default()
         };
         ports.insert(port.id.clone(), port.clone());

@@ -59,7 +59,8 @@ impl BackupWriter<'_> {
     pub(super) async fn write(&self) -> Result<Uuid, Status> {
         let services = &self.reconciler.services;
         let id = Uuid::now_v7();
-        let mut view = services.backup_views.add(id, self.series().await?);
+        let (sequence, latest) = self.repository.latest(&self.scope()).await?;
+        let mut view = services.backup_views.add(id, self.series(latest).await?);
         let mut snapshot = self.reconciler.take_snapshot_as(id, self.project, self.instance).await?;
         let mut view = view.try_recv().ok();
         let quotas = services.editor.quota_usage(self.project).await.map_err(EditError::from)?;
@@ -70,6 +71,7 @@ impl BackupWriter<'_> {
             match result {
                 Ok(manifest) => {
                     released?;
+                    let manifest = Manifest { sequence: sequence.saturating_add(1), ..manifest };
                     return self.repository.put_manifest(&manifest).await.map(|()| manifest.id);
                 }
                 Err(WriteError::Failed(status)) => return Err(status),
@@ -84,10 +86,12 @@ impl BackupWriter<'_> {
         }
     }
 
-    async fn series(&self) -> Result<BackupSeries, Status> {
+    async fn series(&self, latest: Uuid) -> Result<BackupSeries, Status> {
         let manifests = self.repository.manifest_keys(&self.scope()).await?;
         let target = if self.target.is_empty() { LOCAL } else { self.target };
-        let backups = manifests.iter().filter_map(|key| keys::id_of(key)).collect();
+        // A backup from a clock that was ahead must not stay the base of all later ones.
+        let backups =
+            manifests.iter().filter_map(|key| keys::id_of(key)).filter(|id| *id <= latest).collect();
         let is_cloud_upgraded = self.reconciler.services.editor.features().is_open();
         Ok(BackupSeries { target: target.to_ascii_lowercase(), backups, is_cloud_upgraded })
     }
@@ -121,11 +125,13 @@ impl BackupWriter<'_> {
             let progress = |offset, _| (self.progress)(done_bytes + offset, total_bytes);
             let pages = self.upload_disk(&uploader, source, volume, size_bytes, &progress).await?;
             let tpm_state = if tpm.is_empty() { None } else { Some(hex(&uploader.put(tpm).await?)) };
-            let pool = snapshot.instance.volumes.get(&volume).map(|record| record.pool.clone());
-            let pool = pool.unwrap_or_default();
-            disks.push(ManifestDisk { volume, ends_with_instance, size_bytes, pages, tpm_state, pool });
+            let volume_record = snapshot.instance.volumes.get(&volume);
+            let pool = volume_record.map(|record| record.pool.clone()).unwrap_or_default();
+            let name = volume_record.map(|record| record.name.clone()).unwrap_or_default();
+            disks.push(ManifestDisk { volume, ends_with_instance, size_bytes, pages, tpm_state, pool, name });
             done_bytes += size_bytes;
         }
+        let ports = self.reconciler.services.networks.save_ports(self.project, &record.nics).await;
         Ok(Manifest {
             format: FORMAT,
             id: snapshot.id,
@@ -141,6 +147,8 @@ impl BackupWriter<'_> {
             read_bytes: uploader.read_bytes(),
             transferred_bytes: uploader.transferred_bytes(),
             created_unix_ms,
+            sequence: 0,
+            ports,
         })
     }
 

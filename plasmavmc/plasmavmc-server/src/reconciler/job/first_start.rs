@@ -46,6 +46,9 @@ impl Job<'_> {
         let templates = &self.services.templates;
         // The disks may have been prepared for an earlier run, and the hypervisor opens them without a deadline.
         for disk in &spec.disks {
+            if !self.services.volumes.is_current(disk).unwrap_or(false) {
+                return Err(Failure::transient("a disk's file has changed since it was prepared"));
+            }
             if self.services.volumes.pool_of(disk.id)?.is_some() {
                 self.services.volumes.size_bytes(disk.id).await?;
             }

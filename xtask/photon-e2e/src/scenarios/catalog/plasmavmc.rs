@@ -10,6 +10,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb     8 isolation::system_project_owns_images_and_backups "root ip curl jq python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    60 isolation::system_project_follows_the_image_settings "root ip curl jq nft socat qemu-system-x86_64 qemu-img",
     Full Flaredb   240 systems::backups_read_only_changes_while_the_bitmap_is_trusted "root ip jq nft curl python3 qemu-system-x86_64 qemu-img busybox syslinux mcopy",
+    Full Flaredb   150 systems::cloud_backups_restore_one_instance_with_its_identity "root ip jq nft curl qemu-system-x86_64 qemu-img busybox syslinux mcopy",
+    Full Flaredb   200 systems::lost_disks_come_back_in_place_and_on_a_new_host "root ip jq nft curl qemu-system-x86_64 qemu-img busybox syslinux mcopy swtpm /usr/share/OVMF",
     Full Flaredb   170 systems::fencing_time_outlasts_a_short_partition "root ip jq nft curl qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb   300 systems::guest_migrates_ten_times_and_survives_failed_moves "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat" exclusive,
     Full Flaredb    90 systems::guest_installs_itself_from_an_iso_and_shows_its_screen "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy xorriso gvnccapture /usr/lib/ISOLINUX",

@@ -1,0 +1,176 @@
+//! Restores one instance or detached volume from its description. Like an import, this reserves nothing
+//! while the disks arrive, so an interrupted restore needs no cleanup.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::FutureExt as _;
+use photon_runtime::errors::chain;
+use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
+use tonic::Status;
+use uuid::Uuid;
+
+use super::{Api, Messages, NewDisk, StagedDisks, parse_id, unknown_disk};
+use crate::{
+    api::failure::may_have_happened,
+    backups::{Description, restored_volume_id},
+    editor::{Author, EditError, RestoreArchived},
+    metadata::{keys::Kind, records::VolumeRecord},
+    networks::SavedPort,
+    spec::ImportedVolume,
+};
+
+/// A restore that could be committed now.
+pub(super) struct RestorePlan {
+    change: RestoreArchived,
+    /// The ports to create.
+    ports: Vec<SavedPort>,
+    pub(super) outcome: RestoreOutcome,
+}
+
+impl Api {
+    /// Checks a restore onto `node`, or onto any node if that is empty.
+    pub(super) async fn plan_restore(
+        &self,
+        author: &Author,
+        spec: &RestoreSpec,
+        node: &str,
+    ) -> Result<Box<RestorePlan>, Status> {
+        let saved: Description = serde_json::from_str(&spec.description)
+            .map_err(|error| Status::invalid_argument(format!("description: {error}")))?;
+        let project = saved.project.clone();
+        let is_copy = !spec.new_name.is_empty();
+        let id = if is_copy { Uuid::now_v7() } else { parse_id(&spec.id)? };
+        let exists = self.editor.owning_project(id).await.map_err(EditError::from)?.is_some();
+        let replaces = exists && saved.instance.is_some();
+        let mut notes = Vec::new();
+        let mut ports = Vec::new();
+        if !replaces {
+            ports = self.networks.restorable_ports(&project, &saved.ports, &mut notes).await?;
+        }
+        if is_copy {
+            ports = ports.into_iter().map(SavedPort::without_addresses).collect();
+        }
+        let mut change = RestoreArchived {
+            id,
+            volumes: new_volumes(&saved, spec, node)?,
+            saved,
+            new_name: spec.new_name.clone(),
+            nics: Vec::new(),
+            node: node.to_owned(),
+            replaces,
+        };
+        let mut result = self.editor.dry_run(&project, author, &change).await;
+        if let Err(error @ (EditError::Invalid(_) | EditError::Unschedulable(_))) = &result
+            && change.volumes.values().any(|volume| !volume.record.pool.is_empty())
+        {
+            notes.push(format!("its disks are in the default pool: {error}"));
+            change.volumes.values_mut().for_each(|volume| volume.record.pool.clear());
+            result = self.editor.dry_run(&project, author, &change).await;
+        }
+        let outcome = RestoreOutcome { node: result?, replaces, notes, operation: None };
+        Ok(Box::new(RestorePlan { change, ports, outcome }))
+    }
+
+    pub(super) async fn restore_described(
+        &self,
+        author: Author,
+        spec: RestoreSpec,
+        messages: Messages,
+    ) -> Result<RestoreOutcome, Status> {
+        let plan = self.plan_restore(&author, &spec, self.local_node()?.node_name()).boxed().await?;
+        if plan.change.replaces && !spec.may_replace {
+            return Err(Status::already_exists("the instance exists"));
+        }
+        let mut disks = Vec::new();
+        for source in spec.disks {
+            let volume = plan.change.volumes.get(&parse_id(&source.volume)?);
+            if let Some(volume) = volume.filter(|_| source.size_bytes > 0) {
+                disks.push(NewDisk { id: volume.id, pool: volume.record.pool.clone(), source });
+            }
+        }
+        let staged = self.stage_disks(disks, messages).await?;
+        let completion = self.clone().complete_restore(author, plan, staged);
+        self.detached.run("restore completion", completion.boxed()).await
+    }
+
+    async fn complete_restore(
+        self,
+        author: Author,
+        mut plan: Box<RestorePlan>,
+        staged: StagedDisks,
+    ) -> Result<RestoreOutcome, Status> {
+        let project = plan.change.saved.project.clone();
+        let id = plan.change.id;
+        self.restore_ports(&mut plan).await?;
+        if let Err(status) = staged.publish(self.local_node()?.volumes()).await {
+            self.discard_restore(&plan.change).await?;
+            return Err(status);
+        }
+        if let Err(error) = self.editor.edit(&project, &author, &plan.change).await {
+            if !may_have_happened(&error) {
+                self.discard_restore(&plan.change).await?;
+            }
+            return Err(error.into());
+        }
+        if plan.change.saved.instance.is_some() {
+            let stored = self.editor.get(Kind::Instance, &project, id).await?;
+            plan.outcome.operation = Some(self.operation_response(stored).await?.into_inner());
+        }
+        Ok(plan.outcome)
+    }
+
+    async fn restore_ports(&self, plan: &mut RestorePlan) -> Result<(), Status> {
+        let RestorePlan { change, ports, outcome } = plan;
+        let Some(saved) = change.saved.instance.as_ref().filter(|_| !ports.is_empty()) else { return Ok(()) };
+        let name = if change.new_name.is_empty() { &saved.first_boot.host_name } else { &change.new_name };
+        change.nics =
+            self.networks.recreate_ports(&change.saved.project, change.id, name, &[], ports).await?;
+        for (port, nic) in ports.iter().zip(&change.nics) {
+            if !port.mac.is_empty() && port.mac != nic.mac {
+                let addresses = port.addresses.join(", ");
+                outcome
+                    .notes
+                    .push(format!("it has new addresses, as {addresses} or {} is unavailable", port.mac));
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the files and ports of a restore that certainly has no records.
+    async fn discard_restore(&self, change: &RestoreArchived) -> Result<(), Status> {
+        for volume in change.volumes.values() {
+            if !matches!(self.editor.owning_project(volume.id).await, Ok(None)) {
+                return Ok(());
+            }
+            if let Err(error) = self.local_node()?.volumes().delete(volume.id).await {
+                tracing::warn!(volume = %volume.id, error = %chain(&error), "a failed restore left an orphan");
+            }
+        }
+        self.clean_up_ports(&change.saved.project, change.id, &change.nics).await;
+        Ok(())
+    }
+}
+
+/// Returns a new volume for each disk, by its ID in the backup.
+fn new_volumes(
+    saved: &Description,
+    spec: &RestoreSpec,
+    node: &str,
+) -> Result<BTreeMap<Uuid, ImportedVolume>, EditError> {
+    let mut volumes = BTreeMap::<Uuid, ImportedVolume>::new();
+    for disk in &spec.disks {
+        let original = parse_id(&disk.volume)?;
+        let record = saved.volumes.get(&original).ok_or_else(|| unknown_disk(&disk.volume))?.clone();
+        let mut record =
+            VolumeRecord { machine: None, twin: None, copies: BTreeSet::new(), instance: None, ..record };
+        if disk.size_bytes > 0 {
+            record.machine = Some(node.to_owned());
+            record.size_bytes = record.size_bytes.max(disk.size_bytes);
+            record.image = None;
+            record.backup = None;
+        }
+        let id = restored_volume_id(original, volumes.len());
+        volumes.insert(original, ImportedVolume { id, record, is_uefi_variables: false });
+    }
+    Ok(volumes)
+}
