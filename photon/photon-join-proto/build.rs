@@ -4,12 +4,33 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message as _;
 
+/// Messages that the control component stores as JSON, so their field names are permanent.
+const STORED_MESSAGES: [&str; 6] = [
+    "BackupResult",
+    "BackupRetention",
+    "BackupSchedule",
+    "BackupTarget",
+    "BeginBackupRunRequest",
+    "PutBackupScheduleRequest",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
-    let files = ["photon/join/v1/join.proto", "photon/cloud/v1/cloud.proto"];
+    let files = [
+        "photon/join/v1/join.proto",
+        "photon/cloud/v1/cloud.proto",
+        "photon/cloud/v1/backups.proto",
+        "photon/cloud/v1/notifications.proto",
+        "photon/cloud/v1/problems.proto",
+    ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
+    let mut builder = tonic_prost_build::configure().bytes(".");
+    for message in STORED_MESSAGES {
+        let attributes = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
+        builder = builder.message_attribute(format!(".photon.cloud.v1.{message}"), attributes);
+    }
+    builder.compile_fds(descriptors)?;
     photon_grpc_build::share_unary_calls()?;
     for file in files {
         println!("cargo:rerun-if-changed=proto/{file}");

@@ -19,7 +19,9 @@ pub(crate) const TARGET: &str = "photon.target";
 pub(crate) const PROMOTION_UNIT: &str = "photon-promote.path";
 /// Shuts down the guests when the host shuts down.
 pub(crate) const GUESTS_UNIT: &str = "photon-guests.service";
-/// Triggers scheduled backups.
+/// Starts a backup when `photon-join` signals that one is due.
+const BACKUP_PATH: &str = "photon-backup.path";
+/// Starts [`BACKUP_PATH`], and triggers a schedule that the cloud has not adopted.
 pub(crate) const BACKUP_TIMER: &str = "photon-backup.timer";
 /// Updates the services' configuration after a migration.
 pub(crate) const MIGRATION_UNIT: &str = "photon-migrated.path";
@@ -93,6 +95,14 @@ TemporaryFileSystem=/run/wireguard:mode=1777
 LimitMEMLOCK=infinity
 # The eBPF program stays pinned here while the service is stopped.
 ExecStartPre=+/bin/sh -c 'chmod 711 /sys/fs/bpf && install -d -o photon -m 700 /sys/fs/bpf/prismnet'
+# Once, if firewalld is running: admit NAT and load balancers' subnet addresses.
+ExecStartPre=-+/bin/sh -ec 'firewall-cmd -q --state 2> /dev/null || exit 0; \\
+  firewall-cmd -q --zone trusted --query-interface pnh21+ && exit 0; \\
+  firewall-cmd -q --permanent --new-policy prismnet || true; \\
+  firewall-cmd -q --permanent --policy prismnet --set-priority 32000 --add-ingress-zone ANY \\
+    --add-egress-zone ANY --add-rich-rule \"rule family=ipv4 source address=198.19.255.254 accept\"; \\
+  firewall-cmd -q --permanent --zone trusted --add-interface pnh21+; \\
+  firewall-cmd -q --reload'
 # For network interfaces, the eBPF program and the namespaces that ports attach to.
 AmbientCapabilities=CAP_NET_ADMIN CAP_BPF CAP_PERFMON CAP_SYS_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_BPF CAP_PERFMON CAP_SYS_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
@@ -163,8 +173,8 @@ impl Unit<'_> {
         let (description, open_files_max, settings) = service_profile(self.service);
         let user = if needs_root(self.service) { String::new() } else { format!("User={USER}\n") };
         format!(
-            "[Unit]\nDescription={description}\nWants=network-online.target\nAfter=network-online.target\n\
-             StartLimitIntervalSec=0\n{}\n\
+            "[Unit]\nDescription={description}\nWants=network-online.target\n\
+             After=network-online.target time-sync.target\nStartLimitIntervalSec=0\n{}\n\
              [Service]\n{user}ExecStart={} {} --config {}\n{}\
              Restart=always\n\
              # Restarting does not fix an invalid configuration.\nRestartPreventExitStatus=64\n\
@@ -256,7 +266,7 @@ pub(crate) fn maintenance(
     paths: &Paths,
     layout: &Layout,
     binaries: &Binaries,
-) -> [(&'static str, String); 3] {
+) -> [(&'static str, String); 4] {
     let photon = binaries.path("photon").display().to_string();
     let plasmavmc_dir = quoted(&layout.data_dirs("plasmavmc").0.display().to_string());
     let guests = format!(
@@ -267,14 +277,20 @@ pub(crate) fn maintenance(
         2 * guests::SHUTDOWN_TIMEOUT.as_secs(),
     );
     let header = "[Unit]\nDescription=PhotonCloud, takes a backup when one is due\n";
-    let timer =
-        format!("{header}PartOf={TARGET}\n\n[Timer]\nOnCalendar=*:0/5\n\n[Install]\nWantedBy={TARGET}\n");
+    let due_file = crate::schedule::due_file(paths).display().to_string();
+    let path = format!("{header}PartOf={TARGET}\n\n[Path]\nPathChanged={due_file}\n");
+    // The timer is monotonic: a calendar timer would stall after the clock is set back.
+    let timer = format!(
+        "{header}PartOf={TARGET}\nWants={BACKUP_PATH}\n\n[Timer]\nOnActiveSec=1min\nOnUnitActiveSec=5min\n\n\
+         [Install]\nWantedBy={TARGET}\n"
+    );
     let backup = format!(
-        "{header}ConditionPathExists={}\n\n[Service]\nType=oneshot\nExecStart={photon} backup run-schedule{}\n",
+        "{header}StartLimitIntervalSec=0\nConditionPathExists=|{}\nConditionPathExists=|{due_file}\n\n\
+         [Service]\nType=oneshot\nExecStart={photon} backup run-schedule{}\n",
         paths.data.join(crate::schedule::FILE).display(),
         data_option(paths),
     );
-    [(GUESTS_UNIT, guests), (BACKUP_TIMER, timer), ("photon-backup.service", backup)]
+    [(GUESTS_UNIT, guests), (BACKUP_TIMER, timer), (BACKUP_PATH, path), ("photon-backup.service", backup)]
 }
 
 /// Returns the names and contents of the units that set `metadata.backend` after a migration.

@@ -1,4 +1,6 @@
-//! The backup file format: an encrypted tar archive. It contains a manifest (which includes the keys), a
+//! The metadata of a backup: an encrypted tar archive, or a directory in a repository.
+//!
+//! It contains a manifest (which includes the keys), a
 //! snapshot of each database, and a dump of each service that uses neither database.
 
 use std::{
@@ -10,21 +12,27 @@ use std::{
     thread,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use metadata_store::{Namespace, SERVICES};
 use photon_join::{CredentialStore, backends::StoreSettings};
 use photon_records::unix_ms;
 use photon_up::{admin::Workspace, layout::Layout, recovery::ConfigEdits};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
-    AccessOptions, age, dump, format_time,
+    age, dump, format_time,
     location::Location,
+    repository::{Reader, Writer},
     stores::{Store, StoreMap, Stores},
 };
 
 pub(super) const EXTENSION: &str = ".tar.age";
+pub(super) const MANUAL: &str = "manual";
+pub(super) const SCHEDULED: &str = "scheduled";
+/// The directory of the members in a repository's backup.
+const TREE_DIR: &str = "cloud";
 /// The format version used when all records are in FlareDB.
 const FORMAT: u64 = 1;
 /// The format version used when some records are in another backend. Releases that restore only FlareDB
@@ -59,12 +67,34 @@ pub(crate) struct Archive {
     pub(crate) chainfire: PathBuf,
 }
 
-/// Returns the name prefix of this cloud's backups of one kind. It includes a hash of the CA, so several
-/// clouds can share a destination.
-pub(super) fn name_prefix(layout: &Layout, kind: &str) -> Result<String> {
+/// Identifies a cloud by a hash of its CA, so that several clouds can share a destination.
+pub(super) fn cloud_id(layout: &Layout) -> Result<String> {
     let ca_digest = digest(&SHA256, &fs::read(layout.ca())?);
     let cloud = ca_digest.as_ref().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
-    Ok(format!("photon-{cloud:08x}-{kind}-"))
+    Ok(format!("{cloud:08x}"))
+}
+
+/// Returns the name prefix of this cloud's backups of one kind.
+pub(super) fn name_prefix(layout: &Layout, kind: &str) -> Result<String> {
+    Ok(format!("photon-{}-{kind}-", cloud_id(layout)?))
+}
+
+/// Parses the time at the end of a backup's name, such as `20261228T043000.123Z`.
+pub(super) fn time_of(name: &str) -> Option<u64> {
+    let (_, text) = name.rsplit_once('-')?;
+    let date = [text.get(..4)?, text.get(4..6)?, text.get(6..8)?].join("-");
+    let time = [text.get(8..11)?, text.get(11..13)?, text.get(13..)?].join(":");
+    let parsed = OffsetDateTime::parse(&(date + &time), &Rfc3339).ok()?;
+    u64::try_from(parsed.unix_timestamp_nanos() / 1_000_000).ok()
+}
+
+/// Returns the names of the archives in a directory that start with `prefix`, ordered by their times.
+pub(super) async fn list(dir: &Location, prefix: &str) -> Result<Vec<String>> {
+    let files = dir.list(prefix).await.with_context(|| format!("{dir} cannot be listed"))?;
+    let mut names: Vec<_> =
+        files.iter().filter_map(|file| file.strip_suffix(EXTENSION)).map(str::to_owned).collect();
+    names.sort_by_cached_key(|name| time_of(name));
+    Ok(names)
 }
 
 impl Manifest {
@@ -88,13 +118,8 @@ impl Manifest {
     }
 }
 
-/// Takes the snapshots, and returns the finished file in the workspace.
-pub(super) async fn pack(
-    workspace: &Workspace,
-    stores: &Stores<'_>,
-    manifest: &Manifest,
-    passphrase: &str,
-) -> Result<PathBuf> {
+/// Takes the snapshots, and returns the names of the members in the workspace.
+async fn collect(workspace: &Workspace, stores: &Stores<'_>, manifest: &Manifest) -> Result<Vec<String>> {
     let admin = stores.admin;
     admin.snapshot("flaredb", "save", &workspace.path(FLAREDB))?;
     admin.snapshot("chainfire", "save", &workspace.path(CHAINFIRE))?;
@@ -107,6 +132,17 @@ pub(super) async fn pack(
     // After a cutover between the two snapshots, neither may have the records.
     ensure!(Stores::locate(admin).await?.map == stores.map, "a service was migrated meanwhile; try again");
     photon_runtime::pki::write_private(&workspace.path(MANIFEST), &serde_json::to_vec_pretty(manifest)?)?;
+    Ok(members)
+}
+
+/// Takes the snapshots, and returns the finished file in the workspace.
+pub(super) async fn pack(
+    workspace: &Workspace,
+    stores: &Stores<'_>,
+    manifest: &Manifest,
+    passphrase: &str,
+) -> Result<PathBuf> {
+    let members = collect(workspace, stores, manifest).await?;
     let (pipe_reader, pipe_writer) = io::pipe()?;
     let packed_file = workspace.path("packed");
     let (tar_result, encrypt_result) = run_pipeline(
@@ -125,13 +161,43 @@ pub(super) async fn pack(
 
 impl Archive {
     /// Fetches and unpacks a backup in the workspace.
-    pub(crate) async fn open(workspace: &Workspace, backup: &str, access: &AccessOptions) -> Result<Self> {
-        let passphrase = age::read_passphrase(&access.passphrase_file)?;
-        let fetch = async {
-            let file = Location::parse(backup, &access.s3)?.open(&workspace.path("fetched")).await?;
-            Self::unpack(file, &workspace.path("unpacked"), &passphrase)
-        };
-        fetch.await.with_context(|| format!("{backup} cannot be used, and nothing was changed"))
+    pub(super) async fn open(workspace: &Workspace, file: &Location, passphrase: &str) -> Result<Self> {
+        let file = file.open(&workspace.path("fetched")).await?;
+        Self::unpack(file, &workspace.path("unpacked"), passphrase)
+    }
+
+    /// Takes the snapshots and adds the members to a backup in a repository.
+    pub(super) async fn save(
+        workspace: &Workspace,
+        stores: &Stores<'_>,
+        manifest: Manifest,
+        writer: &mut Writer,
+    ) -> Result<Self> {
+        let mut members = collect(workspace, stores, &manifest).await?;
+        members.sort_unstable();
+        for name in &members {
+            writer.add_file(&format!("{TREE_DIR}/{name}"), &workspace.path(name)).await?;
+        }
+        if let Some(unread) = writer.flush().await?.first() {
+            bail!("{} cannot be read: {}", unread.path, unread.reason);
+        }
+        Ok(Self { manifest, flaredb: workspace.path(FLAREDB), chainfire: workspace.path(CHAINFIRE) })
+    }
+
+    /// Copies the members from a backup in a repository to the workspace.
+    pub(super) async fn fetch(workspace: &Workspace, reader: &Reader) -> Result<Self> {
+        let dir = workspace.path("unpacked");
+        fs::create_dir(&dir)?;
+        for name in MEMBERS.map(str::to_owned).into_iter().chain(SERVICES.map(dump::file_name)) {
+            let path = format!("{TREE_DIR}/{name}");
+            if reader.entry(&path).await?.is_some() {
+                reader
+                    .save(&path, &dir.join(name))
+                    .await
+                    .with_context(|| format!("{path} cannot be read"))?;
+            }
+        }
+        Self::read(&dir)
     }
 
     /// Returns the store that held a service's records at backup time. `restored` is a FlareDB loaded from
@@ -163,6 +229,10 @@ impl Archive {
             },
         );
         decrypt_result.and(extract_result)?;
+        Self::read(dir)
+    }
+
+    fn read(dir: &Path) -> Result<Self> {
         let manifest: serde_json::Value =
             serde_json::from_slice(&fs::read(dir.join(MANIFEST)).context("it is not a PhotonCloud backup")?)?;
         ensure!(
@@ -202,4 +272,17 @@ fn run_pipeline(
         let read_result = reader();
         (writer_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), read_result)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_parsed_from_a_name() {
+        assert_eq!(time_of("photon-0a0b0c0d-before-restore-19700102T010203.456Z"), Some(90_123_456));
+        for name in ["", "backup", "a-1970", "a-197é0102T010203.456Z", "a-19701302T010203.456Z"] {
+            assert_eq!(time_of(name), None);
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! The list of a cloud's backups, recorded as holds in the stores of LightningSTOR and PlasmaVMC.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use anyhow::Result;
 use metadata_store::{FlareDbStore, MetadataStore};
@@ -10,10 +13,15 @@ use photon_up::admin::Admin;
 use serde::Serialize;
 
 use super::{
+    archive::Manifest,
     format_time,
+    repository::Snapshot,
+    scope::Scope,
     stores::{Store, Stores, describe, namespace_of},
 };
 
+/// Precedes the target's name in the location of a hold for a backup in a repository.
+const TARGET_PREFIX: &str = "target:";
 const SERVICE_PREFIXES: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
 
 /// A row of `photon backup list`.
@@ -21,17 +29,80 @@ const SERVICE_PREFIXES: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
 pub(crate) struct BackupRow {
     pub(crate) name: String,
     pub(crate) created_unix_ms: u64,
-    /// True if all deleted objects and volumes that the backup references are still retained.
+    /// True if the state is [`State::Complete`].
     pub(crate) complete: bool,
     pub(crate) location: String,
+    state: State,
+    /// The scope, as text.
+    pub(super) contents: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total_bytes: Option<u64>,
+    /// The bytes that the backup added to its repository.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    added_bytes: Option<u64>,
+}
+
+/// The state of a backup, as far as a listing can tell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    /// It has all data in its scope. For an archive, the deleted data that it references is still retained.
+    Complete,
+    Incomplete,
+    /// An archive whose file is gone.
+    Missing,
+    /// An archive that is known only by its file name.
+    Present,
+    /// A backup whose summary cannot be read.
+    Unreadable,
+}
+
+impl BackupRow {
+    /// Returns the row of an archive.
+    pub(super) fn new(name: String, created_unix_ms: u64, location: String, state: State) -> Self {
+        let complete = state == State::Complete;
+        let contents = Scope::metadata().to_string();
+        Self {
+            name,
+            created_unix_ms,
+            complete,
+            location,
+            state,
+            contents,
+            total_bytes: None,
+            added_bytes: None,
+        }
+    }
+
+    pub(super) fn from_snapshot(snapshot: &Snapshot, location: &str) -> Self {
+        let label = &snapshot.label;
+        let state = if label.complete { State::Complete } else { State::Incomplete };
+        Self {
+            contents: String::new(),
+            total_bytes: Some(snapshot.total_bytes),
+            added_bytes: Some(snapshot.added_bytes),
+            ..Self::new(label.name.clone(), label.created_unix_ms, location.to_owned(), state)
+        }
+    }
+
+    pub(super) fn set_state(&mut self, state: State) {
+        self.state = state;
+        self.complete = state == State::Complete;
+    }
 }
 
 impl Row for BackupRow {
-    const COLUMNS: &'static [&'static str] = &["NAME", "CREATED", "STATE", "LOCATION"];
+    const COLUMNS: &'static [&'static str] = &["NAME", "CREATED", "STATE", "LOCATION", "CONTENTS", "ADDED"];
 
     fn cells(&self) -> Vec<String> {
-        let state = if self.complete { "complete" } else { "incomplete" };
-        vec![self.name.clone(), format_time(self.created_unix_ms), state.to_owned(), self.location.clone()]
+        vec![
+            self.name.clone(),
+            format_time(self.created_unix_ms),
+            format!("{:?}", self.state).to_lowercase(),
+            self.location.clone(),
+            self.contents.clone(),
+            self.added_bytes.map(|bytes| indicatif::HumanBytes(bytes).to_string()).unwrap_or_default(),
+        ]
     }
 }
 
@@ -82,7 +153,7 @@ impl Holds {
         self.0.iter().zip(SERVICE_PREFIXES).map(|(store, prefix)| BackupHolds::new(store.as_ref(), prefix))
     }
 
-    /// Lists all backups, oldest first.
+    /// Lists the backups that have holds, oldest first.
     pub(crate) async fn list(&self) -> Result<Vec<BackupRow>> {
         let mut intact = BTreeMap::<_, usize>::new();
         for holds in self.per_service() {
@@ -90,13 +161,41 @@ impl Holds {
                 *intact.entry((created_unix_ms, name, location)).or_default() += usize::from(!is_incomplete);
             }
         }
-        let row = |((created_unix_ms, name, location), intact)| BackupRow {
-            name,
-            created_unix_ms,
-            complete: intact == SERVICE_PREFIXES.len(),
-            location,
+        let row = |((created_unix_ms, name, location), intact)| {
+            let state = if intact == SERVICE_PREFIXES.len() { State::Complete } else { State::Incomplete };
+            BackupRow::new(name, created_unix_ms, location, state)
         };
         Ok(intact.into_iter().map(row).collect())
+    }
+
+    pub(super) async fn archives(&self) -> Result<Vec<BackupRow>> {
+        let mut backups = self.list().await?;
+        backups.retain(|backup| !backup.location.starts_with(TARGET_PREFIX));
+        Ok(backups)
+    }
+
+    pub(super) async fn create_for_target(&self, target: &str, manifest: &Manifest) -> Result<()> {
+        let location = format!("{TARGET_PREFIX}{target}");
+        self.create(&BackupRow::new(
+            manifest.name.clone(),
+            manifest.created_unix_ms,
+            location,
+            State::Complete,
+        ))
+        .await
+    }
+
+    /// Removes the holds of a target's backups, except those of `remaining`.
+    pub(super) async fn release_target(&self, target: &str, remaining: &[Snapshot]) -> Result<()> {
+        let remaining: BTreeSet<_> = remaining.iter().map(|snapshot| &snapshot.label.name).collect();
+        for backup in self.list().await? {
+            if backup.location.strip_prefix(TARGET_PREFIX) == Some(target)
+                && !remaining.contains(&backup.name)
+            {
+                self.remove(&backup.name).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn create(&self, backup: &BackupRow) -> Result<()> {

@@ -56,6 +56,7 @@ impl S3Options {
 }
 
 /// A file or directory, local or in S3.
+#[derive(Clone)]
 pub(crate) enum Location {
     Local(PathBuf),
     Remote { s3: Arc<S3>, bucket: String, key: String },
@@ -72,6 +73,16 @@ impl fmt::Display for Location {
 
 impl Location {
     pub(crate) fn parse(text: &str, options: &S3Options) -> Result<Self> {
+        let trust = options.ca.clone().map_or(Trusted::System, Trusted::Ca);
+        Self::with_account(text, &trust, || options.account(text))
+    }
+
+    /// Parses a location, and calls `account` if it is in S3.
+    pub(super) fn with_account(
+        text: &str,
+        trust: &Trusted,
+        account: impl FnOnce() -> Result<Account>,
+    ) -> Result<Self> {
         let Some((scheme, rest)) = text.split_once("://") else {
             return Ok(Self::Local(path::absolute(text)?));
         };
@@ -80,8 +91,7 @@ impl Location {
             scheme.eq_ignore_ascii_case("s3") && !bucket.is_empty(),
             Misuse("expected a path, or s3://BUCKET/PATH with --endpoint URL".to_owned())
         );
-        let trust = options.ca.clone().map_or(Trusted::System, Trusted::Ca);
-        let s3 = storage::open(options.account(text)?, &trust)?;
+        let s3 = storage::open(account()?, trust)?;
         Ok(Self::Remote {
             s3: Arc::new(s3),
             bucket: bucket.to_owned(),

@@ -1,154 +1,279 @@
-//! Scheduled backups and their retention. `photon up`, or systemd's timer, calls [`run_if_due`].
+//! Scheduled backups. The cloud owns the schedules, and any voter's supervisor or systemd calls [`run_due`].
 
-use std::{fs, io::Write as _, path, time::Duration};
+mod archives;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use clap::Args;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use clap::{Args, value_parser};
+use photon_join::cloud::{
+    BackupRetention, BackupSchedule, BackupStatus, BackupTarget, BeginBackupRunRequest,
+    DeleteBackupScheduleRequest, PutBackupScheduleRequest,
+};
 use photon_records::unix_ms;
-use photon_runtime::{WholeFile, output::remark};
-use photon_up::{admin::Workspace, schedule::FILE};
+use photon_runtime::output::{Output, Row, remark};
 use serde::{Deserialize, Serialize};
 
 use super::{
     AccessOptions,
-    archive::{EXTENSION, name_prefix},
-    create, format_time,
-    holds::{BackupRow, Holds},
-    location::Location,
+    cloud::Cloud,
+    format_time,
+    job::{self, Job},
+    repository::Repository,
+    rotation::Rotation,
+    scope::Scope,
+    target,
 };
 use crate::{failure::Misuse, outcome, service::duration::parse_duration};
-
-const KIND: &str = "scheduled";
-/// The longest delay before a failed backup is retried.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// When backups are taken, and where they go.
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(super) struct Settings {
-    /// A directory, or s3://BUCKET/PREFIX.
+    /// A target. A directory or s3://BUCKET/PREFIX gets archives of the metadata only.
     destination: String,
     /// Backup interval, e.g. 6h.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     every: Duration,
-    /// Number of scheduled backups to keep.
-    #[arg(long, value_name = "NUMBER", default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    /// Number of latest backups to keep.
+    #[arg(long, value_name = "NUMBER", default_value_t = 7, value_parser = value_parser!(u16).range(1..=1_000))]
     keep: u16,
+    /// Also keep the last backup of this many earlier days.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = value_parser!(u32).range(..=1_000))]
+    #[serde(default)]
+    keep_daily: u32,
+    /// Also keep the last backup of this many earlier weeks.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = value_parser!(u32).range(..=1_000))]
+    #[serde(default)]
+    keep_weekly: u32,
+    /// Also keep the last backup of this many earlier months.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = value_parser!(u32).range(..=1_000))]
+    #[serde(default)]
+    keep_monthly: u32,
+    /// Schedule name, for several schedules of one target. Default: the target's name.
+    #[arg(long, value_name = "NAME", value_parser = target::parse_name)]
+    #[serde(skip)]
+    name: Option<String>,
+    #[command(flatten)]
+    #[serde(skip)]
+    scope: Scope,
     #[command(flatten)]
     access: AccessOptions,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Schedule {
-    settings: Settings,
-    next_unix_s: u64,
-    /// The error of the last attempt, if it failed.
-    error: Option<String>,
-}
-
-impl Schedule {
-    fn read(workspace: &Workspace) -> Result<Option<Self>> {
-        let file = workspace.data().join(FILE);
-        let read = || {
-            serde_json::from_slice(&fs::read(&file)?)
-                .with_context(|| format!("{} is damaged; schedule again", file.display()))
-        };
-        file.exists().then(read).transpose()
-    }
-
-    /// Saves the schedule, with the next backup timed from the start of the last attempt.
-    fn write(
-        workspace: &Workspace,
-        settings: Settings,
-        started_unix_ms: u64,
-        error: Option<String>,
-    ) -> Result<()> {
-        let delay = if error.is_some() { settings.every.min(RETRY_DELAY_MAX) } else { settings.every };
-        let schedule = Self { settings, next_unix_s: started_unix_ms / 1_000 + delay.as_secs(), error };
-        let atomic_file = WholeFile::create(&workspace.data().join(FILE))?;
-        atomic_file.file()?.write_all(&serde_json::to_vec_pretty(&schedule)?)?;
-        Ok(atomic_file.finish()?)
-    }
-}
-
-/// Replaces the schedule, once a first backup has shown that the settings work.
-pub(super) async fn set(workspace: &Workspace, mut settings: Settings) -> Result<BackupRow> {
-    let AccessOptions { passphrase_file, s3 } = &mut settings.access;
-    let dir = Location::parse(&settings.destination, s3)?;
-    ensure!(!settings.every.is_zero(), Misuse("--every must be longer than 0".to_owned()));
-    ensure!(
-        matches!(dir, Location::Local(_)) || s3.secret_key_file.is_some(),
-        Misuse("a schedule needs --secret-key-file".to_owned())
-    );
-    for file in [passphrase_file].into_iter().chain(&mut s3.secret_key_file).chain(&mut s3.ca) {
-        ensure!(
-            file.is_file(),
-            Misuse(
-                "a schedule reads its passphrase and keys each time, so they must be in regular files"
-                    .to_owned()
-            )
-        );
-        *file = path::absolute(&file)?;
-    }
-    settings.destination = dir.to_string();
-    let backup = back_up_and_prune(workspace, &settings).await?;
-    Schedule::write(workspace, settings, backup.created_unix_ms, None)?;
-    Ok(backup)
-}
-
-pub(super) fn remove(workspace: &Workspace) -> Result<()> {
-    let file = workspace.data().join(FILE);
-    if file.exists() {
-        fs::remove_file(file)?;
-    }
-    Ok(outcome::report("this node takes no scheduled backups")?)
-}
-
-/// Prints when the next backup is due. Returns an error if the last one failed.
-pub(super) fn report(workspace: &Workspace) -> Result<()> {
-    match Schedule::read(workspace)? {
-        None => remark("This node takes no scheduled backups; see: photon backup schedule --help"),
-        Some(Schedule { error: Some(error), .. }) => bail!("the last scheduled backup failed: {error}"),
-        Some(Schedule { settings, next_unix_s, .. }) => {
-            remark(&format!(
-                "The next backup goes to {} at {}.",
-                settings.destination,
-                format_time(next_unix_s * 1_000)
-            ));
+impl Settings {
+    fn retention(&self) -> BackupRetention {
+        BackupRetention {
+            last: self.keep.into(),
+            daily: self.keep_daily,
+            weekly: self.keep_weekly,
+            monthly: self.keep_monthly,
         }
     }
+
+    fn schedule(&self, target: &BackupTarget) -> BackupSchedule {
+        let scope = if target::has_repository(target) { self.scope.clone() } else { Scope::metadata() };
+        BackupSchedule {
+            name: self.name.as_ref().unwrap_or(&target.name).clone(),
+            target: target.name.clone(),
+            every_s: self.every.as_secs(),
+            retention: Some(self.retention()),
+            only: scope.only,
+            exclude: scope.exclude,
+            ..BackupSchedule::default()
+        }
+    }
+}
+
+/// A row of `photon backup schedules`.
+#[derive(Debug, Serialize)]
+struct ScheduleRow {
+    #[serde(flatten)]
+    schedule: BackupSchedule,
+    running_node: Option<String>,
+}
+
+impl Row for ScheduleRow {
+    const COLUMNS: &'static [&'static str] =
+        &["SCHEDULE", "TARGET", "EVERY", "KEEP", "CONTENTS", "NEXT", "LAST RESULT"];
+
+    fn cells(&self) -> Vec<String> {
+        let schedule = &self.schedule;
+        let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
+        let (unit_s, unit) =
+            units.find(|(unit_s, _)| schedule.every_s.is_multiple_of(*unit_s)).unwrap_or((1, 's'));
+        let BackupRetention { last, daily, weekly, monthly } = schedule.retention.unwrap_or_default();
+        let tiers = [(last, "last"), (daily, "daily"), (weekly, "weekly"), (monthly, "monthly")];
+        let tiers =
+            tiers.iter().filter(|(count, _)| *count > 0).map(|(count, tier)| format!("{count} {tier}"));
+        let last_node =
+            schedule.last_result.as_ref().map(|result| &result.node).filter(|node| !node.is_empty());
+        vec![
+            schedule.name.clone(),
+            schedule.target.clone(),
+            format!("{}{unit}", schedule.every_s / unit_s),
+            tiers.collect::<Vec<_>>().join(", "),
+            scope_of(schedule).to_string(),
+            self.running_node
+                .as_ref()
+                .map_or_else(|| next_time(schedule), |node| format!("running on {node}")),
+            fault(schedule)
+                .or_else(|| last_node.map(|node| format!("complete on {node}")))
+                .unwrap_or_default(),
+        ]
+    }
+}
+
+fn scope_of(schedule: &BackupSchedule) -> Scope {
+    Scope::new(schedule.only.clone(), schedule.exclude.clone())
+}
+
+fn next_time(schedule: &BackupSchedule) -> String {
+    format_time(unix_ms() + schedule.due_in_s * 1_000)
+}
+
+/// Describes the last result unless it was a full success.
+fn fault(schedule: &BackupSchedule) -> Option<String> {
+    let result = schedule.last_result.as_ref()?;
+    let faults =
+        [("failed:", &result.error), ("lacks", &result.gaps), ("did not prune:", &result.prune_error)];
+    faults.iter().find(|(_, text)| !text.is_empty()).map(|(kind, text)| format!("{kind} {text}"))
+}
+
+fn job<'a>(cloud: &'a Cloud<'a>, target: &'a BackupTarget, schedule: &'a BackupSchedule) -> Job<'a> {
+    Job { cloud, target, schedule: Some(schedule), scope: scope_of(schedule) }
+}
+
+fn run_request(schedule: &BackupSchedule) -> BeginBackupRunRequest {
+    BeginBackupRunRequest {
+        target: schedule.target.clone(),
+        schedule: schedule.name.clone(),
+        ..BeginBackupRunRequest::default()
+    }
+}
+
+fn first_run_request(schedule: &BackupSchedule, target: Option<BackupTarget>) -> BeginBackupRunRequest {
+    let new_schedule = PutBackupScheduleRequest { schedule: Some(schedule.clone()), target };
+    BeginBackupRunRequest { new_schedule: Some(new_schedule), ..run_request(schedule) }
+}
+
+/// Adds or replaces a schedule, once a first backup has shown that the settings work.
+pub(super) async fn set(cloud: &Cloud<'_>, settings: Settings, output: Output) -> Result<()> {
+    ensure!(!settings.every.is_zero(), Misuse("--every must be longer than 0".to_owned()));
+    let target = cloud.control.find_target(&settings.destination).await?;
+    if !target.as_ref().is_some_and(target::has_repository) {
+        super::announce_archive(
+            &settings.destination,
+            settings.scope.is_everything() && settings.name.is_none(),
+        )?;
+    }
+    let Some(target) = target else { return Box::pin(archives::set(cloud, settings, output)).await };
+    let schedule = settings.schedule(&target);
+    let run = cloud.control.begin(&first_run_request(&schedule, None)).await?;
+    job(cloud, &target, &schedule).run(run).await?.print(output)
+}
+
+/// Removes a schedule. The default is the schedule of archives that was set on this node.
+pub(super) async fn remove(cloud: &Cloud<'_>, name: Option<String>) -> Result<()> {
+    let delete = async |name: &str| {
+        let request = DeleteBackupScheduleRequest { name: name.to_owned() };
+        cloud.control.call(async |mut client| client.delete_backup_schedule(request.clone()).await).await
+    };
+    if let Some(name) = name {
+        delete(&name).await?;
+        return Ok(outcome::report(&format!("removed schedule {name}; its backups are kept"))?);
+    }
+    archives::remove_local(cloud)?;
+    let own_name = archives::own_name(cloud);
+    let mut remaining = Vec::new();
+    for schedule in cloud.control.status().await?.schedules {
+        if schedule.name == own_name {
+            delete(&own_name).await?;
+        } else {
+            remaining.push(schedule.name);
+        }
+    }
+    let message = if remaining.is_empty() {
+        "this node takes no scheduled backups".to_owned()
+    } else {
+        format!("these schedules continue until `photon backup unschedule NAME`: {}", remaining.join(", "))
+    };
+    Ok(outcome::report(&message)?)
+}
+
+pub(super) async fn list(cloud: &Cloud<'_>, output: Output) -> Result<()> {
+    let BackupStatus { schedules, running_node, running_schedule, .. } = cloud.control.status().await?;
+    let to_row = |schedule: BackupSchedule| ScheduleRow {
+        running_node: (schedule.name == running_schedule).then(|| running_node.clone()),
+        schedule,
+    };
+    output.rows(&schedules.into_iter().map(to_row).collect::<Vec<_>>())?;
+    archives::report_local(cloud).map(drop)
+}
+
+/// Prints when the next backups are due. Returns an error if the last one of any schedule failed.
+pub(super) fn report(cloud: &Cloud<'_>, status: &BackupStatus) -> Result<()> {
+    if !archives::report_local(cloud)? && status.schedules.is_empty() {
+        remark("This node takes no scheduled backups; see: photon backup schedule --help");
+    }
+    let mut faults = Vec::new();
+    for schedule in &status.schedules {
+        if let Some(fault) = fault(schedule) {
+            faults.push(format!("the last scheduled backup {fault} (schedule {})", schedule.name));
+        } else if let Some(target) = status.targets.iter().find(|target| target.name == schedule.target) {
+            remark(&format!("The next backup goes to {} at {}.", target.location, next_time(schedule)));
+        }
+    }
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
 }
 
-pub(super) async fn run_if_due(workspace: &Workspace) -> Result<()> {
-    let now = unix_ms();
-    let Some(Schedule { settings, .. }) =
-        Schedule::read(workspace)?.filter(|schedule| schedule.next_unix_s <= now / 1_000)
-    else {
+/// Takes at most one backup: that of the due schedule whose last run is the oldest.
+pub(super) async fn run_due(cloud: &Cloud<'_>) -> Result<()> {
+    let local_result = Box::pin(archives::adopt_or_run(cloud)).await;
+    if matches!(local_result, Ok(true)) {
         return Ok(());
-    };
-    let result = back_up_and_prune(workspace, &settings).await;
-    Schedule::write(workspace, settings, now, result.as_ref().err().map(|error| format!("{error:#}")))?;
-    Ok(outcome::report(&format!("wrote {}", result?.location))?)
+    }
+    let BackupStatus { mut schedules, node, .. } = cloud.control.status().await?;
+    schedules.retain(|schedule| schedule.due_in_s == 0);
+    let now_ms = unix_ms();
+    schedules.sort_by_key(|schedule| {
+        let finished_ms = schedule.last_result.as_ref().map(|result| result.finished_unix_ms);
+        finished_ms.filter(|finished_ms| *finished_ms <= now_ms)
+    });
+    for schedule in &schedules {
+        let target = archives::current_target(cloud, &schedule.target).await;
+        // A directory may exist on only some voters. Its absence is a failure on the one that used it last.
+        let ran_last = schedule.last_result.as_ref().is_none_or(|result| result.node == node);
+        if !ran_last
+            && !cloud.is_only_voter()
+            && let Ok(target) = &target
+            && !is_available(cloud, target).await
+        {
+            continue;
+        }
+        let Some(run) = cloud.control.try_begin(&run_request(schedule)).await? else { continue };
+        let target = match target {
+            Ok(target) => target,
+            Err(error) => {
+                run.finish(Some(job::failure(&error))).await;
+                return Err(error);
+            }
+        };
+        let written = job(cloud, &target, schedule).run(run).await?;
+        outcome::report(&format!("wrote {}", written.backup.location))?;
+        return written.check();
+    }
+    local_result.map(drop)
 }
 
-/// Takes a backup and only then deletes the oldest ones. Retention counts files, so a failed attempt never
-/// evicts a good backup.
-async fn back_up_and_prune(workspace: &Workspace, settings: &Settings) -> Result<BackupRow> {
-    let admin = workspace.admin()?;
-    let dir = Location::parse(&settings.destination, &settings.access.s3)?;
-    let backup = create(workspace, &admin, &dir, KIND, &settings.access.passphrase_file).await?;
-    let prefix = name_prefix(&admin.layout, KIND)?;
-    let files = dir.list(&prefix).await?;
-    let mut names: Vec<_> = files
-        .iter()
-        .filter_map(|file| file.strip_suffix(EXTENSION))
-        .filter(|name| *name != backup.name)
-        .collect();
-    names.truncate(names.len().saturating_sub(usize::from(settings.keep) - 1));
-    let holds = Holds::open(&admin).await?;
-    for name in names {
-        holds.remove(name).await?;
-        dir.join(&format!("{name}{EXTENSION}")).delete().await?;
-    }
-    Ok(backup)
+/// Returns false if the target is a directory that this node does not have.
+async fn is_available(cloud: &Cloud<'_>, target: &BackupTarget) -> bool {
+    let probe = async {
+        if target::has_repository(target) {
+            Repository::exists(&target::locate(target)?).await
+        } else {
+            Ok(Rotation::new(cloud, target)?.has_index().await)
+        }
+    };
+    !target.endpoint.is_empty() || probe.await.unwrap_or(false)
 }

@@ -147,7 +147,8 @@ pub(crate) async fn connect_chainfire(admin: &Admin, service: Namespace) -> Resu
 }
 
 pub(super) fn namespace_of(key: &str) -> Result<Namespace> {
-    let mut namespaces = SERVICES.into_iter().chain([photon_projects::NAMESPACE]);
+    let mut namespaces =
+        SERVICES.into_iter().chain([photon_projects::NAMESPACE, photon_join::CONTROL_NAMESPACE]);
     namespaces
         .find(|namespace| key.starts_with(namespace.prefix))
         .with_context(|| format!("no service has {key}"))

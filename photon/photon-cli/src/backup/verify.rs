@@ -1,0 +1,110 @@
+//! `photon backup verify`: reads backups completely, and names any damaged data.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::Args;
+use photon_runtime::output::remark;
+use photon_up::admin::Workspace;
+use tonic::Status;
+
+use super::{
+    AccessOptions,
+    cloud::Cloud,
+    format_time, instances, objects,
+    repository::{Damage, Reader, Repository, Snapshot},
+    scope::Gap,
+    source::{Source, Summary, no_backup, unusable},
+};
+use crate::{failure::Misuse, outcome::report};
+
+/// Arguments of `photon backup verify`.
+#[derive(Debug, Args)]
+pub(super) struct Verify {
+    /// A target, a repository's location, an archive file, or s3://BUCKET/KEY.
+    location: String,
+    /// Verify only this backup. Default: all backups of a repository.
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// Mark damaged data as absent, so that the next backup stores it again.
+    #[arg(long)]
+    repair: bool,
+    #[command(flatten)]
+    access: AccessOptions,
+}
+
+pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
+    let Verify { location, backup, repair, access } = verify;
+    let source = Source::find(workspace, &location, &access).await?;
+    let passphrase = source.passphrase(&access)?;
+    if !source.has_repository().await.with_context(|| unusable(&location))? {
+        ensure!(!repair, Misuse("--repair needs a repository".to_owned()));
+        let archive = source.archive(workspace, backup.as_deref(), &passphrase).await;
+        let manifest = archive.with_context(|| unusable(&location))?.manifest;
+        return report_intact(&manifest.name, manifest.created_unix_ms);
+    }
+    let repository = source.repository(&passphrase).await?;
+    let mut snapshots = repository.snapshots().await?;
+    if let Some(name) = &backup {
+        snapshots.retain(|snapshot| snapshot.label.name == *name);
+        ensure!(!snapshots.is_empty(), no_backup(name));
+    }
+    let mut damages = repository.verify(&snapshots).await?;
+    let is_intact = damages.is_empty();
+    for snapshot in &snapshots {
+        let own: Vec<_> = damages.extract_if(.., |damage| damage.backup == snapshot.label.name).collect();
+        report_backup(&repository, snapshot, own).await?;
+    }
+    for Damage { path, reason, .. } in damages {
+        report(&format!("the repository is damaged: {}", Gap::new(path, reason)))?;
+    }
+    if is_intact {
+        ensure!(!snapshots.is_empty(), Status::not_found(format!("{location} has no backups")));
+        return Ok(());
+    }
+    ensure!(repair, "{location} is damaged; repeat this with --repair, then take a backup");
+    let files = match &source.target {
+        Some(target) => {
+            Cloud::open(workspace)?.control.exclusively(&target.name, repository.repair()).await?
+        }
+        None => repository.repair().await?,
+    };
+    bail!(
+        "{location} is damaged; the next backup replaces the data of {files} files if the cloud still has it"
+    )
+}
+
+fn report_intact(name: &str, created_unix_ms: u64) -> Result<()> {
+    Ok(report(&format!("{name} of {} is intact", format_time(created_unix_ms)))?)
+}
+
+async fn report_backup(repository: &Repository, snapshot: &Snapshot, damages: Vec<Damage>) -> Result<()> {
+    let name = &snapshot.label.name;
+    if damages.is_empty() {
+        if !snapshot.label.complete {
+            for gap in Summary::read(&repository.read(snapshot).await?).await?.gaps {
+                remark(&format!("{name} was written without {gap}"));
+            }
+        }
+        return report_intact(name, snapshot.label.created_unix_ms);
+    }
+    let reader = repository.read(snapshot).await.ok();
+    let mut reported = BTreeSet::new();
+    for Damage { path, reason, .. } in damages {
+        let subject = describe(reader.as_ref(), &path).await.unwrap_or(path);
+        if reported.insert(subject.clone()) {
+            report(&format!("{name} is damaged: {}", Gap::new(subject, reason)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Names the resource that a path of a backup belongs to.
+async fn describe(reader: Option<&Reader>, path: &str) -> Option<String> {
+    match path.split('/').next()? {
+        "" => Some("all its contents".to_owned()),
+        "cloud" => Some(format!("the cloud's metadata ({path})")),
+        "instances" => instances::describe(reader?, path).await,
+        _ => objects::describe(path),
+    }
+}

@@ -1,0 +1,62 @@
+//! The `Backups` service.
+
+use photon_join_proto::cloud::{self, Empty, backups_server::Backups};
+use photon_runtime::Action;
+use tonic::{Request, Response};
+
+use super::{Api, Reply};
+
+#[tonic::async_trait]
+impl Backups for Api {
+    async fn get_backup_status(&self, request: Request<Empty>) -> Reply<cloud::BackupStatus> {
+        self.authorize_operator(request, Action::Read)?;
+        Ok(Response::new(self.control()?.backups.status().await?))
+    }
+
+    async fn get_backup_target(
+        &self,
+        request: Request<cloud::GetBackupTargetRequest>,
+    ) -> Reply<cloud::BackupTarget> {
+        let name = self.authorize_operator(request, Action::Admin)?.name;
+        Ok(Response::new(self.control()?.backups.target(&name).await?))
+    }
+
+    async fn put_backup_target(&self, request: Request<cloud::BackupTarget>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.put_target(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn delete_backup_target(&self, request: Request<cloud::DeleteBackupTargetRequest>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.delete_target(&request.name).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn put_backup_schedule(&self, request: Request<cloud::PutBackupScheduleRequest>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.put_schedule(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn delete_backup_schedule(
+        &self,
+        request: Request<cloud::DeleteBackupScheduleRequest>,
+    ) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.delete_schedule(&request.name).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn begin_backup_run(&self, request: Request<cloud::BeginBackupRunRequest>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.begin_run(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn update_backup_run(&self, request: Request<cloud::UpdateBackupRunRequest>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.update_run(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+}
