@@ -55,6 +55,8 @@ pub(crate) struct NodeStatus {
     shared_addresses: BTreeSet<IpAddr>,
     routers: BTreeMap<IpAddr, RouterRecord>,
     pub(crate) node_addresses: BTreeSet<IpAddr>,
+    /// The source address of the default route, which a DHCP client adds after the address.
+    default_address: Option<IpAddr>,
     pub(crate) bound_tcp: BTreeSet<SocketAddr>,
     pub(crate) bound_udp: BTreeSet<SocketAddr>,
 }
@@ -94,8 +96,10 @@ impl Reports {
 
     fn refresh_node_addresses(&self) {
         let addresses = link::node_addresses();
+        let default_address = default_route::find();
         self.0.send_if_modified(|status| {
-            let is_new = status.node_addresses != addresses;
+            let is_new = status.node_addresses != addresses || status.default_address != default_address;
+            status.default_address = default_address;
             status.node_addresses = addresses;
             is_new
         });
@@ -217,7 +221,7 @@ impl Reports {
             node_addresses: link::node_addresses(),
             public_address: Some(listen)
                 .filter(|address| link::is_routable(*address) && !address.is_unspecified())
-                .or_else(default_route::find),
+                .or(status.default_address),
             ..status.record()
         };
         let updates = (self.subscribe(), record);

@@ -8,6 +8,7 @@
 #include "flows.h"
 #include "neighbors.h"
 #include "outside.h"
+#include "probes.h"
 #include "routes.h"
 #include "rules.h"
 #include "senders.h"
@@ -284,6 +285,8 @@ static __noinline int decide(struct __sk_buff *ctx, struct packet *packet, struc
 	enum place place = way->is_next_hop ? AT_PORT : find(port->network, way, is_ipv6);
 	if (place == AT_GATEWAY && !is_ping(packet) && find_asker(ctx, packet, way, false))
 		place = AT_PORT;
+	if (is_host_probe(packet))
+		place = AT_GATEWAY;
 	if (place == NOWHERE)
 		return drop(ctx, NO_RECEIVER);
 	if (place == AT_GATEWAY && !packet->is_lost)

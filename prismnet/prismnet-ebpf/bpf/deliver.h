@@ -120,13 +120,19 @@ static __noinline int carry(struct __sk_buff *ctx, const struct way *way, __u32 
 		const struct mac own = network_mac();
 		address_frame(ctx, &own, &own);
 	}
+	/* The label is zero, and saves the stack space of an index. */
+	const struct address *source = bpf_map_lookup_elem(&tunnel_source, &key.tunnel_label);
+	if (!source)
+		return drop(ctx, FAILED);
 	if (machine[2] == bpf_htonl(0xffff) && !machine[1] && !machine[0]) {
 		key.remote_ipv4 = bpf_ntohl(machine[3]);
+		key.local_ipv4 = bpf_ntohl(source->words[3]);
 	} else {
 		/* There, UDP has a checksum. */
 		flags = BPF_F_TUNINFO_IPV6;
-		for (int word = 0; word < 4; word++)
-			key.remote_ipv6[word] = bpf_ntohl(machine[word]);
+		/* Unlike IPv4 addresses, these are in network byte order. */
+		__builtin_memcpy(key.remote_ipv6, machine, sizeof(key.remote_ipv6));
+		__builtin_memcpy(key.local_ipv6, source->words, sizeof(key.local_ipv6));
 	}
 	if (!overlay || bpf_skb_set_tunnel_key(ctx, &key, sizeof(key), flags))
 		return drop(ctx, FAILED);

@@ -191,19 +191,18 @@ static __always_inline void watch(struct flow *flow, const struct packet *packet
 		begin_again(flow, packet);
 	count(is_sent ? &flow->sent : &flow->received, packet);
 	__u8 seen = flow->seen;
-	if (flow->tick != packet->tick) {
+	/* A connection that continues has ignored its RST. Only the other side's packets can still be in flight. */
+	if ((packet->tcp_flags & (SYN | RST | ACK)) == ACK && (flow->tick != packet->tick || is_sent == !!(seen & PORT_RESET)))
+		seen &= ~(RESET | PORT_RESET);
+	if (flow->tick != packet->tick)
 		flow->tick = packet->tick;
-		/* A connection that goes on has ignored its RST. */
-		if ((packet->tcp_flags & (SYN | RST | ACK)) == ACK)
-			seen &= ~RESET;
-	}
 	if (is_sent != !!(seen & BEGAN_HERE))
 		seen |= ANSWERED;
 	else if (seen & ANSWERED && !(packet->tcp_flags & SYN))
 		seen |= CONFIRMED;
 	if (packet->tcp_flags & (SYN | FIN | RST)) {
 		if (packet->tcp_flags & RST)
-			seen |= RESET;
+			seen = (seen & ~PORT_RESET) | RESET | (is_sent ? PORT_RESET : 0);
 		else if (packet->tcp_flags & FIN)
 			seen |= is_sent ? PORT_ENDED : OTHER_ENDED;
 	}

@@ -246,6 +246,8 @@ enum flow_seen {
 	CONFIRMED = 32,
 	/* Its first packet arrived at an uplink of this node, so no guest has forged it. */
 	FROM_UPLINK = 64,
+	/* The port has sent the latest RST. */
+	PORT_RESET = 128,
 };
 
 struct traffic {

@@ -50,6 +50,14 @@ struct {
 	__type(value, struct settings);
 } settings SEC(".maps");
 
+/* The source of tunnel packets; zero lets the kernel choose. Not pinned: each process sets its own. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct address);
+} tunnel_source SEC(".maps");
+
 /* Of each port, the flows that it has begun or been reached by. Each is forgotten by a timer of its own. */
 ROWS(flows, BPF_MAP_TYPE_HASH, FLOWS_MAX, struct flow_key, struct flow);
 

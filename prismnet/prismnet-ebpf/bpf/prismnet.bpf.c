@@ -168,7 +168,7 @@ static __always_inline bool read_tunnel(const struct __sk_buff *ctx, __u32 *netw
 		*machine = mapped(bpf_htonl(key.remote_ipv4));
 	} else if (!bpf_skb_get_tunnel_key((void *)ctx, &key, sizeof(key), BPF_F_TUNINFO_IPV6)) {
 		for (int word = 0; word < 4; word++)
-			machine->words[word] = bpf_htonl(key.remote_ipv6[word]);
+			machine->words[word] = key.remote_ipv6[word];
 	} else {
 		return false;
 	}
@@ -221,6 +221,8 @@ int prismnet_overlay(struct __sk_buff *ctx)
 		return drop(ctx, STRANGER);
 	if (ctx->vlan_present)
 		return drop(ctx, TAGGED);
+	if (!network && ctx->protocol == bpf_htons(PROBE))
+		return receive_probe(ctx, settings, &machine);
 	if (!is_ip(ctx))
 		return drop(ctx, NO_IP);
 	gather(ctx);
@@ -237,6 +239,8 @@ int prismnet_services(struct __sk_buff *ctx)
 	if (ctx->protocol == bpf_htons(SLOW_PATH))
 		return reinject(ctx);
 	const struct settings *settings = here();
+	if (settings && ctx->protocol == bpf_htons(PROBE))
+		return send_probe(ctx, settings);
 	struct work *work = is_ip(ctx) && settings ? begin(ctx, settings, 0) : NULL;
 	if (!work || work->packet.is_malformed)
 		return ignore(ctx);

@@ -3,13 +3,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::Path,
 };
 
 use aya::{
     Ebpf,
-    maps::{HashMap, LpmTrie, MapData, MapError},
+    maps::{Array, HashMap, LpmTrie, MapData, MapError},
 };
 use ipnet::IpNet;
 use prismnet_fabric::{reserved::NAT_NETWORK, rows::SetNumber};
@@ -34,6 +34,8 @@ pub struct Isolation {
     pub closed_through_nodes: BTreeSet<IpNet>,
     /// The ports' limits, by interface.
     pub ports: BTreeMap<u32, PortPolicy>,
+    /// The source of tunnel packets, by which other nodes recognize this one. `None`: the kernel chooses.
+    pub tunnel_source: Option<IpAddr>,
 }
 
 /// The owner of a port's other end.
@@ -97,6 +99,7 @@ pub(crate) struct IsolationMaps {
     policies: HashMap<MapData, [u8; 4], [u8; 36]>,
     accounts: HashMap<MapData, u32, [u64; 9]>,
     meters: HashMap<MapData, u32, [u64; 2]>,
+    tunnel_source: Array<MapData, [u8; 16]>,
     /// The contents of the maps, if known.
     written: Option<Isolation>,
 }
@@ -108,6 +111,7 @@ impl IsolationMaps {
             policies: take_map(program, "policies")?,
             accounts: take_map(program, "accounts")?,
             meters: take_map(program, "meters")?,
+            tunnel_source: take_map(program, "tunnel_source")?,
             written: None,
         })
     }
@@ -123,6 +127,8 @@ impl IsolationMaps {
             return Ok(false);
         }
         let written = self.written.take();
+        let source = desired.tunnel_source.map(octets).unwrap_or_default();
+        self.tunnel_source.set(0, source, 0).map_err(|error| table_error("tunnel_source", error))?;
         let closed = sync(&mut self.closed, written.as_ref().map(closed_rows), &closed_rows(desired));
         let closed = closed.map_err(|error| table_error("closed", error))?;
 

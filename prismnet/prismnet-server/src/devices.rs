@@ -26,7 +26,12 @@ mod service_namespace;
 mod steps;
 mod tap;
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use prismnet_fabric::{LocalState, Vni};
 use uuid::Uuid;
@@ -46,6 +51,8 @@ const SERVICES_LINK: &str = "pn-services";
 /// The MTU of internal interfaces. It is effectively unlimited, because the program enforces each destination
 /// network's MTU.
 const INTERNAL_MTU: u32 = 65_000;
+/// How often the addresses and sysctls of the node's own ports are restored.
+const HOST_REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The errors of the interfaces that could not be set up.
 pub(crate) type DeviceErrors = BTreeMap<Purpose, DeviceError>;
@@ -72,6 +79,7 @@ struct ConfiguredPort {
     interface: u32,
     /// `None` if the port is not in a namespace, or the namespace is unknown.
     namespace: Option<NamespaceId>,
+    time: Instant,
 }
 
 /// The node's desired interfaces.
@@ -192,14 +200,15 @@ impl Devices {
     }
 
     /// Marks ports for reconfiguration if their path now refers to another namespace. The kernel sends no
-    /// event for that.
+    /// event for that. The node's own ports are marked periodically, because other software changes them.
     pub(crate) fn check_namespaces(&mut self) {
         self.configured_ports.retain(|_, configured| match &configured.plug.attachment {
             // A namespace can outlive its file.
             PlugRecord::Namespace { path, .. } => {
                 namespace::identity(path).is_none_or(|current| configured.namespace == Some(current))
             }
-            PlugRecord::Tap { .. } | PlugRecord::Host { .. } => true,
+            PlugRecord::Host { .. } => configured.time.elapsed() < HOST_REPAIR_INTERVAL,
+            PlugRecord::Tap { .. } => true,
         });
     }
 }

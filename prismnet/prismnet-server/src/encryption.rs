@@ -13,7 +13,7 @@
 
 mod agent;
 mod api;
-mod command;
+pub(crate) mod command;
 mod files;
 mod node;
 mod records;

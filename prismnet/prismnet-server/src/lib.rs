@@ -34,6 +34,7 @@ mod encryption;
 mod flows;
 mod ipam;
 mod metadata;
+mod paths;
 mod plan;
 mod quota;
 mod reconciler;

@@ -122,6 +122,11 @@ impl Plan {
         self.peers.range(self.cluster.address..).chain(&self.peers).next().copied()
     }
 
+    /// The tunnel endpoint of another node.
+    pub(crate) fn peer_address(&self, node: &str) -> Option<IpAddr> {
+        self.cluster.address_of(node).filter(|address| self.peers.contains(address))
+    }
+
     /// The names of all nodes.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         self.cluster.hosts.keys()

@@ -68,6 +68,7 @@ pub(crate) struct NodeDiagnostics {
     pub(crate) archive: FlowLog,
     pub(crate) tracer: Tracer,
     pub(crate) vxlan_port: u16,
+    pub(crate) service_namespace: Option<Arc<ServiceNamespace>>,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
     /// The node's current status.
     pub(crate) reports: watch::Receiver<NodeStatusRecord>,
@@ -141,7 +142,7 @@ pub(crate) fn start(
     let worker = Worker::new(
         name,
         (node.clone(), Announcer::new(verdicts), uplinks),
-        (service_namespace, guests),
+        (service_namespace.clone(), guests),
         (reports, recorder),
         drops,
         Isolator::new(
@@ -159,6 +160,7 @@ pub(crate) fn start(
         archive,
         tracer,
         vxlan_port: node.vxlan_port.unwrap_or(crate::devices::VXLAN_PORT),
+        service_namespace,
         reports: status_updates,
         plans,
     })

@@ -31,7 +31,7 @@ use crate::{
     desired_state::DesiredState,
     editor::{AddressCache, Editor},
     metadata::{NAMESPACE, ServiceStore, backends, keys},
-    reconciler,
+    paths, reconciler,
 };
 
 /// The PrismNET server.
@@ -93,6 +93,9 @@ impl Service for PrismNet {
         )?;
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
         let nodes = Machines::follow(&store, keys::NODES, is_dead);
+        if let Some(diagnostics) = &diagnostics {
+            paths::start(diagnostics, nodes.clone(), &context);
+        }
         let peers = Peers::new(&context);
         let api = Api {
             editor,

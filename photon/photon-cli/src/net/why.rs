@@ -1,17 +1,24 @@
 //! `photon net why`: explains whether one port can reach another, and what blocks the traffic.
 
+use std::net::IpAddr;
+
 use anyhow::Result;
 use clap::Args;
-use fiberlb_proto::v1::GetLoadBalancerRequest;
+use fiberlb_proto::v1::{
+    GetLoadBalancerRequest, ListListenersRequest, Listener, ListenerProtocol, LoadBalancer,
+};
+use ipnet::IpNet;
 use photon_runtime::output::{Output, Row, line};
-use prismnet_proto::v1::{Step, WhyRequest, WhyResponse};
+use prismnet_proto::v1::{Outcome, Step, WhyRequest, WhyResponse};
 use serde::Serialize;
 
-use super::{Session, check_response};
+use super::{Session, check_response, collect_pages};
 use crate::connect::FiberLb;
 
 /// The endpoint name that stands for the nodes in PrismNET's API.
 const HOST: &str = "host";
+/// Part of PrismNET's error for a packet that passes through none of its networks.
+const NO_PORT_INVOLVED: &str = "belongs to none of its ports";
 const TCP: u32 = 6;
 const UDP: u32 = 17;
 const SCTP: u32 = 132;
@@ -137,16 +144,22 @@ pub(super) async fn run(
     // A load balancer's outgoing connections come from its node. It listens on its network port, on its VIP,
     // or on all node addresses.
     let from = find_balancer(&from).await?.map_or(from, |_| HOST.to_owned());
-    let to = match find_balancer(&to).await? {
-        Some(load_balancer) if !load_balancer.vip_subnet_id.is_empty() => load_balancer.id,
-        Some(load_balancer) if !load_balancer.vip_address.is_empty() => load_balancer.vip_address,
+    let balancer = find_balancer(&to).await?;
+    let to = match &balancer {
+        Some(load_balancer) if !load_balancer.vip_subnet_id.is_empty() => load_balancer.id.clone(),
+        Some(load_balancer) if !load_balancer.vip_address.is_empty() => load_balancer.vip_address.clone(),
         Some(_) => HOST.to_owned(),
         None => to,
     };
-    let request = WhyRequest { project: session.project(), from, to, protocol, port };
-    let response = session.client.explanations().why(session.request(request)).await;
-    let explanation =
-        ExplanationRow::new(check_response(response, || error_context)?, |args| session.command(args));
+    let request = WhyRequest { project: session.project(), from: from.clone(), to, protocol, port };
+    let response = match (session.client.explanations().why(session.request(request)).await, balancer) {
+        (Err(status), Some(balancer)) if status.message().contains(NO_PORT_INVOLVED) => {
+            let listeners = list_listeners(&fiberlb()?, session, &balancer).await?;
+            explain_outside(&from, &balancer, &listeners, traffic)
+        }
+        (response, _) => check_response(response, || error_context)?,
+    };
+    let explanation = ExplanationRow::new(response, |args| session.command(args));
     match session.output {
         Output::Json => Ok(line(&serde_json::to_string_pretty(&explanation)?)?),
         Output::Table => {
@@ -156,10 +169,61 @@ pub(super) async fn run(
     }
 }
 
+async fn list_listeners(
+    client: &FiberLb,
+    session: &Session,
+    balancer: &LoadBalancer,
+) -> Result<Vec<Listener>> {
+    collect_pages(async |page_token| {
+        let load_balancer = balancer.id.clone();
+        let request =
+            ListListenersRequest { project: session.project(), load_balancer, page_size: 0, page_token };
+        let response = client.listeners().list_listeners(session.request(request)).await;
+        let page = crate::lb::check_response(response, || "the listeners cannot be listed".to_owned())?;
+        Ok((page.listeners, page.next_page_token))
+    })
+    .await
+}
+
+/// Explains traffic from outside the virtual networks to a load balancer on the nodes' network.
+fn explain_outside(
+    from: &str,
+    balancer: &LoadBalancer,
+    listeners: &[Listener],
+    traffic: Traffic,
+) -> WhyResponse {
+    let serves = |listener: &&Listener| {
+        let protocol = if listener.protocol() == ListenerProtocol::Udp { UDP } else { TCP };
+        listener.admin_state_up && traffic == Traffic { protocol, port: listener.protocol_port }
+    };
+    let client = from.parse::<IpAddr>().ok();
+    let admits = |listener: &Listener| {
+        let mut allowed = listener.allowed_cidrs.iter().filter_map(|cidr| cidr.parse::<IpNet>().ok());
+        listener.allowed_cidrs.is_empty()
+            || client.is_none_or(|client| allowed.any(|cidr| cidr.contains(&client)))
+    };
+    let (passes, reason) = match listeners.iter().find(serves) {
+        _ if !balancer.admin_state_up => (false, "the load balancer is disabled"),
+        None => (false, "no enabled listener has this protocol and port"),
+        Some(listener) if !admits(listener) => (false, "the listener does not allow this address"),
+        Some(_) => {
+            (true, "a listener has this port; your routers and the nodes' firewalls must also allow it")
+        }
+    };
+    let (outcome, verb) =
+        if passes { (Outcome::Beyond, "may send to") } else { (Outcome::Stopped, "does not reach") };
+    WhyResponse {
+        outcome: outcome.into(),
+        message: format!("{from} {verb} lb:{}: {reason}", balancer.name),
+        from_address: client.map(|client| client.to_string()).unwrap_or_default(),
+        to_address: balancer.vip_address.clone(),
+        steps: vec![Step { passes, message: reason.to_owned(), rule_id: String::new() }],
+        ..WhyResponse::default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use prismnet_proto::v1::Outcome;
-
     use super::*;
 
     #[test]

@@ -71,6 +71,7 @@ impl Api {
         project: String,
     ) -> Result<TenantView, EditError> {
         let mut view = TenantView::new(project, caller.sees_all());
+        view.vxlan_port = self.data_plane.as_ref().map(|node| node.vxlan_port);
         let mut token = None;
         loop {
             let Page { records, next, .. } =

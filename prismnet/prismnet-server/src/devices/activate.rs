@@ -1,6 +1,6 @@
 //! Brings interfaces up and configures the guest side of ports.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{collections::BTreeSet, io, sync::Arc, time::Instant};
 
 use prismnet_fabric::reserved::NAT_NETWORK;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
@@ -94,7 +94,10 @@ impl Devices {
                 Err(device_error) => return Err(device_error),
             },
         };
-        self.configured_ports.insert(id, ConfiguredPort { plug: Arc::clone(plug), interface, namespace });
+        self.configured_ports.insert(
+            id,
+            ConfiguredPort { plug: Arc::clone(plug), interface, namespace, time: Instant::now() },
+        );
         Ok(())
     }
 

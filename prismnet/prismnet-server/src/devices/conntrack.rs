@@ -13,6 +13,8 @@ use super::{
 const CT_GET: u16 = 0x101;
 const CT_DELETE: u16 = 0x102;
 const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_STATUS: u16 = 3;
+const IPS_SRC_NAT: u32 = 1 << 4;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
@@ -45,14 +47,26 @@ pub(crate) fn capacity() -> Option<u32> {
 
 /// Deletes the IPv4 connections that `is_stale` selects.
 pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
+    delete_unless(0, is_stale)
+}
+
+/// Like [`delete`], but only among the connections without source NAT.
+pub(super) fn delete_untranslated(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
+    delete_unless(IPS_SRC_NAT, is_stale)
+}
+
+fn delete_unless(status_bits: u32, is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
     let mut netlink = Netlink::netfilter()?;
     let mut stale = Vec::new();
     netlink.request(CT_GET, NLM_F_DUMP, &HEADER, |_, body| {
-        for_each_attribute(body.get(HEADER.len()..).unwrap_or_default(), |kind, tuple| {
-            if kind == CTA_TUPLE_ORIG && parse(tuple).is_some_and(&is_stale) {
-                stale.push(tuple.to_vec());
-            }
+        let mut tuple = None;
+        let mut status = 0;
+        for_each_attribute(body.get(HEADER.len()..).unwrap_or_default(), |kind, data| match kind {
+            CTA_TUPLE_ORIG if parse(data).is_some_and(&is_stale) => tuple = Some(data.to_vec()),
+            CTA_STATUS => status = data.first_chunk().copied().map_or(0, u32::from_be_bytes),
+            _ => {}
         });
+        stale.extend(tuple.filter(|_| status & status_bits == 0));
     })?;
     // A guest may have reused the ports during the dump.
     for tuple in stale.iter().filter(|tuple| parse(tuple).is_some_and(&is_stale)) {

@@ -50,15 +50,20 @@ pub(super) fn create(
 pub(super) fn configure(netlink: &mut Netlink, index: u32, address: IpNet, mtu: u32) -> io::Result<()> {
     let name = name(index);
     // The kernel may have no IPv6.
-    drop(fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
+    drop(set_sysctl(&format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
     // There is no route back to guests, and a guest may have the same address as the node. The kernel uses
     // the larger of the global and per-interface `rp_filter`; 2 is loose mode.
     let is_filtered = fs::read_to_string("/proc/sys/net/ipv4/conf/all/rp_filter")?.trim() != "0";
-    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), if is_filtered { "2" } else { "0" })?;
-    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/accept_local"), "1")?;
+    set_sysctl(&format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), if is_filtered { "2" } else { "0" })?;
+    set_sysctl(&format!("/proc/sys/net/ipv4/conf/{name}/accept_local"), "1")?;
     addressing::add_address(netlink, index, address)?;
     let message = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
     netlink.execute(RouteNetlinkMessage::SetLink(message), 0)
+}
+
+/// Skips an unchanged value, because a write can flush the route cache.
+fn set_sysctl(path: &str, value: &str) -> io::Result<()> {
+    if fs::read_to_string(path)?.trim() == value { Ok(()) } else { fs::write(path, value) }
 }
 
 /// Reads the node's addresses and networks, the MTU of the interface with `address`, and the MTUs of its

@@ -16,7 +16,7 @@ use ipnet::IpNet;
 use prismnet_fabric::reserved::NAT_NETWORK;
 
 use super::{
-    INTERNAL_MTU,
+    INTERNAL_MTU, addressing, conntrack,
     forwarding::{self, Forwarding},
     host,
     netlink::Netlink,
@@ -57,6 +57,9 @@ impl Nat {
             run("nft", &[&rules])?;
             self.listing = run("nft", &[LIST])?;
             self.rules = rules;
+            if let Err(error) = forget_untranslated(netlink) {
+                tracing::warn!(%error, "could not remove untranslated connections");
+            }
         }
         forwarding.enable()?;
         self.restricted = forwarding.interfaces;
@@ -80,6 +83,15 @@ impl Nat {
             drop(iptables("-D", "-o"));
         }
     }
+}
+
+/// Deletes the forwarded connections that began while the rules were missing. The kernel decides on NAT only
+/// at a connection's first packet.
+fn forget_untranslated(netlink: &mut Netlink) -> io::Result<()> {
+    let local = addressing::all_addresses(netlink)?;
+    conntrack::delete_untranslated(|connection| {
+        connection.source.ip() == NAT_GUESTS && !local.contains_key(&connection.destination.ip())
+    })
 }
 
 /// Builds the nftables ruleset, which masquerades guests' traffic and drops these packets:

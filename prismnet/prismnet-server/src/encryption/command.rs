@@ -1,4 +1,4 @@
-//! Runs `ip`, `nft`, `wg` and `wireguard-go` with a deadline.
+//! Runs tools such as `ip`, `nft` and `wg` with a deadline.
 
 use std::{env, io, path::PathBuf, process::Stdio, time::Duration};
 
@@ -8,12 +8,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MESSAGE_CHARS_MAX: usize = 200;
 
 /// Returns the program's output. `arguments` is split at spaces, so it must contain no free text.
-pub(super) async fn run(program: &str, arguments: &str) -> io::Result<String> {
+pub(crate) async fn run(program: &str, arguments: &str) -> io::Result<String> {
     run_with_input(program, arguments, "").await
 }
 
 /// Like [`run`], with standard input that fits into a pipe.
-pub(super) async fn run_with_input(program: &str, arguments: &str, input: &str) -> io::Result<String> {
+pub(crate) async fn run_with_input(program: &str, arguments: &str, input: &str) -> io::Result<String> {
     let mut child = Command::new(locate(program)?)
         .args(arguments.split_whitespace())
         // Messages are matched in the C locale, and LOG_LEVEL would make wireguard-go keep the pipes open.

@@ -134,6 +134,10 @@ impl Isolator {
             let rows = fabric.set_rows(&set, &BTreeSet::new());
             self.exceptions.insert(project.to_owned(), (set_number(Some(&set)), Arc::new(rows)));
         }
+        // Behind one-to-one NAT, the advertised address is not a valid source.
+        let is_local =
+            self.host.links.as_ref().is_some_and(|links| links.addresses.contains(&self.host.address));
+        self.isolation.tunnel_source = is_local.then_some(self.host.address);
         self.isolation.closed = access.closed;
         self.isolation.closed_through_nodes = access.closed_through_nodes;
     }

@@ -7,7 +7,7 @@ use prismnet_fabric::{Hop, Verdict, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use super::{Blocker, Probe, TenantView, Traffic, probe::is_placeholder};
-use crate::access::Access;
+use crate::{access::Access, devices::VXLAN_PORT};
 
 impl TenantView {
     /// Returns the reason why the policy blocks a probe that routing and security groups allow.
@@ -31,6 +31,11 @@ impl TenantView {
     ) -> Option<Blocker> {
         if exit != NAT_NETWORK && self.network(exit)?.1.physical.is_none() {
             return None;
+        }
+        let vxlan_port = self.vxlan_port.unwrap_or(VXLAN_PORT);
+        if exit == NAT_NETWORK && traffic == Traffic::Udp(vxlan_port) {
+            let reason = format!("NAT does not forward UDP port {vxlan_port}, which the nodes' tunnels use");
+            return Some(Blocker::new(reason, &[]));
         }
         let access = Access::new(&self.desired.access);
         let is_through_node = exit == NAT_NETWORK

@@ -37,6 +37,8 @@ pub(crate) struct TenantView {
     pub(super) fabric: Fabric,
     pub(super) topologies: BTreeMap<Uuid, Arc<Topology>>,
     pub(super) nodes: NodeStatuses,
+    /// `None` selects the standard port.
+    pub(crate) vxlan_port: Option<u16>,
     /// Security group names by ID.
     pub(super) groups: BTreeMap<Uuid, String>,
     /// The ports of the project.

@@ -3,6 +3,7 @@
 mod addresses;
 mod dhcp;
 mod differential;
+mod firewalls;
 mod flows;
 mod frames;
 mod groups;
@@ -22,6 +23,7 @@ pub(super) use self::{
     addresses::addresses_are_allocated_once,
     dhcp::dhcp_clients_obtain_and_renew_leases,
     differential::{three_data_planes_agree, three_data_planes_agree_about_a_thousand_packets},
+    firewalls::networks_work_beside_ufw_and_firewalld,
     flows::flows_are_logged_at_both_ends,
     groups::{deleting_a_rule_cuts_a_thousand_connections, security_groups_admit_and_revoke_connections},
     guide::networks_guide_runs_verbatim,

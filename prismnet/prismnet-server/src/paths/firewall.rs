@@ -1,0 +1,119 @@
+//! Admits PrismNET's traffic in ufw, other iptables rulesets and firewalld.
+//!
+//! Input is accepted only on load balancers' links (`pnh21…`), where the program passes nothing but packets
+//! for that balancer's sockets. Input on the NAT link stays subject to the operator's rules.
+
+use std::{io, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
+
+use super::{has_nat, host_links};
+use crate::{
+    encryption::command::{run, run_with_input},
+    plan::Plan,
+};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const FIREWALLD_RETRY_DELAY: Duration = Duration::from_secs(30);
+const VIP_RULE: &str = "INPUT -i pnh21+ -j ACCEPT";
+
+/// firewalld's own table may be locked, so it is configured through its API, permanently. That needs root:
+/// the systemd unit runs the same commands before it drops privileges. The policy's late priority lets the
+/// operator's policies decide first.
+const FIREWALLD_SETUP: [&str; 7] = [
+    "firewall-cmd -q --permanent --new-policy prismnet || true",
+    "firewall-cmd -q --permanent --policy prismnet --set-priority 32000",
+    "firewall-cmd -q --permanent --policy prismnet --add-ingress-zone ANY",
+    "firewall-cmd -q --permanent --policy prismnet --add-egress-zone ANY",
+    "firewall-cmd -q --permanent --policy prismnet \
+     --add-rich-rule \"rule family=ipv4 source address=198.19.255.254 accept\"",
+    "firewall-cmd -q --permanent --zone trusted --add-interface pnh21+",
+    "firewall-cmd -q --zone trusted --query-interface pnh21+ || firewall-cmd -q --reload",
+];
+
+/// The policy can match only the guests' source address, so that must not be accepted from other links.
+const GUARD_RULE: &str = "ip saddr 198.19.255.254 iifname != \"pnh20000ffe\" drop";
+const GUARD_CHAIN: &str = "ip prismnet_guard forward";
+
+#[derive(Debug, Default)]
+pub(super) struct Firewall {
+    /// Whether the iptables rule may exist.
+    has_vip_rule: bool,
+    firewalld_tried_at: Option<Instant>,
+}
+
+impl Firewall {
+    pub(super) async fn run(mut self, mut plans: watch::Receiver<Arc<Plan>>) {
+        let needs = |plan: &Plan| (host_links(plan).any(|link| link.is_vip()), has_nat(plan));
+        loop {
+            let (has_vips, has_nat) = needs(&plans.borrow());
+            // Without iptables there is no rule to override. The probes report any other consequence.
+            if let Err(error) = self.ensure_iptables(has_vips).await {
+                tracing::debug!(%error, "could not update the iptables rule for load balancers");
+            }
+            if let Err(error) = self.ensure_firewalld(has_vips || has_nat).await {
+                tracing::warn!(%error, "could not configure firewalld");
+            }
+            let change = plans.wait_for(|plan| needs(plan) != (has_vips, has_nat));
+            if matches!(timeout_at(Instant::now() + INTERVAL, change).await, Ok(Err(_))) {
+                return;
+            }
+        }
+    }
+
+    async fn ensure_iptables(&mut self, has_vips: bool) -> io::Result<()> {
+        let had_rule = std::mem::replace(&mut self.has_vip_rule, has_vips);
+        if has_vips && iptables("--check").await.is_err() {
+            iptables("--insert").await?;
+        } else if had_rule && !has_vips {
+            iptables("--delete").await?;
+        }
+        Ok(())
+    }
+
+    async fn ensure_firewalld(&mut self, is_needed: bool) -> io::Result<()> {
+        // The table also proves that firewalld manages this network namespace.
+        let Ok(rules) = run("nft", "--terse list table inet firewalld").await else { return Ok(()) };
+        let guard = run("nft", &format!("list chain {GUARD_CHAIN}")).await;
+        if !guard.is_ok_and(|listing| listing.contains(GUARD_RULE)) {
+            let commands = format!(
+                "add table ip prismnet_guard; \
+                 add chain {GUARD_CHAIN} {{ type filter hook forward priority filter; }}; \
+                 flush chain {GUARD_CHAIN}; add rule {GUARD_CHAIN} {GUARD_RULE}"
+            );
+            run("nft", &commands).await?;
+        }
+        let is_due = self.firewalld_tried_at.is_none_or(|time| time.elapsed() >= FIREWALLD_RETRY_DELAY);
+        if is_needed && is_due && !rules.contains("pnh21*") {
+            self.firewalld_tried_at = Some(Instant::now());
+            for command in FIREWALLD_SETUP {
+                run_with_input("sh", "", command).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn iptables(command: &str) -> io::Result<String> {
+    run("iptables", &format!("--wait 1 {command} {VIP_RULE}")).await
+}
+
+#[cfg(test)]
+mod tests {
+    use prismnet_fabric::reserved::NAT_NETWORK;
+    use prismnet_proto::hosts::{ALIASES, alias_interface};
+
+    use super::*;
+    use crate::plan::hosts::{NAT_GUESTS, interface_index};
+
+    #[test]
+    fn rules_name_the_real_links() {
+        let nat_link = interface_index(NAT_NETWORK);
+        assert!(GUARD_RULE.contains(&format!("{NAT_GUESTS} iifname != \"pnh{nat_link:08x}\"")));
+        assert_eq!(alias_interface((*ALIASES.end()).into()).unwrap() >> 24, 0x21);
+        assert_eq!(interface_index(0xff_ffff) >> 24, 0x20);
+    }
+}
