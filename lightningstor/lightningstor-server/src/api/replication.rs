@@ -3,28 +3,74 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::join_all;
-use lightningstor_proto::v1::{Replication, ReplicationTarget, SetBucketReplicationRequest};
+use lightningstor_proto::v1::{
+    PauseReplicationRequest, PauseReplicationResponse, Replication, ReplicationTarget,
+    ResumeReplicationRequest, ResumeReplicationResponse, SetBucketReplicationRequest,
+    replications_server::Replications,
+};
 use metadata_store::StoreError;
-use photon_runtime::errors::chain;
-use tonic::Status;
+use photon_runtime::{Action, errors::chain};
+use tonic::{Request, Response, Status};
 
 use super::{
     BucketsApi,
     buckets::{find, object_status},
     store_status,
+    visibility::Caller,
 };
 use crate::{
     background::replication::{self, Backlog, REPLICATIONS_MAX, SEALING_PURPOSE, Target},
     catalog::Bucket,
 };
 
+const PAUSED: &str = "paused; see: photon storage replication resume --help";
+
+#[tonic::async_trait]
+impl Replications for BucketsApi {
+    async fn pause_replication(
+        &self,
+        request: Request<PauseReplicationRequest>,
+    ) -> Result<Response<PauseReplicationResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        self.set_paused(&request.get_ref().bucket, true).await?;
+        Ok(Response::new(PauseReplicationResponse {}))
+    }
+
+    async fn resume_replication(
+        &self,
+        request: Request<ResumeReplicationRequest>,
+    ) -> Result<Response<ResumeReplicationResponse>, Status> {
+        Caller::admit_operator(&request, Action::Admin)?;
+        self.set_paused(&request.get_ref().bucket, false).await?;
+        Ok(Response::new(ResumeReplicationResponse {}))
+    }
+}
+
 impl BucketsApi {
+    async fn current_target(&self, bucket: &Bucket) -> Result<Option<Target>, Status> {
+        let Some(id) = bucket.record.replication else { return Ok(None) };
+        let stored =
+            replication::load(&self.objects.store, id).await.map_err(|error| store_status(&error))?;
+        Ok(stored.map(|(_, record)| record.target))
+    }
+
+    async fn set_paused(&self, name: &str, is_paused: bool) -> Result<(), Status> {
+        let bucket = find(&self.objects, name).await?;
+        let Some(target) = self.current_target(&bucket).await? else {
+            return Err(Status::failed_precondition(format!("bucket {name} is not replicated")));
+        };
+        let target = target.with_pause(is_paused);
+        replication::start(&self.objects, &bucket, target).await.map_err(|error| object_status(&error))
+    }
+
     pub(super) async fn replication(&self, bucket: &Bucket) -> Result<Option<Replication>, StoreError> {
         let store = &self.objects.store;
         let Some(id) = bucket.record.replication else { return Ok(None) };
         let Some((_, record)) = replication::load(store, id).await? else { return Ok(None) };
         let Backlog { pending_objects, failed_objects, lag_ms, error } =
             Backlog::read(store, &record).await?;
+        let retained_objects = replication::count_retained(store, &record).await?;
+        let is_paused = record.target.is_paused();
         let Target { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted, .. } =
             record.target;
         let target =
@@ -35,7 +81,9 @@ impl BucketsApi {
             pending_objects,
             failed_objects,
             lag_ms,
-            error: error.unwrap_or_default(),
+            error: if is_paused { PAUSED.to_owned() } else { error.unwrap_or_default() },
+            is_paused,
+            retained_objects,
         }))
     }
 
@@ -62,6 +110,10 @@ impl BucketsApi {
         target.probe(&client).await.map_err(|error| {
             Status::failed_precondition(format!("could not list the target bucket: {}", chain(&error)))
         })?;
+        // New credentials are no consent to overwrite the target.
+        let previous = self.current_target(&bucket).await?;
+        let is_paused = previous.is_some_and(|previous| previous.is_paused());
+        let target = target.with_pause(is_paused);
         replication::start(objects, &bucket, target).await.map_err(|error| object_status(&error))
     }
 

@@ -6,13 +6,15 @@
 //!
 //! # Invariants
 //! - The queue has at most one entry per object key.
-//! - Only a queued key is deleted at the target. The two sides are never compared, so restoring an old backup
-//!   here leaves newer objects there alone.
+//! - Only a queued key is deleted at the target, and not if its data was lost here.
+//! - A paused replication starts no request. Resuming compares every object again.
 
+mod lane;
 mod queue;
 mod source;
 mod supervisor;
 mod target;
+pub(crate) mod via;
 mod worker;
 
 use metadata_store::{Compare, Entity, MetadataStore as _, StoreError, Version, Write};
@@ -20,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    queue::Backlog,
+    queue::{Backlog, count_retained},
     supervisor::Supervisor,
     target::{SEALING_PURPOSE, Target},
 };
@@ -69,6 +71,12 @@ pub(crate) enum ReplicationError {
     Secret(#[from] photon_runtime::SealingError),
     #[error("the replication settings have changed")]
     Reconfigured,
+    #[error(
+        "the target has the only copy of a newer version, whose data was lost here; import it, or write the key again"
+    )]
+    LastCopy,
+    #[error("a transfer ended unexpectedly")]
+    Task(#[from] tokio::task::JoinError),
     #[error(transparent)]
     Client(#[from] lightningstor_client::OpenError),
     #[error(transparent)]

@@ -4,11 +4,12 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use lightningstor_client::Account;
 use lightningstor_proto::v1::{
-    Bucket, DeleteBucketReplicationRequest, Replication, ReplicationTarget, SetBucketReplicationRequest,
+    Bucket, DeleteBucketReplicationRequest, PauseReplicationRequest, Replication, ReplicationTarget,
+    ResumeReplicationRequest, SetBucketReplicationRequest,
 };
 use photon_runtime::{
-    operator::Misuse,
-    output::{Output, Row},
+    operator::{Misuse, NonInteractive, confirm},
+    output::{Output, Row, remark},
     read_text,
 };
 use serde::Serialize;
@@ -24,9 +25,11 @@ use crate::{
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage replication set photos s3://offsite --endpoint https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret
   photon storage replication status
+  photon storage replication resume photos
   photon storage replication remove photos";
 /// The server caps its count of pending objects at this value.
 const PENDING_MAX: u64 = 1_000;
+const PAUSED: &str = "paused";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicationCommand {
@@ -50,6 +53,26 @@ pub(crate) enum ReplicationCommand {
         /// Only this bucket.
         bucket: Option<String>,
     },
+    /// Stop changing the target, and keep queueing changes. A restore does this too. Operators only.
+    Pause {
+        /// Source bucket.
+        bucket: String,
+    },
+    /// Compare every object with the target again, and continue replicating. Operators only.
+    ///
+    /// Objects that differ are overwritten at the target, even if they are newer there. After a restore,
+    /// first import those that you need.
+    Resume {
+        /// Source bucket.
+        #[arg(required_unless_present = "all")]
+        bucket: Option<String>,
+        /// Resume all paused buckets.
+        #[arg(long, conflicts_with = "bucket")]
+        all: bool,
+        /// Skip confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Stop replicating a bucket. The target keeps its objects. Operators only.
     #[command(alias = "delete")]
     Remove {
@@ -68,14 +91,24 @@ struct StatusRow {
     failed_objects: u64,
     lag_ms: u64,
     error: String,
+    retained_objects: u64,
 }
 
 impl StatusRow {
     fn from_bucket(source: Bucket) -> Option<Self> {
-        let Replication { target, is_scanning, pending_objects, failed_objects, lag_ms, error } =
-            source.replication?;
+        let Replication {
+            target,
+            is_scanning,
+            pending_objects,
+            failed_objects,
+            lag_ms,
+            error,
+            is_paused,
+            retained_objects,
+        } = source.replication?;
         let ReplicationTarget { endpoint, bucket, prefix, keeps_deleted, .. } = target?;
         let state = match (error.is_empty(), is_scanning, pending_objects) {
+            _ if is_paused => PAUSED,
             (false, ..) => "failing",
             (_, true, _) => "initial copy",
             (.., 0) => "in sync",
@@ -91,6 +124,7 @@ impl StatusRow {
             failed_objects,
             lag_ms,
             error,
+            retained_objects,
         })
     }
 }
@@ -125,24 +159,38 @@ pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, out
                 .set_bucket_replication(request)
                 .await
                 .with_context(|| format!("could not replicate bucket {bucket}"))?;
+            if status(client, Some(&bucket))
+                .await
+                .is_ok_and(|rows| rows.iter().any(|row| row.state == PAUSED))
+            {
+                return Ok(report(&format!(
+                    "the target is set, but still paused; run: photon storage replication resume {bucket}"
+                ))?);
+            }
             Ok(report(&format!(
                 "replicating {bucket} to {location}; see: photon storage replication status"
             ))?)
         }
         ReplicationCommand::Status { bucket } => {
-            let mut buckets = usage::buckets(client).await?;
-            if client.project.is_empty() {
-                match usage::system_buckets(client).await {
-                    Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {}
-                    result => buckets.extend(result.context("the system buckets cannot be listed")?),
-                }
-            }
-            let mut rows: Vec<_> = buckets.into_iter().filter_map(StatusRow::from_bucket).collect();
-            if let Some(bucket) = bucket {
-                rows.retain(|row| row.bucket == bucket);
-                ensure!(!rows.is_empty(), "bucket {bucket} does not exist or is not replicated");
+            let rows = status(client, bucket.as_deref()).await?;
+            for row in rows.iter().filter(|row| row.retained_objects > 0) {
+                remark(&format!(
+                    "{}: deleted objects that stay at the target because their data was lost here: {}",
+                    row.bucket, row.retained_objects
+                ));
             }
             Ok(output.rows(&rows)?)
+        }
+        ReplicationCommand::Pause { bucket } => {
+            let request = client.request(PauseReplicationRequest { bucket: bucket.clone() });
+            let response = client.replications().pause_replication(request).await;
+            response.with_context(|| format!("could not pause the replication of {bucket}"))?;
+            Ok(report(&format!("paused the replication of {bucket}"))?)
+        }
+        ReplicationCommand::Resume { bucket, all, yes } => {
+            let mut rows = status(client, bucket.as_deref()).await?;
+            rows.retain(|row| !all || row.state == PAUSED);
+            resume(client, rows, yes).await
         }
         ReplicationCommand::Remove { bucket } => {
             let request = client.request(DeleteBucketReplicationRequest { bucket: bucket.clone() });
@@ -154,6 +202,41 @@ pub(super) async fn run(command: ReplicationCommand, client: &LightningStor, out
             Ok(report(&format!("stopped replicating {bucket}"))?)
         }
     }
+}
+
+async fn status(client: &LightningStor, bucket: Option<&str>) -> Result<Vec<StatusRow>> {
+    let mut buckets = usage::buckets(client).await?;
+    if client.project.is_empty() {
+        match usage::system_buckets(client).await {
+            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {}
+            result => buckets.extend(result.context("the system buckets cannot be listed")?),
+        }
+    }
+    let mut rows: Vec<_> = buckets.into_iter().filter_map(StatusRow::from_bucket).collect();
+    if let Some(bucket) = bucket {
+        rows.retain(|row| row.bucket == bucket);
+        ensure!(!rows.is_empty(), "bucket {bucket} does not exist or is not replicated");
+    }
+    Ok(rows)
+}
+
+async fn resume(client: &LightningStor, rows: Vec<StatusRow>, yes: bool) -> Result<()> {
+    if rows.is_empty() {
+        return Ok(report("no replication is paused")?);
+    }
+    let names = rows.iter().map(|row| row.bucket.as_str()).collect::<Vec<_>>().join(", ");
+    let warning = format!("This overwrites the replicas of {names} that differ, even if they are newer.");
+    confirm(&warning, yes, NonInteractive::Done)?;
+    for StatusRow { bucket, .. } in rows {
+        let request = client.request(ResumeReplicationRequest { bucket: bucket.clone() });
+        let response = client.replications().resume_replication(request).await;
+        ensure!(
+            !response.as_ref().is_err_and(|status| status.code() == Code::Unimplemented),
+            "this cloud runs an older release; to resume, run `photon storage replication set` again"
+        );
+        response.with_context(|| format!("could not resume the replication of {bucket}"))?;
+    }
+    Ok(report(&format!("resumed the replication of {names}; see: photon storage replication status"))?)
 }
 
 /// Builds the replication target from the arguments, and returns it with its secret key.

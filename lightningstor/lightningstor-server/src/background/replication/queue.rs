@@ -23,6 +23,15 @@ pub(crate) struct Backlog {
     pub(crate) error: Option<String>,
 }
 
+/// Counts the deleted objects whose last copy stays at the target.
+pub(crate) async fn count_retained(
+    store: &ServiceStore,
+    record: &ReplicationRecord,
+) -> Result<u64, StoreError> {
+    let page = store.scan(&keys::replication_retained(record.id), COUNTED_MAX, None).await?;
+    Ok(page.records.len() as u64)
+}
+
 impl Backlog {
     pub(crate) async fn read(store: &ServiceStore, record: &ReplicationRecord) -> Result<Self, StoreError> {
         let queue = keys::replication_queue(record.id);
@@ -34,7 +43,7 @@ impl Backlog {
         let mut error = record.error.clone();
         let mut oldest = record.behind_since_unix_ms.unwrap_or(u64::MAX);
         for entry in &entries {
-            let Entry { unix_ms, failure } = entry.decode()?;
+            let Entry { unix_ms, failure, .. } = entry.decode()?;
             oldest = oldest.min(unix_ms);
             if let Some(failure) = failure {
                 failed_objects += 1;

@@ -3,42 +3,51 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use metadata_store::{MetadataStore as _, Write};
-use photon_runtime::{errors::chain, health::Condition};
+use parking_lot::Mutex;
+use photon_runtime::{
+    errors::chain,
+    health::{Condition, Health},
+};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::watch,
     task::{AbortHandle, JoinSet},
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{Backlog, ReplicationError, ReplicationRecord, Target, list, queue::BATCH_MAX, worker::Worker};
+use super::{
+    Backlog, ReplicationError, ReplicationRecord, Target, lane, list,
+    queue::BATCH_MAX,
+    worker::{Slots, Worker},
+};
 use crate::{commits::Change, metadata::keys, objects::Objects};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The limit on concurrent object transfers across all buckets.
-const TRANSFERS_MAX: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     objects: Objects,
     condition: Condition,
+    paused: Condition,
+    failing: Condition,
     /// The largest lag of any bucket.
     pub(crate) lag_s: Gauge,
-    transfers: Arc<Semaphore>,
+    slots: Arc<Slots>,
     tasks: JoinSet<()>,
     workers: HashMap<Uuid, (Target, AbortHandle)>,
 }
 
 impl Supervisor {
-    pub(crate) fn new(objects: Objects, condition: Condition) -> Self {
-        condition.ok();
+    pub(crate) fn new(objects: Objects, health: &Health) -> Self {
         Self {
             objects,
-            condition,
+            condition: health.notice("replication"),
+            paused: health.notice("replication-paused"),
+            failing: health.notice("replication-failing"),
             lag_s: Gauge::default(),
-            transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),
+            slots: Arc::default(),
             tasks: JoinSet::new(),
             workers: HashMap::new(),
         }
@@ -74,20 +83,53 @@ impl Supervisor {
         });
         let mut backlogs = Vec::new();
         for (record, bucket) in active {
+            backlogs.push((Backlog::read(&self.objects.store, &record).await?, record.clone()));
+            if record.target.is_paused() {
+                continue;
+            }
             self.workers.entry(record.id).or_insert_with(|| {
                 let worker = Worker {
                     objects: self.objects.clone(),
                     id: record.id,
                     bucket,
                     target: record.target.clone(),
-                    transfers: Arc::clone(&self.transfers),
+                    slots: Arc::clone(&self.slots),
+                    in_flight: Mutex::default(),
                 };
-                (record.target.clone(), self.tasks.spawn(worker.run()))
+                (record.target.clone(), self.tasks.spawn(lane::run(worker)))
             });
-            backlogs.push((Backlog::read(&self.objects.store, &record).await?, record));
         }
+        self.report_problems(&backlogs);
         self.report(backlogs.into_iter().max_by_key(|(backlog, _)| backlog.lag_ms));
         Ok(())
+    }
+
+    fn report_problems(&self, backlogs: &[(Backlog, ReplicationRecord)]) {
+        let mut paused = Vec::new();
+        let mut failing = Vec::new();
+        for (backlog, record) in backlogs {
+            if record.target.is_paused() {
+                paused.push(record.bucket.as_str());
+            } else if let Some(error) = &backlog.error {
+                failing.push(format!("replication of {} is failing: {error}", record.bucket));
+            }
+        }
+        if paused.is_empty() {
+            self.paused.ok();
+        } else {
+            self.paused.warn(
+                format!("replication is paused for {}", paused.join(", ")),
+                "import newer objects that you need from the target, then: photon storage replication resume --all",
+            );
+        }
+        if failing.is_empty() {
+            self.failing.ok();
+        } else {
+            self.failing.warn(
+                failing.join("; "),
+                "check the target and its key; see: photon storage replication status",
+            );
+        }
     }
 
     /// Shows the largest lag in `photon status`.
@@ -100,10 +142,14 @@ impl Supervisor {
         self.condition.ok_with(format!("replication of {} is {lag_s} s behind{failing}", record.bucket));
     }
 
-    /// Deletes a batch of a stopped replication's queue, and with the last batch its record.
+    /// Deletes a batch of a stopped replication's entries, and after the last batch its record.
     async fn purge(&self, id: Uuid) -> Result<(), ReplicationError> {
-        let page = self.objects.store.scan(&keys::replication_queue(id), BATCH_MAX, None).await?;
-        let record_key = page.next.is_none().then(|| keys::replication(id));
+        let store = &self.objects.store;
+        let mut page = store.scan(&keys::replication_queue(id), BATCH_MAX, None).await?;
+        if page.records.is_empty() {
+            page = store.scan(&keys::replication_retained(id), BATCH_MAX, None).await?;
+        }
+        let record_key = page.records.is_empty().then(|| keys::replication(id));
         let writes = page
             .records
             .into_iter()

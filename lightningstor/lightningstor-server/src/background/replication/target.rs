@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use lightningstor_client::{Account, Meter, ObjectRef, Pages, S3, S3Error, Trusted, copy, text};
+use lightningstor_proto::PAUSED_REPLICATION_PREFIX;
 use photon_runtime::SealingKeys;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{ReplicationError, source::LocalObject};
+use super::{ReplicationError, source::LocalObject, via};
 
 pub(crate) const SEALING_PURPOSE: &str = "secret key of a replication target";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -26,6 +27,16 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    pub(crate) fn is_paused(&self) -> bool {
+        self.sealed_secret_key.starts_with(PAUSED_REPLICATION_PREFIX)
+    }
+
+    pub(crate) fn with_pause(self, is_paused: bool) -> Self {
+        let prefix = if is_paused { PAUSED_REPLICATION_PREFIX } else { "" };
+        let secret = self.sealed_secret_key.trim_start_matches(PAUSED_REPLICATION_PREFIX);
+        Self { sealed_secret_key: format!("{prefix}{secret}"), ..self }
+    }
+
     pub(super) fn destination(&self) -> [&str; 3] {
         [&self.endpoint, &self.bucket, &self.prefix]
     }
@@ -49,7 +60,15 @@ impl Target {
         if self.keeps_deleted {
             return Ok(());
         }
-        match client.delete(ObjectRef::new(&self.bucket, &format!("{}{key}", self.prefix))).await {
+        let key = format!("{}{key}", self.prefix);
+        let at = ObjectRef::new(&self.bucket, &key);
+        match client.head(at).await {
+            // Another delete marker would be a change, which the target may replicate back.
+            Err(error) if error.is_missing() && self.probe(client).await.is_ok() => return Ok(()),
+            Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
+            _ => {}
+        }
+        match client.delete(at).await {
             // The target cannot have an object whose name it rejects.
             Err(error)
                 if [
@@ -76,7 +95,7 @@ impl Target {
                 text(&headers, "etag").is_some_and(|etag| summary.has_etag(etag))
                     && copy::metadata_headers(&headers) == copy::metadata_headers(&object.headers())
             }
-            Err(error) if error.is_retryable() => return Err(error),
+            Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
             Err(_) => false,
         };
         if is_up_to_date && client.set_tags(at, object.head.tags()).await.is_ok() {
@@ -89,4 +108,9 @@ impl Target {
             _ => copy::by_parts(object, client, at, &extra, &meter).await.map(drop),
         }
     }
+}
+
+/// Whether the target has rejected a change because it came from there.
+pub(super) fn is_returned(error: &S3Error) -> bool {
+    error.status() == Some(via::RETURNED)
 }

@@ -1,80 +1,70 @@
-//! Drains the queue of one replicated bucket, in passes from its first key to its last.
+//! Brings single keys of one replicated bucket up to date at the target, and records the progress.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_client::S3;
-use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Version, Write};
+use metadata_store::{Compare, MetadataStore as _, Record, StoreError, Version, Write};
+use parking_lot::Mutex;
 use photon_runtime::errors::chain;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::{ReplicationError, ReplicationRecord, Target, load, queue::BATCH_MAX, source::LocalObject};
+use super::{
+    ReplicationError, ReplicationRecord, Target, load, queue::BATCH_MAX, source::LocalObject,
+    target::is_returned, via,
+};
 use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
-    metadata::{encode_replacement, head::Head, keys},
+    metadata::{
+        encode_replacement,
+        head::{Head, HeadSummary},
+        keys,
+    },
     objects::{
         Listing, Objects, Start,
-        outbox::{Entry, Failure, enqueue},
+        outbox::{Entry, Failure, Retained, enqueue},
     },
 };
 
-const OBJECT_CONCURRENCY: usize = 8;
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The retry delay while the target is unavailable.
-const BACKOFF: Duration = Duration::from_secs(3);
+/// Larger objects have their own lane.
+const SMALL_BYTES_MAX: u64 = 16 << 20;
 /// A failed object waits as long as it has been queued, within these bounds.
 const RETRY_MS_MIN: u64 = 2_000;
-const RETRY_MS_MAX: u64 = 300_000;
+pub(super) const RETRY_MS_MAX: u64 = 300_000;
 const ERROR_CHARS_MAX: usize = 300;
+
+/// Limits the transfers of all workers together.
+#[derive(Debug)]
+pub(super) struct Slots {
+    small: Semaphore,
+    large: Semaphore,
+}
+
+impl Default for Slots {
+    fn default() -> Self {
+        Self { small: Semaphore::new(32), large: Semaphore::new(16) }
+    }
+}
 
 pub(super) struct Worker {
     pub(super) objects: Objects,
     pub(super) id: Uuid,
     pub(super) bucket: Bucket,
     pub(super) target: Target,
-    /// Limits the transfers of all workers together.
-    pub(super) transfers: Arc<Semaphore>,
+    pub(super) slots: Arc<Slots>,
+    /// The queue keys being transferred, with the times of their changes.
+    pub(super) in_flight: Mutex<HashMap<String, u64>>,
 }
 
 impl Worker {
-    /// Runs until it is aborted, which is safe at any point.
-    pub(super) async fn run(self) {
-        let mut last_error = String::new();
-        loop {
-            let Err(error) = self.replicate().await;
-            let error = describe(&error);
-            if error != last_error {
-                tracing::warn!(bucket = self.bucket.name, error, "replication failed; retrying");
-                last_error.clone_from(&error);
-            }
-            // If this fails too, the lag still shows the problem.
-            drop(self.update(Vec::new(), |record| record.error = Some(error)).await);
-            sleep(BACKOFF).await;
-        }
-    }
-
-    async fn replicate(&self) -> Result<std::convert::Infallible, ReplicationError> {
-        let client = self.target.connect(self.objects.catalog.sealing())?;
-        self.target.probe(&client).await?;
-        self.update(Vec::new(), |record| record.error = None).await?;
-        loop {
-            let is_scanning = self.queue_existing().await?;
-            let pass_start = Instant::now();
-            if !self.pass(&client).await? && !is_scanning {
-                // A long queue of failed objects must not keep the metadata store busy.
-                sleep(POLL_INTERVAL + pass_start.elapsed() * 4).await;
-            }
-        }
+    pub(super) fn oldest_in_flight(&self) -> Option<u64> {
+        self.in_flight.lock().values().copied().min()
     }
 
     /// Queues the next batch of the initial copy. Returns false if that is finished.
-    async fn queue_existing(&self) -> Result<bool, ReplicationError> {
+    pub(super) async fn queue_existing(&self) -> Result<bool, ReplicationError> {
         let Some(after) = load(&self.objects.store, self.id).await?.and_then(|(_, record)| record.scan_after)
         else {
             return Ok(false);
@@ -82,69 +72,31 @@ impl Worker {
         let listing = Listing { start: Start::After(after.clone()), limit: BATCH_MAX, ..Listing::default() };
         let page = self.objects.list(&self.bucket, &listing).await?;
         let writes = page.objects.iter().map(|(key, _)| enqueue(self.id, key)).collect::<Result<_, _>>()?;
-        let last = page.objects.last().map_or(after, |(key, _)| key.clone());
-        self.update(writes, |record| record.scan_after = page.next.map(|_| last)).await?;
+        let last = page.objects.last().map_or(&after, |(key, _)| key).clone();
+        let advance = |record: &mut ReplicationRecord| {
+            // The scan may have been restarted meanwhile.
+            if record.scan_after == Some(after) {
+                record.scan_after = page.next.map(|_| last);
+            }
+        };
+        self.update(writes, advance).await?;
         Ok(true)
     }
 
-    /// Tries each entry that is due once. Returns whether there were any.
-    async fn pass(&self, client: &S3) -> Result<bool, ReplicationError> {
-        let pass_start = clock::unix_ms();
-        let mut scan = Scan { limit: BATCH_MAX, ..Scan::under(keys::replication_queue(self.id)) };
-        let mut behind_since = None::<u64>;
-        let mut has_worked = false;
-        loop {
-            // No page token: its revision could be compacted during a long transfer.
-            let page = self.objects.store.page(&scan, None).await?;
-            let mut due = Vec::new();
-            let mut oldest = pass_start;
-            for queue_record in page.records {
-                let entry: Entry = queue_record.decode()?;
-                oldest = oldest.min(entry.unix_ms);
-                if entry.failure.as_ref().is_some_and(|failure| failure.retry_unix_ms > pass_start) {
-                    behind_since = Some(behind_since.unwrap_or(pass_start).min(entry.unix_ms));
-                } else {
-                    due.push((queue_record, entry));
-                }
-            }
-            if !due.is_empty() && !has_worked {
-                has_worked = true;
-                self.update(Vec::new(), |record| {
-                    record.behind_since_unix_ms = record.behind_since_unix_ms.or(Some(oldest))
-                })
-                .await?;
-            }
-            let mut attempts = stream::iter(due)
-                .map(|(queue_record, entry)| self.attempt(client, queue_record, entry))
-                .buffer_unordered(OBJECT_CONCURRENCY)
-                .boxed();
-            while let Some(failed_since) = attempts.try_next().await? {
-                behind_since =
-                    Some(behind_since.unwrap_or(pass_start).min(failed_since.unwrap_or(pass_start)));
-            }
-            let Some(next) = page.next else { break };
-            scan.from = next.start().to_vec().into();
-        }
-        self.update(Vec::new(), |record| {
-            if record.scan_after.is_none() {
-                record.behind_since_unix_ms = behind_since;
-            }
-        })
-        .await?;
-        Ok(has_worked)
-    }
-
-    /// Replicates one key. If only this object fails, records the failure in its entry and returns the time
-    /// it was queued.
-    async fn attempt(
+    /// Replicates one key, or moves it to the large lane. If only this object fails, records the failure in
+    /// its entry.
+    pub(super) async fn attempt(
         &self,
         client: &S3,
-        queue_record: Record,
-        mut entry: Entry,
-    ) -> Result<Option<u64>, ReplicationError> {
-        let _permit = self.transfers.acquire().await;
+        queue_key: &str,
+        is_large_lane: bool,
+    ) -> Result<(), ReplicationError> {
+        let slots = if is_large_lane { &self.slots.large } else { &self.slots.small };
+        let _permit = slots.acquire().await;
         let Objects { store, commits, .. } = &self.objects;
-        let key = &queue_record.key[keys::replication_queue(self.id).len()..];
+        let Some(queued) = store.get(queue_key, Version::ABSENT).await? else { return Ok(()) };
+        let mut entry: Entry = queued.decode()?;
+        let key = &queue_key[keys::replication_queue(self.id).len()..];
         let path = keys::object(self.bucket.record.id, key);
         let current = store.get(&path, Version::ABSENT).await?;
         // The supervisor replaces a reconfigured worker only later. Read after the object, this keeps newer
@@ -152,8 +104,21 @@ impl Worker {
         if load(store, self.id).await?.is_none_or(|(_, record)| record.target != self.target) {
             return Err(ReplicationError::Reconfigured);
         }
-        let (write, failed_since) = match Box::pin(self.transfer(client, key, current.as_ref())).await {
-            Ok(()) => (Write::Delete { key: queue_record.key.clone() }, None),
+        let summary = current.as_ref().and_then(|record| HeadSummary::decode_from(&record.value).ok());
+        entry.is_large = summary.is_some_and(|summary| summary.bytes > SMALL_BYTES_MAX);
+        let dequeue = Write::Delete { key: queue_key.to_owned() };
+        let requeue = |entry: &Entry| {
+            metadata_store::encode(entry).map(|value| Write::Put { key: queue_key.to_owned(), value })
+        };
+        if entry.is_large && !is_large_lane {
+            return self.settle(&queued, vec![requeue(&entry)?]).await.map(drop);
+        }
+        let sender = client.with_headers(via::headers(self.id, &entry.via));
+        let writes = match Box::pin(self.transfer(&sender, key, current.as_ref())).await {
+            Ok(release) => release.into_iter().chain([dequeue]).collect(),
+            Err(ReplicationError::Target(error)) if is_returned(&error) && !entry.via.is_empty() => {
+                return self.settle(&queued, vec![dequeue]).await.map(drop);
+            }
             Err(error) => {
                 if self.target.probe(client).await.is_err() {
                     return Err(error);
@@ -161,39 +126,61 @@ impl Worker {
                 let now = clock::unix_ms();
                 let retry_unix_ms = now + now.saturating_sub(entry.unix_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
                 entry.failure = Some(Failure { error: describe(&error), retry_unix_ms });
-                (
-                    Write::Put { key: queue_record.key.clone(), value: metadata_store::encode(&entry)? },
-                    Some(entry.unix_ms),
-                )
+                vec![requeue(&entry)?]
             }
         };
-        let compares = vec![Compare { key: queue_record.key.clone(), version: queue_record.version }];
-        let is_committed = commits
-            .try_commit(Change { compares, writes: vec![write], ..Change::default() })
-            .await?
-            .is_some();
-        // During a failover two workers can run. This one may have overwritten a newer state that the other
-        // has already dequeued.
-        if !is_committed && store.get(&path, Version::ABSENT).await? != current {
-            commits.commit(Change { writes: vec![enqueue(self.id, key)?], ..Change::default() }).await?;
+        // This may have overwritten a newer state at the target: one that another worker has sent during a
+        // failover, or one that the target has sent here. So the current state is sent as a local change.
+        if !self.settle(&queued, writes).await? && store.get(&path, Version::ABSENT).await? != current {
+            let latest = store.get(queue_key, Version::ABSENT).await?;
+            let latest = latest.map(|record| record.decode::<Entry>()).transpose()?;
+            if latest.is_none_or(|latest| latest.via != entry.via) {
+                commits.commit(Change { writes: vec![enqueue(self.id, key)?], ..Change::default() }).await?;
+            }
         }
-        Ok(failed_since)
+        Ok(())
     }
 
+    /// Commits the result of an attempt. Returns false if the key has been queued again meanwhile.
+    async fn settle(&self, queued: &Record, writes: Vec<Write>) -> Result<bool, ReplicationError> {
+        let compares = vec![Compare { key: queued.key.clone(), version: queued.version }];
+        let change = Change { compares, writes, ..Change::default() };
+        Ok(self.objects.commits.try_commit(change).await?.is_some())
+    }
+
+    /// Sends the state of a key. Returns the deletion of its [`Retained`] record, if that is now obsolete.
     async fn transfer(
         &self,
         client: &S3,
         key: &str,
         current: Option<&Record>,
-    ) -> Result<(), ReplicationError> {
-        let Some(current) = current else { return Ok(self.target.delete(client, key).await?) };
+    ) -> Result<Option<Write>, ReplicationError> {
+        let retained_key = keys::replication_retained(self.id) + key;
+        let retained = self.objects.store.get(&retained_key, Version::ABSENT).await?;
+        let retained = retained.map(|record| record.decode::<Retained>()).transpose()?;
+        let Some(current) = current else {
+            if retained.is_some() {
+                tracing::warn!(
+                    bucket = self.bucket.name,
+                    key,
+                    "a lost object was deleted; its replica stays"
+                );
+            } else {
+                self.target.delete(client, key).await?;
+            }
+            return Ok(None);
+        };
         let head = Head::decode(&current.value).map_err(StoreError::from)?;
+        if retained.as_ref().is_some_and(|retained| retained.is_newer_than(&head.summary)) {
+            return Err(ReplicationError::LastCopy);
+        }
         let object = LocalObject::new(&self.objects, head)?;
-        Ok(self.target.put(client, key, &object).await?)
+        self.target.put(client, key, &object).await?;
+        Ok(retained.map(|_| Write::Delete { key: retained_key }))
     }
 
     /// Commits progress together with `writes`, unless the replication was reconfigured.
-    async fn update(
+    pub(super) async fn update(
         &self,
         mut writes: Vec<Write>,
         change: impl FnOnce(&mut ReplicationRecord),
@@ -218,7 +205,7 @@ impl Worker {
 }
 
 /// An error as one short line. Part of it comes from the target.
-fn describe(error: &ReplicationError) -> String {
+pub(super) fn describe(error: &ReplicationError) -> String {
     chain(error).to_string().replace(char::is_control, " ").chars().take(ERROR_CHARS_MAX).collect()
 }
 
@@ -257,8 +244,10 @@ mod tests {
         objects.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 
         let client = target.connect(objects.catalog.sealing()).unwrap();
-        let worker = Worker { objects, id, bucket, target, transfers: Arc::new(Semaphore::new(1)) };
-        assert!(matches!(worker.pass(&client).await, Err(ReplicationError::Reconfigured)));
+        let worker =
+            Worker { objects, id, bucket, target, slots: Arc::default(), in_flight: Mutex::default() };
+        let result = worker.attempt(&client, &(keys::replication_queue(id) + "deleted"), false).await;
+        assert!(matches!(result, Err(ReplicationError::Reconfigured)));
         let queue = cluster.store.scan(&keys::replication_queue(id), 0, None).await.unwrap();
         assert_eq!(queue.records.len(), 1);
     }

@@ -14,6 +14,11 @@ pub(in crate::scenarios) async fn applications_work_with_scoped_keys_acls_and_pr
     script(run, "objects/applications/clients.sh").await
 }
 
+pub(in crate::scenarios) async fn backups_restore_every_kind_of_object(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    script(run, "objects/applications/backup.sh").await
+}
+
 pub(in crate::scenarios) async fn replication_to_minio_converges_after_kills(run: Run) -> Result<()> {
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     symlink(install_peer_stores()?, run.dir.join("stores"))?;
@@ -25,4 +30,10 @@ pub(in crate::scenarios) async fn import_keeps_protection_and_replaces_lost_data
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     symlink(install_peer_stores()?, run.dir.join("stores"))?;
     script(run, "objects/applications/imports.sh").await
+}
+
+pub(in crate::scenarios) async fn replication_protects_the_target(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    symlink(install_peer_stores()?, run.dir.join("stores"))?;
+    script(run, "objects/applications/replication_safety.sh").await
 }
