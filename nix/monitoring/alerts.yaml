@@ -1,10 +1,10 @@
 # Alerts for Prometheus. Add this file to `rule_files` in prometheus.yml, and name each scrape job after its service:
-# flaredb, chainfire, flashdns, lightningstor, fiberlb, prismnet, plasmavmc. Each alert says what to do.
+# flaredb, chainfire, flashdns, lightningstor, fiberlb, prismnet, plasmavmc, photon-join. Each alert says what to do.
 groups:
   - name: photoncloud
     rules:
       - alert: ProcessDown
-        expr: up{job=~"flaredb|chainfire|flashdns|lightningstor|fiberlb|prismnet|plasmavmc"} == 0
+        expr: up{job=~"flaredb|chainfire|flashdns|lightningstor|fiberlb|prismnet|plasmavmc|photon-join"} == 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -12,7 +12,7 @@ groups:
           description: "Start the process, and read the end of its log. `photon status` shows what else is down."
 
       - alert: FewOpenFilesLeft
-        expr: process_open_fds{job=~"flaredb|chainfire|flashdns|lightningstor|fiberlb|prismnet|plasmavmc"} / process_max_fds > 0.8
+        expr: process_open_fds{job=~"flaredb|chainfire|flashdns|lightningstor|fiberlb|prismnet|plasmavmc|photon-join"} / process_max_fds > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -225,3 +225,43 @@ groups:
         annotations:
           summary: "The machines of PlasmaVMC have {{ $value | humanizePercentage }} of their memory or of their room for volumes left"
           description: "Add a machine, or delete what nobody needs. `photon vm node list` shows what each one has left."
+
+      - alert: CloudError
+        expr: max by (kind, subject) (photon_join_problems{severity="error"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.subject }} has a problem of kind {{ $labels.kind }}"
+          description: "`photon doctor` shows the details and the fix. See docs/operations/problems.md."
+
+      - alert: CloudWarning
+        expr: max by (kind, subject) (photon_join_problems{severity="warning"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.subject }} has a problem of kind {{ $labels.kind }}"
+          description: "`photon doctor` shows the details and the fix. See docs/operations/problems.md."
+
+      - alert: ProblemChecksStuck
+        expr: photon_join_problems_age_seconds > 60
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The voter at {{ $labels.instance }} has stopped checking for problems"
+          description: "Read `photon logs photon-join` on that node, and check its disk."
+
+      - alert: BackupIsOld
+        expr: time() - max(photon_join_last_backup_timestamp_seconds) > 2 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cloud has no backup from the last two days"
+          description: "`photon backup schedules` shows the last results. Raise this limit if backups are less frequent than daily."
+
+      - alert: NodeCertificateExpires
+        expr: min by (node) (photon_join_certificate_expiry_timestamp_seconds) - time() < 3 * 86400
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "A certificate of node {{ $labels.node }} expires within three days"
+          description: "`photon logs photon-join` on that node shows why it is not renewed."

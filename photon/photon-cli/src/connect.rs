@@ -4,6 +4,7 @@ pub(crate) mod failover;
 pub(crate) mod nodes;
 mod plasmavmc;
 mod prismnet;
+mod readiness;
 
 use std::time::Duration;
 
@@ -18,11 +19,13 @@ use fiberlb_proto::v1::{
 use flaredb_client::RdbClient;
 use flashdns_proto::v1::{
     project_zones_client::ProjectZonesClient, record_sets_client::RecordSetsClient,
-    zone_settings_client::ZoneSettingsClient, zones_client::ZonesClient,
+    zone_restores_client::ZoneRestoresClient, zone_settings_client::ZoneSettingsClient,
+    zones_client::ZonesClient,
 };
 use lightningstor_proto::v1::{
     access_keys_client::AccessKeysClient, buckets_client::BucketsClient, budgets_client::BudgetsClient,
     disks_client::DisksClient, doctor_client::DoctorClient, projects_client::ProjectsClient,
+    recovery_client::RecoveryClient, replications_client::ReplicationsClient,
     sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
 };
 use photon_runtime::{
@@ -61,6 +64,8 @@ pub(crate) struct LightningStor {
     /// The value of `--project`. Empty means the caller's own project.
     pub(crate) project: String,
     pub(crate) ca: std::path::PathBuf,
+    /// In a login through NAT, the host by which the selected node is reached.
+    forwarded_host: Option<String>,
     channel: AuthChannel,
     timeout: Duration,
 }
@@ -129,7 +134,7 @@ impl Credentials {
 }
 
 /// Reports an unusable context as a usage error, since only the user can fix it.
-fn context_error(error: ClientError) -> Misuse {
+pub(crate) fn context_error(error: ClientError) -> Misuse {
     Misuse(format!("the context cannot be used: {}", chain(&error)))
 }
 
@@ -161,6 +166,10 @@ impl FlashDns {
         ZoneSettingsClient::new(self.channel.clone())
     }
 
+    pub(crate) fn restores(&self) -> ZoneRestoresClient<AuthChannel> {
+        ZoneRestoresClient::new(self.channel.clone())
+    }
+
     pub(crate) fn record_sets(&self) -> RecordSetsClient<AuthChannel> {
         RecordSetsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
@@ -181,13 +190,25 @@ impl LightningStor {
     pub(crate) fn from_context(context: &Context, timeout_s: u64) -> Result<Self> {
         let endpoint = context.lightningstor_endpoint.as_deref();
         let endpoint = require_endpoint(endpoint, "LightningSTOR", "--lightningstor-endpoint")?;
-        let channel = failover::open_channel(context, endpoint)?;
+        let endpoint = failover::choose_process(context, endpoint);
+        let channel = Credentials::read(context)?.channel(&endpoint)?;
         Ok(Self {
+            forwarded_host: failover::host_of(&endpoint).filter(|_| failover::is_forwarded(context)),
             project: String::new(),
             ca: context.ca.clone(),
             channel,
             timeout: Duration::from_secs(timeout_s),
         })
+    }
+
+    /// Returns the URL by which this client reaches the S3 `endpoint` that the node advertises. Behind NAT,
+    /// the login's host replaces the node's address. A configured host name is kept.
+    pub(crate) fn reachable_s3_endpoint(&self, endpoint: String) -> String {
+        let is_address = |host: &String| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
+        match (failover::host_of(&endpoint).filter(is_address), &self.forwarded_host) {
+            (Some(address), Some(host)) => endpoint.replacen(&address, host, 1),
+            _ => endpoint,
+        }
     }
 
     /// Whether the project with this ID and name passes the `--project` filter.
@@ -201,6 +222,11 @@ impl LightningStor {
 
     pub(crate) fn buckets(&self) -> BucketsClient<AuthChannel> {
         BucketsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    /// Returns the client that pauses and resumes replication.
+    pub(crate) fn replications(&self) -> ReplicationsClient<AuthChannel> {
+        ReplicationsClient::new(self.channel.clone())
     }
 
     /// Returns the client for project usage and quotas.
@@ -225,6 +251,11 @@ impl LightningStor {
     /// Returns the client for data integrity checks.
     pub(crate) fn doctor(&self) -> DoctorClient<AuthChannel> {
         DoctorClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    /// Returns the client for object data in backups and restores.
+    pub(crate) fn recovery(&self) -> RecoveryClient<AuthChannel> {
+        RecoveryClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     pub(crate) fn disks(&self) -> DisksClient<AuthChannel> {

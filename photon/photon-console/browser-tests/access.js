@@ -56,6 +56,7 @@ test("a viewer changes nothing, projects stay apart, and revocation ends a sessi
     ["POST", `${NETWORKS}/DeleteNetwork`, '{"network":"secret"}'],
     ["POST", "/api/photon.cloud.v1.Tokens/CreateToken", '{"name":"x","role":"admin"}'],
     ["POST", "/api/photon.cloud.v1.Nodes/Diagnose", "{}"],
+    ["POST", "/api/photon.cloud.v1.Problems/ListProblems", "{}"],
     ["POST", "/images?name=x", "data"],
     ["PUT", "/s3?path=secret/plan", "changed"],
     ["DELETE", "/s3?path=secret/plan"],

@@ -1,8 +1,11 @@
 //! The control API for projects, tokens and nodes: authorization and helpers shared by its handlers.
 
+mod backups;
 mod diagnosis;
 mod load;
 mod nodes;
+mod notifications;
+mod problems;
 mod projects;
 mod tokens;
 
@@ -16,7 +19,9 @@ use photon_console::Console;
 use photon_join_proto::{
     FILE_DESCRIPTOR_SET,
     cloud::{
-        Outcome, nodes_server::NodesServer, projects_server::ProjectsServer, tokens_server::TokensServer,
+        Outcome, backups_server::BackupsServer, nodes_server::NodesServer,
+        notifications_server::NotificationsServer, problems_server::ProblemsServer,
+        projects_server::ProjectsServer, tokens_server::TokensServer,
     },
 };
 use photon_projects::{EditError, Editor};
@@ -24,16 +29,17 @@ use photon_runtime::{Action, Authenticator, GrpcServer, Resource, authorize, err
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use tonic::{Code, Request, Response, Status};
 
-use crate::{CONTEXT_FILE, JoinConfig, records::Records};
+use crate::{CONTEXT_FILE, JoinConfig, control::Control, records::Records};
 
 const COMMANDS_MAX: usize = 8;
 /// Calls that may outlast the server's request timeout.
-const LONG_CALLS: [&str; 5] = [
+const LONG_CALLS: &[&str] = &[
     "/photon.cloud.v1.Nodes/Diagnose",
     "/photon.cloud.v1.Nodes/DrainNode",
     "/photon.cloud.v1.Nodes/PromoteNode",
     "/photon.cloud.v1.Nodes/RemoveNode",
     "/photon.cloud.v1.Nodes/SetMaintenance",
+    "/photon.cloud.v1.Problems/ListProblems",
 ];
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -42,6 +48,8 @@ type Reply<T> = Result<Response<T>, Status>;
 pub(crate) struct Api {
     /// `None` if this node is not a voter.
     records: Option<Records>,
+    /// `None` if this node is not a voter.
+    control: Option<Control>,
     /// The credential directory, inside the data directory.
     pki: PathBuf,
     /// Accepts only the operator tokens in the tokens file.
@@ -56,12 +64,14 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn new(
         records: Option<Records>,
+        control: Option<Control>,
         config: &JoinConfig,
         operators: Authenticator,
         console: Result<Console, String>,
     ) -> Self {
         Self {
             records,
+            control,
             pki: config.credentials.clone(),
             config_dir: config.config_dir.clone(),
             operators,
@@ -74,8 +84,11 @@ impl Api {
     pub(crate) fn server(self, request_bytes_max: usize) -> GrpcServer {
         GrpcServer::new()
             .descriptors(FILE_DESCRIPTOR_SET)
-            .streams(&LONG_CALLS)
+            .streams(LONG_CALLS)
+            .service(BackupsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(ProjectsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(ProblemsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(NotificationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(TokensServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }
@@ -97,9 +110,11 @@ impl Api {
     }
 
     fn records(&self) -> Result<&Records, Status> {
-        self.records
-            .as_ref()
-            .ok_or_else(|| Status::failed_precondition("this node is not a voter; ask one that is"))
+        self.records.as_ref().ok_or_else(not_a_voter)
+    }
+
+    fn control(&self) -> Result<&Control, Status> {
+        self.control.as_ref().ok_or_else(not_a_voter)
     }
 
     /// Runs `work` on a blocking thread, because the editor's futures are not `Send`.
@@ -149,6 +164,10 @@ impl Api {
         let output = self.run_photon_checked(&[subcommand, &["--", subject]].concat()).await?;
         Ok(Response::new(Outcome { message: output.join("\n").trim().to_owned() }))
     }
+}
+
+fn not_a_voter() -> Status {
+    Status::failed_precondition("this node is not a voter; ask one that is")
 }
 
 fn bearer_token<T>(request: &Request<T>) -> Option<&str> {

@@ -63,6 +63,11 @@ impl Default for JoinConfig {
 }
 
 impl JoinConfig {
+    /// This process's own directory, which stays writable under systemd.
+    pub(crate) fn state_dir(&self) -> PathBuf {
+        self.credentials.with_file_name("photon-join")
+    }
+
     pub(crate) fn lifetime(&self) -> Duration {
         Duration::from_secs(self.certificate_lifetime_s)
     }

@@ -9,7 +9,8 @@
 //! roster that lists the certificates the other processes accept. A voter uses the CA key and FlareDB for
 //! this; other nodes call a voter.
 //!
-//! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. In a
+//! It also serves the control API for projects, tokens and nodes ([`cloud`]), and the web console. On a
+//! voter, it runs the control component, which owns [`problems`], notifications and backup schedules. In a
 //! single-node cloud without an address, it does nothing else.
 //!
 //! # Invariants
@@ -28,9 +29,12 @@ mod api;
 pub mod backends;
 mod client;
 mod config;
+mod control;
 mod credentials;
 mod deprecated;
+mod promotion;
 mod records;
+mod removals;
 mod server;
 mod token;
 mod voter;
@@ -41,12 +45,29 @@ use std::net::{IpAddr, SocketAddr};
 pub use self::{
     client::{JoinError, is_removed, request_admission},
     config::{Config, JoinConfig},
+    control::NAMESPACE as CONTROL_NAMESPACE,
+    control::backups::{
+        BACKUP_DUE_FILE, LOCAL_SCHEDULE_FILE, resume_restored_schedules, validate_backup_name,
+    },
+    control::maintenance::{Absence, Absences, NoQuorum},
     credentials::{CredentialError, CredentialStore, ROSTER, is_host_name},
     server::PhotonJoin,
     token::{JoinToken, JoinTokenError},
 };
 pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
 pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
+
+/// The probes and rules behind the list of problems, which the CLI also runs.
+pub mod problems {
+    pub use crate::control::problems::{
+        error, is_error,
+        prober::Prober,
+        processes::{ProcessRow, role_in_chainfire},
+        quorum::Quorum,
+        rules::{notices, skipped},
+        warning,
+    };
+}
 
 // Aliases for names from earlier releases.
 #[allow(deprecated, reason = "keeps the released paths")]

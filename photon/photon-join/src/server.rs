@@ -11,8 +11,16 @@ use photon_runtime::{
 };
 
 use crate::{
-    admission::Admission, api::Api, backends::MigrationWatcher, config::Config, credentials::CredentialStore,
-    records::Records, voter, worker::Worker,
+    admission::Admission,
+    api::Api,
+    backends::MigrationWatcher,
+    config::Config,
+    control::{Control, problems::crashes},
+    credentials::CredentialStore,
+    records::Records,
+    removals::Publisher,
+    voter,
+    worker::Worker,
 };
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -64,19 +72,26 @@ impl Service for PhotonJoin {
         let registry = config.metadata.registry.clone();
         let watcher = MigrationWatcher::new(config.join.clone(), registry, credentials(&context));
         spawn_until_shutdown(&context, "migrations", watcher.run());
-        let serve = |records| {
-            let api = Api::new(records, &config.join, context.authenticator.clone(), console);
+        let histories = config.join.credentials.with_file_name("ends");
+        spawn_until_shutdown(&context, "crashes", crashes::report(histories, context.health.notice("crash")));
+        let serve = |records, control| {
+            let api = Api::new(records, control, &config.join, context.authenticator.clone(), console);
             Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
         };
+        let removals = Publisher::service(credential_store.clone());
+        let join_server = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(removals);
         if !credential_store.authority_key().exists() {
             let refresh_loop =
                 Worker::new(credential_store)?.refresh_periodically(context.health.condition("roster"));
             spawn_until_shutdown(&context, "roster", refresh_loop);
-            return Ok(serve(None));
+            let port =
+                OpenPort::bind_with_ca_certificate("join.listen", config.join.listen, &context).await?;
+            return Ok(serve(None, None).open(port, join_server));
         }
         let store = LazyStore::default();
         let records = Records::new(Editor::new(Arc::new(store.clone())));
-        let started = serve(Some(records.clone()));
+        let control = Control::start(&config, &context)?;
+        let started = serve(Some(records.clone()), Some(control));
         let join = config.join.clone();
         voter::start(config, store, records.clone(), &context)?;
         if join.name.is_empty() {
@@ -86,8 +101,7 @@ impl Service for PhotonJoin {
         let admission =
             Admission { records, credential_store, lifetime: join.lifetime(), config_dir: join.config_dir };
         let service = JoiningServer::new(admission).max_decoding_message_size(REQUEST_BYTES_MAX);
-        let join_server = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(service);
-        Ok(started.open(port, join_server))
+        Ok(started.open(port, join_server.internal(service)))
     }
 }
 

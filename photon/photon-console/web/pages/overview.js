@@ -2,7 +2,7 @@
 
 import { cloud, storage, UNSCOPED, vm } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { bytes, count, MIB, sum } from "../lib/format.js";
+import { bytes, count, date, MIB, sum } from "../lib/format.js";
 import { chart, record } from "../ui/chart.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
@@ -111,16 +111,18 @@ function storageCapacity(disks) {
   return card("Object storage", meter("Object storage", used, used + sum(disks, (disk) => disk.free_bytes), bytes));
 }
 
-/** @param {Resource} diagnosis */
-const problems = ({ findings }) =>
-  table(findings, {
+/** @param {Resource[]} problems */
+const problemTable = (problems) =>
+  table(problems, {
     noun: "problems",
     heading: "Problems",
     empty: "All checks of photon doctor pass.",
     columns: {
-      Level: ({ level }) => badge(level, level === "error" ? "bad" : "warn"),
+      Level: ({ severity }) => badge(severity, severity === "error" ? "bad" : "warn"),
+      Kind: ({ kind }) => kind,
       Where: ({ subject }) => subject,
-      Problem: ({ found }) => found,
+      Since: ({ since_unix_ms }) => date(since_unix_ms),
+      Problem: ({ message }) => message,
       Fix: ({ fix }) => mono(fix),
     },
   });
@@ -130,7 +132,7 @@ const Summary = () => html`
     ${live(() => vm.list("Machines/ListMachines", UNSCOPED), computeCapacity)}
     ${live(() => storage.list("Disks/ListDisks"), storageCapacity)}
   </div>
-  ${live(diagnose, problems)}
+  ${live(() => cloud.list("Problems/ListProblems"), problemTable)}
   ${live(
     loadNodes,
     ({ nodes, cpu, memory }) => html`

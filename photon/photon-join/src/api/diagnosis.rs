@@ -1,16 +1,17 @@
-//! `Nodes.Diagnose`. Runs the CLI's read-only commands, so that their checks are implemented only once.
+//! `Nodes.Diagnose`: the latest report of the control component, and the state of migrations.
 
 use std::{
     fs,
     time::{Duration, Instant},
 };
 
-use photon_join_proto::cloud::{Diagnosis, Finding, MetadataBackend, Process};
+use photon_join_proto::cloud::{Diagnosis, Finding, MetadataBackend, Problem, Process};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tonic::Status;
 
 use super::Api;
+use crate::problems::ProcessRow;
 
 const CACHE_LIFETIME: Duration = Duration::from_secs(5);
 const SERVICES: [&str; 5] = ["fiberlb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
@@ -26,18 +27,18 @@ impl Api {
         {
             return Ok(diagnosis.clone());
         }
-        let (processes, findings, backends) =
-            tokio::join!(self.rows(&["status"]), self.rows(&["doctor"]), self.backends());
+        let (report, backends) = tokio::join!(self.control()?.problems.report(false), self.backends());
+        let report = report?;
         let diagnosis = Diagnosis {
-            processes: processes?.iter().map(process_from_row).collect(),
-            findings: findings?.iter().map(finding_from_row).collect(),
+            processes: report.processes.iter().map(process_from_row).collect(),
+            findings: report.problems.iter().cloned().map(finding_from_problem).collect(),
             backends,
         };
         *cache = Some((Instant::now(), diagnosis.clone()));
         Ok(diagnosis)
     }
 
-    /// Runs a command and parses its JSON rows. Ignores the exit code, because these commands print their
+    /// Runs a command and parses its JSON rows. Ignores the exit code, because a command may print its
     /// rows and then fail if the cloud is unhealthy.
     async fn rows(&self, command: &[&str]) -> Result<Vec<Value>, Status> {
         let output = self.run_photon(&[&["--output=json", "--timeout-s=3"], command].concat()).await?;
@@ -74,26 +75,20 @@ impl Api {
     }
 }
 
-fn process_from_row(row: &Value) -> Process {
+fn process_from_row(row: &ProcessRow) -> Process {
     Process {
-        name: string_field(row, "process"),
-        node: string_field(row, "node"),
-        endpoint: string_field(row, "endpoint"),
-        role: string_field(row, "role"),
-        health: string_field(row, "health"),
-        version: string_field(row, "version"),
-        reason: string_field(row, "why"),
+        name: row.process.clone(),
+        node: row.node.clone().unwrap_or_default(),
+        endpoint: row.endpoint.clone(),
+        role: row.role.clone(),
+        health: row.health.label().replace(' ', "_"),
+        version: row.version.clone(),
+        reason: row.why.clone(),
     }
 }
 
-fn finding_from_row(row: &Value) -> Finding {
-    Finding {
-        level: string_field(row, "level"),
-        check: string_field(row, "check"),
-        subject: string_field(row, "subject"),
-        found: string_field(row, "found"),
-        fix: string_field(row, "fix"),
-    }
+fn finding_from_problem(Problem { severity, kind, subject, message, fix, .. }: Problem) -> Finding {
+    Finding { level: severity, check: kind, subject, found: message, fix }
 }
 
 fn string_field(row: &Value, field: &str) -> String {

@@ -110,7 +110,9 @@ export const secondaries = (zone) =>
       Address: (row) => mono(row.address),
       Key: (row) => row.key,
       "Notified serial": (row) => row.notified_serial,
-      Error: (row) => row.error,
+      "Served serial": (row) => row.served_serial,
+      "Lag (s)": (row) => row.lag_s,
+      Error: (row) => row.error || row.query_error,
     },
     rowActions: ({ address }) => [
       deletion(

@@ -76,6 +76,7 @@ function replicate({ name, replication }) {
 export function replicationState({ replication }) {
   if (!replication) return undefined;
   const { error, is_scanning, pending_objects, failed_objects, lag_ms } = replication;
+  if (replication.is_paused) return badge("paused", "warn", error);
   if (error || failed_objects > 0) return badge("failing", "bad", error || `${failed_objects} objects failed`);
   if (is_scanning) return badge("initial copy", "warn");
   return pending_objects > 0

@@ -1,6 +1,6 @@
 //! Probes one process: a health check and, for FlareDB and ChainFire, the member's view of its cluster.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use chainfire_proto::etcdserverpb;
 use flaredb_proto::v1::{RegionStatus, StatusRequest, cluster_client::ClusterClient};
@@ -11,8 +11,8 @@ use tonic_health::pb::{
     health_client::HealthClient,
 };
 
-use super::{Health, ProcessRow, report::Report};
-use crate::connect::{AuthChannel, Credentials, request};
+use super::{Health, Member, ProcessRow, report::Report};
+use crate::control::problems::prober::{AuthChannel, Prober};
 
 /// The service that a process runs, according to the context or a cluster's member list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,8 +36,7 @@ pub(super) struct ClusterView {
     pub(super) applied: u64,
     /// The highest commit index known to the member.
     pub(super) committed: u64,
-    /// The client endpoints of the cluster's members.
-    pub(super) members: Vec<String>,
+    pub(super) members: Vec<Member>,
 }
 
 /// The result of probing one process.
@@ -52,37 +51,24 @@ pub(super) struct ProbeResult {
 }
 
 /// Fetches a process's health and, for a cluster member, its cluster status.
-pub(super) async fn probe_process(
-    credentials: &Credentials,
-    kind: Kind,
-    endpoint: &str,
-    timeout: Duration,
-) -> ProbeResult {
-    let caller = match credentials.channel(endpoint) {
-        Ok(caller) => caller,
-        Err(error) => return ProbeResult { report: None, serving: Err(error.to_string()), cluster: None },
-    };
-    let health = check(caller.clone(), timeout).await.map_err(|status| credentials.explain(&status));
+pub(super) async fn probe_process(prober: &Prober, kind: Kind, endpoint: &str) -> ProbeResult {
+    let health = prober.call(endpoint, check).await;
     let cluster = match (&health, kind) {
-        (Ok(_), Kind::FlareDb) => Some(flaredb(caller, timeout).await),
-        (Ok(_), Kind::ChainFire) => Some(chainfire(caller, timeout).await),
+        (Ok(_), Kind::FlareDb) => Some(prober.call(endpoint, flaredb).await),
+        (Ok(_), Kind::ChainFire) => Some(prober.call(endpoint, chainfire).await),
         _ => None,
     };
     let report = health.as_ref().ok().and_then(report);
     let serving = health.map(|response| response.get_ref().status() == ServingStatus::Serving);
-    ProbeResult {
-        report,
-        serving,
-        cluster: cluster.map(|view| view.map_err(|status| credentials.explain(&status))),
-    }
+    ProbeResult { report, serving, cluster }
 }
 
-async fn check(caller: AuthChannel, timeout: Duration) -> Result<Response<HealthCheckResponse>, Status> {
-    HealthClient::new(caller).check(request(HealthCheckRequest::default(), timeout)).await
+async fn check(caller: AuthChannel) -> Result<Response<HealthCheckResponse>, Status> {
+    HealthClient::new(caller).check(HealthCheckRequest::default()).await
 }
 
-async fn flaredb(caller: AuthChannel, timeout: Duration) -> Result<ClusterView, Status> {
-    let status = ClusterClient::new(caller).status(request(StatusRequest {}, timeout)).await?.into_inner();
+async fn flaredb(caller: AuthChannel) -> Result<ClusterView, Status> {
+    let status = ClusterClient::new(caller).status(StatusRequest {}).await?.into_inner();
     // There is one region; with several, the first is the one that knows the cluster's members.
     Ok(status.regions.into_iter().next().map(view_from_region).unwrap_or_default())
 }
@@ -92,27 +78,35 @@ fn view_from_region(region: RegionStatus) -> ClusterView {
         role: region.role,
         applied: region.applied_index,
         committed: region.committed_index,
-        members: region.members.into_iter().map(|member| member.endpoint).collect(),
+        members: region
+            .members
+            .into_iter()
+            .map(|member| Member { endpoint: member.endpoint, is_voter: member.voter })
+            .collect(),
     }
 }
 
-async fn chainfire(caller: AuthChannel, timeout: Duration) -> Result<ClusterView, Status> {
+async fn chainfire(caller: AuthChannel) -> Result<ClusterView, Status> {
     let mut maintenance = etcdserverpb::maintenance_client::MaintenanceClient::new(caller.clone());
-    let status = maintenance.status(request(etcdserverpb::StatusRequest {}, timeout)).await?.into_inner();
+    let status = maintenance.status(etcdserverpb::StatusRequest {}).await?.into_inner();
     // A local read is sufficient, and works without a leader.
     let list = etcdserverpb::MemberListRequest { linearizable: false };
     let mut cluster = etcdserverpb::cluster_client::ClusterClient::new(caller);
-    let members = cluster.member_list(request(list, timeout)).await?.into_inner().members;
+    let members = cluster.member_list(list).await?.into_inner().members;
+    let to_member = |member: etcdserverpb::Member| Member {
+        endpoint: member.client_ur_ls.into_iter().next().unwrap_or_default(),
+        is_voter: !member.is_learner,
+    };
     Ok(ClusterView {
         role: role_in_chainfire(&status).to_owned(),
         applied: status.raft_applied_index,
         committed: status.raft_index,
-        members: members.into_iter().flat_map(|member| member.client_ur_ls).collect(),
+        members: members.into_iter().map(to_member).collect(),
     })
 }
 
 /// Returns a ChainFire member's Raft role, according to its own status.
-pub(crate) fn role_in_chainfire(status: &etcdserverpb::StatusResponse) -> &'static str {
+pub fn role_in_chainfire(status: &etcdserverpb::StatusResponse) -> &'static str {
     let member_id = status.header.as_ref().map(|header| header.member_id);
     match member_id {
         _ if status.is_learner => "learner",
@@ -133,7 +127,8 @@ impl ProbeResult {
 
     /// Returns the client endpoints of the cluster members that this process reported.
     pub(super) fn members(&self) -> impl Iterator<Item = &str> {
-        self.cluster_view().into_iter().flat_map(|view| &view.members).map(String::as_str)
+        let members = self.cluster_view().into_iter().flat_map(|view| &view.members);
+        members.map(|member| member.endpoint.as_str()).filter(|endpoint| !endpoint.is_empty())
     }
 
     /// Returns the highest commit index known to this member.
@@ -159,6 +154,9 @@ impl ProbeResult {
             warnings: self.report.as_ref().map(Report::warnings).unwrap_or_default(),
             ends: None,
             node: None,
+            members: view.map(|view| view.members.clone()).unwrap_or_default(),
+            unmet: self.report.as_ref().map(Report::unmet).unwrap_or_default(),
+            notes: self.notes(),
         }
     }
 
@@ -184,6 +182,14 @@ impl ProbeResult {
             Ok(false) => Health::NotReady,
             Err(_) => Health::NoAnswer,
         }
+    }
+
+    fn notes(&self) -> BTreeMap<String, String> {
+        let mut notes = self.report.as_ref().map(Report::notes).unwrap_or_default();
+        if let Some(Err(error)) = &self.cluster {
+            notes.insert("the cluster's status".to_owned(), error.clone());
+        }
+        notes
     }
 
     fn reason(&self) -> String {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use photon_runtime::health;
 use serde::Deserialize;
 
-use super::warnings::Warning;
+use super::Warning;
 
 /// The part of the report that is shown.
 #[derive(Debug, Default, Deserialize)]
@@ -58,6 +58,16 @@ impl Report {
             Some(Warning { check: name.clone(), problem: problem.to_owned(), fix: fix.to_owned() })
         });
         warnings.collect()
+    }
+
+    pub(super) fn unmet(&self) -> Vec<String> {
+        self.conditions.iter().filter(|(_, condition)| !condition.ok).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn notes(&self) -> BTreeMap<String, String> {
+        let met =
+            self.conditions.iter().filter(|(_, condition)| condition.ok && condition.warning().is_none());
+        met.filter_map(|(name, condition)| Some((name.clone(), condition.reason.clone()?))).collect()
     }
 
     fn format_conditions(&self, predicate: impl Fn(&Condition) -> bool) -> String {

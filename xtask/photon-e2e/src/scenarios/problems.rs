@@ -1,0 +1,22 @@
+//! Each problem in the manual appears in `photon doctor`, is notified, and clears. `problems/table.txt` has the
+//! causes, and each script builds the cloud for some of its rounds.
+
+use anyhow::Result;
+
+use super::{Run, scripts::script};
+
+pub(super) async fn problems_of_services_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/services.sh").await
+}
+
+pub(super) async fn problems_of_disks_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/disks.sh").await
+}
+
+pub(super) async fn problems_of_nodes_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/nodes.sh").await
+}
+
+pub(super) async fn problems_of_an_upgrade_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/upgrade.sh").await
+}

@@ -1,0 +1,114 @@
+# shellcheck shell=bash
+# Runs the rounds of table.txt on the mock LAN, with a webhook and a mail server at the pc.
+# shellcheck source=/dev/null disable=SC2154 # `pids` is common.sh's.
+. "$(dirname "$0")/../scripts/lan.sh"
+
+scripts=$(dirname "$0")
+repository=$scripts/../../../../..
+# The node at which `photon doctor` runs.
+observer=n1
+declare -A caused_at
+
+table() { sed -e '/^#/d' -e 's/ | /|/g' "$scripts/table.txt"; }
+# shellcheck disable=SC2016 # Markdown's backticks.
+manual() { sed -n 's/^| `\([^`]*\)` | \(error\|warning\|either\) |.*/\1|\2/p' "$repository/docs/operations/problems.md"; }
+
+# The manual and the table have the same kinds and severities, and every round is run.
+diff <(manual | cut -d'|' -f1 | sort) <(table | cut -d'|' -f2 | sort) >&2
+fails grep -vxFf <(table | cut -d'|' -f2,4) <(manual | grep -v either) >&2
+diff <(table | cut -d'|' -f1 | sort -u) <(sed -n 's/^round //p' "$scripts"/*.sh | sort) >&2
+
+add_channels() {
+    photon pki init --dir mail --cluster mail
+    photon pki issue --dir mail --service smtp --node 1 --address 192.168.1.20
+    touch webhook.jsonl mail.jsonl
+    at pc /usr/bin/python3 "$scripts/receivers.py" 192.168.1.20 mail/smtp-1.{crt,key} &> receivers.log &
+    eventually prints 8025 at pc ss -Hltn
+    photon notify add hook --webhook http://192.168.1.20:8025/
+    photon notify add mail --smtp smtp://192.168.1.20:2525 --from cloud@example.org --to ops@example.org --ca mail/ca.crt
+}
+
+# Saves the list in doctor.json, and checks that the exit status matches it.
+run_doctor() {
+    local has_failed=false
+    on "$observer" -o json doctor > doctor.json || has_failed=true
+    cat doctor.json
+    jq -se ".[0] | any(.level == \"error\") == $has_failed" doctor.json
+}
+
+# The following functions use the fields of the current row.
+query() { jq -e --arg kind "$kind" --arg subject "$subject" --arg severity "$severity" "$@"; }
+# shellcheck disable=SC2016 # For jq.
+is_listed() { query 'any(.check == $kind and .subject == $subject and .level == $severity and .fix != "")' doctor.json; }
+appears() { is_listed || { run_doctor && is_listed; }; }
+disappears() { run_doctor && ! is_listed; }
+# notified_at EVENT: prints when both receivers had the problem's latest event, if that is EVENT.
+# shellcheck disable=SC2016 # For jq.
+notified_at() {
+    query -s --arg event "$1" --slurpfile mails mail.jsonl '
+        (map(select(.kind == $kind and .subject == $subject and .severity == $severity)) | last) as $hook
+        | first($mails[] | select(.id == $hook.id and .kind == $kind and .event == $event and $hook.event == $event))
+        | select($event == "ended" or (.text | contains($hook.fix)))
+        | [.received, $hook.received] | max' webhook.jsonl
+}
+
+cause() {
+    eval "$cause"
+    caused_at[$kind]=$EPOCHSECONDS
+}
+expect_beginning() {
+    eventually notified_at began
+    echo "$kind: $(($(notified_at began) - ${caused_at[$kind]})) s" >> delays
+    eventually appears
+}
+remedy() { eval "$remedy"; }
+expect_end() {
+    eventually notified_at ended
+    eventually disappears
+}
+
+# round NAME
+round() {
+    local rows step row kind subject severity cause remedy
+    mapfile -t rows < <(table | grep "^$1|")
+    echo '[]' > doctor.json
+    : > delays
+    for step in cause expect_beginning remedy expect_end; do
+        for row in "${rows[@]}"; do
+            IFS='|' read -r _ kind subject severity cause remedy <<< "$row"
+            echo "$SECONDS s: $step $kind" >&2
+            $step
+        done
+    done
+    echo "notified after: $(paste -sd, delays | sed 's/,/, /g')" >> notes
+}
+
+# These take the name of a process of n1.
+pid_of() { pgrep --parent "${pids[n1]}" --full "config/$1.toml"; }
+signal() { kill "-$2" "$(pid_of "$1")"; }
+restart() {
+    local old
+    old=$(pid_of "$1")
+    kill -KILL "$old"
+    eventually fails kill -0 "$old"
+    eventually pid_of "$1"
+}
+# configure PROCESS SECTION SETTINGS
+configure() {
+    grep -qxF "[$2]" "n1/config/$1.toml" || echo "[$2]" >> "n1/config/$1.toml"
+    sed -i "/^\[$2\]/a $3" "n1/config/$1.toml"
+    restart "$1"
+}
+# unconfigure PROCESS KEY
+unconfigure() {
+    sed -i "/^$2 =/d" "n1/config/$1.toml"
+    restart "$1"
+}
+
+# block NODE HOOK MATCH
+block() {
+    at "$1" nft add table inet fault
+    at "$1" nft "add chain inet fault drops { type filter hook $2 priority 0; }"
+    at "$1" nft "add rule inet fault drops $3 drop"
+}
+unblock() { at "$1" nft delete table inet fault; }

@@ -1,0 +1,52 @@
+#!/bin/bash
+# The problems of services and backups, on one node.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/rounds.sh"
+
+# schedule TARGET SCOPE
+schedule() {
+    photon backup target add "$1" "$1" --passphrase-file passphrase --data n1
+    # The command fails if its first backup is incomplete.
+    photon backup schedule "$1" --every 15s --only "$2" --data n1 || [[ $2 != metadata ]]
+}
+break_replication() {
+    photon storage bucket delete failing-copy --recursive --yes
+    photon storage object put passphrase failing/new
+}
+start_without_disk() {
+    rm "${broken_disks[@]}"
+    photon vm start broken --no-wait
+}
+
+[[ ! -e /dev/kvm ]] || mount --bind /dev/null /dev/kvm
+echo 'correct horse' > passphrase
+up
+photon project create shop
+photon project create other
+photon dns zone create lag.test
+eventually photon dns zone create zone.test --project shop
+eventually photon lb create site --project shop --listen 80 --host site.test
+photon net create shop --subnet 10.1.0.0/24 --nat true
+guest app n1 default shop 10.1.0.10
+photon -o json storage key create > key.json
+jq -r .secret_key key.json > secret
+for bucket in paused failing; do
+    photon storage bucket create $bucket
+    photon storage bucket create $bucket-copy
+    photon storage replication set $bucket s3://$bucket-copy --endpoint https://192.168.1.10:9000 --ca n1/pki/ca.crt \
+        --access-key "$(jq -r .access_key key.json)" --secret-key-file secret
+done
+add_channels
+round services
+
+head -c 2M /dev/urandom > disk.raw
+photon image import disk.raw --name blank
+photon vm launch blank broken --memory 64M --no-network
+photon vm stop broken --now
+broken_disks=(n1/plasmavmc/volumes/*.qcow2)
+photon vm launch blank web --memory 64M --no-network
+photon project limit default --backup-space 1M
+round backups
+
+exec 9< n1
+round overdue
