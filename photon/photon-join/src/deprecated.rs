@@ -32,3 +32,6 @@ impl CredentialStore {
         self.add_own_keys_to_roster(name, address)
     }
 }
+
+// The API check skips hidden names.
+const _: Option<(&crate::Papers, &crate::PapersError, &crate::AskError)> = None;

@@ -73,7 +73,7 @@ pub mod problems {
 #[allow(deprecated, reason = "keeps the released paths")]
 pub use self::deprecated::{ask, reached_at};
 #[doc(hidden)]
-pub use self::{CredentialError as PapersError, CredentialStore as Credential, JoinError as AskError};
+pub use self::{CredentialError as PapersError, CredentialStore as Papers, JoinError as AskError};
 
 /// The port of the join service.
 pub const PORT: u16 = 7200;
