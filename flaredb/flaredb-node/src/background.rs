@@ -11,6 +11,7 @@ use crate::{
     config::ClusterConfig,
     damage_notice, formats, freshness,
     host::{Host, Hosted},
+    membership,
     peers::dial,
     quarantine,
     scrub::Scrubber,
@@ -32,7 +33,7 @@ pub struct BackgroundTasks<'a> {
 
 impl BackgroundTasks<'_> {
     /// Starts the tasks that every region needs: disk space and leader contact monitoring, cluster bootstrap,
-    /// format upgrades, quarantine enforcement and graceful shutdown.
+    /// promotions, format upgrades, quarantine enforcement and graceful shutdown.
     pub fn start(&self, cluster: &ClusterConfig) {
         let host = self.host;
         let hosted = self.hosted;
@@ -54,6 +55,8 @@ impl BackgroundTasks<'_> {
         context.tasks.spawn_critical("raft contact", until(stop.clone(), contact));
         let bootstrap_task = bootstrap::form_cluster(group, cluster);
         context.tasks.spawn("forming", until(stop.clone(), bootstrap_task));
+        let promotions = membership::finish_promotions(group.clone());
+        context.tasks.spawn_critical("promotions", until(stop.clone(), promotions));
         let formats = formats::upgrade_when_supported(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
         let notice = damage_notice::maintain(

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use flaredb_raft::{ChangeError, Group, MemberStatus, Role};
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const AUTO_PROMOTION_INTERVAL: Duration = Duration::from_millis(200);
+/// The index to reach is kept for several rounds, because a distant learner always trails a busy leader.
+const ROUNDS_PER_GOAL: u32 = 10;
 
 /// Why a learner was not promoted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +54,25 @@ pub async fn promote(group: &Group, id: u64, timeout: Duration) -> Result<(), Pr
         }
         if Instant::now() >= deadline {
             return Err(behind_error(member, goal));
+        }
+    }
+}
+
+/// Whenever this node leads, promotes the learners that were added to become voters. Never returns.
+pub(crate) async fn finish_promotions(group: Group) {
+    let mut goal = 0;
+    for round in (0..ROUNDS_PER_GOAL).cycle() {
+        if round == 0 {
+            goal = group.status().last_log_index;
+        }
+        sleep(AUTO_PROMOTION_INTERVAL).await;
+        if !group.leads() {
+            continue;
+        }
+        match group.finish_promotion(goal).await {
+            Ok(Some(id)) => tracing::info!(id, "promoted a member to voter"),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "a promotion failed; retrying"),
         }
     }
 }

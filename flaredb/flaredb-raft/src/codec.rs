@@ -9,13 +9,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use openraft::BasicNode;
 use prost::Message as _;
 
 use crate::{
     proto::v1,
     state_machine::Applied,
-    types::{CommittedLeaderId, LogId, Membership, StoredMembership, Vote, position},
+    types::{CommittedLeaderId, LogId, MemberNode, Membership, StoredMembership, Vote, position},
 };
 
 pub(crate) fn invalid(message: &str) -> io::Error {
@@ -56,7 +55,11 @@ impl From<&Membership> for v1::Membership {
             configs: configs.map(|ids| v1::VoterSet { ids: ids.iter().copied().collect() }).collect(),
             nodes: membership
                 .nodes()
-                .map(|(id, node)| v1::Member { id: *id, endpoint: node.addr.clone() })
+                .map(|(id, node)| v1::Member {
+                    id: *id,
+                    endpoint: node.addr.clone(),
+                    auto_promote: node.auto_promote,
+                })
                 .collect(),
         }
     }
@@ -67,7 +70,9 @@ impl TryFrom<v1::Membership> for Membership {
 
     fn try_from(message: v1::Membership) -> io::Result<Self> {
         let configs = message.configs.into_iter().map(|set| set.ids.into_iter().collect::<BTreeSet<_>>());
-        let nodes = message.nodes.into_iter().map(|member| (member.id, BasicNode::new(member.endpoint)));
+        let nodes = message.nodes.into_iter().map(|member| {
+            (member.id, MemberNode { addr: member.endpoint, auto_promote: member.auto_promote })
+        });
         let nodes: BTreeMap<_, _> = nodes.collect();
         Self::new(configs.collect(), nodes)
             .map_err(|error| invalid(&format!("a membership is invalid: {error}")))
@@ -108,8 +113,8 @@ impl Applied {
     /// # Errors
     /// Fails if `members` is empty.
     pub fn beginning(entries: u64, members: impl IntoIterator<Item = (u64, String)>) -> io::Result<Self> {
-        let nodes: BTreeMap<u64, BasicNode> =
-            members.into_iter().map(|(id, endpoint)| (id, BasicNode::new(endpoint))).collect();
+        let nodes: BTreeMap<u64, MemberNode> =
+            members.into_iter().map(|(id, endpoint)| (id, MemberNode::new(endpoint))).collect();
         let voters = nodes.keys().copied().collect::<BTreeSet<_>>();
         let last = LogId::new(CommittedLeaderId { term: 0, node_id: 0 }, entries.saturating_sub(1));
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;

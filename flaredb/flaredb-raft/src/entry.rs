@@ -181,10 +181,10 @@ impl fmt::Display for Entry {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use openraft::BasicNode;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::types::MemberNode;
 
     fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
         LogId::new(CommittedLeaderId { term, node_id }, index)
@@ -210,8 +210,8 @@ mod tests {
 
     #[test]
     fn membership_record_round_trips() {
-        let nodes: BTreeMap<u64, BasicNode> =
-            (1..=4).map(|id| (id, BasicNode::new(format!("n{id}:1")))).collect();
+        let nodes: BTreeMap<u64, MemberNode> =
+            (1..=4).map(|id| (id, MemberNode::new(format!("n{id}:1")))).collect();
         let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let membership = Membership::new(configs, nodes).unwrap();
         let entry = Entry::new(log_id(3, 1, 9), Payload::membership(membership.clone()));

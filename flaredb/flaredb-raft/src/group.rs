@@ -82,6 +82,8 @@ pub(crate) struct Replica {
     pub(crate) started: Instant,
     /// Milliseconds from `started` to the last message from a leader.
     pub(crate) leader_contact_ms: AtomicU64,
+    /// Serializes promotions, so that an automatic one does not make a requested one fail.
+    pub(crate) promotion: tokio::sync::Mutex<()>,
 }
 
 impl std::fmt::Debug for Replica {

@@ -342,6 +342,7 @@ impl Node {
             regions: Arc::clone(regions),
             started: Instant::now(),
             leader_contact_ms: AtomicU64::new(0),
+            promotion: tokio::sync::Mutex::default(),
         });
         replica.update_candidacy();
         replica.spawn_tasks(read_receiver, proposal_receiver, changes, config.checkpoint.interval);

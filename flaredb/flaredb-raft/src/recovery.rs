@@ -10,7 +10,7 @@ use std::{
 };
 
 use openraft::{
-    BasicNode, RaftLogReader as _,
+    RaftLogReader as _,
     entry::RaftEntry as _,
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
@@ -20,7 +20,7 @@ use crate::{
     damage::RaftDir,
     entry::Entry,
     log::{region::RegionLog, store::LogStore},
-    types::{CommittedLeaderId, LogId, Membership, Vote},
+    types::{CommittedLeaderId, LogId, MemberNode, Membership, Vote},
 };
 
 pub(crate) const FORCE_FILE: &str = "force-new-cluster";
@@ -35,7 +35,7 @@ pub(crate) async fn force_if_requested(
     if !file.exists() {
         return Ok(());
     }
-    let local_node = BasicNode::new(fs::read_to_string(&file)?.trim());
+    let local_node = MemberNode::new(fs::read_to_string(&file)?.trim());
     let last = log.get_log_state().await?.last_log_id.filter(|_| !region.is_catching_up());
     let (Some(last), Some(vote)) = (last, log.read_vote().await?) else {
         fs::remove_file(&file)?;

@@ -4,7 +4,7 @@
 //! different entries ever sharing an ID.
 
 use bytes::Bytes;
-use openraft::{BasicNode, type_config::alias};
+use openraft::type_config::alias;
 
 use crate::entry::{Command, Entry, Payload};
 
@@ -14,15 +14,29 @@ openraft::declare_raft_types!(
         D = Command,
         R = Bytes,
         NodeId = u64,
-        Node = BasicNode,
+        Node = MemberNode,
         Payload = Payload,
         Entry = Entry,
 );
 
+/// A node's entry in the membership.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberNode {
+    pub(crate) addr: String,
+    /// Whether the node was added to become a voter. The flag is replicated, so any leader can promote it.
+    pub(crate) auto_promote: bool,
+}
+
+impl MemberNode {
+    pub(crate) fn new(addr: impl Into<String>) -> Self {
+        Self { addr: addr.into(), auto_promote: false }
+    }
+}
+
 pub(crate) type CommittedLeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::Vote<CommittedLeaderId>;
-pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
+pub(crate) type Membership = openraft::Membership<u64, MemberNode>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, crate::machine::SnapshotData>;

@@ -1,7 +1,7 @@
 //! The `Cluster` service: Raft membership. Followers forward changes to the leader.
 //!
 //! A new member always starts as a learner, because a voter that is not running yet could cost the cluster
-//! its quorum. `member add` therefore returns a learner, and the leader promotes it once it has caught up.
+//! its quorum. `member add` therefore returns a learner, and any leader promotes it once it has caught up.
 
 use std::{future::Future, time::Duration};
 
@@ -14,7 +14,7 @@ use chainfire_store::{
     internal::{Caller, ForgetMember, MemberAttributes, command::Request as Proposal},
     refusal::{self, Code, Refusal},
 };
-use flaredb_node::{PromoteError, config::is_dialable, promote, until};
+use flaredb_node::{PromoteError, config::is_dialable, promote};
 use flaredb_raft::{ChangeError, MemberStatus, Role};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, transport::Channel};
@@ -36,8 +36,6 @@ const UNHEALTHY: Refusal = refusal(Code::Unavailable, "etcdserver: unhealthy clu
 
 /// How long an explicit promotion waits for the learner to catch up.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a new member has to start and catch up, including a snapshot transfer.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How long a deposed leader waits to learn who the new leader is.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of attempts when leadership changes during a request.
@@ -146,28 +144,14 @@ impl Api {
             return Err(URLS_EXIST.into());
         }
         let id = new_id(&raft_members);
-        self.hosted.group.add_learner(id, url).await?;
-        if !request.is_learner {
-            self.promote_later(id);
+        if request.is_learner {
+            self.hosted.group.add_learner(id, url).await?;
+        } else {
+            self.hosted.group.add_future_voter(id, url).await?;
         }
         let members = self.members()?;
         let member = members.iter().find(|member| member.id == id).cloned();
         Ok(MemberAddResponse { header: Some(self.header_now()), member, members })
-    }
-
-    /// Spawns a task that promotes a learner once it has caught up, provided that this node is still the
-    /// leader.
-    fn promote_later(&self, id: u64) {
-        let group = self.hosted.group.clone();
-        let promotion = async move {
-            match promote(&group, id, CATCH_UP_TIMEOUT).await {
-                Ok(()) => tracing::info!(id, "promoted a member to voter"),
-                Err(error) => {
-                    tracing::warn!(id, %error, "a member is still a learner; see: etcdctl member promote");
-                }
-            }
-        };
-        self.tasks.spawn("promotion", until(self.tasks.shutdown(), promotion));
     }
 
     async fn remove(&self, id: u64) -> Result<MemberRemoveResponse, ChangeFailed> {

@@ -66,6 +66,26 @@ async fn added_member_is_promoted_and_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn promotion_survives_a_restart_of_the_leader() {
+    let cloud = Cloud::new();
+    let first = cloud.single().await;
+    let address = free_address();
+    let added = first.cluster().member_add(add(format!("https://{address}"), false)).await.unwrap();
+    let id = added.into_inner().member.unwrap().id;
+    let config = first.config.clone();
+    first.stop().await;
+    let first = cloud.start(config).await.unwrap();
+    first.ready().await;
+    wait_for_members(&first, &[(1, true, true), (id, false, false)]).await;
+
+    let second = cloud.start(cloud.config(id, address, &[])).await.unwrap();
+
+    wait_for_members(&first, &[(1, true, true), (id, true, true)]).await;
+    second.stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn leader_can_remove_itself() {
     let cloud = Cloud::new();
     let mut nodes = cloud.three().await;

@@ -6,17 +6,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use openraft::{
-    BasicNode,
-    errors::{InitializeError as RaftInitError, RaftError},
-};
+use openraft::errors::{InitializeError as RaftInitError, RaftError};
 use tokio::time::sleep;
 
 use super::{
     Group, current_metrics,
     empty_replica::{PROBE_INTERVAL, ReplicaStatus},
 };
-use crate::error::InitializeError;
+use crate::{error::InitializeError, types::MemberNode};
 
 /// How long an initial member waits for each member with a lower ID to initialize the region.
 const DELAY_PER_RANK: Duration = Duration::from_millis(300);
@@ -104,8 +101,8 @@ impl Group {
         if self.is_initialized() {
             return Err(InitializeError::AlreadyInitialized);
         }
-        let members = members.into_iter().map(|(id, endpoint)| (id, BasicNode::new(endpoint)));
-        let members: BTreeMap<u64, BasicNode> = members.collect();
+        let members = members.into_iter().map(|(id, endpoint)| (id, MemberNode::new(endpoint)));
+        let members: BTreeMap<u64, MemberNode> = members.collect();
         self.0.raft.initialize(members).await.map_err(|error| match error {
             RaftError::APIError(RaftInitError::NotAllowed(_)) => InitializeError::AlreadyInitialized,
             RaftError::APIError(RaftInitError::NotInMembers(_) | RaftInitError::InvalidMembership(_)) => {

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{
-    BasicNode, ChangeMembers, RaftMetrics,
+    ChangeMembers, RaftMetrics,
     async_runtime::watch::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
     raft::{ClientWriteResponse, Precondition},
@@ -20,7 +20,7 @@ use openraft::{
 use super::{Group, Role, current_metrics, leader_hint};
 use crate::{
     error::ChangeError,
-    types::{StoredMembership, TypeConfig, position},
+    types::{MemberNode, StoredMembership, TypeConfig, position},
 };
 
 /// The number of entries that a learner may lag by at promotion. This many replicate almost instantly.
@@ -60,8 +60,29 @@ impl Group {
     /// Adds a learner, which replicates but does not vote. The node must already host the region. Leader
     /// only. Returns when the change is committed, not when the learner has caught up.
     pub async fn add_learner(&self, id: u64, endpoint: impl Into<String>) -> Result<(), ChangeError> {
-        let nodes = BTreeMap::from([(id, BasicNode::new(endpoint.into()))]);
+        let nodes = BTreeMap::from([(id, MemberNode::new(endpoint.into()))]);
         self.change(ChangeMembers::AddNodes(nodes), true).await
+    }
+
+    /// Like [`Group::add_learner`], and records in the membership that the node is to become a voter. See
+    /// [`Group::finish_promotion`].
+    pub async fn add_future_voter(&self, id: u64, endpoint: impl Into<String>) -> Result<(), ChangeError> {
+        let node = MemberNode { addr: endpoint.into(), auto_promote: true };
+        self.change(ChangeMembers::AddNodes(BTreeMap::from([(id, node)])), true).await
+    }
+
+    /// Promotes one learner from [`Group::add_future_voter`] that responds and has the log up to `index`, and
+    /// returns its ID. Does nothing on a follower.
+    pub async fn finish_promotion(&self, index: u64) -> Result<Option<u64>, ChangeError> {
+        let _promotion = self.0.promotion.lock().await;
+        let membership = current_metrics(&self.0.raft).membership_config;
+        let learner = self.status().members.into_iter().find(|member| {
+            let is_marked = membership.get_node(&member.id).is_some_and(|node| node.auto_promote);
+            is_marked && !member.voter && !member.silent && member.matched_index >= Some(index)
+        });
+        let Some(learner) = learner else { return Ok(None) };
+        self.add_vote(learner.id).await?;
+        Ok(Some(learner.id))
     }
 
     /// Promotes a learner to voter. Leader only.
@@ -73,6 +94,11 @@ impl Group {
         let timeout = self.0.metrics.sync_latency.extend(self.0.timing().election_max * 3);
         let wait = self.0.raft.wait(Some(timeout));
         drop(wait.metrics(|metrics| !is_blank_learner(metrics, id), "a learner's first answer").await);
+        let _promotion = self.0.promotion.lock().await;
+        self.add_vote(id).await
+    }
+
+    async fn add_vote(&self, id: u64) -> Result<(), ChangeError> {
         self.check_caught_up(id)?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
     }
@@ -103,10 +129,9 @@ impl Group {
     /// # Errors
     /// [`ChangeError::UnknownMember`] if `id` is not a member.
     pub async fn set_endpoint(&self, id: u64, endpoint: impl Into<String>) -> Result<(), ChangeError> {
-        if current_metrics(&self.0.raft).membership_config.get_node(&id).is_none() {
-            return Err(ChangeError::UnknownMember { id });
-        }
-        let nodes = BTreeMap::from([(id, BasicNode::new(endpoint.into()))]);
+        let membership = current_metrics(&self.0.raft).membership_config;
+        let old = membership.get_node(&id).ok_or(ChangeError::UnknownMember { id })?;
+        let nodes = BTreeMap::from([(id, MemberNode { addr: endpoint.into(), ..*old })]);
         self.change(ChangeMembers::SetNodes(nodes), true).await
     }
 
@@ -181,7 +206,7 @@ impl Group {
         }
     }
 
-    async fn change(&self, change: ChangeMembers<u64, BasicNode>, retain: bool) -> Result<(), ChangeError> {
+    async fn change(&self, change: ChangeMembers<u64, MemberNode>, retain: bool) -> Result<(), ChangeError> {
         let attempt = self.change_with_precondition(change, retain);
         let result = tokio::time::timeout(self.0.timing().propose_timeout, attempt).await;
         result.map_err(|_elapsed| ChangeError::Indeterminate)?
@@ -191,7 +216,7 @@ impl Group {
     /// changes concurrently.
     async fn change_with_precondition(
         &self,
-        change: ChangeMembers<u64, BasicNode>,
+        change: ChangeMembers<u64, MemberNode>,
         retain: bool,
     ) -> Result<(), ChangeError> {
         let mut metrics = self.0.raft.metrics();

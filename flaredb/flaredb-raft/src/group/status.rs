@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::{Group, Replica, current_metrics, millis};
 use crate::{
     fatal::FatalError,
-    types::{RaftMetrics, position},
+    types::{MemberNode, RaftMetrics, position},
 };
 
 /// A replica's current Raft role.
@@ -129,7 +129,7 @@ fn members(replica: &Replica, metrics: &RaftMetrics) -> Vec<MemberStatus> {
     let membership = &metrics.membership_config;
     let voters: Vec<u64> = membership.voter_ids().collect();
     let matched = |id: &u64| metrics.replication.as_ref()?.get(id);
-    let member = |(id, node): (&u64, &openraft::BasicNode)| MemberStatus {
+    let member = |(id, node): (&u64, &MemberNode)| MemberStatus {
         id: *id,
         endpoint: node.addr.clone(),
         voter: voters.contains(id),

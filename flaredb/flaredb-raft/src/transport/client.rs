@@ -13,7 +13,7 @@ use std::{
 
 use futures::{FutureExt as _, Stream, StreamExt as _, future, stream};
 use openraft::{
-    BasicNode, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2,
+    OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption},
@@ -38,7 +38,7 @@ use crate::{
     machine::SnapshotData,
     metrics::Metrics,
     proto::v1,
-    types::{LogId, Snapshot, TypeConfig, Vote, position},
+    types::{LogId, MemberNode, Snapshot, TypeConfig, Vote, position},
 };
 
 /// Initial and maximum backoff after a failed snapshot transfer. openraft retries immediately, and each
@@ -70,7 +70,7 @@ impl Network {
         v1::Route { cluster_id, region_id, from: self.node_id, to, endpoint }
     }
 
-    fn peer(&self, target: u64, node: &BasicNode, purpose: Purpose) -> Peer {
+    fn peer(&self, target: u64, node: &MemberNode, purpose: Purpose) -> Peer {
         let snapshot_backoff = SNAPSHOT_BACKOFF_RANGE.0;
         Peer { network: self.clone(), target, endpoint: node.addr.clone(), purpose, snapshot_backoff }
     }
@@ -126,15 +126,15 @@ enum Purpose {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
-    async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
+    async fn new_client(&mut self, target: u64, node: &MemberNode) -> Peer {
         self.peer(target, node, Purpose::Replicate)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Peer {
+    async fn new_heartbeat_client(&mut self, target: u64, node: &MemberNode) -> Peer {
         self.peer(target, node, Purpose::Heartbeat)
     }
 
-    async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> Peer {
+    async fn new_snapshot_client(&mut self, target: u64, node: &MemberNode) -> Peer {
         self.peer(target, node, Purpose::Snapshot)
     }
 }

@@ -237,3 +237,30 @@ async fn member_is_reached_at_updated_endpoint() {
     .await;
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn next_leader_promotes_future_voter_but_not_learner() {
+    let mut cluster = Cluster::start(1..=3).await;
+    cluster.add(4).await;
+    cluster.add(5).await;
+    let members = cluster.members();
+    let first = cluster.leader().await;
+    cluster.group(first).add_learner(4, &members[3].1).await.unwrap();
+    cluster.group(first).add_future_voter(5, &members[4].1).await.unwrap();
+    cluster.group(first).set_endpoint(5, &members[4].1).await.unwrap();
+    wait_until_caught_up(&cluster, 4).await;
+    wait_until_caught_up(&cluster, 5).await;
+    cluster.kill(first).await;
+    cluster.propose("under the next leader").await.unwrap();
+    wait_until_caught_up(&cluster, 4).await;
+    wait_until_caught_up(&cluster, 5).await;
+
+    let leader = cluster.group(cluster.leader().await);
+    let index = leader.status().last_log_index;
+    assert_eq!(leader.finish_promotion(index + 100).await, Ok(None), "a lagging node gets no vote");
+    assert_eq!(leader.finish_promotion(index).await, Ok(Some(5)));
+    assert_eq!(leader.finish_promotion(index).await, Ok(None));
+    let learners = leader.status().members.into_iter().filter(|member| !member.voter);
+    assert_eq!(learners.map(|member| member.id).collect::<Vec<_>>(), [4]);
+    cluster.shutdown().await;
+}

@@ -56,8 +56,10 @@ impl Cluster for Api {
         let group_status = region.group.status();
         let endpoint_status = peer_status(self, &request.endpoint).await;
         check_endpoint_unused(&request, &group_status, endpoint_status)?;
-        region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
-        if !request.learner {
+        if request.learner {
+            region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
+        } else {
+            region.group.add_future_voter(request.node_id, request.endpoint).await.map_err(change_failed)?;
             promote(region, request.node_id, CATCH_UP_TIMEOUT).await?;
         }
         Ok(Response::new(members(region)))

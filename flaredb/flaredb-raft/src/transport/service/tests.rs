@@ -11,9 +11,7 @@ use std::{
 
 use bytes::{BufMut as _, Bytes};
 use futures::{FutureExt as _, future::BoxFuture};
-use openraft::{
-    BasicNode, RaftNetworkFactory as _, RaftNetworkV2 as _, entry::RaftPayload as _, network::RPCOption,
-};
+use openraft::{RaftNetworkFactory as _, RaftNetworkV2 as _, entry::RaftPayload as _, network::RPCOption};
 use photon_testkit::wait_for;
 use tempfile::TempDir;
 use tokio::{
@@ -35,7 +33,7 @@ use crate::{
     entry::Payload,
     journal::Journal,
     simulation::{Body, Link, LinkError},
-    types::{CommittedLeaderId, Membership, StoredMembership, position},
+    types::{CommittedLeaderId, MemberNode, Membership, StoredMembership, position},
 };
 
 const REGION: u64 = 3;
@@ -125,7 +123,7 @@ fn legacy_transfer_flag_overrides_only_previous_term_lease() {
 /// The host state of the test snapshots: two voters, at position 9.
 fn snapshot_state() -> v1::HostState {
     let log_id = LogId::new(CommittedLeaderId { term: 1, node_id: 2 }, 8);
-    let nodes = BTreeMap::from([(1, BasicNode::new("n1:1")), (2, BasicNode::new("n2:1"))]);
+    let nodes = BTreeMap::from([(1, MemberNode::new("n1:1")), (2, MemberNode::new("n2:1"))]);
     let membership = Membership::new(vec![[1, 2].into()], nodes).unwrap();
     let membership = StoredMembership::new(Some(log_id), membership);
     (&HostState { last_applied: Some(log_id), membership }).into()
@@ -298,7 +296,7 @@ async fn dropping_responses_drops_request_stream() {
         .chain(stream::pending())
         .inspect(move |_| drop(Arc::clone(&captured_resource)));
     let mut network = leader.group.0.network.clone();
-    let mut peer = network.new_client(1, &BasicNode::new("one")).await;
+    let mut peer = network.new_client(1, &MemberNode::new("one")).await;
     let option = RPCOption::new(Duration::from_secs(5));
     let mut responses = peer.stream_append(requests.boxed(), option).await.unwrap();
     let conflict = responses.next().await;
@@ -345,8 +343,8 @@ async fn half_removed_leader_hands_over_instead_of_changing_members() {
     let leader = || nodes.iter().map(|fixture| &fixture.group).find(|group| group.leads());
 
     // An earlier release leaves this joint configuration if its leader dies halfway through removing node 1.
-    let endpoints: BTreeMap<u64, BasicNode> =
-        (1..=3).map(|id| (id, BasicNode::new(id.to_string()))).collect();
+    let endpoints: BTreeMap<u64, MemberNode> =
+        (1..=3).map(|id| (id, MemberNode::new(id.to_string()))).collect();
     let joint = Membership::new(vec![[1, 2, 3].into(), [2, 3].into()], endpoints).unwrap();
     wait_for("the joint configuration is committed", async || {
         leader()?.0.raft.append_membership(joint.clone(), Payload::blank(), []).await.ok()
