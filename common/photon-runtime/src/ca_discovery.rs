@@ -62,7 +62,18 @@ impl CaPin {
     /// # Errors
     /// If the server is unreachable or fails verification.
     pub fn authority_pem(self, address: SocketAddr) -> Result<String, CaDiscoveryError> {
-        let result = self.connect(address);
+        self.authority_pem_for(address, &address.ip().to_string())
+    }
+
+    /// Like [`CaPin::authority_pem`], but verifies the certificate for `host`, which differs from the address
+    /// behind NAT.
+    ///
+    /// # Errors
+    /// If the server is unreachable or fails verification.
+    pub fn authority_pem_for(self, address: SocketAddr, host: &str) -> Result<String, CaDiscoveryError> {
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|_invalid| CaDiscoveryError::Stranger(address))?;
+        let result = self.connect(address, name);
         let connection = result.map_err(|source| classify_connect_error(address, source))?;
         let chain = connection.peer_certificates().unwrap_or_default();
         let authority = chain.iter().find(|certificate| self.matches(certificate));
@@ -70,7 +81,7 @@ impl CaPin {
     }
 
     /// Completes a TLS handshake without sending application data.
-    fn connect(self, address: SocketAddr) -> io::Result<ClientConnection> {
+    fn connect(self, address: SocketAddr, name: ServerName<'static>) -> io::Result<ClientConnection> {
         let verifier = Verifier { pin: self, provider: provider() };
         let config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
@@ -78,7 +89,6 @@ impl CaPin {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
-        let name = ServerName::from(address.ip());
         let mut connection = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
         let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
         stream.set_read_timeout(Some(IO_TIMEOUT))?;
@@ -190,7 +200,7 @@ mod tests {
     fn serve(ca: &Issued) -> SocketAddr {
         let leaf = Leaf {
             identity: Identity::new("photon", "photon-join", "1").unwrap(),
-            dns_names: Vec::new(),
+            dns_names: vec!["cloud.test".to_owned()],
             addresses: vec![[127, 0, 0, 1].into()],
             validity: Validity::days(1).unwrap(),
         };
@@ -225,6 +235,14 @@ mod tests {
         let other = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let result = pin.authority_pem(serve(&other));
         assert!(matches!(result, Err(CaDiscoveryError::Stranger(_))), "{result:?}");
+    }
+
+    #[test]
+    fn host_name_must_be_in_the_certificate() {
+        let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
+        let pin = CaPin(authority_sha256(ca.cert_pem.as_bytes()).unwrap());
+        pin.authority_pem_for(serve(&ca), "cloud.test").unwrap();
+        pin.authority_pem_for(serve(&ca), "other.test").unwrap_err();
     }
 
     #[test]

@@ -34,6 +34,9 @@ const LIFETIME_MAX: Duration = DAY.saturating_mul(3_653);
 /// Certificates are backdated by this much to tolerate clock skew. A node whose clock is an hour behind, for
 /// example because of a wrong time zone, must still accept new peers.
 const CLOCK_SKEW: Duration = Duration::from_secs(2 * 3_600);
+/// Automatically renewed certificates are always young, so they are backdated by more than any time zone.
+const RENEWED_CLOCK_SKEW: Duration = DAY.saturating_mul(2);
+const RENEWED_LIFETIME_MAX: Duration = DAY.saturating_mul(365);
 
 /// A certificate's validity period. A manually renewed certificate lasts between 24 hours and 10 years.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +102,11 @@ impl Validity {
     /// Valid for `lifetime` from the current time. There is no minimum, so use it for automatically renewed
     /// certificates.
     pub fn lasting(lifetime: Duration) -> Self {
-        Self::backdated(OffsetDateTime::now_utc(), lifetime.min(LIFETIME_MAX))
+        let now = OffsetDateTime::now_utc();
+        match lifetime <= RENEWED_LIFETIME_MAX {
+            true => Self { not_before: now - RENEWED_CLOCK_SKEW, not_after: now + lifetime },
+            false => Self::backdated(now, lifetime.min(LIFETIME_MAX)),
+        }
     }
 
     fn backdated(now: OffsetDateTime, lifetime: Duration) -> Self {
@@ -115,17 +122,34 @@ impl Validity {
     }
 }
 
-/// Creates a self-signed CA for a cluster.
+/// Creates a self-signed CA for a cluster. It is valid from 1970, because clients keep their copy even if the
+/// clock was wrong at its creation.
 ///
 /// # Errors
 /// If `cluster` is not a valid identity segment.
 pub fn create_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> {
+    self_sign(cluster, validity, &KeyPair::generate()?)
+}
+
+/// Returns the certificate of a CA from [`create_ca`] with a new expiry. Its name and key stay, so pins and
+/// issued certificates remain valid. Returns `None` for any other CA and for a bundle.
+///
+/// # Errors
+/// If the CA's PEM is invalid.
+pub fn renew_ca(ca: &Issued, cluster: &str, validity: Validity) -> Result<Option<String>, PkiError> {
+    let renewed = self_sign(cluster, validity, &KeyPair::from_pem(&ca.key_pem)?)?.cert_pem;
+    let is_same = Certified::of_pem(&ca.cert_pem)?.has_subject_and_key_of(&Certified::of_pem(&renewed)?);
+    let is_bundle = ca.cert_pem.matches("BEGIN CERTIFICATE").count() > 1;
+    Ok((is_same && !is_bundle).then_some(renewed))
+}
+
+fn self_sign(cluster: &str, validity: Validity, key: &KeyPair) -> Result<Issued, PkiError> {
     Identity::new(cluster, "ca", "ca")?;
     let mut params = base_params(&format!("PhotonCloud CA {cluster}"), validity);
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = KeyPair::generate()?;
-    let certificate = params.self_signed(&key)?;
+    let certificate = params.self_signed(key)?;
     Ok(Issued { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
 }
 
@@ -202,7 +226,8 @@ fn base_params(common_name: &str, validity: Validity) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = validity.not_before;
+    // A host without a clock battery starts in 1970, and TLS libraries reject earlier dates.
+    params.not_before = validity.not_before.max(OffsetDateTime::UNIX_EPOCH);
     params.not_after = validity.not_after;
     params
 }
@@ -260,6 +285,24 @@ mod tests {
         let now = OffsetDateTime::now_utc();
         let validity = Validity::starting(now, DAY).unwrap();
         assert!(validity.not_before <= now - Duration::from_secs(3_600));
+    }
+
+    #[test]
+    fn renewed_ca_keeps_its_key_and_foreign_ca_is_not_renewed() {
+        let now_s = u64::try_from(OffsetDateTime::now_utc().unix_timestamp()).unwrap();
+        let past = Validity::starting(OffsetDateTime::UNIX_EPOCH, DAY).unwrap();
+        let current = Validity::days(1).unwrap();
+        let ca = create_ca("photon", past).unwrap();
+        let old = Certified::of_pem(&ca.cert_pem).unwrap();
+
+        let new = Certified::of_pem(&renew_ca(&ca, "photon", current).unwrap().unwrap()).unwrap();
+
+        assert!(!old.is_valid_at(now_s));
+        assert!(new.is_valid_at(now_s) && new.is_valid_at(0));
+        assert_eq!(new.public_key, old.public_key);
+        assert_eq!(renew_ca(&ca, "other", current).unwrap(), None);
+        let bundle = Issued { cert_pem: ca.cert_pem.repeat(2), ..ca };
+        assert_eq!(renew_ca(&bundle, "photon", current).unwrap(), None);
     }
 
     #[test]

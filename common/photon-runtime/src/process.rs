@@ -28,7 +28,7 @@ use crate::{
     health::{self, Condition, Health, ProcessInfo},
     metrics::Metrics,
     open_files,
-    roster::TrustedKeys,
+    roster::{TrustedKeys, fail_on_removal},
     service::{Context, Service, Started},
     shutdown::{Shutdown, TaskFailure},
     start_error::StartError,
@@ -244,6 +244,10 @@ impl Prepared {
         }
         if let Some(keys) = keys.clone() {
             context.spawn_watcher("machines", keys.reload_on_change());
+        }
+        if let Some(roster) = common.auth.machines_file.clone() {
+            let removal = context.tasks.shutdown().run_until_cancelled_owned(fail_on_removal(roster));
+            context.tasks.spawn_critical("membership", async move { removal.await.unwrap_or(Ok(())) });
         }
         Ok(Self { server, authenticator, keys, grpc, admin_address, process_info, serving, context })
     }

@@ -14,13 +14,24 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-use crate::{config::ConfigError, errors::chain, reload::watch_files, text::read_text};
+use crate::{
+    config::ConfigError,
+    errors::chain,
+    reload::{POLL_INTERVAL, watch_files},
+    text::read_text,
+};
 
 #[allow(deprecated, reason = "released names keep their paths")]
 pub use crate::deprecated::Listed;
 
+/// A file next to the roster that marks this node as removed from its cloud, and holds the message for the
+/// operator. While it exists, no process that uses the roster runs.
+pub const REMOVED_FILE: &str = "removed";
 const SETTING: &str = "auth.machines_file";
 /// How long a connection waits for its key to appear. A new node may connect before the local roster lists
 /// it, and this saves it a retry.
@@ -85,6 +96,22 @@ impl Roster {
     }
 }
 
+fn ensure_not_removed(roster: &Path) -> Result<(), ConfigError> {
+    let marker = roster.with_file_name(REMOVED_FILE);
+    if !marker.is_file() {
+        return Ok(());
+    }
+    Err(ConfigError::file(SETTING, &marker, read_text(&marker).unwrap_or_default().trim(), None))
+}
+
+/// Returns an error as soon as this node is marked as removed.
+pub(crate) async fn fail_on_removal(roster: PathBuf) -> Result<(), ConfigError> {
+    loop {
+        ensure_not_removed(&roster)?;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// The keys that the roster currently lists. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct TrustedKeys {
@@ -95,6 +122,7 @@ pub(crate) struct TrustedKeys {
 impl TrustedKeys {
     /// Loads the keys from a roster file.
     pub(crate) fn load(file: &Path) -> Result<Self, ConfigError> {
+        ensure_not_removed(file)?;
         let keys = Roster::read(file)?.into_keys();
         Ok(Self { file: file.to_owned(), hashes: Arc::new(watch::Sender::new(keys)) })
     }
@@ -130,6 +158,21 @@ impl TrustedKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn removal_marker_stops_and_blocks_a_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("machines.toml");
+        std::fs::write(&file, "").unwrap();
+        TrustedKeys::load(&file).unwrap();
+        let mut watcher = Box::pin(fail_on_removal(file.clone()));
+        timeout(POLL_INTERVAL * 3, &mut watcher).await.unwrap_err();
+
+        std::fs::write(dir.path().join(REMOVED_FILE), "removed by m1").unwrap();
+
+        assert!(watcher.await.unwrap_err().to_string().contains("removed by m1"));
+        assert!(TrustedKeys::load(&file).unwrap_err().to_string().contains("removed by m1"));
+    }
 
     #[test]
     fn roster_round_trips() {

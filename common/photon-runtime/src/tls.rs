@@ -287,6 +287,9 @@ fn signature_problem(error: &rustls::Error) -> String {
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
         ) => "it has expired; issue a new one with `photon pki`".to_owned(),
         rustls::Error::InvalidCertificate(
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
+        ) => "it is not valid yet; set the clock, or issue a new one with `photon pki`".to_owned(),
+        rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "it is not signed by the CA in tls.ca".to_owned(),
         other => format!("it would be refused by peers: {other}"),

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     PROBED_PORTS, SERVICES,
     backends::{self, CHAINFIRE_SERVICES_FILE, SUPPORT_HEADER},
-    credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER, file, is_renewal_due},
+    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, NODE_KEY, ROSTER, file, is_renewal_due},
     records::{Records, build_roster},
     worker::message_to_sign,
 };
@@ -85,6 +85,7 @@ impl Joining for Admission {
         tracing::info!(machine = node.name, %address, voter = node.voter, "node joined");
         let new_roster = build_roster(other_nodes.iter().chain([&node]));
         files.push(file(ROSTER, new_roster.text()));
+        files.extend(self.credential_store.notices_file());
         if node.voter {
             files.extend(voter_files);
         }
@@ -106,6 +107,8 @@ impl Joining for Admission {
         let node = nodes.iter().find(|node| node.keys.get(NODE_KEY) == key_hashes.get(NODE_KEY));
         let node = node.ok_or_else(|| Status::permission_denied(crate::server::NODE_REMOVED))?;
         let mut files = vec![file(ROSTER, build_roster(nodes.iter()).text())];
+        files.extend(self.credential_store.authority_pem().map(|pem| file(CA_CERT_FILE, pem)));
+        files.extend(self.credential_store.notices_file());
         files.extend(self.renew_credentials(node, &keys).map_err(|error| credential_error_status(&error))?);
         Ok(Response::new(RefreshResponse { files }))
     }

@@ -9,6 +9,7 @@ use tonic::{Code, Request, Status};
 use crate::{CredentialStore, JoinToken, credentials::RESPONSE_BYTES_MAX, worker::Worker};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+const NOT_A_VOTER: &str = "the token names a node that is no longer a voter; create a new token";
 
 /// An error from joining a cloud.
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +49,13 @@ pub fn request_admission(token: &JoinToken, request: JoinRequest) -> Result<Join
         match token.authority().authority_pem(*address) {
             Ok(authority) => {
                 let tls = ClientTls { ca_pem: Some(authority.into_bytes()), ..ClientTls::default() };
-                let request = JoinRequest { secret: token.secret().to_vec().into(), ..request };
-                return call(&tls, &format!("https://{address}"), request);
+                let request = JoinRequest { secret: token.secret().to_vec().into(), ..request.clone() };
+                match call(&tls, &format!("https://{address}"), request) {
+                    Err(JoinError::Refused(message)) if message == NOT_A_VOTER => {
+                        last_error = JoinError::Refused(message)
+                    }
+                    result => return result,
+                }
             }
             // Try the next address.
             Err(error) => last_error = error.into(),
@@ -86,6 +92,7 @@ fn classify_status(tls: &ClientTls, status: &Status) -> JoinError {
         Code::PermissionDenied | Code::AlreadyExists | Code::FailedPrecondition | Code::InvalidArgument => {
             JoinError::Refused(message)
         }
+        Code::Unimplemented => JoinError::Refused(NOT_A_VOTER.to_owned()),
         _ => JoinError::Lost(message),
     }
 }

@@ -18,7 +18,7 @@ use photon_runtime::{
     WholeFile,
     identity::IdentityError,
     pki::{Certified, PkiError},
-    roster::{Roster, RosterNode},
+    roster::{REMOVED_FILE, Roster, RosterNode},
 };
 
 pub use self::issue::is_host_name;
@@ -30,7 +30,7 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
 pub const ROSTER: &str = "machines.toml";
 /// The CA's private key. A node that has this file is a voter.
 const CA_KEY_FILE: &str = "ca.key";
-const CA_CERT_FILE: &str = "ca.crt";
+pub(crate) const CA_CERT_FILE: &str = "ca.crt";
 /// Name of the key that identifies a node to the cloud.
 pub(crate) const NODE_KEY: &str = "photon-join-1";
 
@@ -98,7 +98,9 @@ impl CredentialStore {
     /// # Errors
     /// If this node is not a voter, or a file cannot be read.
     pub fn cloud_keys(&self) -> Result<Vec<File>, CredentialError> {
-        Ok([self.shared_files()?, self.voter_files()?].concat())
+        let mut files = [self.shared_files()?, self.voter_files()?].concat();
+        files.extend(self.notices_for_backup()?);
+        Ok(files)
     }
 
     /// Returns the last roster that this node stored, or an empty one if it has none yet.
@@ -164,6 +166,15 @@ impl CredentialStore {
         self.read_text(CA_CERT_FILE)
     }
 
+    /// Whether the CA certificate is valid at this time. OpenSSL checks that, although rustls does not.
+    pub(crate) fn is_authority_valid(&self, now_s: u64) -> Result<bool, CredentialError> {
+        Ok(Certified::of_pem(&self.authority_pem()?)?.is_valid_at(now_s))
+    }
+
+    pub(crate) fn node_private_key(&self) -> Result<String, CredentialError> {
+        self.read_text(&format!("{NODE_KEY}.key"))
+    }
+
     pub(crate) fn read_text(&self, name: &str) -> Result<String, CredentialError> {
         read(&self.0.join(name))
     }
@@ -181,7 +192,7 @@ impl CredentialStore {
             let mut handle = atomic_file.file()?;
             handle.write_all(contents)?;
             // These files are not secret, and processes running as another user read them.
-            if name == ROSTER || name.strip_suffix(".crt").is_some() {
+            if [ROSTER, REMOVED_FILE].contains(&name) || name.strip_suffix(".crt").is_some() {
                 handle.set_permissions(Permissions::from_mode(0o644))?;
             }
             atomic_file.finish()

@@ -1,8 +1,12 @@
 //! Maintains a voter's credentials. One task renews certificates with the CA key; another syncs the roster
 //! from FlareDB.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
+use futures::FutureExt as _;
 use metadata_store::{Credentials, LazyStore, OpenError};
 use photon_projects::{EditError, JoiningNode, Machine, NAMESPACE, credentials};
 use photon_runtime::{Condition, Context, StartError, errors::chain};
@@ -11,11 +15,15 @@ use tokio::time::sleep;
 use crate::{
     config::{Config, JoinConfig},
     credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER},
+    promotion::obtain_votes,
     records::{Records, build_roster},
+    removals,
     server::{NODE_REMOVED, spawn_until_shutdown},
 };
 
 const ROSTER_SYNC_INTERVAL: Duration = Duration::from_millis(500);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// An error from syncing the roster.
 #[derive(Debug, thiserror::Error)]
@@ -30,11 +38,13 @@ enum SyncError {
 
 /// Renews the certificates that are due.
 pub(crate) fn renew(credential_store: &CredentialStore, lifetime: Duration) -> Result<(), CredentialError> {
-    let renewed = credential_store.renew_own(lifetime)?;
+    credential_store.renew_own(lifetime).map(|renewed| log_renewal(&renewed))
+}
+
+fn log_renewal(renewed: &[String]) {
     if !renewed.is_empty() {
         tracing::info!(certificates = renewed.join(", "), "renewed certificates");
     }
-    Ok(())
 }
 
 /// Starts the certificate and roster tasks. Opens the store with the operator's token, because services have
@@ -48,13 +58,15 @@ pub(crate) fn start(
     let Config { metadata, join, .. } = config;
     let credential_store = CredentialStore::new(&join.credentials);
     let is_standalone = join.name.is_empty();
+    let lifetime = (!is_standalone).then(|| join.lifetime());
+    let condition = context.health.condition("certificates");
+    let renewal_loop = renew_periodically(credential_store.clone(), lifetime, condition);
+    spawn_until_shutdown(context, "certificates", renewal_loop);
     if !is_standalone {
-        let renewal_loop = renew_periodically(
-            credential_store.clone(),
-            join.lifetime(),
-            context.health.condition("certificates"),
-        );
-        spawn_until_shutdown(context, "certificates", renewal_loop);
+        let removal_loop = removals::watch(credential_store.clone(), context.health.condition("membership"));
+        spawn_until_shutdown(context, "removals", removal_loop);
+        let votes = Box::pin(obtain_votes(credential_store.clone(), join.listen.ip()));
+        context.tasks.spawn("votes", context.tasks.shutdown().run_until_cancelled_owned(votes).map(drop));
     }
 
     let token = Some(credential_store.read_text("admin.token")?.trim().to_owned());
@@ -83,15 +95,29 @@ pub(crate) fn start(
     Ok(())
 }
 
-async fn renew_periodically(credential_store: CredentialStore, lifetime: Duration, condition: Condition) {
+/// Without a `lifetime`, replaces only invalid certificates.
+async fn renew_periodically(
+    credential_store: CredentialStore,
+    lifetime: Option<Duration>,
+    condition: Condition,
+) {
+    // Check ten times in the last third of the lifetime.
+    let interval = lifetime.map_or(Duration::MAX, |lifetime| lifetime / 30).min(RENEWAL_INTERVAL_MAX);
     loop {
-        match renew(&credential_store, lifetime) {
+        let checked_at = SystemTime::now();
+        let result = match lifetime {
+            Some(lifetime) => renew(&credential_store, lifetime),
+            None => credential_store.reissue_invalid().map(|renewed| log_renewal(&renewed)),
+        };
+        match result {
             Ok(()) => condition.ok(),
             Err(error) => condition.not_ready(chain(&error).to_string()),
         }
-        // Check ten times in the last third of the lifetime, and at least once a minute in case the clock
-        // jumps.
-        sleep((lifetime / 30).min(Duration::from_secs(60))).await;
+        // The wait uses the wall clock, so that a step in either direction ends it.
+        sleep(CLOCK_POLL_INTERVAL).await;
+        while checked_at.elapsed().is_ok_and(|elapsed| elapsed < interval) {
+            sleep(CLOCK_POLL_INTERVAL).await;
+        }
     }
 }
 

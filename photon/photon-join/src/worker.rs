@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 
 use crate::{
     SERVICES,
-    credentials::{CredentialError, CredentialStore, NODE_KEY, RESPONSE_BYTES_MAX},
+    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, RESPONSE_BYTES_MAX},
     join_service_address,
 };
 
@@ -69,7 +69,7 @@ impl Worker {
             if let Some(reason) = reason.filter(|reason| *reason != last_logged) {
                 tracing::warn!(
                     error = reason,
-                    "the certificates have expired, and no voter has renewed them yet"
+                    "the certificates have expired or are not valid yet, and no voter has renewed them yet"
                 );
                 last_logged = reason;
             }
@@ -119,7 +119,10 @@ impl Worker {
                 }
             };
             match self.send_refresh(channel.clone(), self.request()?).await {
-                Ok(files) => {
+                Ok(mut files) => {
+                    if self.credential_store.is_authority_valid(unix_ms() / 1_000)? {
+                        files.retain(|file| file.name != CA_CERT_FILE);
+                    }
                     self.voter = Some((voter, channel));
                     return Ok(self.credential_store.write_files(&files)?);
                 }
@@ -138,19 +141,21 @@ impl Worker {
 
     fn request(&self) -> Result<RefreshRequest, CredentialError> {
         let unix_ms = unix_ms();
-        let private_key = self.credential_store.read_text(&format!("{NODE_KEY}.key"))?;
+        let private_key = self.credential_store.node_private_key()?;
         let signature = prove(&private_key, &message_to_sign(unix_ms))?;
         Ok(RefreshRequest { keys: self.keys()?, unix_ms, signature: signature.into() })
     }
 
-    /// Returns the public keys that this node joined with, and when their certificates expire.
+    /// Returns the public keys that this node joined with, and when their certificates expire. One that is
+    /// not valid yet counts as missing.
     fn keys(&self) -> Result<Vec<Key>, CredentialError> {
         let keys = self.credential_store.certificates()?.into_iter().filter_map(|(name, certificate)| {
             let service = name.strip_suffix("-1").filter(|service| SERVICES.contains(service))?.to_owned();
+            let is_valid = certificate.is_valid_at(unix_ms() / 1_000);
             Some(Key {
                 service,
                 public_key: certificate.public_key.into(),
-                expires_unix_s: certificate.expires_unix_s,
+                expires_unix_s: if is_valid { certificate.expires_unix_s } else { 0 },
             })
         });
         Ok(keys.collect())

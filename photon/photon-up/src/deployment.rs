@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use photon_join::CredentialStore;
 use photon_runtime::output::remark;
 
 use crate::{
@@ -48,6 +49,7 @@ impl Deployment {
         let lock = lock(&paths.data)?;
         let binaries = Binaries::link(&paths.data, photon, servers)?;
         let configs = ConfigWriter::new(&paths.data, &paths.configs);
+        reissue_invalid_certificates(&paths.credential_store());
         let layout = register_and_plan(paths, nodes, &binaries)?;
         let deployment = Self { layout, binaries, paths: paths.clone(), configs, _lock: lock };
         deployment.generate_files()?;
@@ -163,6 +165,20 @@ impl Deployment {
             }
         }
         Ok(())
+    }
+}
+
+/// Replaces certificates that downtime or a clock change has made invalid. A failure is only reported,
+/// because the affected processes explain it when they start.
+pub(crate) fn reissue_invalid_certificates(credential_store: &CredentialStore) {
+    match credential_store.reissue_invalid() {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => {
+            remark(&format!("reissued certificates that were expired or not valid yet: {}", names.join(", ")))
+        }
+        Err(error) => {
+            remark(&format!("could not reissue the certificates: {:#}", anyhow::Error::from(error)))
+        }
     }
 }
 

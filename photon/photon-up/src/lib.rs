@@ -137,6 +137,7 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         Some(token) => joining::join(&paths, token, options)?,
         None => address::configure(&paths, options)?,
     }
+    node::ensure_not_removed(&paths)?;
     ports::save(&paths, &options.ports)?;
     if let Some(cluster) = options.metadata {
         backends.choose(cluster)?;
@@ -159,6 +160,8 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
         backends.follow_migrations()?;
         promotion::watch(&mut deployment, &mut supervisor, &signals)
     });
+    // The removal explains any failure of a process.
+    let outcome = node::ensure_not_removed(&paths).and(outcome);
     if signals::keeps_guests() {
         let shutdown_result = supervisor.shut_down_for_restart();
         return outcome.and(shutdown_result);

@@ -2,7 +2,7 @@
 
 use std::{fs, io, net::IpAddr, path::PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use photon_join::CredentialStore;
 use photon_runtime::{Identity, machine::host};
 use serde::{Deserialize, Serialize};
@@ -121,6 +121,14 @@ fn node_file(paths: &Paths) -> PathBuf {
 /// standalone cloud.
 pub(crate) fn is_initialized(paths: &Paths) -> bool {
     paths.data.join("nodes").exists()
+}
+
+/// Refuses a voter that a recovery has removed from its cloud.
+pub(crate) fn ensure_not_removed(paths: &Paths) -> Result<()> {
+    if let Some(message) = paths.credential_store().removal() {
+        bail!(message);
+    }
+    Ok(())
 }
 
 /// Rejects an address at which other nodes could not reach this one.

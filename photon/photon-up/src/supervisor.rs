@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::sys::signal::Signal;
-use photon_runtime::{operator::Exit, output::remark};
+use photon_runtime::{operator::Exit, output::remark, roster::REMOVED_FILE};
 
 use crate::{
     binaries::Binaries,
@@ -27,6 +27,7 @@ const STORE_RESTARTS_MAX: u32 = 2;
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     data_dir: PathBuf,
+    removal_marker: PathBuf,
     binaries: Binaries,
     children: Vec<SupervisedProcess>,
 }
@@ -53,7 +54,12 @@ impl Supervisor {
     /// Creates an empty supervisor and clears the exit history of earlier runs.
     pub(crate) fn new(layout: &Layout, binaries: &Binaries) -> Result<Self> {
         exits::clear(&layout.folder).context("cannot clear the exit history")?;
-        Ok(Self { data_dir: layout.folder.clone(), binaries: binaries.clone(), children: Vec::new() })
+        Ok(Self {
+            data_dir: layout.folder.clone(),
+            removal_marker: layout.pki().join(REMOVED_FILE),
+            binaries: binaries.clone(),
+            children: Vec::new(),
+        })
     }
 
     /// Starts a process and supervises it.
@@ -87,6 +93,11 @@ impl Supervisor {
         Ok(())
     }
 
+    fn ensure_not_removed(&self) -> Result<()> {
+        ensure!(!self.removal_marker.exists(), "this node was removed from the cloud");
+        Ok(())
+    }
+
     /// Returns true if a process with this name is supervised.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.children.iter().any(|child| child.spec.name == name)
@@ -105,6 +116,7 @@ impl Supervisor {
                 Err(RecvTimeoutError::Disconnected) => bail!("the signal thread exited"),
                 Err(RecvTimeoutError::Timeout) => {}
             }
+            self.ensure_not_removed()?;
             let is_reload = crate::signals::take_reload();
             for child in &mut self.children {
                 if is_reload && child.spec.binary == "fiberlb" {
@@ -122,6 +134,7 @@ impl Supervisor {
     /// Restarts exited processes during the startup of an existing cloud, and returns the names of the
     /// services that are down. Only a store that keeps exiting is an error.
     pub(crate) fn restart_crashed(&mut self) -> Result<Vec<String>> {
+        self.ensure_not_removed()?;
         for child in &mut self.children {
             if child.is_store() && child.exit_history.times >= STORE_RESTARTS_MAX {
                 child.ensure_running()?;

@@ -8,11 +8,15 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
+use photon_join::CredentialStore;
 
 use crate::{
     backends::Backends,
+    deployment::reissue_invalid_certificates,
     exits::{self, ExitHistory},
     guests,
+    install::run_command,
+    units::{GUESTS_UNIT, TARGET},
 };
 
 /// A process lifecycle event from systemd.
@@ -53,12 +57,13 @@ impl UnitEvent {
                 let backoff =
                     exits::read(&self.file).map(|history| history.remaining_backoff(exits::now_s()));
                 thread::sleep(backoff.unwrap_or_default());
+                self.credential_store().iter().for_each(reissue_invalid_certificates);
                 Ok(())
             }
             Event::Migrated => {
                 Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
-            Event::Ended => self.record_exit(),
+            Event::Ended => self.record_exit().and(self.stop_removed_node()),
             Event::StopGuests => {
                 guests::shut_down(&self.file, || false);
                 Ok(())
@@ -68,6 +73,22 @@ impl UnitEvent {
                 Ok(())
             }
         }
+    }
+
+    /// Returns the credentials in the data directory that contains the exit history.
+    fn credential_store(&self) -> Option<CredentialStore> {
+        let data_dir = self.file.ancestors().nth(2)?;
+        self.file
+            .starts_with(exits::history_dir(data_dir))
+            .then(|| CredentialStore::new(data_dir.join("pki")))
+    }
+
+    /// The processes of a removed voter exit by themselves. This also stops its guests and timers.
+    fn stop_removed_node(&self) -> Result<()> {
+        if self.credential_store().and_then(|store| store.removal()).is_none() {
+            return Ok(());
+        }
+        run_command("systemctl", &["stop", "--no-block", TARGET, GUESTS_UNIT])
     }
 
     /// Records the exit that systemd describes in the environment (systemd.exec(5), `$SERVICE_RESULT`).

@@ -20,6 +20,8 @@ pub struct Certified {
     pub key_sha256: String,
     /// The expiry time, in seconds since the Unix epoch.
     pub expires_unix_s: u64,
+    starts_unix_s: u64,
+    subject: Vec<u8>,
     dns_names: Vec<String>,
     addresses: Vec<IpAddr>,
 }
@@ -52,9 +54,20 @@ impl Certified {
             key_sha256: sha256_hex(&public_key),
             public_key,
             expires_unix_s: u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or_default(),
+            starts_unix_s: u64::try_from(certificate.validity().not_before.timestamp()).unwrap_or_default(),
+            subject: certificate.subject().as_raw().to_vec(),
             dns_names,
             addresses,
         })
+    }
+
+    /// Whether the validity period includes this time, in seconds since the Unix epoch.
+    pub fn is_valid_at(&self, unix_s: u64) -> bool {
+        (self.starts_unix_s..=self.expires_unix_s).contains(&unix_s)
+    }
+
+    pub(super) fn has_subject_and_key_of(&self, other: &Self) -> bool {
+        self.subject == other.subject && self.public_key == other.public_key
     }
 
     /// Returns a [`Leaf`] with the same names and a new validity period, or `None` for a user certificate.
@@ -83,7 +96,7 @@ mod tests {
     use crate::pki::{certify, create_ca, issue, issue_to_person};
 
     #[test]
-    fn renewed_certificate_differs_only_in_expiry() {
+    fn renewed_certificate_differs_only_in_validity() {
         let ca = create_ca("photon", Validity::days(1).unwrap()).unwrap();
         let leaf = Leaf {
             identity: Identity::new("photon", "flaredb", "2").unwrap(),
@@ -96,7 +109,10 @@ mod tests {
         let renewal = old.renewal_leaf(Validity::lasting(Duration::from_secs(60))).unwrap();
         let new = Certified::of_pem(&certify(&ca, &renewal, &old.public_key).unwrap()).unwrap();
         assert!(new.expires_unix_s < old.expires_unix_s);
-        assert_eq!(Certified { expires_unix_s: old.expires_unix_s, ..new }, old);
+        assert_eq!(
+            Certified { expires_unix_s: old.expires_unix_s, starts_unix_s: old.starts_unix_s, ..new },
+            old
+        );
         let user = issue_to_person(&ca, "ada", leaf.validity).unwrap();
         assert!(Certified::of_pem(&user.cert_pem).unwrap().renewal_leaf(leaf.validity).is_none());
         assert!(Certified::of_pem(&ca.key_pem).is_err());

@@ -50,19 +50,20 @@ impl Tls {
     }
 }
 
-/// Waits until an expired, automatically renewed certificate is replaced. After long downtime, a node's
+/// Waits until an automatically renewed certificate is valid. After long downtime or a clock change, a node's
 /// services start at the same time as the process that renews their certificates.
 pub(crate) async fn wait_for_renewal(cert: &Path) {
-    let has_expired = || {
+    let is_invalid = || {
         let certificate = read_text(cert).ok().and_then(|text| Certified::of_pem(&text).ok());
         certificate.is_some_and(|certificate| {
-            certificate.expires_unix_s < UnixTime::now().as_secs() + STARTUP_MARGIN.as_secs()
+            let now_s = UnixTime::now().as_secs();
+            !certificate.is_valid_at(now_s) || certificate.expires_unix_s < now_s + STARTUP_MARGIN.as_secs()
         })
     };
-    if has_expired() {
-        tracing::warn!(file = %cert.display(), "the certificate has expired; waiting until photon-join renews it");
+    if is_invalid() {
+        tracing::warn!(file = %cert.display(), "the certificate has expired or is not valid yet; waiting until photon-join renews it");
     }
-    while has_expired() {
+    while is_invalid() {
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -76,10 +76,13 @@ async fn renewal_requires_registered_key_of_current_member() {
     let node_key = join(&admission, 1, false).await;
     let other_key = pki::create_key().unwrap();
     let expired = || vec![key("photon-join", &node_key)];
-    assert_eq!(refresh(&admission, expired(), &node_key).await.unwrap(), [ROSTER, "photon-join-1.crt"]);
+    assert_eq!(
+        refresh(&admission, expired(), &node_key).await.unwrap(),
+        [ROSTER, "ca.crt", "photon-join-1.crt"]
+    );
     let fresh = Key { expires_unix_s: unix_ms() / 1_000 + 3_000, ..key("photon-join", &node_key) };
     let unregistered = vec![fresh, key("flashdns", &other_key)];
-    assert_eq!(refresh(&admission, unregistered, &node_key).await.unwrap(), [ROSTER]);
+    assert_eq!(refresh(&admission, unregistered, &node_key).await.unwrap(), [ROSTER, "ca.crt"]);
     assert_eq!(refresh(&admission, expired(), &other_key).await, Err(Code::PermissionDenied));
     assert_eq!(
         refresh(&admission, vec![key("photon-join", &other_key)], &other_key).await,

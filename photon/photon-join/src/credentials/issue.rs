@@ -7,7 +7,7 @@ use photon_join_proto::v1::{File, Key};
 use photon_records::unix_ms;
 use photon_runtime::{
     Identity,
-    pki::{self, Issued, Leaf, Validity},
+    pki::{self, Certified, Issued, Leaf, Validity},
 };
 
 use super::{CA_CERT_FILE, CA_KEY_FILE, CredentialError, CredentialStore, file, read};
@@ -27,6 +27,9 @@ const VOTER_SERVICES: [&str; 3] = ["chainfire", "flaredb", "photon"];
 /// How far a certificate's remaining validity may exceed the configured lifetime because the issuer's clock
 /// is ahead.
 const CLOCK_SKEW_TOLERANCE: Duration = Duration::from_secs(10 * 60);
+/// As from `photon pki issue`. On a node with an address, the next renewal shortens it.
+const INITIAL_LIFETIME: Duration = Duration::from_secs(825 * 24 * 3_600);
+const CA_DAYS: u32 = 3_650;
 
 impl CredentialStore {
     /// Issues a certificate for each key of the node with this name and address.
@@ -56,9 +59,40 @@ impl CredentialStore {
     /// Renews the local service certificates that are due and returns their names. Manually issued
     /// certificates are not renewed.
     pub(crate) fn renew_own(&self, lifetime: Duration) -> Result<Vec<String>, CredentialError> {
+        self.reissue(lifetime, |old, now_s| is_renewal_due(old.expires_unix_s, now_s, lifetime))
+    }
+
+    /// Reissues the CA and service certificates that are expired or not valid yet, as after a correction of
+    /// the clock, and returns their names. Keys are unchanged. Does nothing on a worker.
+    ///
+    /// # Errors
+    /// If the directory cannot be read or written.
+    pub fn reissue_invalid(&self) -> Result<Vec<String>, CredentialError> {
+        if !self.authority_key().exists() {
+            return Ok(Vec::new());
+        }
+        self.reissue(INITIAL_LIFETIME, |_old, _now_s| false)
+    }
+
+    /// Reissues the certificates that are invalid or due.
+    fn reissue(
+        &self,
+        lifetime: Duration,
+        is_due: impl Fn(&Certified, u64) -> bool,
+    ) -> Result<Vec<String>, CredentialError> {
+        // Under systemd, all units do this at the same time. Each write is atomic even without the lock.
+        let _lock = fs::File::open(&self.0).and_then(|dir| dir.lock().map(|()| dir));
+        let now_s = unix_ms() / 1_000;
         let mut renewed = Vec::new();
+        if !self.is_authority_valid(now_s)? {
+            let cluster = self.read_text("cluster")?;
+            if let Some(new) = pki::renew_ca(&self.authority()?, cluster.trim(), Validity::days(CA_DAYS)?)? {
+                self.write(CA_CERT_FILE, new.as_bytes())?;
+                renewed.push("ca".to_owned());
+            }
+        }
         for (name, old) in self.certificates()? {
-            let due = is_renewal_due(old.expires_unix_s, unix_ms() / 1_000, lifetime);
+            let due = !old.is_valid_at(now_s) || is_due(&old, now_s);
             if let Some(leaf) =
                 old.renewal_leaf(Validity::lasting(lifetime)).filter(|leaf| due && is_managed(leaf))
             {

@@ -1,6 +1,6 @@
 //! Tests certificate issuance, renewal and roster updates.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use photon_join_proto::v1::Key;
 use photon_runtime::{
@@ -78,6 +78,28 @@ fn renewal_keeps_keys_and_skips_manual_certificates() {
     assert_eq!(store.renew_own(MONTH).unwrap(), [""; 0]);
     assert_eq!(store.keys().unwrap(), keys);
     assert_eq!(keys.len(), 3);
+}
+
+#[test]
+fn certificates_from_a_wrong_clock_are_reissued() {
+    let now = SystemTime::now();
+    for wrong in [now + DAY / 2, now + 365 * DAY, now - 365 * DAY, SystemTime::UNIX_EPOCH] {
+        let (_dir, store, ca) = voter();
+        let validity = Validity::starting(wrong.into(), MONTH).unwrap();
+        let ca_pem = pki::renew_ca(&ca, "photon", validity).unwrap().unwrap();
+        store.write("ca.crt", ca_pem.as_bytes()).unwrap();
+        let identity = Identity::new("photon", "flaredb", "1").unwrap();
+        let leaf = Leaf { identity, dns_names: Vec::new(), addresses: vec![ADDRESS], validity };
+        store.write("flaredb-1.crt", pki::issue(&ca, &leaf).unwrap().cert_pem.as_bytes()).unwrap();
+        issue(&store, &ca, "flashdns", DAY);
+        let keys = store.keys().unwrap();
+
+        let reissued = store.reissue_invalid().unwrap().join(" ");
+
+        assert_eq!(reissued, if wrong < now { "ca flaredb-1" } else { "flaredb-1" });
+        assert_eq!(store.reissue_invalid().unwrap(), [""; 0]);
+        assert_eq!(store.keys().unwrap(), keys);
+    }
 }
 
 #[test]
