@@ -6,30 +6,31 @@
 use std::{
     fs,
     io::{self, Write as _},
-    net::{IpAddr, ToSocketAddrs as _},
+    net::{IpAddr, SocketAddr, ToSocketAddrs as _},
     os::unix::fs::DirBuilderExt as _,
     path::Path,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use photon_join::{
     ROSTER,
     cloud::{Empty, ListNodesResponse, Node, nodes_client::NodesClient},
 };
 use photon_runtime::{
-    CaPin, ClientTls, Secret, WholeFile, authority_sha256,
+    CaDiscoveryError, CaPin, ClientTls, Secret, WholeFile, authority_sha256,
     operator::Contexts,
     roster::{Roster, RosterNode},
 };
 use photon_up::layout::JoinService;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::{
     connect::{
-        failover::{self, url},
+        failover::{self, FORWARDED_FILE},
         nodes, request,
     },
     context::{self, Context},
@@ -41,6 +42,8 @@ use crate::{
 const LOGINS_DIR: &str = "logins";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a voter may take to respond before the next one is tried as well.
+const ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 /// The longest time until the servers accept a newly created token.
 const TOKEN_DELAY: Duration = Duration::from_secs(3);
 
@@ -87,11 +90,15 @@ pub(crate) fn is_login(context: &Context) -> bool {
 
 /// Returns the `photon login` command for a context's cloud. The caller appends the token.
 pub(crate) fn command_prefix(context: &Context, name: &str) -> Result<String> {
-    let voters: Vec<_> = failover::roster(context)
+    let mut voters: Vec<_> = failover::roster(context)
         .iter()
         .filter(|node| node.voter)
         .map(|node| node.address.to_string())
         .collect();
+    if failover::is_forwarded(context) {
+        let host = |url: &String| Some(failover::host_of(url)?.trim_matches(['[', ']']).to_owned());
+        voters = failover::join_endpoints(context).iter().filter_map(host).collect();
+    }
     ensure!(
         !voters.is_empty(),
         Misuse("other computers cannot reach this cloud; start it with `photon up --address IP`".to_owned())
@@ -120,24 +127,27 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
         contexts.contexts.get(&login.name).is_none_or(is_same_cloud_login),
         Misuse(format!("there is a context {:?} already; choose another name with --name", login.name))
     );
-    let (address, ca) = fetch_ca(&login.voters, CaPin(ca_hash))?;
-    let tls = ClientTls {
-        ca_pem: Some(ca.clone().into_bytes()),
-        token: Some(token.trim().parse()?),
-        ..ClientTls::default()
-    };
-    let ListNodesResponse { nodes, is_operator } =
-        list_nodes_with_retry(&tls, address, timeout_s).await.context("you are not logged in")?;
+    let contact = contact_any(&login.voters, CaPin(ca_hash), token.trim(), timeout_s).await;
+    let Contact { host, address, ca, response } = contact.context("you are not logged in")?;
+    let ListNodesResponse { nodes, is_operator } = response;
+    // A node's own address also works while DNS is down, which this cloud may be serving.
+    let is_forwarded = nodes.iter().all(|node| node.address != address.to_string());
+    let mut hosts = vec![address.to_string()];
+    if is_forwarded {
+        hosts = login.voters.iter().filter(|voter| **voter != host).cloned().collect();
+        hosts.insert(0, host);
+    }
+    let urls = |port| hosts.iter().map(|host| url(host, port)).collect::<Vec<_>>();
 
     let dir = std::path::absolute(path.with_file_name(LOGINS_DIR))?.join(&login.name);
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
     let context = Context {
-        flaredb_endpoints: is_operator.then(|| url(address, 7001)).into_iter().collect(),
-        flashdns_endpoint: Some(url(address, 7201)),
-        lightningstor_endpoint: Some(url(address, 7202)),
-        fiberlb_endpoint: Some(url(address, 7203)),
-        prismnet_endpoint: Some(url(address, 7204)),
-        plasmavmc_endpoint: Some(url(address, 7205)),
+        flaredb_endpoints: if is_operator { urls(7001) } else { Vec::new() },
+        flashdns_endpoint: Some(urls(7201).join(",")),
+        lightningstor_endpoint: Some(urls(7202).join(",")),
+        fiberlb_endpoint: Some(urls(7203).join(",")),
+        prismnet_endpoint: Some(urls(7204).join(",")),
+        plasmavmc_endpoint: Some(urls(7205).join(",")),
         ca: dir.join("ca.crt"),
         token_file: dir.join("token"),
         ..Context::default()
@@ -145,32 +155,87 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     write_atomically(&context.ca, &ca)?;
     write_atomically(&context.token_file, token.trim())?;
     write_roster(&context, nodes)?;
+    let marker = dir.join(FORWARDED_FILE);
+    if is_forwarded {
+        write_atomically(&marker, "")?;
+    } else if marker.exists() {
+        fs::remove_file(marker)?;
+    }
     contexts.contexts.insert(login.name.clone(), context);
     contexts.current = Some(login.name.clone());
     contexts.write(&path)?;
     Ok(report(&format!("logged in; the current context is {}", login.name))?)
 }
 
-/// Returns the address of the first voter that presents the pinned CA certificate, and that certificate.
-fn fetch_ca(voters: &[String], ca_hash: CaPin) -> Result<(IpAddr, String)> {
-    let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
-    for voter in
-        voters.iter().flat_map(|voter| (voter.as_str(), photon_join::PORT).to_socket_addrs()).flatten()
-    {
-        match ca_hash.authority_pem(voter) {
-            Ok(ca) => return Ok((voter.ip(), ca)),
-            Err(error) => failure = error.into(),
-        }
+fn url(host: &str, port: u16) -> String {
+    match host.parse() {
+        Ok(address) => failover::url(address, port),
+        Err(_name) => format!("https://{host}:{port}"),
     }
-    Err(failure.context("you are not logged in"))
 }
 
-async fn list_nodes_with_retry(
-    tls: &ClientTls,
+/// A voter that has accepted the token.
+struct Contact {
+    /// The name or address for which its certificate is valid.
+    host: String,
     address: IpAddr,
-    timeout_s: u64,
-) -> Result<ListNodesResponse> {
-    let channel = tls.endpoint(&url(address, JoinService::USUAL.port))?.connect_lazy();
+    ca: String,
+    response: ListNodesResponse,
+}
+
+/// Returns the first voter that presents the pinned CA and lists the nodes, which needs a quorum.
+async fn contact_any(voters: &[String], pin: CaPin, token: &str, timeout_s: u64) -> Result<Contact> {
+    let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
+    let mut attempts = FuturesUnordered::new();
+    for voter in voters {
+        for socket in (voter.as_str(), photon_join::PORT).to_socket_addrs().into_iter().flatten() {
+            match fetch_ca(voter, socket, pin) {
+                Ok((host, ca)) => attempts.push(contact(host, socket.ip(), ca, token, timeout_s)),
+                Err(error) if !failure.is::<Status>() => failure = error,
+                Err(_less_specific) => {}
+            }
+            match timeout(ATTEMPT_DELAY, attempts.next()).await {
+                Ok(Some(Ok(contact))) => return Ok(contact),
+                Ok(Some(Err(error))) => failure = error,
+                Ok(None) | Err(_) => {}
+            }
+        }
+    }
+    while let Some(result) = attempts.next().await {
+        match result {
+            Ok(contact) => return Ok(contact),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Returns the name or address for which the voter's certificate is valid, and the pinned CA certificate.
+fn fetch_ca(voter: &str, socket: SocketAddr, pin: CaPin) -> Result<(String, String)> {
+    // The address comes first, because a name may resolve to several nodes.
+    for host in [socket.ip().to_string(), voter.to_owned()] {
+        match pin.authority_pem_for(socket, &host) {
+            Err(CaDiscoveryError::Stranger(_)) => {}
+            result => return Ok((host, result?)),
+        }
+    }
+    // Every node's certificate has this name, which distinguishes a missing name from a different cloud.
+    pin.authority_pem_for(socket, "localhost")?;
+    bail!("the cloud's certificate is not valid for {voter}; on each voter, run: photon up --tls-san {voter}")
+}
+
+async fn contact(host: String, address: IpAddr, ca: String, token: &str, timeout_s: u64) -> Result<Contact> {
+    let tls = ClientTls {
+        ca_pem: Some(ca.clone().into_bytes()),
+        token: Some(token.parse()?),
+        ..ClientTls::default()
+    };
+    let response = list_nodes_with_retry(&tls, &host, timeout_s).await?;
+    Ok(Contact { host, address, ca, response })
+}
+
+async fn list_nodes_with_retry(tls: &ClientTls, host: &str, timeout_s: u64) -> Result<ListNodesResponse> {
+    let channel = tls.endpoint(&url(host, JoinService::USUAL.port))?.connect_lazy();
     let mut client = NodesClient::with_interceptor(channel, tls.bearer());
     let started = Instant::now();
     loop {

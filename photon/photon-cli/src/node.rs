@@ -1,5 +1,6 @@
 //! `photon node`: manages the nodes of the cloud.
 
+mod absences;
 mod drain;
 mod list;
 mod maintenance;
@@ -10,12 +11,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_join::cloud::NodeRequest;
+use photon_join::cloud::{NodeRequest, SwitchNodeRequest};
 use photon_projects::{EditError, Editor, Machine};
-use photon_runtime::operator::{NonInteractive, confirm};
+use photon_runtime::operator::{NonInteractive, confirm, with_progress};
 
 use crate::{
-    connect::nodes,
+    connect::{if_supported, nodes},
     context::{self, Context},
     login::is_login,
     outcome::report,
@@ -102,7 +103,20 @@ pub(crate) async fn run(
     };
     match command {
         OnlineCommand::List => list::run(&context, output, timeout_s).await,
-        OnlineCommand::Maintenance { node, cancel } => maintenance::run(&find(&node).await?, cancel).await,
+        OnlineCommand::Maintenance { node, cancel } => {
+            // Only a voter sees the votes in ChainFire.
+            if is_login(&context) {
+                let request = SwitchNodeRequest { node: node.clone(), cancel };
+                let mut client = nodes::client_for_voter(&context, "")?;
+                let progress = || format!("waiting for {node} and its instances");
+                if let Some(outcome) =
+                    if_supported(with_progress(client.set_maintenance(request), progress).await)?
+                {
+                    return Ok(report(&outcome.message)?);
+                }
+            }
+            maintenance::run(&find(&node).await?, cancel).await
+        }
         // ChainFire requires a client certificate, which only nodes have, so delegate to a voter.
         OnlineCommand::Promote { node } if is_login(&context) => {
             let mut client = nodes::client_for_voter(&context, "")?;

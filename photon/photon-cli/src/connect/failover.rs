@@ -2,22 +2,23 @@
 //! file next to its CA certificate.
 
 use std::{
-    net::{IpAddr, SocketAddr, TcpStream},
-    sync::mpsc,
+    net::{IpAddr, SocketAddr},
     thread,
-    time::Duration,
 };
 
 use anyhow::Result;
 use http::Uri;
 use photon_runtime::roster::{Roster, RosterNode};
+use photon_up::layout::JoinService;
 
-use super::{AuthChannel, Credentials};
+use super::{
+    AuthChannel, Credentials,
+    readiness::{is_process_ready, reaches_quorum, select},
+};
 use crate::context::Context;
 
-/// The delay before the next candidate is tried (RFC 8305 §5).
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An empty file next to a login's CA certificate; see [`is_forwarded`].
+pub(crate) const FORWARDED_FILE: &str = "forwarded";
 
 /// Returns the locally cached node list. It is empty unless this host is a node or has run `photon login`.
 pub(crate) fn roster(context: &Context) -> Vec<RosterNode> {
@@ -47,48 +48,66 @@ pub(crate) fn with_node_endpoints(
     endpoints
 }
 
-/// Returns a channel to any reachable process of a service.
+/// Returns the host of a URL. An IPv6 address keeps its brackets.
+pub(crate) fn host_of(endpoint: &str) -> Option<String> {
+    endpoint.parse::<Uri>().ok()?.host().map(str::to_owned)
+}
+
+/// Returns the `photon-join` URL on the host of `endpoint`.
+pub(super) fn join_endpoint_at(endpoint: &str) -> Option<String> {
+    Some(format!("https://{}:{}", host_of(endpoint)?, JoinService::USUAL.port))
+}
+
+/// Returns the `photon-join` URLs on the hosts of the context's first service.
+pub(crate) fn join_endpoints(context: &Context) -> Vec<String> {
+    let services = [
+        &context.plasmavmc_endpoint,
+        &context.prismnet_endpoint,
+        &context.fiberlb_endpoint,
+        &context.lightningstor_endpoint,
+        &context.flashdns_endpoint,
+    ];
+    let endpoints = services.into_iter().flatten().take(1).flat_map(|endpoints| split(endpoints));
+    endpoints.filter_map(|endpoint| join_endpoint_at(&endpoint)).collect()
+}
+
+/// Whether the context is a login through NAT or a port forward, so that the nodes' own addresses may be
+/// unreachable.
+pub(crate) fn is_forwarded(context: &Context) -> bool {
+    context.ca.with_file_name(FORWARDED_FILE).exists()
+}
+
+/// Returns a channel to a ready process of a service.
 pub(super) fn open_channel(context: &Context, endpoints: &str) -> Result<AuthChannel> {
-    let credentials = Credentials::read(context)?;
-    let candidates = with_node_endpoints(split(endpoints).collect(), roster(context));
-    credentials.channel(&choose(&candidates))
+    Credentials::read(context)?.channel(&choose_process(context, endpoints))
 }
 
-/// Returns the first candidate that accepts a TCP connection. If none does, returns the first one, so that
-/// the RPC reports the error.
-pub(crate) fn choose(candidates: &[String]) -> String {
-    let (sender, outcomes) = mpsc::sync_channel(candidates.len());
-    for candidate in candidates.iter().filter(|_| candidates.len() > 1).cloned() {
-        let sender = sender.clone();
-        thread::spawn(move || {
-            let stream = candidate
-                .parse::<Uri>()
-                .ok()
-                .and_then(|url| TcpStream::connect(url.authority()?.as_str()).ok());
-            sender.send(stream.map(|_| candidate))
-        });
-        if let Ok(Some(reachable)) = outcomes.recv_timeout(ATTEMPT_DELAY) {
-            return reachable;
-        }
-    }
-    drop(sender);
-    let late_success = std::iter::from_fn(|| outcomes.recv_timeout(CONNECT_TIMEOUT).ok()).flatten().next();
-    late_success.or_else(|| candidates.first().cloned()).unwrap_or_default()
+pub(super) fn choose_process(context: &Context, endpoints: &str) -> String {
+    choose(context, &with_node_endpoints(split(endpoints).collect(), roster(context)))
 }
 
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    #[test]
-    fn choose_skips_unreachable_candidates() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let candidates: Vec<_> =
-            split(&format!("https://127.0.0.2:{port}, no url, https://127.0.0.1:{port}")).collect();
-        assert_eq!(choose(&candidates), candidates[2]);
-        assert_eq!(choose(&candidates[..2]), candidates[0]);
+/// Returns a ready candidate, or else a reachable one. If there is none, returns the first, so that the RPC
+/// reports the error.
+pub(crate) fn choose(context: &Context, candidates: &[String]) -> String {
+    let mut index = None;
+    if candidates.len() > 1 {
+        // The caller may be blocking its own runtime.
+        index = thread::scope(|scope| scope.spawn(|| probe(context, candidates)).join().ok().flatten());
     }
+    candidates.get(index.unwrap_or_default()).cloned().unwrap_or_default()
+}
+
+fn probe(context: &Context, candidates: &[String]) -> Option<usize> {
+    let credentials = Credentials::read(context).ok()?;
+    // A manually configured cloud has no roster and no `photon-join`.
+    let has_nodes = !roster(context).is_empty();
+    let is_ready = async |endpoint: &str| {
+        is_process_ready(&credentials, endpoint).await
+            && (!has_nodes || reaches_quorum(&credentials, endpoint).await)
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let index = runtime.block_on(select(candidates, is_ready));
+    // Do not wait for pending name lookups.
+    runtime.shutdown_background();
+    index
 }

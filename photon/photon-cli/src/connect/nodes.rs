@@ -8,7 +8,7 @@ use photon_up::layout::JoinService;
 
 use super::{
     AuthChannel, Credentials,
-    failover::{choose, roster, url},
+    failover::{choose, is_forwarded, join_endpoints, roster, url},
 };
 use crate::{context::Context, failure::Misuse};
 
@@ -20,8 +20,23 @@ pub(crate) fn client_for_node(context: &Context, address: IpAddr) -> Result<Node
 
 /// Returns a client for any voter other than the one named `except`.
 pub(crate) fn client_for_voter(context: &Context, except: &str) -> Result<NodesClient<AuthChannel>> {
-    let voters = roster(context).into_iter().filter(|node| node.voter && node.name != except);
-    let voters: Vec<_> = voters.map(|voter| url(voter.address, JoinService::USUAL.port)).collect();
-    anyhow::ensure!(!voters.is_empty(), Misuse("the context knows no other voter".to_owned()));
-    Ok(NodesClient::new(Credentials::read(context)?.channel(&choose(&voters))?))
+    Ok(NodesClient::new(channel_to_voter(context, except)?))
+}
+
+/// Returns a channel to `photon-join` on a ready voter, or else on a reachable one.
+pub(crate) fn voter_channel(context: &Context) -> Result<AuthChannel> {
+    channel_to_voter(context, "")
+}
+
+fn channel_to_voter(context: &Context, except: &str) -> Result<AuthChannel> {
+    let nodes = roster(context);
+    let configured = join_endpoints(context);
+    let voters = nodes.iter().filter(|node| node.voter && node.name != except);
+    let mut candidates: Vec<_> = voters.map(|voter| url(voter.address, JoinService::USUAL.port)).collect();
+    candidates.sort_by_key(|voter| !configured.contains(voter));
+    if nodes.is_empty() || is_forwarded(context) {
+        candidates = [configured, candidates].concat();
+    }
+    anyhow::ensure!(!candidates.is_empty(), Misuse("the context knows no other voter".to_owned()));
+    Credentials::read(context)?.channel(&choose(context, &candidates))
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest};
 use photon_projects::Machine;
 
-use super::{TargetNode, maintenance};
+use super::{TargetNode, absences, maintenance};
 use crate::{
     connect::LightningStor,
     outcome::report,
@@ -46,6 +46,9 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
             Output::Table,
         )
         .await?;
+    }
+    if cancel {
+        absences::end(target).await?;
     }
     match cancel {
         true => Ok(report(&format!("{name} is back in service"))?),

@@ -1,13 +1,13 @@
 //! `photon node maintenance`: prepares a node for a temporary shutdown. The node keeps its stored objects and
 //! its voter status.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result};
+use photon_join::Absence;
 
-use super::{TargetNode, voters};
+use super::{TargetNode, absences};
 use crate::{
     connect::PlasmaVmc,
     context::Context,
-    failure::Misuse,
     outcome::report,
     output::Output,
     vm::{
@@ -26,19 +26,15 @@ pub(super) fn session(context: &Context, timeout_s: u64) -> Result<Session> {
 
 pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     let name = &target.node.name;
-    if target.node.voter && !cancel {
-        let (other_voters, unreachable) = voters::probe_other_voters(target).await;
-        let fix = if unreachable.is_empty() {
-            "join more voters".to_owned()
-        } else {
-            format!("start {}", unreachable.join(" and "))
-        };
-        ensure!(
-            2 * (other_voters - unreachable.len()) > other_voters + 1,
-            Misuse(format!("without {name}, the cloud has no quorum; first {fix}"))
-        );
+    if !cancel {
+        absences::begin(target, Absence::Maintenance).await?;
     }
-    move_instances(target, cancel).await?;
+    move_instances(target, cancel).await.with_context(|| {
+        format!("{name} stays in maintenance; to end it: photon node maintenance {name} --cancel")
+    })?;
+    if cancel {
+        absences::end(target).await?;
+    }
     Ok(match cancel {
         true => report(&format!("{name} is back in service")),
         false => report(&format!(

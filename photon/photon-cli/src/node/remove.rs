@@ -28,7 +28,7 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
     let node = &target.node;
     let mut successor = None;
     if node.voter {
-        successor = voters::successor(target).await;
+        successor = voters::successor(target).await?;
         voters::remove_voter(target).await?;
     }
     let number = node.number.to_string();

@@ -5,16 +5,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use chainfire_proto::etcdserverpb::{Member, MemberRemoveRequest, cluster_client::ClusterClient};
 use futures::future::join_all;
+use photon_join::Absence;
 use photon_projects::Machine;
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
 };
 
-use super::TargetNode;
+use super::{TargetNode, absences};
 use crate::{
     cluster,
     connect::{Credentials, request},
@@ -24,8 +25,6 @@ use crate::{
     project,
 };
 
-/// The port on which FlareDB listens for its peers on every voter.
-const FLAREDB_PEER_PORT: u16 = 7001;
 const CHAINFIRE_PEER_PORT: u16 = 7401;
 /// A node that does not accept a connection within this time counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,6 +38,10 @@ pub(super) async fn promote(target: &TargetNode<'_>) -> Result<()> {
     if node.may_vote && !is_listening(node, CHAINFIRE_PEER_PORT).await {
         bail!("{} does not answer at {}; start it first: photon up", node.name, node.address);
     }
+    ensure!(
+        absences::read(target.context, target.timeout_s).await?.of(node).is_none(),
+        Misuse(format!("{0} is in maintenance; first: photon node maintenance {0} --cancel", node.name))
+    );
     target.editor.promote_machine(node).await?;
     wait_until_promoted(node, target).await
 }
@@ -67,49 +70,30 @@ pub(super) async fn wait_until_promoted(node: &Machine, target: &TargetNode<'_>)
     Ok(report(&format!("{name} holds the data of FlareDB and ChainFire"))?)
 }
 
-/// Returns the first standby node that is reachable.
-pub(super) async fn successor<'a>(target: &'a TargetNode<'_>) -> Option<&'a Machine> {
-    let standbys: Vec<_> = target.others.iter().filter(|other| other.may_vote && !other.voter).collect();
+/// Returns the first standby node that is reachable and not in maintenance.
+pub(super) async fn successor<'a>(target: &'a TargetNode<'_>) -> Result<Option<&'a Machine>> {
+    let absences = absences::read(target.context, target.timeout_s).await?;
+    let is_standby = |other: &&Machine| other.may_vote && !other.voter && absences.of(other).is_none();
+    let standbys: Vec<_> = target.others.iter().filter(is_standby).collect();
     let probes = join_all(standbys.iter().map(|other| is_listening(other, CHAINFIRE_PEER_PORT))).await;
-    standbys.into_iter().zip(probes).find_map(|(other, is_up)| is_up.then_some(other))
-}
-
-/// Returns the number of other voters and the names of the unreachable ones.
-pub(super) async fn probe_other_voters<'a>(target: &'a TargetNode<'_>) -> (usize, Vec<&'a str>) {
-    let voters: Vec<_> = target.others.iter().filter(|other| other.voter).collect();
-    let probes = voters.iter().map(async |voter| {
-        is_listening(voter, FLAREDB_PEER_PORT).await && is_listening(voter, CHAINFIRE_PEER_PORT).await
-    });
-    let unreachable = voters.iter().zip(join_all(probes).await).filter(|(_, is_up)| !is_up);
-    let unreachable: Vec<_> = unreachable.map(|(voter, _)| voter.name.as_str()).collect();
-    (voters.len(), unreachable)
+    Ok(standbys.into_iter().zip(probes).find_map(|(other, is_up)| is_up.then_some(other)))
 }
 
 /// Removes a node from the membership of both clusters, whether or not it is running.
 pub(super) async fn remove_voter(target: &TargetNode<'_>) -> Result<()> {
-    let (voters, unreachable) = probe_other_voters(target).await;
-    check_quorum(&target.node.name, voters, &unreachable)?;
+    ensure!(
+        target.others.iter().any(|other| other.voter),
+        Misuse(
+            "no other node holds the data of FlareDB and ChainFire; add one first: photon token create --join --voter".to_owned(),
+        )
+    );
+    // The entry lapses with the node's record.
+    absences::begin(target, Absence::Removal).await?;
     let database = project::database(target.context, target.timeout_s)?.cluster();
     if database.members().await?.iter().any(|member| member.node_id == target.node.number) {
         database.remove(target.node.number).await?;
     }
     leave_chainfire(target).await
-}
-
-/// Checks that a majority of the remaining voters is reachable.
-fn check_quorum(name: &str, other_voters: usize, unreachable: &[&str]) -> Result<(), Misuse> {
-    if other_voters == 0 {
-        return Err(Misuse(
-            "no other node holds the data of FlareDB and ChainFire; add one first: photon token create --join --voter".to_owned(),
-        ));
-    }
-    if 2 * unreachable.len() >= other_voters {
-        return Err(Misuse(format!(
-            "without {name}, too few nodes that hold the data of FlareDB and ChainFire would run; first start or remove {}",
-            unreachable.join(" or ")
-        )));
-    }
-    Ok(())
 }
 
 /// Removes the node's ChainFire member through another member, because the node itself may be down.
@@ -142,23 +126,4 @@ fn find_member<'a>(node: &Machine, members: &'a [Member]) -> Option<&'a Member> 
 
 pub(super) async fn is_listening(node: &Machine, port: u16) -> bool {
     matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((node.address, port))).await, Ok(Ok(_)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn removal_requires_majority_of_remaining_voters() {
-        for (others, unreachable, is_allowed) in
-            [(0, 0, false), (1, 0, true), (2, 0, true), (2, 1, false), (3, 1, true), (4, 2, false)]
-        {
-            assert_eq!(
-                check_quorum("m1", others, &vec!["m2"; unreachable]).is_ok(),
-                is_allowed,
-                "{others} {unreachable}"
-            );
-        }
-        assert!(check_quorum("m1", 2, &["m3"]).unwrap_err().0.ends_with("first start or remove m3"));
-    }
 }
