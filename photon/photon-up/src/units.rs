@@ -99,8 +99,11 @@ ExecStartPre=+/bin/sh -c 'chmod 711 /sys/fs/bpf && install -d -o photon -m 700 /
 ExecStartPre=-+/bin/sh -ec 'firewall-cmd -q --state 2> /dev/null || exit 0; \\
   firewall-cmd -q --zone trusted --query-interface pnh21+ && exit 0; \\
   firewall-cmd -q --permanent --new-policy prismnet || true; \\
-  firewall-cmd -q --permanent --policy prismnet --set-priority 32000 --add-ingress-zone ANY \\
-    --add-egress-zone ANY --add-rich-rule \"rule family=ipv4 source address=198.19.255.254 accept\"; \\
+  firewall-cmd -q --permanent --policy prismnet --set-priority 32000; \\
+  firewall-cmd -q --permanent --policy prismnet --add-ingress-zone ANY; \\
+  firewall-cmd -q --permanent --policy prismnet --add-egress-zone ANY; \\
+  firewall-cmd -q --permanent --policy prismnet \\
+    --add-rich-rule \"rule family=ipv4 source address=198.19.255.254 accept\"; \\
   firewall-cmd -q --permanent --zone trusted --add-interface pnh21+; \\
   firewall-cmd -q --reload'
 # For network interfaces, the eBPF program and the namespaces that ports attach to.

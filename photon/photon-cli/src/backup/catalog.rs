@@ -22,7 +22,7 @@ use super::{
     mounts::Mounts,
     repository::Repository,
     schedule,
-    source::{Source, Summary, no_backup},
+    source::{Source, no_backup},
     target,
 };
 use crate::{failure::Misuse, outcome::report};
@@ -62,17 +62,8 @@ pub(super) async fn list_location(
 }
 
 async fn repository_rows(repository: &Repository, location: &str) -> Result<Vec<BackupRow>> {
-    let mut rows = Vec::new();
-    for snapshot in repository.snapshots().await? {
-        let mut row = BackupRow::from_snapshot(&snapshot, location);
-        let summary = async { Summary::read(&repository.read(&snapshot).await?).await };
-        match summary.await {
-            Ok(summary) => row.contents = summary.scope.to_string(),
-            Err(_) => row.set_state(State::Unreadable),
-        }
-        rows.push(row);
-    }
-    Ok(rows)
+    let snapshots = repository.snapshots().await?;
+    Ok(snapshots.iter().map(|snapshot| BackupRow::from_snapshot(snapshot, location)).collect())
 }
 
 /// Lists all backups that the cloud knows of.

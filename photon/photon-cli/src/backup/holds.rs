@@ -34,7 +34,7 @@ pub(crate) struct BackupRow {
     pub(crate) location: String,
     state: State,
     /// The scope, as text.
-    pub(super) contents: String,
+    contents: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     total_bytes: Option<u64>,
     /// The bytes that the backup added to its repository.
@@ -53,8 +53,6 @@ pub(super) enum State {
     Missing,
     /// An archive that is known only by its file name.
     Present,
-    /// A backup whose summary cannot be read.
-    Unreadable,
 }
 
 impl BackupRow {
@@ -78,7 +76,7 @@ impl BackupRow {
         let label = &snapshot.label;
         let state = if label.complete { State::Complete } else { State::Incomplete };
         Self {
-            contents: String::new(),
+            contents: label.scope.clone(),
             total_bytes: Some(snapshot.total_bytes),
             added_bytes: Some(snapshot.added_bytes),
             ..Self::new(label.name.clone(), label.created_unix_ms, location.to_owned(), state)

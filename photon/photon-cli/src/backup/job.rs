@@ -122,8 +122,7 @@ impl Job<'_> {
         }
         let (snapshot, gaps) = result?;
         super::note_backup(workspace, snapshot.label.created_unix_ms);
-        let mut backup = BackupRow::from_snapshot(&snapshot, &self.target.location);
-        backup.contents = self.scope.to_string();
+        let backup = BackupRow::from_snapshot(&snapshot, &self.target.location);
         Ok(Outcome { backup, gaps, pruning: Ok(()) })
     }
 
@@ -139,6 +138,7 @@ impl Job<'_> {
             created_unix_ms: manifest.created_unix_ms,
             cloud: archive::cloud_id(&stores.admin.layout)?,
             schedule: self.schedule.map(|schedule| schedule.name.clone()),
+            scope: self.scope.to_string(),
             ..Label::default()
         };
         let series = format!("{}/{}", repository.id(), label.schedule.as_deref().unwrap_or_default());

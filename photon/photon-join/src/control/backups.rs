@@ -24,7 +24,11 @@ use photon_join_proto::cloud::{
     UpdateBackupRunRequest,
 };
 use photon_records::unix_ms;
-use photon_runtime::{Context, SealingKeys, errors::chain, feature_level::FeatureGate, levels};
+use photon_runtime::{
+    Context, SealingKeys,
+    errors::chain,
+    feature_level::{DISASTER_RECOVERY, FeatureGate},
+};
 use tokio::time::sleep;
 use tonic::Status;
 
@@ -71,7 +75,7 @@ impl Backups {
         node: &str,
         context: &Context,
     ) -> Self {
-        let gate = context.feature_gate(levels::DISASTER_RECOVERY);
+        let gate = context.feature_gate(DISASTER_RECOVERY);
         let backups = Self::new(store, node, &config.credentials, gate);
         spawn_until_shutdown(context, "backups", backups.clone().watch(state_dir.to_owned()));
         backups

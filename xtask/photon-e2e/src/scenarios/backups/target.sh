@@ -1,11 +1,12 @@
 #!/bin/bash
-# A target's life: bad input, scopes, gaps, damage and its repair, an unmounted disk, S3, and a new host.
+# A target's life: bad input, scopes, gaps, damage and its repair, an unmounted or full disk, S3, a new host.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/common.sh"
 . "$(dirname "$0")/common.sh"
 
 start n1 "$PHOTON" up --data n1
 mkdir disk mounted
+mount -t tmpfs -o size=64M disk disk
 mount --bind disk mounted
 refused 'a name has' add_target ../nas mounted/repository
 refused 'passphrase-file is required' backup target add nas mounted/repository
@@ -46,7 +47,19 @@ refused 'mounted' backup create nas
 refused 'remove that target first' add_target nas mounted/repository
 [[ -z $(ls -A mounted) ]]
 mount --bind disk mounted
+
+# A full target fails the backup, and can still be cleaned up.
+put_random photos dog.jpg 12M
+large=$(query .name create nas)
+put_random photos dog.jpg 12M
+refused 'No space' cp /dev/zero disk/filler
+refused 'No space' backup create nas
+refused 'No space' cp /dev/zero disk/more
 backup prune nas
+backup delete "$large" --yes
+(($(df --output=avail disk | tail -1) > 12000))
+backup verify nas
+rm disk/filler disk/more
 
 photon storage bucket create vault
 photon --output json storage key create > key.json

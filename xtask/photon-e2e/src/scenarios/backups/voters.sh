@@ -15,8 +15,8 @@ eventually prints 'tolerates 1' photon status
 add_target shared nas/repository
 on n3 backup schedule nas/archives --every 1d --keep 1 --passphrase-file passphrase --data n3
 daily=$(ls nas/archives/*.age)
-backup schedule nas/archives --every 20s --keep 1 --passphrase-file passphrase
-backup schedule shared --every 20s --keep 2 --only metadata
+photon backup schedule nas/archives --every 20s --keep 1 --passphrase-file passphrase --data n1
+photon backup schedule shared --every 20s --keep 2 --only metadata --data n1
 backup() { on n3 backup "$@" --data n3; }
 
 is_n1_writing() { compgen -G 'nas/repository/photon-locks/*.write' && test -e n1/backup.tmp; }
