@@ -63,11 +63,21 @@ pub(crate) fn node(number: u64) -> String {
 /// A join token's metadata. The secret is not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinTokenRecord {
+    /// 0 in tokens of earlier releases.
+    #[serde(default)]
+    pub(crate) created_unix_ms: u64,
     /// Remaining uses.
     pub(crate) uses: u32,
     pub(crate) expires_unix_ms: u64,
     /// Whether the joining nodes may become FlareDB and ChainFire voters.
     pub(crate) voter: bool,
+}
+
+impl JoinTokenRecord {
+    /// Whether its creator's clock was over an hour ahead, so that it would outlast its lifetime.
+    pub(crate) fn is_misdated(&self, now_unix_ms: u64) -> bool {
+        self.created_unix_ms.saturating_sub(now_unix_ms) > 3_600_000
+    }
 }
 
 impl Entity for JoinTokenRecord {

@@ -33,13 +33,14 @@ impl Entity for BackupHold {
 
 impl BackupHold {
     /// Whether the backup may refer to data that was deleted at revision `deleted_at`. If `data_id` is a
-    /// UUIDv7, its timestamp gives the data's creation time.
+    /// UUIDv7, its timestamp gives the data's creation time, unless it is in the future.
     pub fn covers(&self, data_id: Uuid, deleted_at: Version) -> bool {
         let created_unix_ms =
             data_id.get_timestamp().map_or(0, |time| time.to_unix().0.saturating_mul(1_000));
+        let is_misdated = created_unix_ms > crate::unix_ms() + MARGIN_MS;
         !self.is_incomplete
             && deleted_at.0 > self.revision
-            && created_unix_ms <= self.created_unix_ms + MARGIN_MS
+            && (is_misdated || created_unix_ms <= self.created_unix_ms + MARGIN_MS)
     }
 }
 
@@ -154,6 +155,8 @@ mod tests {
         let older = BackupHold { created_unix_ms: unix_ms() - 2 * MARGIN_MS, ..hold.clone() };
         assert!(!older.covers(data_id, Version(8)));
         assert!(older.covers(Uuid::new_v4(), Version(8)), "data of unknown age is covered");
+        let misdated = uuid::Builder::from_unix_timestamp_millis(unix_ms() + 2 * MARGIN_MS, &[0; 10]);
+        assert!(older.covers(misdated.into_uuid(), Version(8)));
         assert!(!BackupHold { is_incomplete: true, ..hold }.covers(data_id, Version(8)));
     }
 }

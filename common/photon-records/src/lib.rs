@@ -38,13 +38,14 @@ mod quota;
 mod resource;
 mod runner;
 mod scan;
+pub mod steady_clock;
 mod transaction;
 pub mod validation;
 
 pub use annotations::Annotations;
 pub use backups::{BackupHold, BackupHolds};
 pub use checkpoint::store_guard;
-pub use clock::unix_ms;
+pub use clock::{is_due, unix_ms};
 pub use config::metadata_config_error;
 pub use desired_state::{DesiredState, Plan};
 pub use error::{CommitError, PageError, code};

@@ -1,6 +1,9 @@
 //! Wall-clock time for timestamps in records.
 
-pub(crate) use photon_records::unix_ms;
+pub(crate) use photon_records::{
+    steady_clock::{earliest_unix_ms, latest_unix_ms},
+    unix_ms,
+};
 
 pub(crate) const DAY_MS: u64 = 24 * 3_600 * 1_000;
 

@@ -54,13 +54,16 @@ impl Editor {
     pub async fn create_join_token(&self, secret_sha256: &str, spec: JoinTokenSpec) -> Result<(), EditError> {
         let now_ms = unix_ms();
         let expires_unix_ms = now_ms.saturating_add(millis(spec.lifetime));
-        let record = JoinTokenRecord { uses: spec.uses, expires_unix_ms, voter: spec.voter };
+        let record =
+            JoinTokenRecord { created_unix_ms: now_ms, uses: spec.uses, expires_unix_ms, voter: spec.voter };
         let mut change = Change::default();
         change.create(records::join_token(secret_sha256), &record)?;
         let mut expired_keys = Vec::new();
         for entry in self.scan_all(records::JOIN_TOKENS).await? {
             let token: JoinTokenRecord = entry.decode()?;
-            if token.expires_unix_ms.saturating_add(millis(EXPIRED_TOKEN_RETENTION)) < now_ms {
+            if token.expires_unix_ms.saturating_add(millis(EXPIRED_TOKEN_RETENTION)) < now_ms
+                || token.is_misdated(now_ms)
+            {
                 expired_keys.push(entry.key);
             }
         }
@@ -75,7 +78,7 @@ impl Editor {
     pub async fn join_tokens(&self) -> Result<BTreeMap<String, JoinTokenSpec>, EditError> {
         let mut valid = BTreeMap::new();
         for entry in self.scan_all(records::JOIN_TOKENS).await? {
-            let JoinTokenRecord { uses, expires_unix_ms, voter } = entry.decode()?;
+            let JoinTokenRecord { uses, expires_unix_ms, voter, .. } = entry.decode()?;
             let lifetime = Duration::from_millis(expires_unix_ms.saturating_sub(unix_ms()));
             if uses > 0 && !lifetime.is_zero() {
                 valid.insert(
@@ -137,7 +140,7 @@ impl Editor {
         let admitted_node = match nodes.iter().position(is_same) {
             Some(index) => nodes.remove(index),
             None => {
-                validate_join(token.uses, token.expires_unix_ms, new_node, &nodes)?;
+                validate_join(&token, new_node, &nodes)?;
                 let voters = nodes.iter().filter(|(_, node)| node.voter).count();
                 let number = count + 1;
                 let voter = token.voter && voters < AUTOMATIC_VOTERS_MAX;
@@ -274,15 +277,14 @@ fn is_repeated_join(existing: &NodeRecord, secret_sha256: &str, new_node: &Joini
 
 /// Checks that the join token is still valid, and that the new node's name and address are unused.
 fn validate_join(
-    uses: u32,
-    expires_unix_ms: u64,
+    token: &JoinTokenRecord,
     new_node: &JoiningNode,
     nodes: &[(u64, NodeRecord)],
 ) -> Result<(), JoinError> {
-    if uses == 0 {
+    if token.uses == 0 {
         return Err(JoinError::Used);
     }
-    if expires_unix_ms <= unix_ms() {
+    if token.expires_unix_ms <= unix_ms() || token.is_misdated(unix_ms()) {
         return Err(JoinError::Expired);
     }
     let JoiningNode { name, address, .. } = new_node;

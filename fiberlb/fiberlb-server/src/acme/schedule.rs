@@ -109,7 +109,8 @@ pub(super) fn build_schedule(
     };
     for spec in specs {
         let is_claimed = spec.acme.claim.is_some_and(|claim| claim.until_unix_ms > now_unix_ms);
-        if is_claimed || in_flight.contains(&spec.id) {
+        let is_honored = suspect_times.earliest_order_unix_ms(spec) > now_unix_ms;
+        if (is_claimed && is_honored) || in_flight.contains(&spec.id) {
             busy_hosts.extend(hosts(spec));
         }
     }
@@ -331,6 +332,18 @@ mod tests {
 
     fn ids(schedule: &Schedule) -> Vec<Uuid> {
         schedule.due.iter().map(|due| due.certificate).collect()
+    }
+
+    #[test]
+    fn claim_from_a_fast_clock_does_not_block_renewal() {
+        let mut specs = [order_spec("shop", &["a.test"], NOW)];
+        specs[0].acme.claim = Some(ClaimRecord { by: Uuid::nil(), until_unix_ms: NOW + 365 * DAY_MS });
+        let mut suspects = SuspectTimes::default();
+        for (now, orders) in [(NOW, 0), (NOW + DAY_MS / 3, 1)] {
+            let schedule =
+                build_schedule(&specs, &project_set(&["shop"]), &BTreeSet::new(), &mut suspects, now);
+            assert_eq!(schedule.due.len(), orders);
+        }
     }
 
     fn project_set(projects: &[&str]) -> BTreeSet<String> {

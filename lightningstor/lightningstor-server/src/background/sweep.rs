@@ -12,6 +12,7 @@
 //! A record whose data may remain on an absent disk moves to `missed/`, and is swept again once all disks are
 //! back or removed.
 
+mod misdated;
 mod retention;
 mod shares;
 mod uploads;
@@ -81,9 +82,15 @@ impl Sweeper {
     pub(crate) async fn run(self, stop: CancellationToken) {
         self.store.opened().await;
         let work = async {
+            let mut periods = self.periods();
             loop {
                 if *self.acting.borrow() {
                     self.sweep_all().await;
+                    for period in &mut periods {
+                        if let Err(error) = self.sweep_misdated(period).await {
+                            tracing::warn!(error = %chain(&error), "could not collect misdated garbage; retrying");
+                        }
+                    }
                 } else {
                     self.metrics.late_s.set(0);
                     self.retention.reset().await;

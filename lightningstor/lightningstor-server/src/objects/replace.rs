@@ -110,6 +110,9 @@ impl Objects {
             };
             let mut change = change;
             outbox::track(bucket, key, &mut change)?;
+            if let (None, Some((_, head))) = (new, &current) {
+                self.retain_last_copy(bucket, key, head, &mut change).await?;
+            }
             // Deleting an object and completing an upload each add at most one record to one that was
             // admitted.
             let is_exempt = new.map_or_else(|| current.is_some(), |new| new.is_prechecked);
@@ -319,7 +322,7 @@ fn next_version(
 
 fn delete_marker() -> Head {
     let summary =
-        HeadSummary { modified_unix_ms: clock::unix_ms(), is_marker: true, ..HeadSummary::default() };
+        HeadSummary { modified_unix_ms: clock::latest_unix_ms(), is_marker: true, ..HeadSummary::default() };
     Head { summary, details: Details::default(), inline: Bytes::new() }
 }
 

@@ -44,7 +44,7 @@ impl Objects {
                 ..source.details.clone()
             };
             let summary = HeadSummary {
-                modified_unix_ms: clock::unix_ms(),
+                modified_unix_ms: clock::latest_unix_ms(),
                 sequence: 0,
                 nonce: 0,
                 ..source.summary.clone()

@@ -126,8 +126,13 @@ async fn node_numbers_are_not_reused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_token_is_pruned_after_many_valid_ones() {
     let (_dir, editor) = editor().await;
-    let valid = JoinTokenRecord { uses: 1, expires_unix_ms: unix_ms() + millis(HOUR), voter: false };
-    let expired = JoinTokenRecord { uses: 1, expires_unix_ms: 1, voter: false };
+    let valid = JoinTokenRecord {
+        created_unix_ms: 0,
+        uses: 1,
+        expires_unix_ms: unix_ms() + millis(HOUR),
+        voter: false,
+    };
+    let expired = JoinTokenRecord { created_unix_ms: 0, uses: 1, expires_unix_ms: 1, voter: false };
     let mut change = Change::default();
     for index in 0..PRUNE_BATCH_MAX {
         change.create(records::join_token(&format!("a{index}")), &valid).unwrap();
@@ -140,4 +145,16 @@ async fn expired_token_is_pruned_after_many_valid_ones() {
     let remaining = editor.scan_all(records::JOIN_TOKENS).await.unwrap();
     assert_eq!(remaining.len(), PRUNE_BATCH_MAX + 1);
     assert!(remaining.iter().all(|entry| entry.key != records::join_token("z")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_from_the_future_is_refused() {
+    let (_dir, editor) = editor().await;
+    let created_unix_ms = unix_ms() + 2 * millis(HOUR);
+    let token = JoinTokenRecord { created_unix_ms, uses: 1, expires_unix_ms: u64::MAX, voter: false };
+    let mut change = Change::default();
+    change.create(records::join_token("a"), &token).unwrap();
+    editor.0.commit(change.into()).await.unwrap();
+
+    assert!(matches!(editor.join("a", &new_node(2)).await, Err(JoinError::Expired)));
 }

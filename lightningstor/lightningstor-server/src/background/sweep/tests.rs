@@ -51,6 +51,7 @@ async fn sweep_deletes_only_the_dead_objects_data() {
         bytes: block.bytes as u64,
         block_bytes: 4 << 20,
         code: 0,
+        key_id: Bytes::new(),
     };
     let details = Details { stored: vec![stored(&first), stored(&second)], ..Details::default() };
     let mut change = Change::default();
@@ -206,4 +207,25 @@ async fn backups_retain_garbage_and_oldest_is_evicted_first() {
     sweeper.sweep_all().await;
     assert_eq!(presence(), [false; 3]);
     assert_eq!(cluster.store.scan(keys::RETAINED, 0, None).await.unwrap().records, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn misdated_garbage_is_swept_after_a_whole_period() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    cluster.settled().await;
+    let sweeper = sweeper(&cluster, cluster.blocks.disks().clone(), 0);
+    let mut periods = sweeper.periods();
+    for is_pending in [false, true] {
+        let data = cluster.write(20_000).await.0.data;
+        let value =
+            metadata_store::encode(&GarbageRecord { is_pending, ..GarbageRecord::new(&[data], 0) }).unwrap();
+        let writes = vec![Write::Put { key: keys::garbage(clock::unix_s() + 365 * 86_400, data), value }];
+        cluster.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
+        for is_present in [true, is_pending] {
+            for period in &mut periods {
+                sweeper.sweep_misdated(period).await.unwrap();
+            }
+            assert_eq!(!cluster.disks()[0].disk().blocks_of(data).is_empty(), is_present);
+        }
+    }
 }

@@ -33,7 +33,9 @@ impl Sweeper {
     async fn sweep_upload(&self, record: &Record) -> Result<(), SweepError> {
         let ended: EndedUploadRecord = record.decode()?;
         let id = record.key.get(keys::ENDED_UPLOADS.len()..).and_then(|id| id.parse().ok());
-        if let Some(id) = id.filter(|_| ended.due_unix_s <= self.due_until()) {
+        let grace = std::time::Duration::from_secs(super::GRACE_S);
+        let is_due = photon_records::is_due(ended.due_unix_s * 1_000, self.due_until() * 1_000, grace);
+        if let Some(id) = id.filter(|_| is_due) {
             while self.sweep_parts(id, &ended.adopted).await? {}
             let writes = vec![Write::Delete { key: record.key.clone() }];
             self.commits.commit(Change { writes, ..Change::default() }).await?;

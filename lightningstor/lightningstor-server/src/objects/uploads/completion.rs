@@ -205,7 +205,7 @@ fn merge_heads(
     }
     let checksums = parts.iter().map(|part| (&part.details.checksum[..], part.summary.bytes));
     let summary = HeadSummary {
-        modified_unix_ms: clock::unix_ms(),
+        modified_unix_ms: clock::latest_unix_ms(),
         bytes: parts.iter().map(|part| part.summary.bytes).sum(),
         md5: Bytes::copy_from_slice(&md5.finish()),
         parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),

@@ -82,7 +82,7 @@ pub(super) async fn create_multipart_upload(
         sealed,
         checksum: kind.map(ChecksumKind::name).unwrap_or_default().to_owned(),
         is_composite,
-        created_unix_ms: clock::unix_ms(),
+        created_unix_ms: clock::latest_unix_ms(),
         charged_bytes: 0,
     };
     let (abort_rule_id, abort_date) = abort_rule(&bucket, &record).unzip();
