@@ -1,4 +1,4 @@
-//! The DNS client: NOTIFY, DS queries and incoming AXFR, only ever to servers that an operator has named.
+//! The DNS client: NOTIFY, SOA and DS queries and incoming AXFR, only to servers that an operator has named.
 
 use std::{
     fmt::Write as _,
@@ -62,6 +62,14 @@ impl Exchange {
         Ok(response.answers)
     }
 
+    async fn over_udp(mut self, server: SocketAddr, sources: &[IpAddr]) -> Result<Vec<Record>> {
+        let socket = connect_udp(server, sources).await?;
+        socket.send(&self.encode()).await?;
+        let mut wire = [0; 1500];
+        let length = timeout(UDP_TIMEOUT, socket.recv(&mut wire)).await.ok().context("no response")??;
+        self.parse_answers(&wire[..length])
+    }
+
     async fn send_tcp(&mut self, server: impl ToSocketAddrs) -> Result<TcpStream> {
         let mut stream =
             timeout(TCP_TIMEOUT, TcpStream::connect(server)).await.context("could not connect")??;
@@ -94,11 +102,19 @@ pub(crate) async fn notify(
         .request
         .answers
         .extend(zone.rrset(zone.name(), rtype::SOA).into_iter().flat_map(Record::from_set));
-    let socket = connect_udp(server, sources).await?;
-    socket.send(&exchange.encode()).await?;
-    let mut wire = [0; 1500];
-    let length = timeout(UDP_TIMEOUT, socket.recv(&mut wire)).await.ok().context("no response")??;
-    exchange.parse_answers(&wire[..length]).map(drop)
+    exchange.over_udp(server, sources).await.map(drop)
+}
+
+/// The serial that a server has for a zone.
+pub(crate) async fn query_serial(
+    server: SocketAddr,
+    sources: &[IpAddr],
+    zone: &Name,
+    key: Option<Key>,
+) -> Result<u32> {
+    let answers = Exchange::new(opcode::QUERY, zone, rtype::SOA, key).over_udp(server, sources).await?;
+    let soa = answers.iter().find(|record| record.rtype == rtype::SOA && record.owner == *zone);
+    soa.and_then(Record::serial).context("the answer has no SOA record")
 }
 
 /// Prefers a source address that we listen on, because that is the address by which a secondary knows its

@@ -1,7 +1,10 @@
 //! DNSSEC key management: creates keys, and signs a zone as its stored settings prescribe.
 
+pub(crate) mod clock_poll;
 pub(crate) mod reconciler;
 pub(crate) mod rollover;
+pub(crate) mod validity;
+pub(crate) mod waits;
 
 use flashdns_core::{
     Zone,

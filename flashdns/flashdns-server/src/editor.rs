@@ -10,6 +10,7 @@ mod accounts;
 mod assignment;
 mod hosts;
 mod names;
+mod restore;
 mod settings;
 
 use std::{
@@ -29,6 +30,7 @@ use crate::{
     metadata::{
         ServiceStore, decode, keys,
         records::{ChangeRecord, DoneRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
+        settings::Settings,
         unknown_fields::keep_unknown_fields,
     },
     plan::{self, Author, Basis, Refused, Request, Row},
@@ -59,6 +61,8 @@ pub struct Editor {
     /// The source of domain grants.
     projects: Option<Projects>,
     scope: Scope,
+    /// The settings in the backup, if this editor restores a zone.
+    restored: Option<Arc<Settings>>,
 }
 
 /// The caller that an editor acts for.
@@ -169,6 +173,7 @@ impl Editor {
             project_locks: ProjectLocks::default(),
             projects: None,
             scope: Scope::Operator,
+            restored: None,
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Keys belong to one zone, and nothing is transferred or updated without one.
 
+pub(crate) mod lag;
 pub(crate) mod notify;
 mod transfer;
 mod update;

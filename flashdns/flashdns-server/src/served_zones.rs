@@ -10,13 +10,14 @@ use parking_lot::RwLock;
 use crate::{
     editor::ZoneName,
     metadata::{records::ZoneRecord, settings::Settings},
-    plan,
 };
 
 /// Maximum number of earlier versions kept for IXFR.
 const HISTORY_MAX: usize = 256;
 /// A lower history limit for a project's zone, since its quota does not cover earlier versions.
 const PROJECT_HISTORY_MAX: usize = 8;
+/// A restore raises a serial by at least this much. No IXFR spans such a gap.
+pub(crate) const RESTORE_SERIAL_GAP: u32 = 100_000;
 
 /// One version of a zone.
 #[derive(Debug, Clone)]
@@ -50,7 +51,9 @@ impl ServedZone {
             let last = (previous.current.record.serial, Arc::clone(&previous.current.zone));
             let versions = if current.settings.owner.is_some() { PROJECT_HISTORY_MAX } else { HISTORY_MAX };
             history.extend(std::iter::once(&last).chain(&previous.history).take(versions).cloned());
-            history.retain(|(serial, _)| plan::is_newer(current.record.serial, *serial));
+            history.retain(|(serial, _)| {
+                (1..RESTORE_SERIAL_GAP).contains(&current.record.serial.wrapping_sub(*serial))
+            });
             // At most one more full copy of the zone stays in memory.
             let older_base =
                 history.iter().map(|(_, zone)| zone).find(|zone| !zone.shares_base(&current.zone)).cloned();

@@ -17,7 +17,8 @@ use flashdns_proto::{
     v1::{
         host_names_server::HostNamesServer, owned_names_server::OwnedNamesServer,
         project_zones_server::ProjectZonesServer, record_sets_server::RecordSetsServer,
-        zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
+        zone_restores_server::ZoneRestoresServer, zone_settings_server::ZoneSettingsServer,
+        zones_server::ZonesServer,
     },
 };
 use metadata_store::StoreGuard;
@@ -38,7 +39,7 @@ use crate::{
     config::{Config, DnsConfig},
     conflicts::ConflictMonitor,
     counters::CounterRegistry,
-    dnssec::reconciler::KeyReconciler,
+    dnssec::{clock_poll::ClockPoll, reconciler::KeyReconciler, validity},
     editor::Editor,
     informer::{Informer, publisher::Publisher},
     listen::{self, Listeners},
@@ -56,6 +57,7 @@ const STREAMS: &[&str] = &[
     "/photon.flashdns.v1.Zones/ExportZone",
     "/photon.flashdns.v1.Zones/ImportZoneFile",
     "/photon.flashdns.v1.Zones/ImportZoneTransfer",
+    "/photon.flashdns.v1.ZoneRestores/RestoreZone",
 ];
 
 /// The FlashDNS server.
@@ -108,7 +110,7 @@ impl Service for FlashDns {
             projects.clone(),
             context.feature_gate(PROJECT_ISOLATION),
         );
-        start_reconcilers(&primary, &api, &config.dns, &context);
+        start_reconcilers(&primary, &api, &config, &context);
         let monitor = ConflictMonitor { primary: primary.clone(), projects: projects.clone() };
         context.tasks.spawn_critical(
             "name conflicts",
@@ -197,8 +199,8 @@ fn start_informer(informer: Informer, status: &ServingStatus, config: &DnsConfig
     context.tasks.spawn_critical("readiness", report);
 }
 
-/// Starts garbage collection, NOTIFY and key rollover.
-fn start_reconcilers(primary: &Primary, api: &Api, config: &DnsConfig, context: &Context) {
+/// Starts garbage collection, NOTIFY, key rollover and the checks of secondaries and signatures.
+fn start_reconcilers(primary: &Primary, api: &Api, config: &Config, context: &Context) {
     let tasks = &context.tasks;
     let Primary { editor, directory, secrets, .. } = primary.clone();
     tasks.spawn_critical(
@@ -207,9 +209,19 @@ fn start_reconcilers(primary: &Primary, api: &Api, config: &DnsConfig, context: 
     );
     tasks.spawn_critical(
         "notify",
-        api.notifier.clone().run(primary.clone(), config.listen.clone(), tasks.shutdown()),
+        api.notifier.clone().run(primary.clone(), config.dns.listen.clone(), tasks.shutdown()),
     );
-    let keys = KeyReconciler { editor, directory, secrets, parental_agents: config.parental_agents.clone() };
+    api.lag_monitor.start(primary.clone(), &config.dns.listen, context);
+    let report = validity::report(directory.clone(), context.health.notice("dnssec"), tasks.shutdown());
+    tasks.spawn_critical("dnssec validity", report);
+    let keys = KeyReconciler {
+        clocks: ClockPoll::new(editor.store().clone()),
+        editor,
+        directory,
+        secrets,
+        parental_agents: config.dns.parental_agents.clone(),
+        waits_file: config.data_dir.join("dnssec-waits.json"),
+    };
     tasks.spawn_critical("dnssec keys", keys.run(tasks.shutdown()));
 }
 
@@ -219,6 +231,8 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let hosts = HostNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let zones = ZonesServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
+    let restores =
+        ZoneRestoresServer::new(ZonesApi(api.clone())).max_decoding_message_size(message_bytes_max);
     let record_sets = RecordSetsServer::new(RecordSetsApi(api)).max_decoding_message_size(message_bytes_max);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
@@ -229,4 +243,5 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(settings)
         .service(projects)
         .service(hosts)
+        .service(restores)
 }

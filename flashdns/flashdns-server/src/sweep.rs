@@ -74,6 +74,12 @@ pub async fn pass(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     delete_expired_responses(store, now_ms).await
 }
 
+/// No record is kept longer than a response, so a later deadline comes from a wrong clock.
+fn is_due(due_unix_ms: i64, now_ms: i64) -> bool {
+    let delay_max = Duration::from_millis(RESPONSE_RETENTION_MS.unsigned_abs());
+    photon_records::is_due(due_unix_ms.unsigned_abs(), now_ms.unsigned_abs(), delay_max)
+}
+
 pub(crate) async fn collect(store: &ServiceStore, record: &Record, now_ms: i64) -> Result<(), StoreError> {
     let trash: TrashRecord = match decode(record) {
         Ok(trash) => trash,
@@ -83,7 +89,7 @@ pub(crate) async fn collect(store: &ServiceStore, record: &Record, now_ms: i64) 
             return Ok(());
         }
     };
-    if trash.not_before_unix_ms > now_ms && !trash.doomed {
+    if !is_due(trash.not_before_unix_ms, now_ms) && !trash.doomed {
         return Ok(());
     }
     let Some(version) = mark_doomed(store, record, &trash).await? else { return Ok(()) };
@@ -144,7 +150,7 @@ async fn delete_expired_responses(store: &ServiceStore, now_ms: i64) -> Result<(
         let page = store.scan(keys::DONE, KEYS_MAX, token.as_ref()).await?;
         let expired = page.records.iter().filter(|record| {
             decode::<DoneRecord>(record)
-                .is_ok_and(|response| response.at_unix_ms + RESPONSE_RETENTION_MS < now_ms)
+                .is_ok_and(|response| is_due(response.at_unix_ms + RESPONSE_RETENTION_MS, now_ms))
         });
         delete(store, expired.map(|record| record.key.clone())).await?;
         token = page.next;

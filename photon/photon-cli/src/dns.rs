@@ -8,7 +8,7 @@ mod dashes;
 pub(crate) mod display;
 mod dnssec;
 mod domain;
-mod import;
+pub(crate) mod import;
 mod key;
 mod key_file;
 mod record;

@@ -74,8 +74,6 @@ pub(super) fn enable(
     }
     if let Some(dnssec) = &mut settings.dnssec {
         dnssec.policy = policy;
-        // Repairs signatures that a node with a wrong clock has dated into the future.
-        dnssec.signed_at_s = dnssec.signed_at_s.min(clock::unix_s());
         dnssec.resume();
         return Ok(());
     }

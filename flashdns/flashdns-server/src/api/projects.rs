@@ -29,7 +29,7 @@ pub(super) fn project_id(id: &str) -> Result<&str, Status> {
 impl Api {
     /// Resolves a project that is visible to the caller to its ID. An empty string means the caller's own
     /// project.
-    async fn resolve(&self, project: &str) -> Result<String, Status> {
+    pub(super) async fn resolve(&self, project: &str) -> Result<String, Status> {
         let member_project = self.editor.member_project();
         if project.is_empty() {
             return Ok(member_project.unwrap_or(DEFAULT_PROJECT).to_owned());

@@ -9,9 +9,12 @@ use tonic::{Request, Response, Status};
 use super::{Api, Reply, authorize_operator, dnssec, status, tsig_keys, zone_name};
 use crate::{
     editor::{Stored, ZoneName},
-    metadata::settings::{Secondary, Settings},
+    metadata::{
+        decode_value,
+        settings::{Secondary, Settings},
+    },
     plan::Author,
-    primary::notify::Progress,
+    primary::{lag::Lag, notify::Progress},
 };
 
 const TSIG_KEYS_MAX: usize = 256;
@@ -29,16 +32,41 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, Status> {
     address.ok_or_else(|| status::invalid("address", status::quoted(text), "a unicast IP or IP:PORT"))
 }
 
-fn describe_secondary(secondary: Secondary, progress: Progress) -> v1::Secondary {
+fn describe_secondary(secondary: Secondary, progress: Progress, lag: Lag) -> v1::Secondary {
     v1::Secondary {
         address: secondary.address.to_string(),
         key: secondary.key.unwrap_or_default(),
         notified_serial: progress.acknowledged,
         error: progress.error,
+        served_serial: lag.serial.unwrap_or(0),
+        lag_s: lag.seconds(),
+        query_error: lag.error,
     }
 }
 
 impl Api {
+    /// Validates a settings record from a backup, and returns an API whose imports restore its zone.
+    pub(super) async fn for_restore(&self, record: &[u8]) -> Result<Api, Status> {
+        let settings = decode_value::<Settings>("settings", record).ok();
+        let settings = settings
+            .filter(|settings| {
+                settings.tsig_keys.len() <= TSIG_KEYS_MAX && settings.secondaries.len() <= SECONDARIES_MAX
+            })
+            .ok_or_else(|| Status::invalid_argument("settings: expected a zone's settings record"))?;
+        let tsig_keys = settings.tsig_keys.iter().map(|key| (key.id, &key.sealed_secret));
+        let dnssec_keys = settings.dnssec.iter().flat_map(|dnssec| &dnssec.keys);
+        for (id, sealed) in tsig_keys.chain(dnssec_keys.map(|key| (key.id, &key.sealed_secret))) {
+            self.secrets.open(id, sealed)?;
+        }
+        if let Some(owner) = &settings.owner {
+            if self.resolve(&owner.project).await? != owner.project {
+                return Err(Status::invalid_argument("settings: the owner is not a project ID"));
+            }
+            self.require_feature_level(Some(&owner.project)).await?;
+        }
+        Ok(Api { editor: self.editor.restoring(settings), ..self.clone() })
+    }
+
     async fn read_settings(&self, zone: &str) -> Result<(Stored, Settings), Status> {
         let stored = self.editor.zone(&zone_name(zone)?).await?;
         let (settings, _) = self.editor.settings(&stored).await?;
@@ -163,7 +191,7 @@ impl ZoneSettings for Api {
         };
         let comment = format!("secondary {} added", secondary.address);
         self.change_settings(&request.zone, Author { comment, ..author }, add).await?;
-        Ok(Response::new(describe_secondary(secondary, Progress::default())))
+        Ok(Response::new(describe_secondary(secondary, Progress::default(), Lag::default())))
     }
 
     async fn list_secondaries(
@@ -172,9 +200,10 @@ impl ZoneSettings for Api {
     ) -> Reply<v1::ListSecondariesResponse> {
         let api = self.reader(&request)?;
         let (stored, settings) = api.read_settings(&request.get_ref().zone).await?;
-        let describe = |secondary| {
+        let describe = |secondary: Secondary| {
             let progress = api.notifier.progress(stored.zone.id, &secondary);
-            describe_secondary(secondary, progress)
+            let lag = api.lag_monitor.lag(stored.zone.id, secondary.address);
+            describe_secondary(secondary, progress, lag)
         };
         Ok(Response::new(v1::ListSecondariesResponse {
             secondaries: settings.secondaries.into_iter().map(describe).collect(),

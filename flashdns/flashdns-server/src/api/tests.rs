@@ -3,6 +3,7 @@
 mod access;
 mod budgets;
 mod names;
+mod restore;
 
 use flashdns_proto::v1::{
     self, project_zones_server::ProjectZones as _, record_sets_server::RecordSets as _,

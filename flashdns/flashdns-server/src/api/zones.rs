@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flashdns_core::{Name, validate};
-use flashdns_proto::v1::{self, zones_server::Zones};
+use flashdns_proto::v1::{self, zone_restores_server::ZoneRestores, zones_server::Zones};
 use futures::{StreamExt as _, stream::BoxStream};
 use metadata_store::{MetadataStore as _, Record, Version};
 use tonic::{Request, Response, Status};
@@ -169,6 +169,23 @@ impl Zones for ZonesApi {
     ) -> Result<Response<v1::ListChangesResponse>, Status> {
         let api = self.0.reader(&request)?;
         changes::list(&api, request.into_inner()).await.map(Response::new)
+    }
+}
+
+#[tonic::async_trait]
+impl ZoneRestores for ZonesApi {
+    type RestoreZoneStream = <Self as Zones>::ImportZoneFileStream;
+
+    async fn restore_zone(
+        &self,
+        request: Request<v1::RestoreZoneRequest>,
+    ) -> Result<Response<Self::RestoreZoneStream>, Status> {
+        let comment = request.get_ref().zone.as_ref().map_or("", |zone| &zone.comment);
+        let author = authorize_operator(&request, comment, "restore zones")?;
+        let v1::RestoreZoneRequest { zone, settings } = request.into_inner();
+        let import = ImportRequest::from_file_request(zone.unwrap_or_default())?;
+        let api = self.0.for_restore(&settings).await?;
+        Ok(Response::new(api.import_with_progress(import, author)))
     }
 }
 

@@ -1,9 +1,9 @@
 //! The key reconciler: refreshes signatures, advances rollovers, and looks for new DS records at the parent.
 //!
 //! Every node runs it, without a leader. A step commits only if the stored keys are still those that this
-//! node serves.
+//! node serves, and most nodes agree with its clock.
 
-use std::{collections::HashMap, net::SocketAddr, time::Duration};
+use std::{collections::HashMap, net::SocketAddr, ops::ControlFlow, path::PathBuf, time::Duration};
 
 use flashdns_core::dnssec::ds;
 use tokio::{
@@ -13,7 +13,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{generate, rollover::Step};
+use super::{clock_poll::ClockPoll, generate, rollover::Step, waits::Waits};
 use crate::{
     client, clock,
     editor::Editor,
@@ -33,38 +33,72 @@ pub(crate) struct KeyReconciler {
     pub(crate) directory: Directory,
     pub(crate) secrets: Secrets,
     pub(crate) parental_agents: Vec<SocketAddr>,
+    pub(crate) clocks: ClockPoll,
+    pub(crate) waits_file: PathBuf,
+}
+
+fn max_ttl(zone: &ServedZone) -> u32 {
+    block_in_place(|| zone.current.zone.max_ttl())
 }
 
 impl KeyReconciler {
     pub(crate) async fn run(self, shutdown: CancellationToken) {
-        shutdown.run_until_cancelled(futures::future::join(self.follow_timers(), self.poll_parents())).await;
+        let work = async {
+            self.editor.store().opened().await;
+            tokio::join!(self.follow_timers(), self.poll_parents(), self.clocks.answer_polls())
+        };
+        shutdown.run_until_cancelled(work).await;
     }
 
     async fn follow_timers(&self) {
-        self.editor.store().opened().await;
+        let mut waits = Waits::load(&self.waits_file);
+        let mut updated_at = Instant::now();
         loop {
+            let zones = self.directory.all();
+            let signed = zones
+                .iter()
+                .filter_map(|zone| Some((zone.current.settings.dnssec.as_ref()?, || max_ttl(zone))));
+            waits.update(updated_at.elapsed(), signed);
+            updated_at = Instant::now();
+            waits.save_if_due(&self.waits_file).await;
             let mut delay = PERIOD;
-            for zone in self.directory.all() {
-                if let Err(status) = self.advance(&zone).await {
-                    tracing::warn!(
-                        zone = zone.current.record.name,
-                        error = status.message(),
-                        "DNSSEC maintenance failed; retrying"
-                    );
-                    delay = RETRY_AFTER;
+            for zone in &zones {
+                match self.advance(zone, &waits).await {
+                    Ok(ControlFlow::Continue(())) => {}
+                    Ok(ControlFlow::Break(())) => break,
+                    Err(status) => {
+                        tracing::warn!(
+                            zone = zone.current.record.name,
+                            error = status.message(),
+                            "DNSSEC maintenance failed; retrying"
+                        );
+                        delay = RETRY_AFTER;
+                    }
                 }
             }
             sleep(delay).await;
         }
     }
 
-    async fn advance(&self, zone: &ServedZone) -> Result<(), Status> {
-        let Some(dnssec) = &zone.current.settings.dnssec else { return Ok(()) };
-        let max_ttl = || block_in_place(|| zone.current.zone.max_ttl());
-        match dnssec.advance(clock::unix_s(), max_ttl, |role| generate(&self.secrets, role, &dnssec.keys))? {
-            Some(step) => self.commit(zone, step).await,
-            None => Ok(()),
+    /// Takes the zone's next step. Ends the pass if the other nodes have not confirmed this node's clock.
+    async fn advance(&self, zone: &ServedZone, waits: &Waits) -> Result<ControlFlow<()>, Status> {
+        let Some(dnssec) = &zone.current.settings.dnssec else { return Ok(ControlFlow::Continue(())) };
+        let now_s = clock::unix_s();
+        let verdict = self.clocks.is_confirmed(now_s);
+        if verdict == Some(false) {
+            return Ok(ControlFlow::Break(()));
         }
+        let new_key = |role| generate(&self.secrets, role, &dnssec.keys);
+        if let Some(step) =
+            dnssec.advance(now_s, |wait| waits.has_elapsed(wait), || max_ttl(zone), new_key)?
+        {
+            if verdict.is_none() {
+                self.clocks.poll().await;
+                return Ok(ControlFlow::Break(()));
+            }
+            self.commit(zone, step).await?;
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     async fn poll_parents(&self) {

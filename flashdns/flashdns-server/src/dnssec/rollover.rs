@@ -1,17 +1,36 @@
 //! The key state machine: pre-publication ZSK rollover and double-KSK rollover (RFC 7583 §3.2.1, §3.3.1).
 //! Pure.
 
-use crate::metadata::settings::{Dnssec, DnssecKey, KeyState, Policy, Role};
+use crate::metadata::{
+    records::Id,
+    settings::{Dnssec, DnssecKey, KeyState, Policy, Role},
+};
 
 const VALIDITY_S: u32 = 28 * 86_400;
 /// How often signatures are refreshed. A zone thus stays valid for at least 21 days without the metadata
 /// store.
 const REFRESH_S: u64 = 7 * 86_400;
+/// A past event that is dated further ahead than this was dated by a wrong clock.
+const AHEAD_S_MAX: u64 = super::BACKDATE_S / 2;
+/// No policy makes a wait longer than this.
+const WAIT_S_MAX: u64 = 36 * 86_400;
+
+/// Identifies one wait for caches to expire: a key, and the stored end of the wait.
+pub(crate) type Wait = (Id, u64);
 
 impl Policy {
     /// Returns the time by which a record with this TTL, if replaced now, has expired from all caches.
     fn expired_from_caches(self, ttl_s: u32, now_s: u64) -> u64 {
         now_s + 1 + u64::from(self.propagation_s) + u64::from(ttl_s.min(VALIDITY_S))
+    }
+}
+
+impl DnssecKey {
+    fn wait(&self) -> Option<Wait> {
+        match self.state {
+            KeyState::Published { until_s } | KeyState::Retired { until_s } => Some((self.id, until_s)),
+            KeyState::Active { .. } | KeyState::Ready => None,
+        }
     }
 }
 
@@ -105,22 +124,81 @@ impl Dnssec {
         }
     }
 
-    /// Takes one step, if one is due.
+    /// How long a published or retired key must stay in that state.
+    fn wait_s(&self, key: &DnssecKey, max_ttl_s: impl Fn() -> u32) -> u64 {
+        let ttl_s = match (key.state, key.role) {
+            (KeyState::Published { .. }, _) => self.policy.dnskey_ttl_s,
+            (_, Role::Ksk) => self.policy.parent_ds_ttl_s,
+            (_, Role::Zsk) => max_ttl_s(),
+        };
+        self.policy.expired_from_caches(ttl_s, 0)
+    }
+
+    fn unsign_wait(&self) -> Option<Wait> {
+        Some((self.keys_of(Role::Ksk).last()?.id, self.unsign_at_s?))
+    }
+
+    /// The waits in progress.
+    pub(crate) fn waits(&self) -> impl Iterator<Item = Wait> {
+        self.keys.iter().filter_map(DnssecKey::wait).chain(self.unsign_wait())
+    }
+
+    /// The full length of one of [`Self::waits`].
+    pub(crate) fn length_s(&self, wait: Wait, max_ttl_s: impl Fn() -> u32) -> u64 {
+        match self.keys.iter().find(|key| key.wait() == Some(wait)) {
+            Some(key) => self.wait_s(key, max_ttl_s),
+            None => self.policy.expired_from_caches(self.policy.parent_ds_ttl_s, 0),
+        }
+    }
+
+    fn is_misdated(&self, now_s: u64) -> bool {
+        let latest_s = now_s + AHEAD_S_MAX;
+        let is_future =
+            |key: &DnssecKey| matches!(key.state, KeyState::Active { since_s } if since_s > latest_s);
+        self.signed_at_s > latest_s
+            || self.keys.iter().any(is_future)
+            || self.waits().any(|(_, until_s)| until_s > now_s + WAIT_S_MAX)
+    }
+
+    /// Moves future dates to the present, and restarts the waits.
+    fn redated(&self, now_s: u64, max_ttl_s: impl Fn() -> u32) -> Dnssec {
+        let mut next = Dnssec { signed_at_s: now_s, ..self.clone() };
+        next.unsign_at_s = self.unsign_wait().map(|wait| now_s + self.length_s(wait, &max_ttl_s));
+        for (key, old) in next.keys.iter_mut().zip(&self.keys) {
+            match &mut key.state {
+                KeyState::Published { until_s } | KeyState::Retired { until_s } => {
+                    *until_s = now_s + self.wait_s(old, &max_ttl_s);
+                }
+                KeyState::Active { since_s } => *since_s = now_s.min(*since_s),
+                KeyState::Ready => {}
+            }
+        }
+        next
+    }
+
+    /// Takes one step, if one is due. A wait ends only if `has_elapsed` confirms it, whatever `now_s` is.
     pub(crate) fn advance<E>(
         &self,
         now_s: u64,
-        max_ttl_s: impl FnOnce() -> u32,
+        has_elapsed: impl Fn(Wait) -> bool,
+        max_ttl_s: impl Fn() -> u32,
         generate: impl FnOnce(Role) -> Result<DnssecKey, E>,
     ) -> Result<Option<Step>, E> {
         let is_due = |at_s: Option<u64>| at_s.is_some_and(|at_s| at_s <= now_s);
-        if is_due(self.unsign_at_s) {
+        if self.is_misdated(now_s) {
+            let next = Some(self.redated(now_s, max_ttl_s));
+            return Ok(Some(Step { next, comment: "future dates corrected" }));
+        }
+        if is_due(self.unsign_at_s) && self.unsign_wait().is_none_or(&has_elapsed) {
             return Ok(Some(Step { next: None, comment: "DNSSEC disabled" }));
         }
         if is_due(Some(self.signed_at_s + REFRESH_S)) {
             let next = Some(Dnssec { signed_at_s: now_s, ..self.clone() });
             return Ok(Some(Step { next, comment: "signatures refreshed" }));
         }
-        let Some(index) = self.keys.iter().position(|key| is_due(self.next_transition_s(key))) else {
+        let is_ready =
+            |key: &DnssecKey| is_due(self.next_transition_s(key)) && key.wait().is_none_or(&has_elapsed);
+        let Some(index) = self.keys.iter().position(is_ready) else {
             return Ok(None);
         };
         let mut next = self.clone();
@@ -156,10 +234,12 @@ pub(crate) struct Step {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use proptest::prelude::*;
 
     use super::*;
-    use crate::metadata::records::Id;
+    use crate::dnssec::waits::Waits;
 
     fn key(role: Role) -> DnssecKey {
         DnssecKey {
@@ -173,7 +253,7 @@ mod tests {
 
     fn advance(dnssec: Dnssec, now_s: u64, max_ttl_s: u32) -> Option<Dnssec> {
         dnssec
-            .advance(now_s, || max_ttl_s, |role| Ok::<_, ()>(key(role)))
+            .advance(now_s, |_| true, || max_ttl_s, |role| Ok::<_, ()>(key(role)))
             .unwrap()
             .map_or(Some(dnssec), |step| step.next)
     }
@@ -197,14 +277,26 @@ mod tests {
         fn any_cached_ds_dnskey_and_signature_validate_together(
             [dnskey_ttl_s, propagation_s, parent_ds_ttl_s, max_ttl_s, zsk_lifetime_s, ksk_lifetime_s] in prop::array::uniform6(1_u32..8),
             parent_period_s in 1_u64..20,
+            // The clock's error in years, for each five of the first 50 seconds.
+            errors in prop::collection::vec(-1_i64..=1, 0..=10),
         ) {
             let policy = Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s };
             let mut dnssec = Dnssec::new(policy, key(Role::Ksk), key(Role::Zsk), 0);
             let mut ds = dnssec.keys[0].id;
             let mut past = Vec::new();
-            for now_s in 0..100 {
-                dnssec = advance(dnssec, now_s, max_ttl_s).unwrap();
-                if now_s % parent_period_s == 0 {
+            let mut waits = Waits::default();
+            let mut first_correct = 0;
+            for true_s in 0..200_u64 {
+                let error = errors.get(past.len() / 5).copied().unwrap_or(0);
+                let now_s = (1_800_000_000 + true_s).saturating_add_signed(error * 365 * 86_400);
+                if error != 0 {
+                    first_correct = past.len() + 1;
+                }
+                waits.update(Duration::from_secs(1), [(&dnssec, || max_ttl_s)]);
+                let step = dnssec.advance(now_s, |wait| waits.has_elapsed(wait), || max_ttl_s, |role| Ok::<_, ()>(key(role)));
+                dnssec = step.unwrap().map_or(dnssec, |step| step.next.unwrap());
+                prop_assert!((dnssec.signed_at_s..dnssec.expires_at_s()).contains(&now_s));
+                if true_s % parent_period_s == 0 {
                     ds = dnssec.parent_key().unwrap().id;
                     dnssec.confirm_ds(now_s);
                 }
@@ -215,7 +307,7 @@ mod tests {
                     prop_assert!(cached(max_ttl_s).all(|(.., zsk)| dnskeys.keys.iter().any(|key| key.id == *zsk)));
                 }
             }
-            prop_assert!(dnssec.keys.iter().all(|key| key.id != past[0].1 && key.id != past[0].2));
+            prop_assert!(dnssec.keys.iter().all(|key| key.id != past[first_correct].1 && key.id != past[first_correct].2));
         }
     }
 }

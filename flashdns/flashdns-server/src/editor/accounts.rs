@@ -106,6 +106,10 @@ impl Editor {
         effect: Effect<'_>,
         commit: &mut Commit,
     ) -> Result<Option<String>, EditError> {
+        if let Some(settings) = &self.restored {
+            self.admit_restored(zone, settings, effect, commit).await?;
+            return Ok(self.restored_project().map(str::to_owned));
+        }
         if !matches!(effect, Effect::Created(_)) {
             return Ok(self.owner(zone).await?.map(|owner| owner.project));
         }

@@ -113,6 +113,10 @@ impl Editor {
         if self.contains_foreign_zone(project, name).await? {
             return Err(denied(name, "contains a zone of the operator or of another project"));
         }
+        self.check_foreign_hosts(project, name).await
+    }
+
+    pub(super) async fn check_foreign_hosts(&self, project: &str, name: &str) -> Result<(), EditError> {
         // An underscored name such as `_acme-challenge.www` applies to the host above it (RFC 8552).
         let subject = suffixes(name).find(|suffix| !suffix.starts_with('_')).unwrap_or(name);
         for (other_project, hosts) in self.host_names().await? {
@@ -135,7 +139,11 @@ impl Editor {
 
     /// Refuses a member's record sets that would answer for names in another project's grant.
     pub(super) async fn check_records(&self, zone: &str, sets: &[&RecordSetRecord]) -> Result<(), EditError> {
-        let Some(project) = self.member_project().filter(|_| !sets.is_empty()) else { return Ok(()) };
+        let Some(project) =
+            self.member_project().or_else(|| self.restored_project()).filter(|_| !sets.is_empty())
+        else {
+            return Ok(());
+        };
         let grants = self.grants().await?;
         let has_foreign_grants = grants.below(zone).any(|grant| grant.project != project);
         for set in sets {

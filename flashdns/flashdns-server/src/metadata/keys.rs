@@ -6,6 +6,8 @@
 //! /flashdns/settings/{zone id}                 a zone's owner, TSIG keys, secondaries and DNSSEC keys
 //! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
 //! /flashdns/log/{zone id}/retained             the changes that a project's zone still has in its log
+//! /flashdns/log/{zone id}/restored             the secondaries that may have a serial from before a restore
+//! /flashdns/clocks/{process}                   a process's answer to the last poll, which is `clocks/poll`
 //! /flashdns/projects/{project id}              a project's usage and limits
 //! /flashdns/hosts/{project id}                 the host names of a project's load balancers
 //! /flashdns/fences/{hash}                      orders the first uses of overlapping names
@@ -136,6 +138,14 @@ pub(crate) fn hosts(project: &str) -> String {
 pub(crate) fn history(zone: Id) -> String {
     format!("{LOG}{zone}/retained")
 }
+
+/// Key of a zone's restore marker. Like the history index, it is collected with the log.
+pub(crate) fn restored(zone: Id) -> String {
+    format!("{LOG}{zone}/restored")
+}
+
+pub(crate) const CLOCKS: &str = "/flashdns/clocks/";
+pub(crate) const CLOCK_POLL: &str = "/flashdns/clocks/poll";
 
 /// Key of a domain's fence. Domains are hashed onto 256 keys, which all fit in one commit.
 pub(crate) fn fence(domain: &str) -> String {

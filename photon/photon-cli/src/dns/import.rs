@@ -15,7 +15,7 @@ use clap::Args;
 use flashdns_proto::v1;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::timeout;
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 
 use super::{absolute, key_file};
 use crate::{connect::FlashDns, output::remark};
@@ -90,25 +90,31 @@ pub(super) async fn run(
         with_timeout(idle_timeout, zones.import_zone_transfer(Request::new(request))).await
     };
     let response = response.with_context(error_context)?;
-    let mut updates = response.into_inner();
+    follow(response.into_inner(), idle_timeout).await.with_context(error_context)
+}
+
+/// Shows an import's progress, and returns its final message.
+pub(crate) async fn follow(
+    mut updates: Streaming<v1::ImportZoneFileResponse>,
+    idle_timeout: Duration,
+) -> Result<v1::ImportZoneFileResponse, Status> {
     let mut progress = ImportProgress::new();
     loop {
-        match with_timeout(idle_timeout, updates.message()).await.with_context(error_context)? {
+        match with_timeout(idle_timeout, updates.message()).await? {
             Some(message) if message.zone.is_some() => {
                 progress.finish();
                 return Ok(message);
             }
             Some(message) => progress.show(message.stored, message.record_sets),
             None => {
-                return Err(Status::unknown("the server closed the stream without a result"))
-                    .with_context(error_context);
+                return Err(Status::unknown("the server closed the stream without a result"));
             }
         }
     }
 }
 
 /// Awaits a server response, failing with `DEADLINE_EXCEEDED` after `limit`.
-async fn with_timeout<T>(
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
     future: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {

@@ -24,7 +24,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAME")]
         key: Option<String>,
     },
-    /// List secondaries and the last NOTIFY that each acknowledged.
+    /// List secondaries with the serial that each serves and its lag.
     List {
         /// Zone name.
         zone: String,
@@ -44,20 +44,35 @@ struct SecondaryRow {
     key: String,
     notified_serial: u32,
     error: String,
+    served_serial: u32,
+    lag_s: u32,
+    query_error: String,
 }
 
 impl From<v1::Secondary> for SecondaryRow {
-    fn from(v1::Secondary { address, key, notified_serial, error }: v1::Secondary) -> Self {
-        Self { address, key, notified_serial, error }
+    fn from(secondary: v1::Secondary) -> Self {
+        let v1::Secondary { address, key, notified_serial, error, served_serial, lag_s, query_error } =
+            secondary;
+        Self { address, key, notified_serial, error, served_serial, lag_s, query_error }
     }
 }
 
 impl Row for SecondaryRow {
-    const COLUMNS: &'static [&'static str] = &["ADDRESS", "KEY", "NOTIFIED SERIAL", "ERROR"];
+    const COLUMNS: &'static [&'static str] =
+        &["ADDRESS", "KEY", "NOTIFIED SERIAL", "SERVED SERIAL", "LAG", "ERROR"];
 
     fn cells(&self) -> Vec<String> {
-        let serial = if self.notified_serial == 0 { String::new() } else { self.notified_serial.to_string() };
-        vec![self.address.clone(), self.key.clone(), serial, self.error.clone()]
+        let serial = |serial: u32| if serial == 0 { String::new() } else { serial.to_string() };
+        let lag = if self.lag_s == 0 { String::new() } else { format!("{} s", self.lag_s) };
+        let error = if self.error.is_empty() { &self.query_error } else { &self.error };
+        vec![
+            self.address.clone(),
+            self.key.clone(),
+            serial(self.notified_serial),
+            serial(self.served_serial),
+            lag,
+            error.clone(),
+        ]
     }
 }
 

@@ -15,3 +15,11 @@ pub(super) async fn nsupdate_and_certbot_stay_within_their_keys(run: Run) -> Res
 pub(super) async fn unbound_validates_through_rollovers_and_an_outage(run: Run) -> Result<()> {
     script(run, "public_dns/dnssec.sh").await
 }
+
+pub(super) async fn signed_zone_and_secondary_survive_restores(run: Run) -> Result<()> {
+    script(run, "public_dns/restore.sh").await
+}
+
+pub(super) async fn signed_zone_survives_wrong_clocks(run: Run) -> Result<()> {
+    script(run, "public_dns/clocks.sh").await
+}

@@ -16,6 +16,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    15 public_dns::nsupdate_and_certbot_stay_within_their_keys "root ip curl openssl dig nsupdate named certbot pebble nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    25 isolation::projects_manage_their_own_zones "root ip jq dig nsupdate openssl socat nft",
     Full Flaredb   110 public_dns::unbound_validates_through_rollovers_and_an_outage "root ip jq dig nsupdate unbound",
+    Full Flaredb   100 public_dns::signed_zone_and_secondary_survive_restores "root ip jq curl dig delv knotd",
+    Full Flaredb    80 public_dns::signed_zone_survives_wrong_clocks "root ip jq cc python3 dig delv",
     Full Flaredb    32 dns_changes::dns_changes_are_served_within_100_ms "dig" timed,
     Full Embedded    2 dns_cli::zone_import_outlasts_cli_timeout "dig",
 };

@@ -33,3 +33,44 @@ update() { printf '%s\n' 'server 192.168.1.10' "${@:2}" send | at pc nsupdate -u
 secret() { awk -F'"' '/secret/ { print $2 }' "$1.key"; }
 # dnssec FILTER [ZONE]
 dnssec() { photon -o json dns dnssec show "${2:-example.test}" | jq -er "$1"; }
+
+# Starts Knot on port 5301 of the pc, as a secondary with the key xfr.
+start_knot() {
+    mkdir knot
+    cat > knot.conf << END
+server:
+  rundir: $PWD/knot
+  listen: 192.168.1.20@5301
+control:
+  listen: /proc/self/cwd/knot.sock
+log:
+  - target: stderr
+    any: info
+database:
+  storage: $PWD/knot
+key:
+  - id: xfr
+    algorithm: hmac-sha256
+    secret: $(secret xfr)
+remote:
+  - id: flashdns
+    address: 192.168.1.10
+    key: xfr
+acl:
+  - id: signed
+    key: xfr
+    action: [notify, transfer]
+zone:
+  - domain: example.test
+    storage: $PWD/knot
+    master: flashdns
+    acl: signed
+END
+    at pc knotd -c knot.conf &> knot.log &
+}
+
+# trust: makes the zone's current DS the one that `validates` accepts, as a parent zone would.
+trust() { dnssec .ds | awk '{ print "trust-anchors { example.test static-ds", $1, $2, $3, "\"" $4 "\"; };" }' > anchor; }
+validates() { prints 'fully validated' at pc delv @192.168.1.10 -a anchor +root=example.test www.example.test; }
+# doctor: its findings, whatever their severity.
+doctor() { photon doctor || true; }

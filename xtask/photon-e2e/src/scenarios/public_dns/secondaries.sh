@@ -13,36 +13,7 @@ prints REFUSED primary +comments example.test AXFR -k edit.key
 prints BADSIG primary example.test AXFR -k other.key
 prints BADKEY primary other.test AXFR -k edit.key
 
-mkdir knot bind
-cat > knot.conf << END
-server:
-  rundir: $PWD/knot
-  listen: 192.168.1.20@5301
-control:
-  listen: /proc/self/cwd/knot.sock
-log:
-  - target: stderr
-    any: info
-database:
-  storage: $PWD/knot
-key:
-  - id: xfr
-    algorithm: hmac-sha256
-    secret: $(secret xfr)
-remote:
-  - id: flashdns
-    address: 192.168.1.10
-    key: xfr
-acl:
-  - id: signed
-    key: xfr
-    action: [notify, transfer]
-zone:
-  - domain: example.test
-    storage: $PWD/knot
-    master: flashdns
-    acl: signed
-END
+mkdir bind
 cat > named.conf << END
 include "$PWD/xfr.key";
 options { directory "$PWD/bind"; listen-on port 5302 { 192.168.1.20; }; listen-on-v6 { none; }; pid-file none;
@@ -50,7 +21,7 @@ options { directory "$PWD/bind"; listen-on port 5302 { 192.168.1.20; }; listen-o
 controls { };
 zone "example.test" { type secondary; file "zone"; primaries { 192.168.1.10 key xfr; }; };
 END
-at pc knotd -c knot.conf &> knot.log &
+start_knot
 at pc named -g -n 1 -c "$PWD/named.conf" &> bind.log &
 
 axfr() { at pc dig -k xfr.key +noall +answer +onesoa "$@" example.test AXFR; }
