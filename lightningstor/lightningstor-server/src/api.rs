@@ -9,6 +9,7 @@ mod budgets;
 mod disks;
 mod doctor;
 mod projects;
+mod recovery;
 mod replication;
 mod sessions;
 mod signing_keys;
@@ -26,7 +27,9 @@ use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use tonic::{Request, Response, Status};
 
 use self::visibility::Caller;
-pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, system::SystemApi};
+pub(crate) use self::{
+    buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, recovery::RecoveryApi, system::SystemApi,
+};
 use crate::{
     S3Config,
     accounting::resource_counts::{Kind, QuotaError},

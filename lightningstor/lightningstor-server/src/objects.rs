@@ -11,6 +11,7 @@ pub(crate) mod quota_usage;
 mod quotas;
 mod recovery;
 mod replace;
+mod restore;
 mod sealing;
 mod settings;
 mod sharing;
@@ -29,6 +30,7 @@ use photon_runtime::SealingError;
 
 pub(crate) use self::{
     listing::{Listing, ListingPage, Start, common_prefix},
+    restore::{Restored, Saved},
     sealing::Encryption,
     upload_listing::UploadQuery,
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
@@ -260,7 +262,7 @@ impl Objects {
 impl Head {
     fn from_received(received: &ReceivedData, metadata: Details) -> Self {
         let summary = HeadSummary {
-            modified_unix_ms: clock::unix_ms(),
+            modified_unix_ms: clock::latest_unix_ms(),
             bytes: received.bytes,
             md5: received.hash(),
             parts: 0,
@@ -279,7 +281,7 @@ impl Head {
 /// The lock of a new version: the requested one, or the bucket's default.
 fn lock_for_new_version(bucket: &Bucket, requested: Option<Lock>) -> Result<Option<Lock>, ObjectError> {
     match (&bucket.record.lock, requested) {
-        (Some(lock), requested) => Ok(lock.lock_for_new_version(requested, clock::unix_ms())),
+        (Some(lock), requested) => Ok(lock.lock_for_new_version(requested, clock::latest_unix_ms())),
         (None, Some(_)) => Err(ObjectError::ObjectLockDisabled),
         (None, None) => Ok(None),
     }

@@ -49,6 +49,7 @@ use self::{
     payload::{Outcome, Payload},
 };
 use crate::{
+    background::replication::via,
     catalog::{AccessKey, Catalog},
     clock,
     config::S3Config,
@@ -225,7 +226,8 @@ impl S3 {
         request.extensions_mut().insert(outcome.clone());
         opaque_headers::hide(&mut request);
         let sent_document = RequestDocument::intercept(&mut request, &outcome)?;
-        let result = self.0.codec.call(request).await;
+        let hops = via::parse(request.headers());
+        let result = via::HOPS.scope(hops, self.0.codec.call(request)).await;
         // If the payload was aborted, report the real cause instead of the codec's error.
         if let Some(error) = outcome.failure().or_else(|| sent_document?.failure()) {
             return Err(error);

@@ -9,7 +9,8 @@ use lightningstor_proto::{
     v1::{
         access_keys_server::AccessKeysServer, buckets_server::BucketsServer, budgets_server::BudgetsServer,
         disks_server::DisksServer, doctor_server::DoctorServer, peers_server::PeersServer,
-        projects_server::ProjectsServer, sessions_server::SessionsServer,
+        projects_server::ProjectsServer, recovery_server::RecoveryServer,
+        replications_server::ReplicationsServer, sessions_server::SessionsServer,
         system_storage_server::SystemStorageServer,
     },
 };
@@ -22,6 +23,7 @@ use photon_runtime::{
     TlsVersion,
     config::{check_address, check_writable_dir},
     errors::chain,
+    feature_level::DISASTER_RECOVERY,
     feature_level::PROJECT_ISOLATION,
 };
 use tokio::{
@@ -31,7 +33,7 @@ use tokio::{
 
 use crate::{
     accounting::budgets::{Budgets, Defaults},
-    api::{Api, BucketsApi, DisksApi, DoctorApi, SystemApi},
+    api::{Api, BucketsApi, DisksApi, DoctorApi, RecoveryApi, SystemApi},
     background::{
         access_keys,
         doctor::Doctor,
@@ -91,6 +93,8 @@ impl Service for LightningStor {
         let sealing = SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         let (port, endpoint) = open_port(&config.s3, &context).await?;
         let (local_disks, open_errors) = open_disks(&config).await?;
+        let state_dir = config.disks.folders.first().unwrap_or(&config.data_dir);
+        photon_records::steady_clock::persist(state_dir.join("clock.json"), &context);
         let store = ServiceStore::default();
         let commits = start_commits(&store, &local_disks, &context);
         let cluster = Cluster::new(store.clone());
@@ -132,6 +136,7 @@ impl Service for LightningStor {
         start_replication(objects.clone(), is_acting.clone(), &context);
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
         context.tasks.spawn_critical("key expiry", expiry);
+        let doctor = start_doctor(store, &blocks, is_acting.clone(), &context);
         start_lifecycle(&config.lifecycle, objects.clone(), is_acting, &context);
         photon_registry::announce(
             &config.registry,
@@ -145,13 +150,13 @@ impl Service for LightningStor {
             disks: blocks.disks().clone(),
         };
         let system = SystemApi::new(Arc::new(buckets), context.tasks.clone());
-        let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()), objects.clone());
+        let recovery = RecoveryApi { objects: objects.clone(), projects: projects.clone(), doctor };
         let peers = PeersApi { disks: local_disks, leader_contact: peer_reached };
         let grpc = grpc_server(
             Arc::new(api),
             system,
             DisksApi(blocks),
-            doctor,
+            recovery,
             peers,
             config.server.message_size_max(),
         );
@@ -266,8 +271,9 @@ fn start_disk_maintenance(
         metrics,
     };
     context.tasks.spawn_critical("sweeper", sweeper.run(context.tasks.shutdown()));
+    let address = Arc::clone(&location.address);
     let report =
-        health::report(blocks.disks().clone(), context.health.condition("disks"), context.tasks.shutdown());
+        health::report(blocks.disks().clone(), address, context.health.clone(), context.tasks.shutdown());
     context.tasks.spawn_critical("disk health", report);
     let throttle = Arc::new(Throttle::new(config.repair_bytes_per_s));
     let interval = Duration::from_secs(config.scrub_interval_s);
@@ -294,12 +300,28 @@ fn join_cluster(joining: DiskRegistrar, context: &Context) {
 }
 
 fn start_replication(objects: Objects, acting: watch::Receiver<bool>, context: &Context) {
-    let supervisor = Supervisor::new(objects, context.health.condition("replication"));
+    let supervisor = Supervisor::new(objects, &context.health);
     let help = "Lag of the replicated bucket that is furthest behind";
     context
         .metrics
         .register(|registry| registry.register("replication_lag_seconds", help, supervisor.lag_s.clone()));
     context.tasks.spawn_critical("replication", supervisor.run(acting, context.tasks.shutdown()));
+}
+
+/// Starts the task that reports lost objects.
+fn start_doctor(
+    store: ServiceStore,
+    blocks: &Blocks,
+    acting: watch::Receiver<bool>,
+    context: &Context,
+) -> Doctor {
+    let doctor = Doctor::new(store, blocks.disks().clone(), context.feature_gate(DISASTER_RECOVERY));
+    let report = doctor.clone().report_losses(blocks.clone(), acting, context.health.notice("objects-lost"));
+    let shutdown = context.tasks.shutdown();
+    context.tasks.spawn_critical("lost objects", async move {
+        shutdown.run_until_cancelled(report).await;
+    });
+    doctor
 }
 
 /// Starts the task that applies lifecycle rules.
@@ -320,10 +342,11 @@ fn grpc_server(
     api: Arc<Api>,
     system: SystemApi,
     disks: DisksApi,
-    doctor: DoctorApi,
+    recovery: RecoveryApi,
     peers: PeersApi,
     message_bytes_max: usize,
 ) -> GrpcServer {
+    let doctor = DoctorApi::new(recovery.doctor.clone(), recovery.objects.clone());
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .service(AccessKeysServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
@@ -333,6 +356,10 @@ fn grpc_server(
         .service(
             BucketsServer::from_arc(Arc::clone(&system.buckets)).max_decoding_message_size(message_bytes_max),
         )
+        .service(
+            ReplicationsServer::from_arc(Arc::clone(&system.buckets))
+                .max_decoding_message_size(message_bytes_max),
+        )
         .service(SystemStorageServer::new(system).max_decoding_message_size(message_bytes_max))
         .service(DisksServer::new(disks).max_decoding_message_size(message_bytes_max))
         .streams(&[
@@ -340,6 +367,7 @@ fn grpc_server(
             "/photon.lightningstor.v1.Doctor/ResolveOrphans",
         ])
         .service(DoctorServer::new(doctor).max_decoding_message_size(message_bytes_max))
+        .service(RecoveryServer::new(recovery).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
         .internal(PeersServer::new(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
 }
 

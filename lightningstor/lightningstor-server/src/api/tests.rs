@@ -1,5 +1,6 @@
 //! Authorization tests against a running process, for unauthenticated callers, operators and project members.
 
+mod recovery;
 mod sessions;
 mod signing_keys;
 
@@ -184,8 +185,13 @@ async fn rpcs_require_authentication_and_viewers_only_read() {
 async fn only_operators_choose_replication_targets() {
     let node = Node::start().await;
     let [_, (editor, _), _] = &*MEMBERS;
-    for method in ["SetBucketReplication", "DeleteBucketReplication"] {
-        let path = format!("/photon.lightningstor.v1.Buckets/{method}");
+    for method in [
+        "Buckets/SetBucketReplication",
+        "Buckets/DeleteBucketReplication",
+        "Replications/PauseReplication",
+        "Replications/ResumeReplication",
+    ] {
+        let path = format!("/photon.lightningstor.v1.{method}");
         assert_eq!(node.code(&path, Some(editor)).await, Code::PermissionDenied);
         assert_eq!(node.code(&path, Some(&node.admin)).await, Code::NotFound);
     }

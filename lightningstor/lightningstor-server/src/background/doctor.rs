@@ -10,8 +10,10 @@
 
 mod inspection;
 mod inventory;
+mod losses;
 mod names;
 mod orphans;
+mod presence;
 mod probe;
 mod records;
 
@@ -20,8 +22,11 @@ use std::{collections::BTreeMap, time::Duration};
 use lightningstor_extents::DiskId;
 use lightningstor_proto::v1::{DiskFindings, Findings};
 use metadata_store::StoreError;
+use photon_runtime::feature_level::FeatureGate;
 use tokio::sync::watch;
+use tonic::Status;
 
+pub(crate) use self::presence::is_lost;
 use self::{
     inspection::Inspection,
     inventory::{DataBatch, Inventory, OrphanTotals, confirm_orphans},
@@ -31,7 +36,7 @@ use self::{
 };
 use crate::{
     background::{health, throttle::Throttle},
-    metadata::ServiceStore,
+    metadata::{ServiceStore, head::Head},
     storage::disks::Disks,
 };
 
@@ -48,6 +53,8 @@ const SCAN_ATTEMPTS_MAX: usize = 3;
 pub(crate) struct Doctor {
     store: ServiceStore,
     disks: Disks,
+    /// Opens when all nodes can decrypt data that was copied as stored.
+    gate: FeatureGate,
     batch_ids_max: usize,
     recheck_delay: Duration,
 }
@@ -64,8 +71,16 @@ pub(crate) struct CheckProgress {
 }
 
 impl Doctor {
-    pub(crate) fn new(store: ServiceStore, disks: Disks) -> Self {
-        Self { store, disks, batch_ids_max: BATCH_IDS_MAX, recheck_delay: RECHECK_DELAY }
+    pub(crate) fn new(store: ServiceStore, disks: Disks, gate: FeatureGate) -> Self {
+        Self { store, disks, gate, batch_ids_max: BATCH_IDS_MAX, recheck_delay: RECHECK_DELAY }
+    }
+
+    /// Fails if a node could not read this object after its data is copied to new IDs.
+    pub(crate) async fn check_copyable(&self, head: &Head) -> Result<(), Status> {
+        match head.details.encryption {
+            Some(_) => self.gate.require("restoring an encrypted object").await,
+            None => Ok(()),
+        }
     }
 
     /// Runs a full check and reports its progress. With a `throttle`, it also reads and verifies all data.

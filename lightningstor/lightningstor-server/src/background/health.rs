@@ -1,13 +1,17 @@
-//! Health warnings for full or damaged disks and for degraded redundancy.
+//! Health warnings for missing, failed, full or damaged disks and for degraded redundancy.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lightningstor_extents::DiskId;
-use photon_runtime::health::Condition;
+use photon_runtime::Health;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{background::repair::Recoding, metadata::records::DiskState, storage::disks::Disks};
+use crate::{
+    background::repair::Recoding,
+    metadata::records::DiskState,
+    storage::{cluster::failed_disk_advice, disks::Disks},
+};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -26,8 +30,28 @@ pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
 }
 
 /// Keeps this process's warnings in `photon status` up to date. They do not affect readiness.
-pub(crate) async fn report(disks: Disks, condition: Condition, stop: CancellationToken) {
+pub(crate) async fn report(disks: Disks, address: Arc<str>, health: Health, stop: CancellationToken) {
+    let condition = health.notice("disks");
+    let missing = health.notice("disk-missing");
+    let failed = health.notice("disk-failed");
     while !stop.is_cancelled() {
+        let view = disks.cluster().view();
+        let own = || view.disks.iter().filter(|(_, info)| info.address == address);
+        match own().find(|(disk, info)| !disks.is_local(**disk) && info.record.failure.is_none()) {
+            Some((disk, _)) => missing.warn(
+                format!("disk {disk} is missing"),
+                format!(
+                    "mount it and restart, or, if it is permanently lost: photon storage disk remove {disk}"
+                ),
+            ),
+            None => missing.ok(),
+        }
+        match own().find_map(|(disk, info)| Some((*disk, info.record.failure.as_ref()?))) {
+            Some((disk, reason)) => {
+                failed.warn(format!("disk {disk} has failed: {reason}"), failed_disk_advice(disk))
+            }
+            None => failed.ok(),
+        }
         match remarks(&disks).join("; ") {
             remarks if remarks.is_empty() => condition.ok(),
             remarks => condition.ok_with(remarks),

@@ -371,6 +371,8 @@ impl Repair {
             let Ok(data) = disks.read(self.disk.id(), block, 0..usize::MAX).await else { continue };
             self.throttle.take(data.len()).await;
             match disks.write(holder, block, data, true).await {
+                // The data may have been restored since the holder deleted it.
+                Err(DiskError::Deleted) if !self.disk.was_deleted(block.data) => {}
                 Ok(()) | Err(DiskError::Deleted) => {
                     not_copied.remove(&block);
                 }

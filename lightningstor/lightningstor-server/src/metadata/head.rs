@@ -185,6 +185,9 @@ pub(crate) struct StoredData {
     pub(crate) block_bytes: u32,
     #[prost(enumeration = "StoredCode", tag = "4")]
     pub(crate) code: i32,
+    /// The original data ID of encrypted data that was copied as stored, or empty.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(crate) key_id: Bytes,
 }
 
 /// The stored form of [`crate::storage::placement::ErasureCode`].

@@ -26,6 +26,7 @@
 //! /lightningstor/budgets-active              all nodes were upgraded, so the default limits apply
 //! /lightningstor/replications/<id>           the target and progress of a bucket's replication
 //! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
+//! /lightningstor/replication-retained/<id>/<key> a deleted object whose last copy is at the target
 //! ```
 //! Object keys are any text of up to 1,024 bytes. They are never split or normalized.
 
@@ -197,6 +198,10 @@ pub(crate) fn due_unix_s(key: &str) -> Option<u64> {
 
 pub(crate) fn replication(id: Uuid) -> String {
     format!("{REPLICATIONS}{}", id.simple())
+}
+
+pub(crate) fn replication_retained(id: Uuid) -> String {
+    format!("{PREFIX}replication-retained/{}/", id.simple())
 }
 
 pub(crate) fn replication_queue(id: Uuid) -> String {

@@ -46,7 +46,6 @@ impl Objects {
         is_locked: bool,
         settings: BucketRecord,
     ) -> Result<bool, ObjectError> {
-        let key = keys::bucket(name);
         let Owner { project, account } = owner;
         // The name stays reserved after a tenant that held it has deleted its bucket.
         if self.catalog.bucket(&system::substitute_name(name)).await?.is_some() {
@@ -66,11 +65,23 @@ impl Objects {
             has_request_limit: true,
             ..settings
         };
-        let change = Change {
+        self.insert_bucket(name, &record, None).await
+    }
+
+    /// Commits a new bucket together with `extra_write`. Returns false if its project already owns the name.
+    pub(crate) async fn insert_bucket(
+        &self,
+        name: &str,
+        record: &BucketRecord,
+        extra_write: Option<Write>,
+    ) -> Result<bool, ObjectError> {
+        let key = keys::bucket(name);
+        let mut change = Change {
             compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
-            writes: vec![Write::Put { key, value: metadata_store::encode(&record)? }],
+            writes: vec![Write::Put { key, value: metadata_store::encode(record)? }],
             ..Change::default()
         };
+        change.writes.extend(extra_write);
         let error = match self.quota_usage.commit_create(&record.project, Kind::Bucket, &change).await {
             Ok(_version) => return Ok(true),
             Err(error @ CommitError::Store(_)) => return Err(error.into()),

@@ -1,5 +1,6 @@
 //! Object tests, including a check of versioning against an in-memory model.
 
+mod restore;
 mod safety;
 
 use std::collections::BTreeMap;

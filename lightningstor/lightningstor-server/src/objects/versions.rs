@@ -233,6 +233,26 @@ impl Objects {
         self.update_details(bucket, key, version, change).await.map(drop)
     }
 
+    /// If the bucket has the version that `saved` describes, adds the saved lock to it and returns true.
+    pub(crate) async fn recover_lock(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        saved: &Head,
+    ) -> Result<bool, ObjectError> {
+        let version = saved.summary.version();
+        let existing = self.find_version(bucket, key, version).await?;
+        if !existing.is_some_and(|existing| existing.record.1.summary.is_same_write(&saved.summary)) {
+            return Ok(false);
+        }
+        let Some(lock) = saved.details.lock else { return Ok(true) };
+        let change = |details: &mut Details| {
+            details.lock = Some(details.lock.unwrap_or_default().strengthened(lock, clock::unix_ms()));
+            Ok(())
+        };
+        self.update_details(bucket, key, Some(version), change).await.map(|_summary| true)
+    }
+
     /// Sets or removes a version's legal hold.
     pub(crate) async fn set_legal_hold(
         &self,
@@ -296,7 +316,10 @@ impl Objects {
             if head.details.lock.is_some_and(|lock| lock.forbids_deletion(now, bypasses)) {
                 return Err(ObjectError::Locked);
             }
-            let change = self.version_deletion(bucket, key, &target).await?;
+            let mut change = self.version_deletion(bucket, key, &target).await?;
+            if target.is_current {
+                self.retain_last_copy(bucket, key, head, &mut change).await?;
+            }
             if !should_delete(&target, &change)? {
                 return Ok(None);
             }

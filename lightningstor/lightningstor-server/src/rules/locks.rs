@@ -64,6 +64,16 @@ impl Lock {
         self.is_held || self.is_retained(now_unix_ms) && !(bypasses && self.mode() == Mode::Governance)
     }
 
+    /// The weakest lock that forbids everything that either lock forbids.
+    pub(crate) fn strengthened(self, other: Self, now_unix_ms: u64) -> Self {
+        let active = [self, other].into_iter().filter(|lock| lock.is_retained(now_unix_ms));
+        Self {
+            mode: active.map(|lock| lock.mode).max().unwrap_or(self.mode),
+            until_unix_ms: self.until_unix_ms.max(other.until_unix_ms),
+            is_held: self.is_held || other.is_held,
+        }
+    }
+
     /// Whether the retention may change to `requested`. Extending it is always allowed; other changes require
     /// that it has expired or is bypassed.
     pub(crate) fn allows_change_to(&self, requested: &Self, now_unix_ms: u64, bypasses: bool) -> bool {
@@ -117,6 +127,16 @@ mod tests {
         }
         assert!(!governance.allows_change_to(&lock(Mode::Compliance, 3_000), NOW, false));
         assert!(governance.allows_change_to(&lock(Mode::Governance, 1_500), NOW, true));
+    }
+
+    #[test]
+    fn recovered_lock_never_weakens() {
+        let held = Lock { is_held: true, ..lock(Mode::Governance, 3_000) };
+        let compliance = lock(Mode::Compliance, 2_000);
+        let both = Lock { is_held: true, ..lock(Mode::Compliance, 3_000) };
+        assert_eq!(held.strengthened(compliance, NOW), both);
+        assert_eq!(compliance.strengthened(held, NOW), both);
+        assert_eq!(compliance.strengthened(held, 2_000), held);
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) use self::actions::has_grants;
 pub(super) use self::condition_keys::{RequestInfo, RequestedLock};
 use crate::{
     accounting::budgets::RequestPermit,
-    background::system,
+    background::{replication::via, system},
     catalog::Bucket,
     metadata::{
         head::{Head, VersionId},
@@ -94,6 +94,12 @@ impl Access {
         }
         let authorized = self.authorize_operation(&request_info, operation, request.s3_path()).await?;
         if let Some(bucket) = authorized {
+            if bucket.record.replication.is_some_and(|id| via::current().contains(&id)) {
+                let code = S3ErrorCode::Custom("ReplicationLoop".into());
+                let mut error = S3Error::with_message(code, "this change was replicated from this bucket");
+                error.set_status_code(via::RETURNED);
+                return Err(error);
+            }
             request.extensions_mut().insert(AuthorizedBucket(bucket));
         }
         Ok(())

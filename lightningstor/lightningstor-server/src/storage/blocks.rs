@@ -12,7 +12,10 @@ mod restore;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -42,6 +45,7 @@ pub(crate) struct Blocks {
     preferred_code: ErasureCode,
     /// The placement groups in which each disk may have missed a write.
     repair_hints: Arc<Mutex<BTreeMap<DiskId, BTreeSet<usize>>>>,
+    has_failed_read: Arc<AtomicBool>,
 }
 
 /// Describes one block of an object's data.
@@ -90,7 +94,12 @@ fn write_quorum(code: ErasureCode, disks: usize) -> Option<usize> {
 impl Blocks {
     /// New data uses `preferred_code` if the cluster has enough nodes.
     pub(crate) fn new(disks: Disks, preferred_code: ErasureCode) -> Self {
-        Self { disks, preferred_code, repair_hints: Arc::default() }
+        Self { disks, preferred_code, repair_hints: Arc::default(), has_failed_read: Arc::default() }
+    }
+
+    /// Whether a read has failed since the last call.
+    pub(crate) fn take_failed_read(&self) -> bool {
+        self.has_failed_read.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn disks(&self) -> &Disks {
@@ -226,8 +235,9 @@ impl Blocks {
     pub(crate) async fn read(&self, block: Block, range: Range<usize>) -> Result<Bytes, BlockError> {
         let range = range.start.min(block.bytes)..range.end.min(block.bytes);
         let pieces = block.code.shard_ranges(block.bytes, range);
-        let mut parts =
-            try_join_all(pieces.map(async |(shard, part)| self.read_shard(block, shard, part).await)).await?;
+        let reads = pieces.map(async |(shard, part)| self.read_shard(block, shard, part).await);
+        let parts = try_join_all(reads).await;
+        let mut parts = parts.inspect_err(|_error| self.has_failed_read.store(true, Ordering::Relaxed))?;
         if parts.len() == 1 {
             return Ok(parts.remove(0));
         }
@@ -251,6 +261,9 @@ impl Blocks {
         let columns = ErasureCode::columns(&part);
         match self.restore(id, columns.clone(), None).await {
             Err(BlockError::Lost { .. }) if is_coded => self.restore(id.as_copy(), replica_range, None).await,
+            Ok(data) if data.len() < part.end - columns.start => {
+                Err(BlockError::Lost { data: block.data, number: block.number })
+            }
             result => Ok(result?.slice(part.start - columns.start..part.end - columns.start)),
         }
     }

@@ -43,7 +43,7 @@ struct Inner {
 pub(crate) struct View {
     pub(crate) disks: BTreeMap<DiskId, KnownDisk>,
     pub(crate) map: Arc<Map<DiskId>>,
-    placement_version: Version,
+    pub(crate) placement_version: Version,
 }
 
 /// A disk of the cluster.

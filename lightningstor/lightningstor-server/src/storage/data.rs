@@ -4,8 +4,9 @@ mod ingest;
 mod intents;
 mod manifest;
 mod memory_budget;
+mod raw;
 
-use std::{iter, ops::Range};
+use std::{collections::BTreeMap, iter, ops::Range};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
@@ -13,10 +14,14 @@ use lightningstor_extents::DataId;
 use metadata_store::Write;
 use sync_wrapper::SyncStream;
 
-pub(crate) use self::manifest::Manifest;
+pub(crate) use self::intents::INTENT_TTL_S;
 use self::{
     intents::{WriteIntent, WriteIntents},
     memory_budget::MemoryBudget,
+};
+pub(crate) use self::{
+    manifest::{MANIFEST_BLOCK_NUMBER, Manifest},
+    raw::Reservation,
 };
 use crate::{
     clock,
@@ -110,7 +115,11 @@ impl DataStore {
 
     /// The time of the process whose clock is furthest behind.
     pub(crate) fn earliest_unix_ms(&self) -> u64 {
-        self.blocks.disks().peers().earliest_unix_ms()
+        self.blocks.disks().peers().earliest_unix_ms().min(clock::earliest_unix_ms())
+    }
+
+    pub(crate) fn disks(&self) -> &super::disks::Disks {
+        self.blocks.disks()
     }
 
     /// Streams a range of an object's data.
@@ -126,13 +135,16 @@ impl DataStore {
         let reservation =
             self.download_memory.reserve(if is_small { min_bytes } else { READ_BYTES }, min_bytes);
         let concurrency = reservation.bytes / min_bytes;
-        let read = move |(block, part)| {
+        let copied = head.stored().filter(|(_, stored)| !stored.key_id.is_empty());
+        let key_ids: BTreeMap<_, _> = copied.map(|(data, stored)| (data, stored.key_id.clone())).collect();
+        let read = move |(block, part): (Block, _)| {
+            let key_id = key_ids.get(&block.data).cloned();
             let _keep_reserved = &reservation;
             let blocks = blocks.clone();
             let key = key.clone();
             async move {
                 match key {
-                    Some(key) => read_sealed(&blocks, block, part, &key).await,
+                    Some(key) => read_sealed(&blocks, block, part, &key, key_id).await,
                     None => blocks.read(block, part).await,
                 }
             }
@@ -147,12 +159,13 @@ async fn read_sealed(
     block: Block,
     part: Range<usize>,
     key: &ObjectKey,
+    key_id: Option<Bytes>,
 ) -> Result<Bytes, BlockError> {
     let (first, stored) = encryption::ciphertext_range(&part, block.bytes);
     let sealed = Block { bytes: encryption::sealed_bytes(block.bytes), ..block };
     let ciphertext = blocks.read(sealed, stored).await?;
     let plaintext = key
-        .derive_key(&block.data.0)?
+        .derive_key(key_id.as_deref().unwrap_or(&block.data.0))?
         .open(first_piece_of_block(block.number) + first as u64, &ciphertext)?;
     let start = first * encryption::PIECE_BYTES;
     Ok(plaintext.slice(part.start - start..part.end - start))

@@ -184,12 +184,13 @@ pub(super) async fn run(command: KeyCommand, client: &LightningStor, output: Out
 /// Creates an access key for the request's project or, if that is empty, for the caller's project.
 pub(super) async fn new_key(client: &LightningStor, request: CreateAccessKeyRequest) -> Result<CreatedKey> {
     let response = client.access_keys().create_access_key(client.request(request)).await;
-    Ok(response.context("no access key was created")?.into_inner().into())
+    Ok(CreatedKey::new(client, response.context("no access key was created")?.into_inner()))
 }
 
-impl From<CreateAccessKeyResponse> for CreatedKey {
-    fn from(response: CreateAccessKeyResponse) -> Self {
+impl CreatedKey {
+    pub(super) fn new(client: &LightningStor, response: CreateAccessKeyResponse) -> Self {
         let CreateAccessKeyResponse { key, secret_key, endpoint, region } = response;
+        let endpoint = client.reachable_s3_endpoint(endpoint);
         Self { endpoint, region, access_key: key.unwrap_or_default().id, secret_key }
     }
 }
@@ -214,7 +215,7 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
             lifetime_s: expires_in.unwrap_or_default().as_secs(),
         });
         let response = client.access_keys().create_scoped_access_key(request).await;
-        response.context("could not create a scoped access key")?.into_inner().into()
+        CreatedKey::new(client, response.context("could not create a scoped access key")?.into_inner())
     } else {
         new_key(client, CreateAccessKeyRequest { project, comment, is_read_only }).await?
     };

@@ -130,6 +130,7 @@ async fn create_session(client: &LightningStor, is_read_only: bool) -> Result<Ac
     let request = CreateSessionRequest { project: client.project.clone(), is_read_only, lifetime_s: 0 };
     let response = client.sessions().create_session(client.request(request)).await?;
     let Session { endpoint, region, access_key, secret_key, session_token, .. } = response.into_inner();
+    let endpoint = client.reachable_s3_endpoint(endpoint);
     Ok(Account { endpoint, region, access_key, secret_key, session_token: Some(session_token) })
 }
 

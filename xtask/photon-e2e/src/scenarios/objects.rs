@@ -26,7 +26,8 @@ use anyhow::{Context as _, Result, ensure};
 
 pub(super) use self::{
     applications::{
-        applications_work_with_scoped_keys_acls_and_proxies, import_keeps_protection_and_replaces_lost_data,
+        applications_work_with_scoped_keys_acls_and_proxies, backups_restore_every_kind_of_object,
+        import_keeps_protection_and_replaces_lost_data, replication_protects_the_target,
         replication_to_minio_converges_after_kills,
     },
     delta::concurrent_delta_lake_commits_are_not_lost,

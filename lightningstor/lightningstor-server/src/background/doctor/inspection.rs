@@ -238,7 +238,7 @@ impl Inspection {
 }
 
 /// Returns the first block and the block count for each data ID of an object.
-fn block_runs(head: &Head) -> Vec<(ShardId, u32)> {
+pub(super) fn block_runs(head: &Head) -> Vec<(ShardId, u32)> {
     let run = |(data, stored): (DataId, &StoredData)| {
         let blocks = stored.bytes.div_ceil(u64::from(stored.block_bytes.max(1)));
         let first = ShardId { data, number: 0, code: stored.code().into(), shard: 0 };

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     background::system,
+    clock,
     commits::Change,
     metadata::{head::Head, keys, records::GarbageRecord},
     objects::{ObjectError, Objects},
@@ -27,6 +28,7 @@ use crate::{
 /// The orphans that a request has yet to process.
 #[derive(Debug)]
 pub(crate) struct Orphans {
+    doctor: Doctor,
     objects: Objects,
     request: ResolveOrphansRequest,
     remaining: BTreeSet<DataId>,
@@ -44,6 +46,10 @@ enum OrphanError {
     Incomplete,
     #[error("another request is resolving orphans; try again")]
     Contended,
+    #[error("it is locked; enable Object Lock for bucket {0}, or name another one with --bucket")]
+    NeedsLock(String),
+    #[error("its data cannot be copied: {0}")]
+    Copy(String),
     #[error(transparent)]
     Object(ObjectError),
 }
@@ -76,7 +82,7 @@ impl Doctor {
         loop {
             let mut batch = inventory.next(self.batch_ids_max).await;
             if batch.is_empty() {
-                return Ok(Orphans { objects, request, remaining, guard });
+                return Ok(Orphans { doctor: self.clone(), objects, request, remaining, guard });
             }
             if !self.mark_references(&mut batch, None).await? {
                 return Err(StoreError::unavailable(
@@ -98,7 +104,7 @@ impl Orphans {
             let object = manifest.and_then(|manifest| Some((Head::decode(&manifest.head).ok()?, manifest)));
             let data_ids = object.iter().flat_map(|(head, _)| head.stored().map(|(data, _)| data));
             let data_ids: BTreeSet<_> = data_ids.chain([id]).collect();
-            let (orphaned_ids, earlier_ids): (Vec<_>, Vec<_>) =
+            let (mut orphaned_ids, earlier_ids): (Vec<_>, Vec<_>) =
                 data_ids.into_iter().partition(|data| self.remaining.remove(data));
             let mut orphan = describe(id, object.as_ref());
             if !self.request.is_all && self.request.ids.binary_search(&orphan.id).is_err() {
@@ -106,12 +112,16 @@ impl Orphans {
             }
             let outcome = match (self.request.action(), object) {
                 (OrphanAction::Unspecified, _) => Ok(()),
-                (OrphanAction::Discard, _) => {
+                (OrphanAction::Discard, object) => {
+                    // Another orphan may need shared data.
+                    if !self.request.is_all && object.is_some_and(|(head, _)| head.details.is_shared) {
+                        orphaned_ids = vec![id];
+                    }
                     self.discard(&GarbageRecord::new(&orphaned_ids, orphan.bytes)).await
                 }
                 (OrphanAction::Recover, None) => Err(OrphanError::NoManifest),
                 (OrphanAction::Recover, Some(object)) => {
-                    Box::pin(self.recover(object, earlier_ids, &mut orphan)).await
+                    Box::pin(self.recover(id, object, earlier_ids, &mut orphan)).await
                 }
             };
             orphan.error = outcome.err().map(|error| chain(&error).to_string()).unwrap_or_default();
@@ -129,7 +139,8 @@ impl Orphans {
 
     async fn recover(
         &mut self,
-        (mut head, manifest): (Head, Manifest),
+        id: DataId,
+        (head, manifest): (Head, Manifest),
         earlier_ids: Vec<DataId>,
         orphan: &mut Orphan,
     ) -> Result<(), OrphanError> {
@@ -148,8 +159,25 @@ impl Orphans {
             false => bucket,
         };
         let bucket = bucket.ok_or_else(|| OrphanError::NoBucket(name.clone()))?;
+        let is_locked = head.details.lock.is_some_and(|lock| lock.forbids_deletion(clock::unix_ms(), false));
+        if is_locked && bucket.record.lock.is_none() && !has_explicit_bucket {
+            return Err(OrphanError::NeedsLock(name));
+        }
+        let mut head = head.adapted_to(&bucket, &manifest.key);
         head.details.lock = head.details.lock.filter(|_| bucket.record.lock.is_some());
-        let mut change = self.objects.take_parts(&manifest, earlier_ids.into_iter().collect()).await?;
+        head.details.is_shared = false;
+        let is_detached = head.stored().all(|(data, _)| data != id);
+        let detached_manifest = GarbageRecord::new(&[id], 0);
+        if is_detached && self.objects.recover_lock(&bucket, &manifest.key, &head).await? {
+            return self.discard(&detached_manifest).await;
+        }
+        let mut change = match self.objects.take_parts(&manifest, earlier_ids.into_iter().collect()).await {
+            Err(ObjectError::NoUpload) if is_detached => self.copy_data(&mut head).await?,
+            result => result?,
+        };
+        if is_detached {
+            schedule_deletion(&detached_manifest, &mut change);
+        }
         let token = self.add_guard(&mut change)?;
         let suffix = format!(".recovered-{}", orphan.id);
         let name = bucket.name.clone();
@@ -161,6 +189,20 @@ impl Orphans {
             self.guard = guard_record.version;
         }
         Ok(())
+    }
+
+    /// Gives the head its own copy of data that belongs to another object. Returns the change that claims it.
+    async fn copy_data(&self, head: &mut Head) -> Result<Change, OrphanError> {
+        let permission = self.doctor.check_copyable(head).await;
+        permission.map_err(|status| OrphanError::Copy(status.message().to_owned()))?;
+        let reservation = self.objects.data.reserve(&self.objects.commits, head).await?;
+        let copy = reservation.relocate(head);
+        let result = self.objects.data.copy_raw(head, &copy).await;
+        result.map_err(|error| OrphanError::Copy(chain(&error).to_string()))?;
+        *head = copy;
+        let mut change = Change::default();
+        reservation.claim(&mut change);
+        Ok(change)
     }
 
     fn add_guard(&self, change: &mut Change) -> Result<Token, StoreError> {

@@ -36,8 +36,13 @@ async fn cluster_with_bucket(disks: usize, code: ErasureCode) -> TestCluster {
 fn head(block: Block) -> Bytes {
     let bytes = block.bytes as u64;
     let data_id = Bytes::copy_from_slice(&block.data.0);
-    let stored =
-        StoredData { data_id, bytes, block_bytes: 4 << 20, code: StoredCode::from(block.code).into() };
+    let stored = StoredData {
+        data_id,
+        bytes,
+        block_bytes: 4 << 20,
+        code: StoredCode::from(block.code).into(),
+        key_id: Bytes::new(),
+    };
     let details = Details { stored: vec![stored], ..Details::default() };
     Head { summary: HeadSummary { bytes, ..HeadSummary::default() }, details, inline: Bytes::new() }.encode()
 }
@@ -66,7 +71,7 @@ async fn examine(
     batch_ids_max: usize,
     throttle: Option<Throttle>,
 ) -> (Findings, CheckProgress) {
-    let doctor = Doctor::new(cluster.store.clone(), cluster.blocks.disks().clone());
+    let doctor = Doctor::new(cluster.store.clone(), cluster.blocks.disks().clone(), FeatureGate::open());
     let doctor = Doctor { batch_ids_max, recheck_delay: Duration::from_millis(10), ..doctor };
     let (sender, receiver) = watch::channel(CheckProgress::default());
     let findings = doctor.examine(throttle, sender).await.unwrap();

@@ -15,7 +15,13 @@ fn head(inline: &'static [u8]) -> Head {
         is_marker: true,
         is_reduced_redundancy: true,
     };
-    let stored = StoredData { data_id: Bytes::from_static(&[1; 16]), bytes: 9, block_bytes: 4, code: 1 };
+    let stored = StoredData {
+        data_id: Bytes::from_static(&[1; 16]),
+        bytes: 9,
+        block_bytes: 4,
+        code: 1,
+        key_id: Bytes::new(),
+    };
     let details = Details { stored: vec![stored], ..Details::default() };
     Head { summary, details, inline: Bytes::from_static(inline) }
 }

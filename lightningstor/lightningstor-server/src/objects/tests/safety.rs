@@ -1,6 +1,7 @@
 //! Tests tenant quotas, forward compatibility of records, and orphan recovery.
 
 use lightningstor_proto::v1::{Orphan, OrphanAction, ResolveOrphansRequest};
+use photon_runtime::feature_level::FeatureGate;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -144,7 +145,7 @@ async fn upload_completed_after_backup_is_recovered() {
     writes.extend(backup.into_iter().map(|record| Write::Put { key: record.key, value: record.value }));
     cluster.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 
-    let doctor = Doctor::new(cluster.store.clone(), cluster.blocks.disks().clone());
+    let doctor = Doctor::new(cluster.store.clone(), cluster.blocks.disks().clone(), FeatureGate::open());
     let search = async |action: OrphanAction| {
         let request =
             ResolveOrphansRequest { action: action.into(), is_all: true, ..ResolveOrphansRequest::default() };

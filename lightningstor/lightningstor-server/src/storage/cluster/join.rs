@@ -13,7 +13,7 @@ use metadata_store::{MetadataStore as _, Record, StoreError};
 use photon_runtime::{errors::chain, health::Condition};
 use tokio::{sync::Notify, time::sleep};
 
-use super::{Cluster, KnownDisk};
+use super::{Cluster, KnownDisk, View};
 use crate::{
     clock,
     metadata::{
@@ -107,8 +107,14 @@ impl DiskRegistrar {
     /// Waits until a healthy local disk is marked offline or failed although the leader reaches this process,
     /// a disk fails, or a failed disk is removed.
     async fn wait_for_disk_change(&self, failed: &[(DiskId, String)]) {
+        let mut views = self.cluster.views();
+        let is_removed = |view: &Arc<View>| failed.iter().any(|(disk, _)| !view.disks.contains_key(disk));
         loop {
-            self.leader_contact.notified().await;
+            // After the last disk is removed, there is no leader until this process registers a new one.
+            tokio::select! {
+                () = self.leader_contact.notified() => {}
+                _ = views.wait_for(is_removed) => return,
+            }
             let view = self.cluster.view();
             let has_changed = |disk: &LocalDisk| {
                 let Some(KnownDisk { record, .. }) = view.disks.get(&disk.id()) else { return false };
@@ -117,8 +123,7 @@ impl DiskRegistrar {
                     None => matches!(record.state, DiskState::Away | DiskState::Failed),
                 }
             };
-            let is_removed = |(disk, _): &(DiskId, String)| !view.disks.contains_key(disk);
-            if self.disks.iter().any(has_changed) || failed.iter().any(is_removed) {
+            if self.disks.iter().any(has_changed) {
                 return;
             }
         }

@@ -132,7 +132,13 @@ impl DataStore {
         }
         let block_bytes = u32::try_from(block_bytes).unwrap_or(u32::MAX);
         let data_id = Bytes::copy_from_slice(&data.0);
-        let stored = StoredData { data_id, bytes, block_bytes, code: StoredCode::from(code).into() };
+        let stored = StoredData {
+            data_id,
+            bytes,
+            block_bytes,
+            code: StoredCode::from(code).into(),
+            key_id: Bytes::new(),
+        };
         let stored = Some(UncommittedData { stored, intent: guard.finish() });
         let digests = reader.digests.finish();
         Ok(ReceivedData { bytes, digests, inline: Bytes::new(), stored, sealer })

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Data that is not claimed within this time is garbage: its upload was abandoned, or its process exited.
-const INTENT_TTL_S: u64 = 24 * 3_600;
+pub(crate) const INTENT_TTL_S: u64 = 24 * 3_600;
 /// How often a running upload renews its intent.
 const RENEW_INTERVAL: Duration = Duration::from_secs(INTENT_TTL_S / 4);
 /// How long a spare intent may be used. An upload fails if its intent is gone, for example after a metadata

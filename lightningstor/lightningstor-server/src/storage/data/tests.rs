@@ -17,7 +17,7 @@ use crate::{
 fn object_with_maximum_parts_is_released_by_one_write() {
     let stored = |number: u16| {
         let data_id = [[0xff; 14].as_slice(), &number.to_be_bytes()].concat().into();
-        StoredData { data_id, bytes: 5 << 30, block_bytes: 4 << 20, code: 2 }
+        StoredData { data_id, bytes: 5 << 30, block_bytes: 4 << 20, code: 2, key_id: Bytes::new() }
     };
     let details = Details { stored: (1..=PART_NUMBER_MAX).map(stored).collect(), ..Details::default() };
     let head = Head { summary: HeadSummary::default(), details, inline: Bytes::new() };
@@ -72,7 +72,8 @@ fn pieces_end_on_chunk_boundaries() {
     {
         let bytes = block_bytes as u64;
         let block_bytes = u32::try_from(block_bytes).unwrap();
-        let stored = StoredData { data_id: vec![1; 16].into(), bytes, block_bytes, code: 0 };
+        let stored =
+            StoredData { data_id: vec![1; 16].into(), bytes, block_bytes, code: 0, key_id: Bytes::new() };
         let details = Details { stored: vec![stored], ..Details::default() };
         let head = Head { summary: HeadSummary::default(), details, inline: Bytes::new() };
         let parts: Vec<_> = pieces(&head, 0..bytes).map(|(_, part)| part).collect();
@@ -85,7 +86,7 @@ fn pieces_end_on_chunk_boundaries() {
 proptest! {
     #[test]
     fn pieces_cover_exactly_the_range(sizes in prop::collection::vec(1_u64..50, 1..5), from in 0_u8..200, length in 0_u8..200) {
-        let stored = |(number, bytes): (u8, &u64)| StoredData { data_id: vec![number; 16].into(), bytes: *bytes, block_bytes: 7, code: 0 };
+        let stored = |(number, bytes): (u8, &u64)| StoredData { data_id: vec![number; 16].into(), bytes: *bytes, block_bytes: 7, code: 0, key_id: Bytes::new() };
         let details = Details { stored: (0..).zip(&sizes).map(stored).collect(), ..Details::default() };
         let head = Head { summary: HeadSummary::default(), details, inline: Bytes::new() };
         // The location of each byte: its data ID, block number and offset.

@@ -107,6 +107,10 @@ impl LocalDisk {
         if is_moved && self.was_deleted(block.data) {
             return Err(DiskError::Deleted);
         }
+        if !is_moved {
+            // A restore can bring deleted data back.
+            self.recent_deletions.lock().remove(&block.data);
+        }
         self.disk.write(block, data).await.map_err(|error| self.count_error(error.into()))?;
         // The data may have been deleted during the write.
         if is_moved && self.was_deleted(block.data) {
@@ -203,7 +207,7 @@ impl LocalDisk {
     }
 
     pub(crate) fn was_deleted(&self, data: DataId) -> bool {
-        self.recent_deletions.lock().contains_key(&data)
+        self.recent_deletions.lock().get(&data).is_some_and(|since| since.elapsed() < DELETION_TTL)
     }
 }
 

@@ -85,7 +85,7 @@ fn finding(location: impl Into<String>, problem: impl Into<String>, advice: impl
 }
 
 fn unreadable(location: String) -> Finding {
-    let advice = "bring back any unreachable disks; after a restore, see: photon storage orphan list";
+    let advice = "bring back any unreachable disks, or run: photon restore BACKUP --bucket NAME";
     finding(location, "cannot be read: too few shards or replicas are available", advice)
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn run(presign: Presign, client: &LightningStor, output: Output
     });
     let response = client.access_keys().create_scoped_access_key(request).await;
     let CreatedKey { endpoint, region, access_key, secret_key } =
-        response.context("could not create a key for the URL")?.into_inner().into();
+        CreatedKey::new(client, response.context("could not create a key for the URL")?.into_inner());
     let s3 =
         open(Account { endpoint, region, access_key, secret_key, session_token: None }, &Trusted::System)?;
     let url = s3.presign(ObjectRef::new(bucket, key), presign.expires_in)?;

@@ -1,0 +1,121 @@
+//! Object data as it is stored, for backups and restores. Nothing is decrypted.
+//!
+//! A version that is added to a running cloud gets new data IDs, because its old ones may be garbage or
+//! belong to another object.
+
+use bytes::Bytes;
+use lightningstor_extents::DataId;
+use metadata_store::{Compare, Write};
+use uuid::Uuid;
+
+use super::{DataStore, intents::INTENT_TTL_S, put_garbage};
+use crate::{
+    clock,
+    commits::{Change, CommitError, Commits},
+    metadata::{
+        head::{Head, StoredCode, StoredData},
+        keys,
+        records::GarbageRecord,
+    },
+    storage::{
+        blocks::{Block, BlockError, Blocks},
+        encryption::sealed_bytes,
+        placement::ErasureCode,
+    },
+};
+
+/// One write intent for all parts of an object.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    pub(crate) intent: Compare,
+    pub(crate) ids: Vec<DataId>,
+    pub(crate) code: StoredCode,
+}
+
+impl Reservation {
+    /// Returns the head with the reserved data IDs.
+    pub(crate) fn relocate(&self, head: &Head) -> Head {
+        let mut relocated = head.clone();
+        relocated.details.is_shared = false;
+        for (stored, id) in relocated.details.stored.iter_mut().zip(&self.ids) {
+            if head.details.encryption.is_some() {
+                stored.key_id = stored.key_context().clone();
+            }
+            stored.data_id = Bytes::copy_from_slice(&id.0);
+            stored.set_code(self.code);
+        }
+        relocated
+    }
+
+    /// Makes `change` remove the intent. The commit fails if the data has been garbage-collected.
+    pub(crate) fn claim(&self, change: &mut Change) {
+        change.compares.push(self.intent.clone());
+        change.writes.push(Write::Delete { key: self.intent.key.clone() });
+    }
+}
+
+impl StoredData {
+    /// The ID from which the encryption key is derived.
+    pub(crate) fn key_context(&self) -> &Bytes {
+        if self.key_id.is_empty() { &self.data_id } else { &self.key_id }
+    }
+}
+
+impl Head {
+    /// All blocks in order, with their stored sizes.
+    pub(crate) fn raw_blocks(&self) -> Vec<Block> {
+        let mut blocks = Vec::new();
+        for (data, stored) in self.stored() {
+            let block_bytes = stored.block_bytes.max(1) as usize;
+            for (number, start) in (0..).zip((0..stored.bytes).step_by(block_bytes)) {
+                let bytes = usize::try_from(stored.bytes - start).unwrap_or(usize::MAX).min(block_bytes);
+                let bytes = if self.details.encryption.is_some() { sealed_bytes(bytes) } else { bytes };
+                blocks.push(Block { data, number, code: stored.code().into(), bytes });
+            }
+        }
+        blocks
+    }
+
+    /// Whether the blocks of two heads of the same version have the same content.
+    pub(crate) fn has_same_blocks(&self, other: &Self) -> bool {
+        let is_encrypted = self.details.encryption.is_some();
+        let layout = |stored: &StoredData| {
+            (stored.bytes, stored.block_bytes, is_encrypted.then(|| stored.key_context().clone()))
+        };
+        self.details.encryption == other.details.encryption
+            && self.details.stored.iter().map(layout).eq(other.details.stored.iter().map(layout))
+    }
+}
+
+impl DataStore {
+    pub(crate) fn blocks(&self) -> &Blocks {
+        &self.blocks
+    }
+
+    /// Commits a write intent for a copy of the head's data. It is not renewed, so it allows for the size.
+    pub(crate) async fn reserve(&self, commits: &Commits, head: &Head) -> Result<Reservation, CommitError> {
+        let new_id = || DataId(Uuid::now_v7().into_bytes());
+        let mut ids = vec![new_id()];
+        ids.resize_with(head.details.stored.len().max(1), new_id);
+        let key = keys::garbage(clock::unix_s() + INTENT_TTL_S + (head.summary.bytes >> 20), ids[0]);
+        let record = GarbageRecord { is_pending: true, ..GarbageRecord::new(&ids, 0) };
+        let writes = vec![put_garbage(&key, &record)];
+        let version = commits.commit(Change { writes, ..Change::default() }).await?;
+        Ok(Reservation { intent: Compare { key, version }, ids, code: self.blocks.code().into() })
+    }
+
+    /// Writes a block. It is replicated if the cloud no longer uses its erasure code.
+    pub(crate) async fn write_raw(&self, block: Block, data: &Bytes) -> Result<(), BlockError> {
+        let code = if self.blocks.code() == block.code { block.code } else { ErasureCode::Copies };
+        self.blocks.write(Block { code, ..block }, data).await
+    }
+
+    /// Copies the data of `source` to the IDs of its relocated head.
+    pub(crate) async fn copy_raw(&self, source: &Head, target: &Head) -> Result<(), BlockError> {
+        for (from, to) in source.raw_blocks().into_iter().zip(target.raw_blocks()) {
+            let data = self.blocks.read(from, 0..from.bytes).await?;
+            self.write_raw(to, &data).await?;
+        }
+        Ok(())
+    }
+}
