@@ -53,7 +53,9 @@ pub(super) async fn missing(source: &Source<'_>, mode: Mode<'_>) -> Result<Vec<G
         Mode::NewHost => {
             let if_worker = |node: serde_json::Value| (node["record"]["voter"] != true).then_some(node);
             let workers = read(source.records, "/photon/machines/", if_worker).await?;
-            survey.unchecked.extend(workers.keys().map(|key| last_segment(key).to_owned()));
+            survey.unchecked.extend(
+                workers.values().filter_map(|node| Some(node["record"]["name"].as_str()?.to_owned())),
+            );
             // Those that count as lost have no such record.
             let hosts = read(source.records, "/plasmavmc/hosts/", Some).await?;
             survey.unchecked.retain(|node| hosts.keys().any(|key| last_segment(key) == node));
@@ -100,7 +102,7 @@ pub(super) async fn restore_all(source: &Source<'_>, cloud: &Cloud<'_>) -> Resul
     }
     // A voter need not run instances.
     let candidates = nodes.urls.keys().map(String::as_str).filter(|node| !survey.unchecked.contains(*node));
-    let successor = candidates.max_by_key(|node| *node == cloud.node()).unwrap_or(cloud.node());
+    let successor = candidates.max_by_key(|node| *node == cloud.node()).unwrap_or_else(|| cloud.node());
     for unit in units.iter().filter(|unit| !survey.unchecked.contains(&unit.node)) {
         let node = if nodes.urls.contains_key(&unit.node) { &unit.node } else { successor };
         let plan = survey.plan(unit, node);

@@ -36,7 +36,7 @@ pub(super) async fn send(
     let (sender, requests) = mpsc::channel(1);
     let feed = async {
         match Box::pin(feed(sender, reader, spec, disks)).await {
-            // The node has ended the call, whose status has the reason.
+            // The call has failed, and its status has the reason.
             Err(error) if error.is::<mpsc::SendError>() => Ok(()),
             result => result,
         }

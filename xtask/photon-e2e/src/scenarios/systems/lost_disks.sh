@@ -16,7 +16,7 @@ head -c 4M /dev/urandom > random.raw
 photon image import random.raw --name random
 photon image import guest/disk.qcow2 --name small
 photon vm volume create data --image random --size 4M
-photon vm volume import random.raw --name spare --node n2
+photon vm volume import random.raw spare --node n2
 photon vm launch small web --memory 128M --volume data --node n1
 photon vm launch small db --memory 128M --node n2 --pool fast --disk 1G
 photon vm launch random secure --memory 128M --node n2 --firmware uefi --tpm --no-network
