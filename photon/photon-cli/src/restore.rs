@@ -115,7 +115,6 @@ pub(crate) async fn run(restore: Restore, servers: Servers) -> Result<()> {
     let backup = Box::pin(backup::open(&workspace, &restore.backup, name, &restore.access)).await?;
     let manifest = &backup.archive.manifest;
     remark(&format!("using backup {} of {}", manifest.name, format_time(manifest.created_unix_ms)));
-    gaps::print("This backup could not read:", &backup.summary.gaps);
     match restore.only.name() {
         Some(name) => Box::pin(single::run(&workspace, &backup, &restore, name)).await,
         None if is_in_place => Box::pin(in_place::run(&workspace, &backup, &restore)).await,

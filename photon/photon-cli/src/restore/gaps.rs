@@ -11,6 +11,7 @@ use crate::{
 
 /// Maximum number of gaps to print. Further ones are only counted.
 const PRINTED_MAX: usize = 200;
+pub(super) const UNSAVED: &str = "This backup could not read:";
 
 /// Lists the data that neither the backup nor the disks have. Changes nothing.
 pub(super) async fn check(source: &Source<'_>, mode: Mode<'_>, restore: &Restore) -> Result<Vec<Gap>> {
@@ -24,6 +25,13 @@ pub(super) async fn check(source: &Source<'_>, mode: Mode<'_>, restore: &Restore
             };
             gaps.push(Gap::new(subject.unwrap_or(damage.path), damage.reason));
         }
+    }
+    // A disk consists of many files.
+    gaps.dedup_by(|next, first| next.subject == first.subject);
+    match mode {
+        Mode::NewHost => gaps.extend_from_slice(source.unsaved),
+        // The running cloud may still have this data.
+        Mode::InPlace(_) => print(UNSAVED, source.unsaved),
     }
     print("The backup lacks:", &gaps);
     // An archive never has data, and restoring it is the first step of a recovery from replicas.

@@ -146,7 +146,6 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
          the same command again"
     );
     adopt_moved(&live, journal.volumes).await?;
-    transfer.rejoin().await.context(UNFINISHED)?;
     let gaps = gaps::fill(&source, &cloud).await.context(UNFINISHED)?;
 
     let exceptions: String = skipped.into_keys().flat_map(|name| [", except for ", name]).collect();

@@ -5,7 +5,7 @@ use photon_up::admin::Workspace;
 
 use super::SINGLE_NODE_NAME;
 use crate::{
-    backup::{archive::Archive, repository::Reader, source::Opened, stores::Stores},
+    backup::{archive::Archive, repository::Reader, scope::Gap, source::Opened, stores::Stores},
     context::Context,
 };
 
@@ -15,6 +15,8 @@ pub(crate) struct Source<'a> {
     pub(crate) archive: &'a Archive,
     /// `None` for an archive, which has only metadata.
     pub(crate) reader: Option<&'a Reader>,
+    /// The data that was unreadable when the backup was taken.
+    pub(super) unsaved: &'a [Gap],
     /// A scratch database with the backup's records of all services, whatever their backend.
     pub(crate) records: &'a Stores<'a>,
 }
@@ -46,7 +48,19 @@ pub(crate) struct Selection {
 
 impl<'a> Source<'a> {
     pub(super) fn new(workspace: &'a Workspace, backup: &'a Opened, records: &'a Stores<'a>) -> Self {
-        Self { workspace, archive: &backup.archive, reader: backup.reader.as_ref(), records }
+        Self {
+            workspace,
+            archive: &backup.archive,
+            reader: backup.reader.as_ref(),
+            unsaved: &backup.summary.gaps,
+            records,
+        }
+    }
+
+    /// Whether the backup's tree has this directory.
+    pub(super) async fn has_dir(&self, name: &str) -> Result<bool> {
+        let Some(reader) = self.reader else { return Ok(false) };
+        Ok(reader.entry(name).await?.is_some())
     }
 }
 

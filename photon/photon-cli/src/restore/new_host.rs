@@ -30,6 +30,8 @@ use crate::{
 
 /// Records that describe the lost nodes.
 const STALE_PREFIXES: [&str; 2] = ["/control/problems/", "/control/maintenance/"];
+const UNCHECKED_OBJECTS: &str =
+    " The objects on its old disks are not checked; once it runs: photon storage doctor";
 const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup.";
 
 pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restore) -> Result<()> {
@@ -79,7 +81,10 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
 
     let mut hints = [START_HINT, REVOCATIONS_HINT, ORPHANS_HINT].map(str::to_owned).to_vec();
     hints.extend(replication::hint(&paused));
-    let success = format!("This node has the cloud as it was at {time}.");
+    let mut success = format!("This node has the cloud as it was at {time}.");
+    if !source.has_dir("objects").await? {
+        success.push_str(UNCHECKED_OBJECTS);
+    }
     gaps::conclude(&gaps, restore.allow_incomplete || source.reader.is_none(), &success, &hints)
 }
 

@@ -55,12 +55,7 @@ pub(super) async fn plan(
 ) -> Result<Vec<String>> {
     let mut nodes = Editor::new(source.records.open(NAMESPACE.prefix).await?).machines().await?;
     nodes.retain(|node| node.name != name);
-    let has_data = match source.reader {
-        Some(reader) => {
-            reader.entry("objects").await?.is_some() || reader.entry("instances").await?.is_some()
-        }
-        None => false,
-    };
+    let has_data = source.has_dir("objects").await? || source.has_dir("instances").await?;
     let stays = async |node: &Machine| match workers {
         _ if node.voter || Some(node.address) == address => false,
         Workers::Auto if has_data => {
@@ -70,7 +65,7 @@ pub(super) async fn plan(
         _ => workers != Workers::Remove,
     };
     let mut lost = Vec::new();
-    for (node, stays) in nodes.iter().zip(join_all(nodes.iter().map(|node| stays(node))).await) {
+    for (node, stays) in nodes.iter().zip(join_all(nodes.iter().map(&stays)).await) {
         if stays {
             remark(&format!("worker {} stays in the cloud, with its disks and instances", node.name));
         } else {

@@ -55,6 +55,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
     let source = Source::new(workspace, backup, &scratch);
     Box::pin(transfer::load(&source)).await?;
+    gaps::print(gaps::UNSAVED, source.unsaved);
     let options = &restore.only;
     let project = match &options.project {
         Some(project) => Some(resolve_project(&scratch, &live, project).await?),

@@ -189,16 +189,6 @@ impl Transfer<'_> {
         self.live.admin.snapshot("flaredb", "restore", &self.workspace.path(PREPARED_SNAPSHOT))
     }
 
-    /// Returns the records that `split` took out to the scratch database.
-    pub(super) async fn rejoin(&self) -> Result<()> {
-        for service in SERVICES.into_iter().filter(|service| *self.live.store_for(*service) != Store::Flaredb)
-        {
-            self.scratch.delete_namespace(service).await?;
-            dump::load(&self.dump_file(service), &*self.scratch.open(service.prefix).await?).await?;
-        }
-        Ok(())
-    }
-
     fn skip_reason(
         &self,
         archive: &Archive,

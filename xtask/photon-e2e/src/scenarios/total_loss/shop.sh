@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../scripts/lan.sh"
 . "$(dirname "$0")/data.sh"
 
+photon() { on "$node" "$@"; }
 # s3 KEY CURL_ARGUMENTS...
 s3() { at pc curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' --user "$@"; }
 shop() {
@@ -39,11 +40,12 @@ spawn minio MINIO_ROOT_USER=minio MINIO_ROOT_PASSWORD=minio-secret MINIO_UPDATE=
     nsenter --net=/run/netns/far stores/bin/minio server --quiet --address 198.51.100.7:9000 minio
 eventually s3 minio:minio-secret -X PUT http://198.51.100.7:9000/offsite
 
+node=n1
 host=192.168.1.10
 up
 cp n1/pki/ca.crt .
 type_tutorial
-photon storage bucket versioning shop enable
+photon storage bucket versioning shop on
 head -c 50000 /dev/urandom > draft
 photon storage object put draft shop/index.html
 echo 'The shop is still open' > page
@@ -71,14 +73,14 @@ stop n1 TERM
 ip link delete eth0
 rm -r n1 n1.toml guest
 
+node=n2
 host=192.168.1.11
 namespace n2
 cable n2 11
 started=$SECONDS
-on n2 restore s3://offsite/cloud --data n2 --address $host "${minio[@]}"
+photon restore s3://offsite/cloud --data n2 --address $host "${minio[@]}"
 echo "the restore took $((SECONDS - started)) s" >> notes
 up_at n2
-photon() { on n2 "$@"; }
 
 is_open
 (($(serial) > old_serial))
