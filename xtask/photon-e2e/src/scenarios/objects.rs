@@ -26,8 +26,9 @@ use anyhow::{Context as _, Result, ensure};
 
 pub(super) use self::{
     applications::{
-        applications_work_with_scoped_keys_acls_and_proxies, backups_restore_every_kind_of_object,
-        import_keeps_protection_and_replaces_lost_data, replication_protects_the_target,
+        applications_work_with_scoped_keys_acls_and_proxies, import_keeps_protection_and_replaces_lost_data,
+        newer_objects_are_recovered_after_a_restore, objects_are_restored_after_losing_all_disks,
+        one_bucket_is_restored_with_every_kind_of_object, replication_protects_the_target,
         replication_to_minio_converges_after_kills,
     },
     delta::concurrent_delta_lake_commits_are_not_lost,

@@ -14,7 +14,20 @@ pub(in crate::scenarios) async fn applications_work_with_scoped_keys_acls_and_pr
     script(run, "objects/applications/clients.sh").await
 }
 
-pub(in crate::scenarios) async fn backups_restore_every_kind_of_object(run: Run) -> Result<()> {
+pub(in crate::scenarios) async fn one_bucket_is_restored_with_every_kind_of_object(run: Run) -> Result<()> {
+    backup_case(run, "bucket").await
+}
+
+pub(in crate::scenarios) async fn objects_are_restored_after_losing_all_disks(run: Run) -> Result<()> {
+    backup_case(run, "host").await
+}
+
+pub(in crate::scenarios) async fn newer_objects_are_recovered_after_a_restore(run: Run) -> Result<()> {
+    backup_case(run, "newer").await
+}
+
+async fn backup_case(run: Run, case: &str) -> Result<()> {
+    fs::write(run.dir.join("case"), case)?;
     symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
     script(run, "objects/applications/backup.sh").await
 }

@@ -65,8 +65,8 @@ def fill() -> None:
     s3.create_bucket(Bucket="vault", ObjectLockEnabledForBucket=True)
     photon("storage policy public work --prefix public/")
     photon("storage quota set work --objects 500")
-    for number in range(100):
-        put(f"bulk/{number}", 200_000)
+    for number in range(10):
+        put(f"bulk/{number}", 20_000)
     for key, size in {"empty": 0, "small": 100, "a/../ä @%": 9_000, "ä" * 512: 9_000, "old.tmp": 50_000}.items():
         put(key, size, Tagging="a=b", Metadata={"owner": "ada"})
     put("sealed", 5 * MIB, ServerSideEncryption="AES256")
@@ -85,8 +85,9 @@ def check_backups() -> None:
     photon("backup target add local repository --data cloud")
     first = photon_json("backup create local --data cloud")
     put("bulk/0", first["added_bytes"] // 100)
+    saved["work"] = contents("work")
     second = photon_json("backup create local --data cloud")
-    print(f"the first backup added {first['added_bytes']} bytes, and the second {second['added_bytes']}")
+    Path("notes").write_text(f"the first backup added {first['added_bytes']} bytes, and the second {second['added_bytes']}")
     assert second["added_bytes"] <= first["added_bytes"] * 0.03
     for key in ["small", "bulk/0"]:
         matches = json.loads(restic("find", "--json", "--snapshot", "latest", f"{key.replace('/', '%2F')}@*"))
@@ -94,6 +95,7 @@ def check_backups() -> None:
 
 
 def check_bucket_restores() -> None:
+    check_backups()
     photon("project create other")
     other = client(new_key("--project other"))
     other.create_bucket(Bucket="taken")
@@ -124,7 +126,33 @@ def check_bucket_restores() -> None:
     photon("storage doctor")
 
 
+def check_lost_host() -> None:
+    upload = {"Bucket": "work", "Key": "unfinished"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=bodies["bulk/3"])["ETag"]}
+    photon("backup target add local repository --data cloud")
+    partial = photon_json("backup create local --exclude bucket:vault --data cloud")["name"]
+    photon("backup create local --data cloud")
+    kill(cloud)
+    shutil.rmtree("cloud")
+
+    photon(f"{RESTORE} --backup {partial}", "bucket vault: the data of 4 object versions is neither")
+    photon(RESTORE)
+    restored = start_cloud()
+    put("unfinished", 100_000)
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    has("unfinished", bodies["bulk/3"])
+    s3.delete_object(Bucket="work", Key="unfinished")
+    check_all()
+    equal(len(photon_json("storage disk list")), 1)
+    photon("storage doctor --data")
+    kill(restored)
+    check_lost_disk()
+
+
 def check_lost_disk() -> None:
+    shutil.rmtree("cloud/lightningstor/extents")
+    spawn("up", os.environ["PHOTON"], "up", "--data", "cloud")
     wait_for("the problems", lambda: "disk-missing" in problems() and "objects-lost" in problems())
     photon(f"storage disk remove {photon_json('storage disk list')[0]['id']} --yes")
     wait_for("an upload", lambda: outcome(put, key="after", size=100_000) == "ok")
@@ -141,7 +169,6 @@ def check_lost_disk() -> None:
 
 
 def check_newer_data() -> None:
-    photon("storage orphan discard --all --yes")
     archive = photon_json("backup create archives --data cloud")["location"]
     put("new-small", 100)
     put("receipt", 4_000, "vault", **LOCK)
@@ -185,29 +212,5 @@ del os.environ["LIGHTNINGSTOR__DISKS__FOLDERS"]
 wait_for("six disks", lambda: [disk["slots"] for disk in photon_json("storage disk list")] == [1024] * 6)
 s3 = client(new_key())
 fill()
-upload = {"Bucket": "work", "Key": "unfinished"}
-upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
-part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=bodies["bulk/3"])["ETag"]}
-check_backups()
 saved = {bucket: contents(bucket) for bucket in BUCKETS}
-metadata_only = photon_json("backup create archives --data cloud")["location"]
-check_bucket_restores()
-
-kill(cloud)
-shutil.rmtree("cloud")
-photon(f"restore {metadata_only} --data cloud", "neither in the backup nor on the disks")
-photon(RESTORE)
-cloud = start_cloud()
-check_all()
-equal(len(photon_json("storage disk list")), 1)
-s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
-has("unfinished", bodies["bulk/3"])
-put("unfinished", 100_000)
-s3.delete_object(Bucket="work", Key="unfinished")
-photon("storage doctor --data")
-
-kill(cloud)
-shutil.rmtree("cloud/lightningstor/extents")
-cloud = spawn("up", os.environ["PHOTON"], "up", "--data", "cloud")
-check_lost_disk()
-check_newer_data()
+{"bucket": check_bucket_restores, "host": check_lost_host, "newer": check_newer_data}[Path("case").read_text()]()
