@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     net::{IpAddr, SocketAddr},
     path::Path,
 };
@@ -93,7 +94,6 @@ pub struct Account {
     pub bandwidth_drops: u64,
 }
 
-#[derive(Debug)]
 pub(crate) struct IsolationMaps {
     closed: LpmTrie<MapData, [u8; 24], [u8; 1]>,
     policies: HashMap<MapData, [u8; 4], [u8; 36]>,
@@ -102,6 +102,12 @@ pub(crate) struct IsolationMaps {
     tunnel_source: Array<MapData, [u8; 16]>,
     /// The contents of the maps, if known.
     written: Option<Isolation>,
+}
+
+impl fmt::Debug for IsolationMaps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IsolationMaps").field("written", &self.written).finish_non_exhaustive()
+    }
 }
 
 impl IsolationMaps {

@@ -44,4 +44,7 @@ pub use self::{
 
 // Released names.
 #[doc(hidden)]
-pub use self::{Disposition as Outcome, Inspector as Look, TestRun as Trial};
+pub use self::{Disposition as Fate, Inspector as Look, TestRun as Trial};
+
+// The API check skips hidden names.
+const _: Option<(&Fate, &Look, &Trial)> = None;
