@@ -173,6 +173,7 @@ pub(crate) async fn run(Backup { data, command }: Backup, servers: Servers, outp
 
 async fn create_manual(cloud: &Cloud<'_>, arguments: Create, output: Output) -> Result<()> {
     let Create { destination, scope, access } = arguments;
+    ensure_not_restoring(cloud.workspace)?;
     let Some(target) = cloud.control.find_target(&destination).await? else {
         announce_archive(&destination, scope.is_everything())?;
         let dir = Location::parse(&destination, &access.s3)?;

@@ -159,6 +159,7 @@ fn first_run_request(schedule: &BackupSchedule, target: Option<BackupTarget>) ->
 /// Adds or replaces a schedule, once a first backup has shown that the settings work.
 pub(super) async fn set(cloud: &Cloud<'_>, settings: Settings, output: Output) -> Result<()> {
     ensure!(!settings.every.is_zero(), Misuse("--every must be longer than 0".to_owned()));
+    super::ensure_not_restoring(cloud.workspace)?;
     let target = cloud.control.find_target(&settings.destination).await?;
     if !target.as_ref().is_some_and(target::has_repository) {
         super::announce_archive(

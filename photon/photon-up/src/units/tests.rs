@@ -73,8 +73,18 @@ fn worker_has_units_for_renewal_and_promotion() {
     let [path, service] = promotion(&paths, &binaries);
     assert!(service.1.contains(&format!("up --install --data {}\n", paths.data.display())), "{}", service.1);
     let [trigger, update] = migrations(&paths, &binaries);
-    let units =
-        [path, service, trigger, update, ("photon-join.service", join_unit), (TARGET, target().to_owned())];
+    let [_guests, timer, due, backup] = maintenance(&paths, &layout, &binaries);
+    let units = [
+        path,
+        service,
+        trigger,
+        update,
+        timer,
+        due,
+        backup,
+        ("photon-join.service", join_unit),
+        (TARGET, target().to_owned()),
+    ];
     units.iter().for_each(|(name, text)| fs::write(dir.path().join(name), text).unwrap());
     let files = units.map(|(name, _)| format!("./{name}"));
     let args: Vec<_> = ["verify"].into_iter().chain(files.iter().map(String::as_str)).collect();
