@@ -27,8 +27,6 @@ const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// A voter's control component. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Control {
-    /// Returns `Unavailable` until the namespace is open.
-    pub(crate) store: Arc<dyn MetadataStore>,
     pub(crate) backups: backups::Backups,
     pub(crate) notifications: notifications::Notifications,
     pub(crate) problems: problems::Monitor,
@@ -49,7 +47,7 @@ impl Control {
             problems.rounds(),
             context,
         );
-        Ok(Self { notifications, store, backups, problems })
+        Ok(Self { backups, notifications, problems })
     }
 }
 

@@ -20,3 +20,7 @@ pub(super) async fn problems_of_nodes_are_reported(run: Run) -> Result<()> {
 pub(super) async fn problems_of_an_upgrade_are_reported(run: Run) -> Result<()> {
     script(run, "problems/upgrade.sh").await
 }
+
+pub(super) async fn notifications_outlive_their_sender_and_the_quorum(run: Run) -> Result<()> {
+    script(run, "problems/delivery.sh").await
+}

@@ -33,6 +33,7 @@ pub(super) fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (name, facts) in evidence.nodes {
         let Err(reason) = facts else { continue };
         findings.mark_unknown(&source(name));
+        findings.mark_unknown(&clock_source(name));
         let is_listed = evidence.processes.iter().any(|row| {
             row.service() == "photon-join" && node_of(row) == name && row.health == Health::NoAnswer
         });
@@ -42,7 +43,12 @@ pub(super) fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     by_clock.sort_by_key(|node| node.clock_offset_ms);
     let Some(median) = by_clock.get(by_clock.len() / 2) else { return findings.mark_unknown(RECORDS) };
     for node in &by_clock {
-        let problems = [check_clock(node, median), check_disk(node), check_certificate(node)];
+        if by_clock.len() == 1 && evidence.nodes.len() > 1 {
+            // There is no other clock to compare with.
+            findings.mark_unknown(&clock_source(&node.name));
+        }
+        findings.add(&clock_source(&node.name), check_clock(node, median));
+        let problems = [check_disk(node), check_certificate(node)];
         findings.add(&source(&node.name), problems.into_iter().flatten());
     }
     findings.add(RECORDS, check_backup(evidence, median.inspection.unix_ms));
@@ -60,6 +66,10 @@ fn node_of(row: &ProcessRow) -> &str {
 
 fn source(node: &str) -> String {
     format!("node/{node}")
+}
+
+fn clock_source(node: &str) -> String {
+    format!("clock/{node}")
 }
 
 fn check_clock(node: &NodeFacts, median: &NodeFacts) -> Option<Problem> {

@@ -101,6 +101,7 @@ fn dead_node_is_one_problem_and_its_checks_are_unknown() {
     cloud.power_off("b");
     cloud.processes[3].health = Health::NotReady;
     assert_eq!(cloud.summary(), "error node/b, error node/c, error quorum/lost");
+    assert!(cloud.evaluate().unknown.contains("clock/a"));
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn findings(observation: char) -> Findings {
 fn replay(tracker: &mut Tracker, observations: &str) -> String {
     let step = |observation| {
         tracker.update(&findings(observation), STEP, 1_000);
-        tracker.announced().first().map_or(".".to_owned(), |problem| problem.severity[..1].to_owned())
+        tracker.announced().first().and_then(|problem| problem.severity.chars().next()).unwrap_or('.')
     };
     observations.chars().map(step).collect()
 }
