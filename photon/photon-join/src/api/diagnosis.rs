@@ -1,4 +1,4 @@
-//! `Nodes.Diagnose`: the latest report of the control component, and the state of migrations.
+//! `Nodes.Diagnose`: a report of the control component, and the state of migrations.
 
 use std::{
     fs,
@@ -27,7 +27,7 @@ impl Api {
         {
             return Ok(diagnosis.clone());
         }
-        let (report, backends) = tokio::join!(self.control()?.problems.report(false), self.backends());
+        let (report, backends) = tokio::join!(self.control()?.problems.report(true), self.backends());
         let report = report?;
         let diagnosis = Diagnosis {
             processes: report.processes.iter().map(process_from_row).collect(),

@@ -4,11 +4,22 @@
 . "$(dirname "$0")/rounds.sh"
 . "$(dirname "$0")/../scripts/clocks.sh"
 
+# A learner cannot request its vote while its own client port is blocked.
+join_as_learner() {
+    namespace n3
+    cable n3 12
+    n1/bin/chainfire member add --learner https://192.168.1.12:7401
+    block n3 input 'iif lo tcp dport 2379' 'reject with tcp reset'
+    own_clock n3
+    up_at n3 --name n3 --join "$(join_token --voter)"
+    real_clock
+}
+
 up
 join 2 --voter
-own_clock n3
-join 3 --voter
-real_clock
+add_channels
+round votes
+
 eventually prints 'tolerates 1 failure' eval 'photon status 2>&1'
 eventually disks_are_settled 3
 photon dns zone create signed.test
@@ -17,10 +28,8 @@ photon net encryption off
 photon net create shop --subnet 10.1.0.0/24
 guest a n1 default shop 10.1.0.10
 guest b n3 default shop 10.1.0.11
-add_channels
 observer=n2
 
 round nodes
 round outage
-round votes
 round clocks

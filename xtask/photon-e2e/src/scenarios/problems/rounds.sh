@@ -58,7 +58,9 @@ cause() {
 }
 expect_beginning() {
     eventually notified_at began
-    echo "$kind: $(($(notified_at began) - ${caused_at[$kind]})) s" >> delays
+    local delay=$(($(notified_at began) - ${caused_at[$kind]}))
+    # A problem of the setup may have been notified before its round.
+    ((delay < 0)) || echo "$kind: $delay s" >> delays
     eventually appears
 }
 remedy() { eval "$remedy"; }
@@ -105,10 +107,10 @@ unconfigure() {
     restart "$1"
 }
 
-# block NODE HOOK MATCH
+# block NODE HOOK MATCH [VERDICT]
 block() {
     at "$1" nft add table inet fault
     at "$1" nft "add chain inet fault drops { type filter hook $2 priority 0; }"
-    at "$1" nft "add rule inet fault drops $3 drop"
+    at "$1" nft "add rule inet fault drops $3 ${4:-drop}"
 }
 unblock() { at "$1" nft delete table inet fault; }
