@@ -63,7 +63,7 @@ impl UnitEvent {
             Event::Migrated => {
                 Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
-            Event::Ended => self.record_exit().and(self.stop_removed_node()),
+            Event::Ended => self.stop_removed_node().and_then(|()| self.record_exit()),
             Event::StopGuests => {
                 guests::shut_down(&self.file, || false);
                 Ok(())

@@ -1,7 +1,5 @@
 //! The control API for nodes, which `photon-join` serves.
 
-use std::net::IpAddr;
-
 use anyhow::Result;
 use photon_join::cloud::nodes_client::NodesClient;
 use photon_up::layout::JoinService;
@@ -11,12 +9,6 @@ use super::{
     failover::{choose, is_forwarded, join_endpoints, roster, url},
 };
 use crate::{context::Context, failure::Misuse};
-
-/// Returns a client for the node at `address`.
-pub(crate) fn client_for_node(context: &Context, address: IpAddr) -> Result<NodesClient<AuthChannel>> {
-    let endpoint = url(address, JoinService::USUAL.port);
-    Ok(NodesClient::new(Credentials::read(context)?.channel(&endpoint)?))
-}
 
 /// Returns a client for any voter other than the one named `except`.
 pub(crate) fn client_for_voter(context: &Context, except: &str) -> Result<NodesClient<AuthChannel>> {
