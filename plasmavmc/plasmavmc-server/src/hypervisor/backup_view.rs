@@ -85,7 +85,7 @@ impl ViewNode {
 }
 
 impl BackupView {
-    /// Makes reads send their chunks in ascending order, at the cost of one request at a time.
+    /// Makes reads send their chunks in ascending order.
     pub(crate) fn in_order(self) -> Self {
         Self { is_ordered: true, ..self }
     }

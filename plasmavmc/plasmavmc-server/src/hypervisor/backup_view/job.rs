@@ -52,7 +52,7 @@ impl BackupView {
         // A separate task keeps answering QEMU while this one waits for the monitor.
         let mut receiver = JoinSet::new();
         let socket = monitor.socket(&ViewNode::Target.name(disk)).await?;
-        receiver.spawn(receive(socket, size_bytes, chunks.clone()));
+        receiver.spawn(receive(socket, size_bytes, self.is_ordered && base.is_none(), chunks.clone()));
         monitor
             .start_backup_job(disk, base.map(|base| bitmap_name(base, &self.target)), self.is_ordered)
             .await?;
@@ -100,7 +100,8 @@ impl Monitor {
         let server = json!({ "type": "fd", "str": target });
         self.execute(AddNode(json!({ "driver": "nbd", "node-name": target, "server": server }))).await?;
         let mut request_limits = self.request_limits().await?;
-        if is_ordered {
+        // The receiver sorts a full read, but cannot know which chunks an incremental one still lacks.
+        if is_ordered && bitmap.is_some() {
             request_limits["max-workers"] = 1.into();
         }
         let mut job = json!({

@@ -24,6 +24,8 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// Each of a job's concurrent requests can leave two chunks incomplete.
 const PARTIAL_CHUNKS_MAX: usize = 40;
+/// A sorted read refuses requests that are this far beyond its first incomplete chunk.
+const SORT_WINDOW_BYTES: u64 = 32 << 20;
 
 const OLDSTYLE_GREETING: &[u8] = b"NBDMAGIC\x00\x00\x42\x02\x81\x86\x12\x53";
 /// `NBD_FLAG_HAS_FLAGS` and `NBD_FLAG_SEND_WRITE_ZEROES`.
@@ -58,12 +60,18 @@ struct Assembler {
     received_bytes: u64,
     partial: BTreeMap<u64, PartialChunk>,
     complete: VecDeque<Chunk>,
+    /// In a sorted read, the offset of the first incomplete chunk.
+    next_offset: Option<u64>,
+    /// The complete chunks after `next_offset`.
+    early: BTreeMap<u64, Chunk>,
 }
 
 /// Serves a disk of `size_bytes` until the client disconnects. Returns the number of bytes written.
+/// `is_sorted` requires that the client writes the whole disk.
 pub(super) async fn receive(
     socket: UnixStream,
     size_bytes: u64,
+    is_sorted: bool,
     chunks: mpsc::Sender<Chunk>,
 ) -> io::Result<u64> {
     let mut socket = BufReader::new(BufWriter::new(socket));
@@ -71,10 +79,15 @@ pub(super) async fn receive(
     socket.write_u64(size_bytes).await?;
     socket.write_u32(EXPORT_FLAGS).await?;
     socket.write_all(&[0; 124]).await?;
-    let mut assembler = Assembler { size_bytes, ..Assembler::default() };
+    let mut assembler = Assembler { size_bytes, next_offset: is_sorted.then_some(0), ..Assembler::default() };
     let mut deadline = Instant::now();
     while let Some(request) = timeout(REQUEST_TIMEOUT, read_request(&mut socket)).await?? {
         let error = match timeout_at(deadline, assembler.deliver(&chunks)).await {
+            Ok(Ok(()))
+                if assembler.next_offset.is_some_and(|next| request.offset >= next + SORT_WINDOW_BYTES) =>
+            {
+                ENOSPC
+            }
             Ok(delivered) => {
                 delivered?;
                 assembler.write(&request)?;
@@ -87,7 +100,7 @@ pub(super) async fn receive(
         socket.write_u32(error).await?;
         socket.write_u64(request.cookie).await?;
     }
-    if !assembler.partial.is_empty() {
+    if !assembler.partial.is_empty() || !assembler.early.is_empty() {
         return Err(io::Error::other("QEMU left a chunk incomplete"));
     }
     assembler.deliver(&chunks).await?;
@@ -138,13 +151,22 @@ impl Assembler {
             }
             chunk.received_bytes += length;
             if chunk.received_bytes == chunk_bytes {
-                self.complete.push_back(Chunk { offset: chunk_offset, data: chunk.data });
+                self.finish(Chunk { offset: chunk_offset, data: chunk.data });
             } else {
                 self.partial.insert(chunk_offset, chunk);
             }
             position += length;
         }
         Ok(())
+    }
+
+    fn finish(&mut self, chunk: Chunk) {
+        let Some(next_offset) = &mut self.next_offset else { return self.complete.push_back(chunk) };
+        self.early.insert(chunk.offset, chunk);
+        while let Some(chunk) = self.early.remove(next_offset) {
+            self.complete.push_back(chunk);
+            *next_offset += CHUNK_BYTES as u64;
+        }
     }
 
     /// Passes on the complete chunks. Cancellation loses none.
@@ -175,6 +197,15 @@ mod tests {
 
     fn zeros(offset: u64, length: usize) -> Request {
         Request { cookie: 0, offset, length, data: Vec::new() }
+    }
+
+    #[test]
+    fn sorted_read_holds_early_chunks_back() {
+        let mut assembler = Assembler { size_bytes: 4 * MIB, next_offset: Some(0), ..Assembler::default() };
+        for chunk in [1, 3, 0] {
+            assembler.write(&zeros(chunk * MIB, CHUNK_BYTES)).unwrap();
+        }
+        assert!(assembler.complete.iter().map(|chunk| chunk.offset).eq([0, MIB]));
     }
 
     #[test]

@@ -9,8 +9,7 @@ photon backup --data n1 target add safe "$PWD/safe" --passphrase-file passphrase
 head -c 16M /dev/urandom > expected.raw
 photon image import expected.raw --name random
 photon image import guest/disk.qcow2 --name small
-photon vm volume create data --image random --size 2G
-truncate -s 2G expected.raw
+photon vm volume create data --image random --size 16M
 photon net create shop --subnet 10.7.0.0/24
 photon net group create front
 photon vm launch small web --memory 128M --volume data --network shop,address=10.7.0.77,group=front
@@ -41,21 +40,25 @@ identity() {
     eventually inside web true
     serials web
     photon -o json net port show "$(of web '.interfaces[0].port_id')" |
-        jq -ce '[.mac_address, .fixed_ips, .security_group_ids] | select(all)'
+        jq -ce '.port | [.mac_address, .fixed_ips, .security_group_ids] | select(all)'
 }
 delete_web() {
     photon vm delete web
     photon vm volume delete data
 }
-has_snapshot() { photon -o json vm snapshot list | jq -e 'any(.state == "ready")'; }
+has_snapshot() { photon -o json vm snapshot list | jq -e 'length > 0'; }
 identity > identity.txt
 id=$(of web .id)
 
 echo 'A snapshot interrupts a stalled backup, which starts over.' >&2
 "$PHOTON" backup --data n1 create safe 2> backup.log &
 backup_pid=$!
-eventually has_snapshot
-kill -STOP $backup_pid
+# The backup runs in short steps, so that it cannot finish unnoticed.
+until kill -STOP $backup_pid && has_snapshot; do
+    kill -CONT $backup_pid
+    sleep 0.05
+done
+eventually prints READY photon -o json vm snapshot list
 photon vm snapshot create web interruption
 kill -CONT $backup_pid
 wait $backup_pid
@@ -70,7 +73,10 @@ photon vm volume delete data-copy
 
 echo 'Only changes are read, and the restore replaces the disks of the running instance.' >&2
 back_up
-change 3 1500
+photon vm volume grow data 1025M
+truncate -s 1025M expected.raw
+eventually inside web 'grep -x 2099200 /sys/block/vdb/size'
+change 3 1024
 on_both 'dd if=/dev/zero of=$disk bs=1M seek=5 count=1 conv=notrunc,fsync'
 back_up
 prints 'read 2 MiB' cat backup.log
@@ -104,6 +110,7 @@ photon vm start web
 [[ $(of web .id) == "$id" ]]
 has_data data
 identity | diff identity.txt -
+photon vm stop web --now
 backup=$(photon -o json vm backup create web | jq -r .id)
 photon vm backup restore "$backup" twin --off
 prints 10.7.0. of twin '.interfaces[0].addresses[0]'

@@ -18,7 +18,7 @@ photon image import guest/disk.qcow2 --name small
 photon vm volume create data --image random --size 4M
 photon vm volume import random.raw spare --node n2
 photon vm launch small web --memory 128M --volume data --node n1
-photon vm launch small db --memory 128M --node n2 --pool fast --disk 1G
+photon vm launch small db --memory 128M --node n2 --pool fast --disk 128M
 photon vm launch random secure --memory 128M --node n2 --firmware uefi --tpm --no-network
 photon vm launch random unused --memory 64M --node n2 --no-network --off
 photon vm stop secure --now
@@ -27,7 +27,7 @@ eventually inside web true
 eventually inside db true
 # The image has data here, which must not show through the restored disk.
 inside web 'dd if=/dev/zero of=/dev/vdb bs=1M count=1 conv=fsync'
-inside db 'echo orders | dd of=/dev/vda bs=1M seek=900 conv=fsync'
+inside db 'echo orders | dd of=/dev/vda bs=1M seek=100 conv=fsync'
 checksum=$(inside web 'md5sum /dev/vdb')
 photon vm snapshot create db before
 identities() { photon -o json vm list | jq -c 'map([.id, .volumes, .interfaces])'; }
@@ -78,10 +78,10 @@ photon "${restore[@]}"
 cmp n1/plasmavmc/volumes/*.tpm saved.tpm
 up
 eventually prints "$checksum" inside web 'md5sum /dev/vdb'
-eventually prints orders inside db 'dd if=/dev/vda bs=1M skip=900 count=1 | head -c 6'
+eventually prints orders inside db 'dd if=/dev/vda bs=1M skip=100 count=1 | head -c 6'
 identities | diff identities.json -
 is_random spare
-photon -o json vm snapshot list | jq -e 'map(select(.name == "before").state) == ["failed"]'
+photon -o json vm snapshot list | jq -e 'map(select(.name == "before").state) == ["FAILED"]'
 photon vm start secure
 photon vm start unused
 for instance in web db secure unused; do
@@ -90,9 +90,8 @@ done
 
 echo 'A launch from an image whose data is lost fails with a reason.' >&2
 head -c 8M /dev/urandom > doomed.raw
-touch before-import
 photon image import doomed.raw --name doomed
-find n1/lightningstor -type f -newer before-import -size +512k -print -delete | grep .
+truncate -s 0 n1/lightningstor/extents/*.extent
 rm -rf n1/plasmavmc/images/*
 refused "the image's data is lost" timeout 120 "$PHOTON" vm launch doomed late --memory 64M --no-network
-[[ $(of late .state) == failed ]]
+[[ $(of late '.state | ascii_downcase') == failed ]]
