@@ -18,8 +18,11 @@ prints 600 stat -c %a n2/prismnet*/wireguard.key
 
 # Strict rp_filter would drop the forged packet by itself.
 at n2 sh -c 'echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter'
+# A probe may have been dropped during the switch.
+dropped() { at n2 nft list chain inet prismnet_encryption input | sed -n 's/.*dport.*counter packets \([0-9]*\).*/\1/p'; }
+before=$(dropped)
 test "$(forged_datagrams)" = 0
-prints 'counter packets 1 ' at n2 nft list chain inet prismnet_encryption input
+test "$(dropped)" = $((before + 1))
 
 photon net create later --subnet 10.2.0.0/24
 photon -o json net list | jq -e '.[] | select(.name == "later") | .mtu == 1390'

@@ -49,6 +49,7 @@ check_plain_traffic() {
     reaches app 10.1.0.11
     stop_capture
     grep -qa SECRET lan.pcap
-    vni=$(tcpdump -Z root -nr - -c1 'udp port 4789' < lan.pcap | sed -n 's/.*vni \([0-9]*\).*/\1/p')
+    # The nodes' probes have the number 0.
+    vni=$(tcpdump -Z root -nr - -c1 'udp port 4789 and udp[12:4] != 0' < lan.pcap | sed -n 's/.*vni \([0-9]*\).*/\1/p')
     test "$(forged_datagrams)" = 1
 }
