@@ -8,8 +8,8 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, outcome::report,
-    output::Output, pki, project, restore, status, storage, token, vm,
+    backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
+    outcome::report, output::Output, pki, project, restore, status, storage, token, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -218,7 +218,10 @@ enum Command {
     /// List, drain, remove and promote nodes.
     #[command(subcommand, after_help = NODE_EXAMPLES)]
     Node(node::Command),
-    /// Back up the cloud's metadata and keys, now or on a schedule.
+    /// Send a webhook or mail when a problem begins and ends.
+    #[command(subcommand, after_help = notify::EXAMPLES)]
+    Notify(notify::Command),
+    /// Back up the cloud, now or on a schedule.
     #[command(after_help = backup::EXAMPLES)]
     Backup(Box<backup::Backup>),
     /// Restore the cloud from a backup, or rebuild it on a new host.
@@ -265,6 +268,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
             | Command::Vm(_)
             | Command::Image(_)
             | Command::Node(_)
+            | Command::Notify(_)
     ) {
         // Best effort: if the refresh fails, the cached node list is used.
         block_on(login::refresh(cli.context.as_deref())).ok();
@@ -304,6 +308,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
         Command::Node(node::Command::Online(command)) => {
             block_on(node::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Notify(command) => {
+            block_on(notify::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Command::Token(command) => {
             block_on(token::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))

@@ -22,6 +22,7 @@ mod login;
 mod migrate;
 mod net;
 mod node;
+mod notify;
 mod outcome;
 mod pki;
 mod project;

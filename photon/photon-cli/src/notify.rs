@@ -1,4 +1,4 @@
-//! `photon notify`: the webhooks and mail recipients that are told of problems.
+//! `photon notify`: the webhooks and mail recipients that are notified of problems.
 
 use std::{
     path::{Path, PathBuf},

@@ -35,7 +35,7 @@ use self::{
 pub(crate) use self::{
     reader::{Damage, Entry, Reader},
     snapshot::{Label, Snapshot},
-    writer::{Unread, Writer},
+    writer::Writer,
 };
 use super::location::Location;
 
@@ -217,8 +217,10 @@ impl Repository {
         let ids = snapshots.iter().map(|snapshot| snapshot.id.parse::<Id>().brief());
         let ids = ids.collect::<Result<Vec<_>>>()?;
         self.run(move |this| {
-            let backend = this.lock(Purpose::Write)?;
-            ids.iter().try_for_each(|id| backend.delete(FileType::Snapshot, id))
+            this.files.with_reserve(|| {
+                let backend = this.lock(Purpose::Write)?;
+                ids.iter().try_for_each(|id| backend.delete(FileType::Snapshot, id))
+            })
         })
         .await
     }
@@ -226,28 +228,29 @@ impl Repository {
     /// Frees the data that no backup refers to.
     pub(crate) async fn prune(&self) -> Result<()> {
         self.run(|this| {
-            let backend = this.lock(Purpose::Prune)?;
-            let unlocked = this.unlock_and_reindex(&backend)?;
-            let mut options = PruneOptions::default();
-            // The lock protects running backups. rustic_core's grace periods would depend on clocks.
-            options.instant_delete = true;
-            options.keep_pack = Span::new().years(-100);
-            if this.files.is_short_of_space() {
-                options.max_repack = LimitOption::Percentage(0);
-            }
-            let plan = unlocked.prune_plan(&options).brief();
-            backend.ensure_working()?;
-            let plan =
-                plan.context("no space is freed while a backup is damaged; see `photon backup verify`")?;
-            let result = unlocked.prune(&options, plan).brief();
-            backend.ensure_working().and(result)
+            this.files.with_reserve(|| {
+                let backend = this.lock(Purpose::Prune)?;
+                let unlocked = this.unlock_and_reindex(&backend)?;
+                let mut options = PruneOptions::default();
+                // The lock protects running backups. rustic_core's grace periods would depend on clocks.
+                options.instant_delete = true;
+                options.keep_pack = Span::new().years(-100);
+                if this.files.is_short_of_space() {
+                    options.max_repack = LimitOption::Percentage(0);
+                }
+                let plan = unlocked.prune_plan(&options).brief();
+                backend.ensure_working()?;
+                let plan =
+                    plan.context("no space is freed while a backup is damaged; see `photon backup verify`")?;
+                let result = unlocked.prune(&options, plan).brief();
+                backend.ensure_working().and(result)
+            })
         })
         .await
     }
 
     fn lock(&self, purpose: Purpose) -> Result<Arc<Backend>> {
         self.files.ensure_present()?;
-        self.files.release_reserve_if_needed()?;
         Ok(Backend::writable(&self.files, Lock::acquire(&self.files, purpose)?))
     }
 

@@ -110,8 +110,17 @@ impl Files {
         }
     }
 
-    pub(super) fn release_reserve_if_needed(&self) -> Result<()> {
-        if self.is_short_of_space() { self.delete(RESERVE) } else { Ok(()) }
+    /// Lends the reserve to work that frees space.
+    pub(super) fn with_reserve(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        if !self.is_short_of_space() {
+            return work();
+        }
+        self.ensure_present()?;
+        self.delete(RESERVE)?;
+        let result = work();
+        // If it does not fit yet, the next backup creates it.
+        self.create_reserve().ok();
+        result
     }
 
     pub(super) fn exists(&self, path: &str) -> Result<bool> {

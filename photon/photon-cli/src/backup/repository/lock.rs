@@ -24,7 +24,7 @@ const STALE_AFTER: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 60 
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Waits for nobody.
+    /// Never waits.
     Read,
     /// Excludes other writers.
     Write,

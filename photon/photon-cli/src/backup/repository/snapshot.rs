@@ -22,6 +22,8 @@ pub(crate) struct Label {
     /// Distinguishes clouds that share a repository.
     pub(crate) cloud: String,
     pub(crate) schedule: Option<String>,
+    /// What the backup covers, for display.
+    pub(crate) scope: String,
     /// Whether the backup has everything in its scope.
     pub(crate) complete: bool,
 }
@@ -47,6 +49,7 @@ impl Label {
         tag(FORMAT_TAG, FORMAT);
         tag("name", &self.name);
         tag("cloud", &self.cloud);
+        tag("scope", &self.scope);
         tag("sequence", &sequence.to_string());
         tag("complete", &self.complete.to_string());
         if let Some(schedule) = &self.schedule {
@@ -73,6 +76,7 @@ impl Snapshot {
             created_unix_ms: file.time.timestamp().as_millisecond().try_into()?,
             cloud: tag("cloud")?,
             schedule: tag("schedule").ok(),
+            scope: tag("scope")?,
             complete: tag("complete")?.parse()?,
         };
         let summary = file.summary.as_ref();

@@ -62,7 +62,7 @@ pub(super) fn compose(channel: &Channel, event: &Event) -> Result<Message, BoxEr
         "began" => format!("Fix: {}", event.fix),
         "ended" => {
             message = message.in_reply_to(format!("<{}.began@{domain}>", event.incident));
-            "This problem has ended.".to_owned()
+            "This problem is resolved.".to_owned()
         }
         _ => "This is a test.".to_owned(),
     };
