@@ -38,7 +38,7 @@ refused 'is not mounted' backup create nas/photon
 refused 'is not mounted' backup schedule nas/photon
 [[ -z $(ls -A nas) ]]
 mount --bind disk nas
-eventually lacks_finding backup-failed
+eventually lacks_finding 'scheduled backup failed'
 
 # The archives from the future expire in the order of writing.
 is_ahead=".created_unix_ms / 1000 > now + 86400"

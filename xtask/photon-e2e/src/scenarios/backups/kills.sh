@@ -31,7 +31,7 @@ query 'length == 2' list
 backup verify nas
 (($(du -sm repository/data | cut -f1) < 20))
 n1/bin/flaredb scan lightningstor --prefix /lightningstor/backups/ > holds
-refused '' grep -vF "$(query '.[-1].name' list nas)" <(grep target: holds)
+refused '' grep backups/photon- holds
 restic --no-cache --repo repository --password-file passphrase check --read-data
 
 photon restore nas --backup "$first" --bucket files --as earliest --data n1 --yes

@@ -9,7 +9,7 @@ join 2 --voter
 join 3 --voter
 mkdir nas
 nsenter --mount --target "${pids[n2]:?}" mount -t tmpfs empty "$PWD/nas"
-eventually prints 'tolerates 1' photon status
+eventually prints 'tolerates 1' eval 'photon status 2>&1'
 
 # Schedules of two nodes share a directory, but not their counts.
 add_target shared nas/repository
