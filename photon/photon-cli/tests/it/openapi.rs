@@ -20,10 +20,11 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 5] = [
+const INTERNAL_SERVICES: [&str; 6] = [
     "photon.join.v1.Joining",
     "photon.lightningstor.v1.Peers",
     "photon.plasmavmc.v1.Copies",
+    "photon.plasmavmc.v1.DiskArchives",
     "photon.plasmavmc.v1.Replicas",
     "photon.plasmavmc.v1.Guests",
 ];
