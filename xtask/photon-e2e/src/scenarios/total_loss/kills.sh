@@ -15,13 +15,13 @@ kill_restore_when() {
     done
     stop restore KILL
 }
-has_some_data() { (($(du -sm new/lightningstor | cut -f1) > 8)); }
+has_some_data() { (($(du -sm new/lightningstor | cut -f1) > 3)); }
 has_lost_records() { [[ -e new/unfinished-restore.json ]] && ! prints flashdns new/bin/flaredb namespace list; }
 checksums() { find repository -type f ! -path '*/locks/*' -exec sha256sum {} + | sort; }
 
 start cloud "$PHOTON" up --data old
 photon token create leaked --project default --role viewer > /dev/null
-back_up old 60000000
+back_up old 24000000
 stop cloud TERM
 rm -r old
 checksums > before

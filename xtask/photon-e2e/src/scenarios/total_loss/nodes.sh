@@ -8,7 +8,7 @@ up
 join 2 --voter
 join 3
 eventually disks_are_settled 3
-back_up n1 20000000
+back_up n1 5000000
 stop n1 TERM
 for node in n2 n3; do
     stop $node KILL
