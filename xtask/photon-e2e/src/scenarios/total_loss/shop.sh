@@ -88,6 +88,8 @@ order 20000
 for file in orders/*; do
     has "shop/$file" "$file"
 done
+# The test guest's root is in memory, so it generates a host key at each boot.
+rm ssh/known_hosts
 identities | diff identities.before -
 versions | cmp - versions.before
 version=$(grep -oP '<VersionId>\K[^<]+' versions.before | sed -n 2p)
