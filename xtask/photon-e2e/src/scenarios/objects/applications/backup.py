@@ -183,7 +183,8 @@ def check_newer_data() -> None:
 
     photon(f"restore {archive} --data cloud --yes")
     photon(f"restore {max(Path('cloud/backups').iterdir())} --data cloud --yes")
-    equal(photon_json("storage orphan list"), [], "after undoing the restore")
+    # Undoing the restore brings the newer objects back, and removes only the name from before the rename.
+    equal([orphan["key"] for orphan in photon_json("storage orphan list")], ["old.tmp"])
     photon(f"restore {archive} --data cloud --yes")
     check_all()
     photon("storage doctor", "orphaned")
