@@ -1,6 +1,7 @@
 //! End-to-end scenarios. Each starts its own cloud, and its name states the property that it checks.
 
 mod backends;
+mod backups;
 mod balancing;
 pub(crate) mod catalog;
 mod conformance;
@@ -38,8 +39,10 @@ mod overload;
 mod patroni;
 mod power_cuts;
 mod prefixes;
+mod problems;
 mod public_dns;
 mod recovery;
+mod redundancy;
 mod refusals;
 mod registry;
 mod released;

@@ -38,6 +38,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("busybox", "busybox-static"),
     ("bzip2", "bzip2"),
     ("caddy", "caddy"),
+    ("cc", "gcc"),
     ("certbot", "certbot python3-certbot-dns-rfc2136"),
     ("chromium", "chromium fonts-dejavu-core"),
     ("clang-14", "clang-14"),
