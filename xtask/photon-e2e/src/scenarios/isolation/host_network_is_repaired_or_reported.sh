@@ -1,5 +1,6 @@
 #!/bin/bash
-# Other software changes the host's sysctls, addresses and rules. PrismNET repairs its own, and reports paths that stay closed.
+# Other software changes the host's sysctls, addresses and rules. PrismNET repairs its own, and
+# reports paths that stay closed.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
-# NAT and load balancers work beside stock ufw and firewalld, which still protect the host. The firewalls, their files and their
+# NAT and load balancers work beside stock ufw and firewalld, which still protect the host. The
+# firewalls, their files and their
 # D-Bus exist only in this script's network and mount namespaces.
 set -e
 mount -t tmpfs tmpfs /run
