@@ -185,7 +185,10 @@ impl Entry {
             return !self.timer.is_zero();
         }
         self.timer += confirmed;
-        self.has_begun = may_begin && self.timer >= self.begin_delay();
+        if may_begin && self.timer >= self.begin_delay() {
+            self.has_begun = true;
+            self.timer = Duration::ZERO;
+        }
         true
     }
 
