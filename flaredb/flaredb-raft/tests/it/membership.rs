@@ -241,10 +241,10 @@ async fn member_is_reached_at_updated_endpoint() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn next_leader_promotes_future_voter_but_not_learner() {
     let mut cluster = Cluster::start(1..=3).await;
+    let first = cluster.leader().await;
     cluster.add(4).await;
     cluster.add(5).await;
     let members = cluster.members();
-    let first = cluster.leader().await;
     cluster.group(first).add_learner(4, &members[3].1).await.unwrap();
     cluster.group(first).add_future_voter(5, &members[4].1).await.unwrap();
     cluster.group(first).set_endpoint(5, &members[4].1).await.unwrap();

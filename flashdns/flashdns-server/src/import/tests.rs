@@ -85,13 +85,14 @@ async fn expired_import_cannot_commit() {
 async fn renewed_import_keeps_its_rows() {
     let dir = TempDir::new().unwrap();
     let editor = editor(&dir).await;
-    let mut generation = begin_generation(&editor, &name(), &author(NOW_MS)).await.unwrap();
+    let started_ms = clock::unix_ms() - EXPIRES_MS / 2;
+    let mut generation = begin_generation(&editor, &name(), &author(started_ms)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     renew(&editor, &mut generation).await.unwrap();
-    sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
+    sweep::pass(editor.store(), started_ms + EXPIRES_MS).await.unwrap();
     let stored = read_previous(&editor, &name(), false).await.unwrap();
     let (_, commit) =
-        plan_cutover(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
+        plan_cutover(&editor, &name(), &file(5), &author(started_ms), &generation, &stored).await.unwrap();
     editor.commit(commit).await.unwrap();
     assert_eq!(count(&editor, &keys::rows(generation.root)).await, 6);
 }

@@ -262,7 +262,8 @@ fn help_shows_examples() {
           image        Manage instance images
           project      Manage projects, each with its own buckets, load balancers, networks and instances
           node         List, drain, remove and promote nodes
-          backup       Back up the cloud's metadata and keys, now or on a schedule
+          notify       Send a webhook or mail when a problem begins and ends
+          backup       Back up the cloud, now or on a schedule
           restore      Restore the cloud from a backup, or rebuild it on a new host
           token        Manage user tokens and node join tokens
           migrate      Migrate service records from ChainFire to FlareDB online
