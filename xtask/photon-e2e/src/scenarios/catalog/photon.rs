@@ -14,7 +14,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    12 recovery::second_release_cloud_opens_intact "root ip curl dig jq xz python3 qemu-system-x86_64 qemu-img qemu-io",
     Gate Flaredb    20 recovery::third_release_cloud_opens_intact "root ip curl dig nsupdate jq xz python3 qemu-system-x86_64 qemu-img",
     Gate Flaredb    29 up::xtask_up_serves_all_seven_services_and_restarts_each_after_a_crash "root ip curl dig etcdctl qemu-system-x86_64 busybox qemu-img syslinux mcopy",
-    Gate Flaredb    20 total_loss::objects_and_a_zone_return_on_an_empty_host "root ip dig",
+    Gate Flaredb    20 total_loss::objects_and_a_zone_return_on_an_empty_host "root ip dig nft qemu-system-x86_64 qemu-img",
     Gate Flaredb    50 one_cloud::tutorial_ends_with_a_shop "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   500 one_cloud::shop_loses_no_order_when_services_and_a_host_are_killed "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
     Full Flaredb    60 one_cloud::projects_with_the_same_addresses_are_isolated "root ip jq nft socat",
