@@ -51,5 +51,5 @@ eventually query "length == 2 and (any($is_ahead) | not)" list nas/photon
 echo 'another horse' > passphrase
 eventually backup verify nas/photon
 prints 'no scheduled backups' backup unschedule
-query 'length == 0' target list
+query 'map(.name) == ["local"]' target list
 stop n1 TERM

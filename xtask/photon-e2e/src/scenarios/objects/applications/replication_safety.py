@@ -101,6 +101,8 @@ def changes_do_not_return(s3: Any, key: Key, ring: list[str]) -> None:
 
 
 def restore_pauses(s3: Any, minio: Any, minio_process: subprocess.Popen[bytes]) -> None:
+    Path("passphrase").write_text("correct horse")
+    os.environ["PHOTON_PASSPHRASE_FILE"] = "passphrase"
     for name in ["changed", "deleted", "kept", "recreated"]:
         s3.put_object(Bucket="work", Key=name, Body=b"old")
     wait_in_sync("work")
