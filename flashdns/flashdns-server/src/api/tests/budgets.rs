@@ -87,7 +87,7 @@ async fn imports_are_bounded_without_the_sweeper() {
     assert_eq!(cloud.count(keys::RECORD_SETS).await, 2);
 
     let editor = cloud.api.editor.for_member(a.project());
-    let not_before_unix_ms = crate::clock::unix_ms() + 600_000;
+    let not_before_unix_ms = clock::unix_ms() + 600_000;
     let unfinished = TrashRecord { prefixes: Vec::new(), not_before_unix_ms, doomed: false };
     for _ in 0..4 {
         editor.begin_import(ZONE, plan::put(keys::trash(Id::random()), &unfinished).unwrap()).await.unwrap();
