@@ -28,7 +28,8 @@ read -ra login < <(photon login --print)
 as laptop "${login[@]:1}"
 eventually prints '2 of 2 voters ready: the cloud tolerates no failure' status
 eventually prints 'no vote in chainfire' as laptop doctor
-refused 'until n3 has its vote' as laptop node maintenance n2
+# The laptop might ask n3, which cannot reach its own ChainFire.
+refused 'until n3 has its vote' photon node maintenance n2
 at n3 nft delete table ip test
 eventually prints 'tolerates 1 failure' status
 
