@@ -256,12 +256,19 @@ fn sample(socket: &TcpStream) -> io::Result<Sample> {
     Errno::result(unsafe {
         libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut length)
     })?;
-    Ok(Sample {
-        is_open: info.tcpi_state == TCP_ESTABLISHED,
-        // Both are ages.
-        is_unanswered: info.tcpi_last_data_sent < info.tcpi_last_data_recv,
-        received_bytes: info.tcpi_bytes_received,
-    })
+    Ok(Sample::from(&info))
+}
+
+impl From<&libc::tcp_info> for Sample {
+    fn from(info: &libc::tcp_info) -> Self {
+        // The handshake sets both ages, and the kernel's clock can tick between the two.
+        let has_sent = info.tcpi_data_segs_out > 0;
+        Self {
+            is_open: info.tcpi_state == TCP_ESTABLISHED,
+            is_unanswered: has_sent && info.tcpi_last_data_sent < info.tcpi_last_data_recv,
+            received_bytes: info.tcpi_bytes_received,
+        }
+    }
 }
 
 /// Whether QEMU is slow for a reason other than its replicas: its main thread is running or stopped, or a
@@ -298,6 +305,16 @@ mod tests {
     fn send(mut from: &TcpStream, mut to: &TcpStream) {
         from.write_all(&[0]).unwrap();
         to.read_exact(&mut [0]).unwrap();
+    }
+
+    #[test]
+    fn clock_tick_during_handshake_is_no_request() {
+        // SAFETY: the struct consists of integers.
+        let mut info: libc::tcp_info = unsafe { mem::zeroed() };
+        info.tcpi_last_data_recv = 4;
+        assert!(!Sample::from(&info).is_unanswered);
+        info.tcpi_data_segs_out = 1;
+        assert!(Sample::from(&info).is_unanswered);
     }
 
     #[test]
