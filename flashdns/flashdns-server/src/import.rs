@@ -103,9 +103,10 @@ pub async fn import(
     author: &Author,
     progress: &Progress,
 ) -> Result<Stored, EditError> {
-    progress.record_sets.store(file.sets.len() as u64, Ordering::Relaxed);
     check_in_advance(editor, name, file, author).await?;
     let mut generation = begin_generation(editor, name, author).await?;
+    // Report no progress before the checks have passed: the first progress gives a JSON caller status 200.
+    progress.record_sets.store(file.sets.len() as u64, Ordering::Relaxed);
     write_rows(editor, &mut generation, file, progress).await.map_err(|error| match error {
         // Row commits have no compares, so a conflict means that renewing the trash record failed.
         EditError::Store(StoreError::Conflict(_)) => EditError::ImportExpired { zone: name.text.clone() },

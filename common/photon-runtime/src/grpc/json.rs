@@ -13,8 +13,9 @@
 
 mod codec;
 mod reader;
+mod start;
 
-use std::{convert::Infallible, sync::Arc, task::Poll};
+use std::{convert::Infallible, mem, sync::Arc, task::Poll};
 
 use bytes::Bytes;
 use futures::{
@@ -28,7 +29,7 @@ use http::{
     uri::PathAndQuery,
 };
 use prost_reflect::{DynamicMessage, MethodDescriptor};
-use tonic::{Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
+use tonic::{Status, body::Body, client::Grpc, codec::EncodeBody, metadata::MetadataMap};
 use tower::Service;
 
 use self::{codec::DynamicCodec, reader::MessageReader};
@@ -40,6 +41,9 @@ use super::{
 
 /// Headers with this prefix are forwarded as gRPC metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
+
+/// A stream of requests or responses.
+type Messages = BoxStream<'static, Result<DynamicMessage, Status>>;
 
 /// Custom HTTP paths that serve RPCs as JSON.
 pub(super) struct JsonPaths {
@@ -65,8 +69,12 @@ pub(super) struct JsonRpc {
 }
 
 /// Connects a gRPC client directly to a handler in this process.
-#[derive(Clone)]
-struct LocalTransport(Arc<dyn Handler>);
+struct LocalTransport {
+    handler: Arc<dyn Handler>,
+    /// Replaces the body of the client's request. The client's own stream cannot fail, so the handler would
+    /// mistake a broken upload for a complete one.
+    body: Body,
+}
 
 impl JsonHandler {
     pub(super) fn new(call: JsonRpc) -> Self {
@@ -97,13 +105,19 @@ impl JsonRpc {
         }
         let (head, body) = request.into_parts();
         let messages = self.decode_requests(body).await?;
-        let request = tonic::Request::from_parts(metadata(&head.headers), head.extensions, messages);
-        let mut client =
-            Grpc::new(LocalTransport(Arc::clone(&self.handler))).max_decoding_message_size(usize::MAX);
-        let path = self.path.clone();
         let codec = DynamicCodec(self.method.output());
+        let body = Body::new(EncodeBody::new_client(codec.clone(), messages, None, None));
+        let transport = LocalTransport { handler: Arc::clone(&self.handler), body };
+        let mut client = Grpc::new(transport).max_decoding_message_size(usize::MAX);
+        let placeholder = stream::empty::<DynamicMessage>();
+        let request = tonic::Request::from_parts(metadata(&head.headers), head.extensions, placeholder);
+        let path = self.path.clone();
         if self.method.is_server_streaming() {
-            let responses = client.streaming(request, path, codec).await?.into_inner();
+            let responses = client.streaming(request, path, codec).await?.into_inner().boxed();
+            let responses = match self.protocol {
+                Protocol::Json => start::wait_for_acceptance(responses).await?,
+                _ => responses,
+            };
             return Ok(stream_lines(responses, self.protocol));
         }
         let response = client.client_streaming(request, path, codec).await?;
@@ -112,15 +126,16 @@ impl JsonRpc {
         Ok(protocol::json(json))
     }
 
-    async fn decode_requests(&self, body: Body) -> Result<BoxStream<'static, DynamicMessage>, Status> {
+    async fn decode_requests(&self, body: Body) -> Result<Messages, Status> {
         let mut reader = MessageReader::new(body, self.method.input(), self.bytes_max);
         Ok(match (self.protocol, self.method.is_client_streaming()) {
-            (Protocol::Json, true) => {
-                return Err(Status::invalid_argument("streaming requests need gRPC"));
+            (Protocol::Json, true) if self.method.is_server_streaming() => {
+                return Err(Status::invalid_argument("calls that stream in both directions need gRPC"));
             }
-            (Protocol::Json, false) => stream::iter([reader.single_strict().await?]).boxed(),
-            (_, true) => stream::iter(reader.next().await?).chain(reader.into_stream()).boxed(),
-            (_, false) => stream::iter([reader.single_lenient().await?]).boxed(),
+            (Protocol::Json, true) => reader.into_strict_stream().boxed(),
+            (Protocol::Json, false) => stream::iter([Ok(reader.single_strict().await?)]).boxed(),
+            (_, true) => stream::iter(reader.next().await?).chain(reader.into_stream()).map(Ok).boxed(),
+            (_, false) => stream::iter([Ok(reader.single_lenient().await?)]).boxed(),
         })
     }
 }
@@ -133,7 +148,9 @@ fn is_json(headers: &HeaderMap) -> bool {
             value.trim_ascii().eq_ignore_ascii_case(expected)
         })
     };
-    is_absent_or(CONTENT_TYPE, b"application/json") && is_absent_or(CONTENT_ENCODING, b"identity")
+    let has_json_type = is_absent_or(CONTENT_TYPE, b"application/json")
+        || is_absent_or(CONTENT_TYPE, b"application/x-ndjson");
+    has_json_type && is_absent_or(CONTENT_ENCODING, b"identity")
 }
 
 /// Converts the `Authorization` and `grpc-metadata-*` headers to gRPC metadata, and drops the others.
@@ -149,10 +166,10 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 }
 
 /// Streams the messages as JSON, one per line.
-fn stream_lines(messages: Streaming<DynamicMessage>, protocol: Protocol) -> Response<Body> {
+fn stream_lines(messages: Messages, protocol: Protocol) -> Response<Body> {
     let lines = stream::unfold(Some(messages), move |messages| async move {
         let mut messages = messages?;
-        let next = messages.message().await;
+        let next = messages.next().await.transpose();
         match next.and_then(|message| message.map(|message| encode_line(&message, protocol)).transpose()) {
             Ok(line) => line.map(|line| (line, Some(messages))),
             Err(status) => Some((protocol.last_line(&status), None)),
@@ -179,7 +196,8 @@ impl Service<Request<Body>> for LocalTransport {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request).map(|response| Ok(translate_oversized_error(response))).boxed()
+        let request = request.map(|_placeholder| mem::take(&mut self.body));
+        self.handler.call(request).map(|response| Ok(translate_oversized_error(response))).boxed()
     }
 }
 
@@ -192,6 +210,7 @@ mod tests {
     #[test]
     fn request_is_json_unless_headers_differ() {
         let accepts = |name, value| is_json(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))]));
+        assert!(accepts(CONTENT_TYPE, "application/x-ndjson"));
         assert!(is_json(&HeaderMap::new()) && accepts(CONTENT_ENCODING, "identity"));
         assert!(
             accepts(CONTENT_TYPE, "application/json")

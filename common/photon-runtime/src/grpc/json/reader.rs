@@ -7,7 +7,7 @@ use futures::{Stream, future::poll_fn, stream};
 use http_body::Body as _;
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 /// Ignores unknown fields, as binary protobuf does.
 const LENIENT: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
@@ -106,6 +106,19 @@ impl MessageReader {
                 .await
                 .inspect_err(|error| tracing::debug!(%error, "request stream ended with an error"));
             next.ok().flatten().map(|message| (message, reader))
+        })
+    }
+
+    /// Streams the messages, rejecting unknown fields. An invalid message or a broken body is the last item.
+    pub(super) fn into_strict_stream(mut self) -> impl Stream<Item = Result<DynamicMessage, Status>> + Send {
+        self.options = STRICT;
+        stream::try_unfold(self, |mut reader| async move {
+            match reader.next().await {
+                Ok(message) => Ok(message.map(|message| (message, reader))),
+                // tonic reports a cancelled request stream to the handler as a complete one.
+                Err(status) if status.code() == Code::Cancelled => Err(Status::aborted(status.message())),
+                Err(status) => Err(status),
+            }
         })
     }
 
@@ -244,6 +257,20 @@ mod tests {
                 }
                 _ => panic!("{chunks:?}: {actual:?}"),
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn strict_stream_ends_with_its_first_error() {
+        for (rest, expected) in
+            [("{\"servise\":\"b\"}\n{}", "unrecognized field"), ("{\"serv", "unexpected EOF")]
+        {
+            let items: Vec<_> =
+                reader(&["{\"service\":\"a\"}\n", rest], 100).into_strict_stream().collect().await;
+
+            let [Ok(first), Err(error)] = items.as_slice() else { panic!("{rest}: {items:?}") };
+            assert_eq!(service(first), "a");
+            assert!(error.message().contains(expected), "{rest}: {error}");
         }
     }
 
