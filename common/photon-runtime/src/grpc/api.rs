@@ -2,10 +2,11 @@
 //!
 //! Both are derived from the descriptors, so services need no code for them. Each call is a POST to the path
 //! of its RPC, as in the Connect protocol ([`json`](super::json)), and passes the same admission checks. A
-//! streaming response has one message per line. Client-streaming calls and internal services
+//! stream has one message per line. Bidirectional streams and internal services
 //! ([`GrpcServer::internal`](super::GrpcServer::internal)) require gRPC.
 //!
-//! The document is OpenAPI 3.1. Its descriptions come from the comments in the protobuf files.
+//! The document is OpenAPI 3.1. Its descriptions, required fields and examples come from the comments in the
+//! protobuf files.
 
 mod comments;
 mod document;

@@ -8,13 +8,18 @@ use serde_json::{Value, json};
 
 use super::{
     Api,
-    comments::Comments,
+    comments::{CallComment, Comments},
     schemas::{ERROR, Schema, Schemas, reference},
 };
 
 /// The conventions that apply to all calls, appended to the API's description.
 const CONVENTIONS: &str = "Every call is a POST with a JSON object. A request may leave out fields that are 0, false or empty; a response \
-                     includes them. As in protobuf's JSON, 64-bit numbers are strings and bytes are Base64.";
+                     includes them. Required fields must not be 0 or empty. As in protobuf's JSON, 64-bit numbers are strings \
+                     and bytes are Base64.";
+
+const GRPC_ONLY_NOTE: &str = "**gRPC only.** This call streams in both directions. As JSON, it returns 400.";
+const CLIENT_STREAM_NOTE: &str =
+    "The request is a stream: send one JSON object per line, as `application/x-ndjson`.";
 
 #[derive(Debug, Serialize)]
 struct Document {
@@ -85,19 +90,23 @@ impl Api {
 /// Builds the OpenAPI tag that groups a service's operations.
 fn tag(service: &ServiceDescriptor, comments: &Comments) -> Value {
     let mut paragraphs = vec![comments.for_element(&service.parent_file(), service.path())];
-    let streams = service.methods().filter(MethodDescriptor::is_client_streaming);
+    let streams = service.methods().filter(is_grpc_only);
     let streams: Vec<_> = streams.map(|method| format!("`{}`", method.name())).collect();
     if !streams.is_empty() {
         paragraphs.push(format!(
-            "Available only through gRPC, because they take a stream of requests: {}.",
+            "Available only through gRPC, because they stream in both directions: {}.",
             streams.join(", ")
         ));
     }
     with_description(json!({ "name": service.name() }), paragraphs.join("\n\n").trim())
 }
 
+fn is_grpc_only(call: &MethodDescriptor) -> bool {
+    call.is_client_streaming() && call.is_server_streaming()
+}
+
 fn operation(call: &MethodDescriptor, schemas: &Schemas<'_>) -> Value {
-    let request_schema = schemas.for_kind(&Kind::Message(call.input()));
+    let CallComment { description, example } = schemas.comments.for_call(call);
     let response_schema = schemas.for_kind(&Kind::Message(call.output()));
     let success = match call.is_server_streaming() {
         false => response_object("The response.", "application/json", &response_schema),
@@ -110,13 +119,35 @@ fn operation(call: &MethodDescriptor, schemas: &Schemas<'_>) -> Value {
     };
     let service = call.parent_service().name();
     let error = json!({ "$ref": "#/components/responses/Error" });
-    let operation = json!({
+    let mut operation = json!({
         "operationId": format!("{service}_{}", call.name()),
         "tags": [service],
-        "requestBody": { "content": { "application/json": { "schema": request_schema } } },
+        "requestBody": request_body(call, &example, schemas),
         "responses": { "200": success, "4XX": error, "5XX": error },
     });
-    with_description(operation, &schemas.comments.for_element(&call.parent_file(), call.path()))
+    if is_grpc_only(call) {
+        operation["x-grpc-only"] = true.into();
+        return with_description(operation, format!("{GRPC_ONLY_NOTE}\n\n{description}").trim());
+    }
+    let note = if call.is_client_streaming() { CLIENT_STREAM_NOTE } else { "" };
+    with_description(operation, format!("{description}\n\n{note}").trim())
+}
+
+fn request_body(call: &MethodDescriptor, example: &[Value], schemas: &Schemas<'_>) -> Value {
+    let schema = schemas.for_kind(&Kind::Message(call.input()));
+    let mut content = json!({ "application/json": { "schema": schema } });
+    if let Some(message) = example.first() {
+        content["application/json"]["example"] = message.clone();
+    }
+    if call.is_client_streaming() && !is_grpc_only(call) {
+        let lines: Vec<_> = example.iter().map(Value::to_string).collect();
+        content["application/x-ndjson"] = json!({ "schema": schema, "example": lines.join("\n") });
+    }
+    let mut body = json!({ "content": content });
+    if !schemas.required_fields(&call.input()).is_empty() {
+        body["required"] = true.into();
+    }
+    body
 }
 
 fn response_object(description: &str, content_type: &str, schema: &Value) -> Value {

@@ -43,6 +43,8 @@ pub(super) struct Message {
     #[serde(skip_serializing_if = "String::is_empty")]
     description: String,
     properties: OrderedMap<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    required: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     additional_properties: Option<bool>,
 }
@@ -121,6 +123,12 @@ impl Schemas<'_> {
         }
     }
 
+    /// Returns the names of the fields that a request must set.
+    pub(super) fn required_fields(&self, message: &MessageDescriptor) -> Vec<String> {
+        let required = message.fields().filter(|field| self.comments.is_required(field));
+        required.map(|field| field.name().to_owned()).collect()
+    }
+
     fn strip_package<'n>(&self, name: &'n str) -> &'n str {
         let rest = name.strip_prefix(self.package).and_then(|rest| rest.strip_prefix('.'));
         rest.unwrap_or(name)
@@ -148,6 +156,7 @@ impl Schemas<'_> {
             r#type: "object",
             description: paragraphs.join("\n\n").trim().to_owned(),
             properties: OrderedMap(fields.collect()),
+            required: self.required_fields(message),
             additional_properties: is_request_only.then_some(false),
         }
     }
