@@ -187,7 +187,7 @@ fn error_schema() -> Value {
             },
             "message": {
                 "type": "string",
-                "description": "An explanation for people. Its wording can change.",
+                "description": "A human-readable explanation. Its wording can change.",
             },
         },
         "required": ["code", "message"],
