@@ -114,8 +114,10 @@ impl JsonRpc {
         let path = self.path.clone();
         if self.method.is_server_streaming() {
             let responses = client.streaming(request, path, codec).await?.into_inner().boxed();
+            // A watch validates its request before it starts, and may have nothing to report for long.
+            let is_watch = self.method.name().starts_with("Watch");
             let responses = match self.protocol {
-                Protocol::Json => start::wait_for_acceptance(responses).await?,
+                Protocol::Json if !is_watch => start::wait_for_acceptance(responses).await?,
                 _ => responses,
             };
             return Ok(stream_lines(responses, self.protocol));

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::Messages;
 
-/// A stream that is silent for this long is waiting for events, like a watch, and counts as accepted.
+/// A stream that is silent for this long is waiting, like an idle console, and counts as accepted.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The longest delay for a stream of empty messages. It is below the common proxy timeout of 60 seconds.
 const DELAY_MAX: Duration = Duration::from_secs(30);
