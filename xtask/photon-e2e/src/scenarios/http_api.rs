@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Run, openstack::venv, print_note};
+use super::{Run, openstack::venv, print_note, scripts::script};
 use crate::{
     cloud::{Cloud, Layout},
     isolated::Isolated,
@@ -50,6 +50,12 @@ const OPTIONS: &str = "--phases fuzzing --max-examples 10 \
                        --continue-on-failure --no-color --generation-database none";
 /// The time limit for a schemathesis run.
 const FUZZ_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The services refuse requests without a required field, understand the examples, and give refused streams an
+/// error status.
+pub(super) async fn http_apis_honour_required_fields_and_examples(run: Run) -> Result<()> {
+    script(run, "http_api/examples.sh").await
+}
 
 /// Fuzzing causes no server error, and no response that the OpenAPI document does not describe.
 pub(super) async fn http_control_apis_match_their_openapi_documents(run: Run) -> Result<()> {
