@@ -122,6 +122,7 @@ impl Service for LightningStor {
         };
         let guard = store_guard(&config, &local_disks);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
+        start_disk_health(&joining, &blocks, &context);
         join_cluster(joining, &context);
         let gate = context.feature_gate(PROJECT_ISOLATION);
         let objects = Objects {
@@ -237,7 +238,18 @@ fn own_location(config: &RegistryConfig, context: &Context) -> NodeLocation {
     NodeLocation { address: address.into(), zone: config.zone.clone() }
 }
 
-/// Starts the placement, garbage collection, health, repair and scrub tasks. The returned channel reports
+fn start_disk_health(registrar: &DiskRegistrar, blocks: &Blocks, context: &Context) {
+    let report = health::report(
+        blocks.disks().clone(),
+        Arc::clone(&registrar.location.address),
+        registrar.open_errors.clone(),
+        context.health.clone(),
+        context.tasks.shutdown(),
+    );
+    context.tasks.spawn_critical("disk health", report);
+}
+
+/// Starts the placement, garbage collection, repair and scrub tasks. The returned channel reports
 /// whether this process runs the cluster-wide work.
 fn start_disk_maintenance(
     config: &DisksConfig,
@@ -271,10 +283,6 @@ fn start_disk_maintenance(
         metrics,
     };
     context.tasks.spawn_critical("sweeper", sweeper.run(context.tasks.shutdown()));
-    let address = Arc::clone(&location.address);
-    let report =
-        health::report(blocks.disks().clone(), address, context.health.clone(), context.tasks.shutdown());
-    context.tasks.spawn_critical("disk health", report);
     let throttle = Arc::new(Throttle::new(config.repair_bytes_per_s));
     let interval = Duration::from_secs(config.scrub_interval_s);
     for disk in blocks.disks().local() {

@@ -30,7 +30,13 @@ pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
 }
 
 /// Keeps this process's warnings in `photon status` up to date. They do not affect readiness.
-pub(crate) async fn report(disks: Disks, address: Arc<str>, health: Health, stop: CancellationToken) {
+pub(crate) async fn report(
+    disks: Disks,
+    address: Arc<str>,
+    open_errors: Vec<String>,
+    health: Health,
+    stop: CancellationToken,
+) {
     let condition = health.notice("disks");
     let missing = health.notice("disk-missing");
     let failed = health.notice("disk-failed");
@@ -50,7 +56,11 @@ pub(crate) async fn report(disks: Disks, address: Arc<str>, health: Health, stop
             Some((disk, reason)) => {
                 failed.warn(format!("disk {disk} has failed: {reason}"), failed_disk_advice(disk))
             }
-            None => failed.ok(),
+            None if open_errors.is_empty() => failed.ok(),
+            None => failed.warn(
+                format!("a disk cannot be opened: {}", open_errors.join("; ")),
+                "repair or replace it, and restart".to_owned(),
+            ),
         }
         match remarks(&disks).join("; ") {
             remarks if remarks.is_empty() => condition.ok(),

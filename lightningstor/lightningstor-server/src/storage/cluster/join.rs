@@ -77,7 +77,14 @@ impl DiskRegistrar {
         let view = self.cluster.view();
         let failed = self.disks.iter().filter_map(|disk| Some((disk.id(), disk.failure()?)));
         let failed = failed.filter(|(disk, _)| view.disks.contains_key(disk));
-        failed.chain(missing.iter().map(|disk| (*disk, self.open_errors.join("; ")))).collect()
+        let reason = self.failure_of(missing).unwrap_or_default();
+        failed.chain(missing.iter().map(|disk| (*disk, reason.clone()))).collect()
+    }
+
+    /// Returns the open errors if they account for all missing disks. A disk that cannot be opened has no
+    /// known ID, so otherwise the blame could fall on one that is only unmounted.
+    fn failure_of(&self, missing: &[DiskId]) -> Option<String> {
+        (missing.len() <= self.open_errors.len()).then(|| self.open_errors.join("; "))
     }
 
     /// Reports failed disks and the remedy. The process stays ready while any disk accepts data.
@@ -141,11 +148,13 @@ impl DiskRegistrar {
                 registered_ids.push(id);
             } else if record.address == *self.location.address {
                 missing.push(id);
-                let failure = (!self.open_errors.is_empty()).then(|| self.open_errors.join("; "));
-                let mark_offline =
-                    |record| Some(DiskRecord { state: DiskState::Away, failure: failure.clone(), ..record });
-                self.cluster.change_disk(id, mark_offline).await?;
             }
+        }
+        let failure = self.failure_of(&missing);
+        for id in &missing {
+            let mark_offline =
+                |record| Some(DiskRecord { state: DiskState::Away, failure: failure.clone(), ..record });
+            self.cluster.change_disk(*id, mark_offline).await?;
         }
         let new = self.disks.iter().filter(|disk| missing.is_empty() && !registered_ids.contains(&disk.id()));
         for disk in new.filter(|disk| disk.failure().is_none()) {
