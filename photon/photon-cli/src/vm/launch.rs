@@ -106,6 +106,9 @@ struct FirstBoot {
     /// networks, the key of `photon vm ssh`.
     #[arg(long = "key", value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
+    /// Do not authorize the key of `photon vm ssh`.
+    #[arg(long, conflicts_with = "keys")]
+    no_key: bool,
     /// File with cloud-init user data for the first boot.
     #[arg(long, value_name = "FILE")]
     user_data: Option<PathBuf>,
@@ -215,8 +218,10 @@ pub(super) async fn launch(
     networks: Option<PrismNet>,
 ) -> Result<()> {
     let wait = options.wait();
+    let allows_key = !options.first_boot.no_key;
     let mut request = options.into_request(base)?;
-    let needs_key = request.key_pairs.is_empty()
+    let needs_key = allows_key
+        && request.key_pairs.is_empty()
         && !request.has_no_interface
         && !matches!(request.source, Some(Source::Volume(_)));
     if needs_key && let Some(networks) = networks {
