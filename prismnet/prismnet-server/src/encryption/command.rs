@@ -14,6 +14,16 @@ pub(crate) async fn run(program: &str, arguments: &str) -> io::Result<String> {
 
 /// Like [`run`], with standard input that fits into a pipe.
 pub(crate) async fn run_with_input(program: &str, arguments: &str, input: &str) -> io::Result<String> {
+    run_with_timeout(program, arguments, input, TIMEOUT).await
+}
+
+/// Like [`run_with_input`], for a program that can be slow.
+pub(crate) async fn run_with_timeout(
+    program: &str,
+    arguments: &str,
+    input: &str,
+    limit: Duration,
+) -> io::Result<String> {
     let mut child = Command::new(locate(program)?)
         .args(arguments.split_whitespace())
         // Messages are matched in the C locale, and LOG_LEVEL would make wireguard-go keep the pipes open.
@@ -29,7 +39,7 @@ pub(crate) async fn run_with_input(program: &str, arguments: &str, input: &str) 
         // If the program has failed already, its own message is more useful than a broken pipe.
         drop(stdin.write_all(input.as_bytes()).await);
     }
-    let output = timeout(TIMEOUT, child.wait_with_output())
+    let output = timeout(limit, child.wait_with_output())
         .await
         .map_err(|_elapsed| io::Error::new(io::ErrorKind::TimedOut, format!("{program} timed out")))??;
     let stdout = String::from_utf8_lossy(&output.stdout);

@@ -12,11 +12,13 @@ use tokio::{
 
 use super::{has_nat, host_links};
 use crate::{
-    encryption::command::{run, run_with_input},
+    encryption::command::{run, run_with_timeout},
     plan::Plan,
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// On a busy host, one call of `firewall-cmd` can take over ten seconds. A retry repeats all of them.
+const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(60);
 const FIREWALLD_RETRY_DELAY: Duration = Duration::from_secs(30);
 const VIP_RULE: &str = "INPUT -i pnh21+ -j ACCEPT";
 
@@ -90,7 +92,7 @@ impl Firewall {
         if is_needed && is_due && !rules.contains("pnh21*") {
             self.firewalld_tried_at = Some(Instant::now());
             for command in FIREWALLD_SETUP {
-                run_with_input("sh", "", command).await?;
+                run_with_timeout("sh", "", command, FIREWALLD_TIMEOUT).await?;
             }
         }
         Ok(())
