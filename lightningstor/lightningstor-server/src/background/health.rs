@@ -59,7 +59,7 @@ pub(crate) async fn report(
             None if open_errors.is_empty() => failed.ok(),
             None => failed.warn(
                 format!("a disk cannot be opened: {}", open_errors.join("; ")),
-                "repair or replace it, and restart".to_owned(),
+                "repair or replace it, and restart",
             ),
         }
         match remarks(&disks).join("; ") {
