@@ -22,6 +22,8 @@ jobs:
         with:
           rust-version: "1.95.0"
           command: check advisories
+      - run: npm audit --package-lock-only
+        working-directory: photon/photon-console
 
   package:
     runs-on: ubuntu-24.04

@@ -63,3 +63,5 @@ jobs:
         with:
           rust-version: "1.95.0"
           command: check advisories
+      - run: npm audit --package-lock-only
+        working-directory: photon/photon-console

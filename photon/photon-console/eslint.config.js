@@ -21,5 +21,5 @@ export default [
       ],
     },
   },
-  { files: ["browser-tests/**"], languageOptions: { globals: globals.node } },
+  { files: ["browser-tests/**", "generate-types.js"], languageOptions: { globals: globals.node } },
 ];

@@ -1,7 +1,7 @@
-// Types shared by the pages.
+// Types shared by the pages. The APIs' messages are in api.d.ts, which generate-types.js writes.
 
-/** A message of a JSON API; see docs/openapi. */
-type Resource = Record<string, any>;
+/** The calls of a service, by `Service/Method`. */
+type Calls = Record<string, { request: object; response: object; row: unknown }>;
 /** A form's input, by field name. */
 type Values = Record<string, any>;
 type Content = import("preact").ComponentChildren;
@@ -9,12 +9,18 @@ type Content = import("preact").ComponentChildren;
 type Page = (parameters: Record<string, string>) => Content;
 type Tone = "good" | "warn" | "bad" | "neutral";
 type Choice = string | [value: string, label: string];
+/** `admin`: a token for all projects. `operator`: one from the nodes' `tokens.toml`. */
+type Audience = "admin" | "operator";
 
 interface Section {
   title: string;
   icon: string;
-  operatorsOnly?: boolean;
-  tabs: Record<string, [title: string, page: Page, operatorsOnly?: boolean]>;
+  audience?: Audience;
+  /** Its resources do not belong to the selected project. */
+  isGlobal?: boolean;
+  /** It has no entry in the sidebar. */
+  isHidden?: boolean;
+  tabs: Record<string, [title: string, page: Page, audience?: Audience]>;
   details?: Record<string, Page>;
 }
 
@@ -34,6 +40,16 @@ interface Field {
   advanced?: boolean;
 }
 
+/** A field of an edit form. Its name is that of the request's field, and its value is the current one. */
+interface Setting extends Field {
+  /** Default: the name with hyphens. */
+  flag?: string;
+  /** Converts the input to the flag's value. */
+  toFlag?: (input: any) => unknown;
+  /** Converts the input to the request's value. */
+  toRequest?: (input: any) => unknown;
+}
+
 /** A button and its dialog. */
 interface Action {
   label: string;
@@ -42,7 +58,11 @@ interface Action {
   text?: string;
   danger?: boolean;
   /** Default: editors and admins. */
-  role?: "viewer" | "admin";
+  role?: "viewer" | Audience;
+  /** It can be applied to several rows at once. */
+  isBulk?: boolean;
+  /** Its subject does not belong to the selected project. */
+  isGlobal?: boolean;
   fields?: Field[];
   command: (values: Values) => string;
   run: (values: Values, task: Task) => Promise<any>;
@@ -51,8 +71,12 @@ interface Action {
   /** Where to go on success. */
   next?: string;
 }
-type RowAction = (row: Resource) => Action;
-type Actions = (Action | false | undefined)[];
+/** An action that stays in the project in which its button was shown. */
+interface BoundAction extends Action {
+  project: string;
+}
+type RowAction<Row> = (row: Row) => Action;
+type Actions = (Action | false | "" | undefined)[];
 
 interface Task {
   title: string;
@@ -65,15 +89,17 @@ interface Task {
   detach: () => void;
 }
 
-interface Table {
+interface Table<Row> {
   /** Plural, lower case. */
   noun: string;
   heading?: string;
-  columns: Record<string, (row: Resource) => Content>;
+  columns: Record<string, (row: Row) => Content>;
+  /** Identifies a row among the others. Default: its `id`, or else its `name`. */
+  key?: (row: Row) => string;
   /** What to do when there are no rows. */
   empty?: string;
   actions?: Actions;
-  rowActions?: (row: Resource) => Actions;
+  rowActions?: (row: Row) => Actions;
 }
 
 declare module "@novnc/novnc" {

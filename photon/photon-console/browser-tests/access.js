@@ -51,7 +51,7 @@ test("a viewer changes nothing, projects stay apart, and revocation ends a sessi
 
   await viewer.go("Networks", "Networks");
   await viewer.sees("secret");
-  assert.equal(await viewer.page.locator("main button").count(), 0);
+  assert.equal(await viewer.page.locator("main :is(.buttons button, input[type=checkbox])").count(), 0);
   for (const [method, path, body] of [
     ["POST", `${NETWORKS}/DeleteNetwork`, '{"network":"secret"}'],
     ["POST", "/api/photon.cloud.v1.Tokens/CreateToken", '{"name":"x","role":"admin"}'],
@@ -79,7 +79,7 @@ test("a viewer changes nothing, projects stay apart, and revocation ends a sessi
   await admin.follow("Projects");
   await admin.act("Rename", { Name: "green" }, "blue");
   await admin.remove("green");
-  await admin.page.getByLabel("Project", { exact: true }).selectOption("red");
+  await admin.selectProject("red");
   await admin.go("Storage");
   await admin.remove("secret", "Delete", { "Delete all": true });
 });

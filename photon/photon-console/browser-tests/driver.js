@@ -19,6 +19,26 @@ export const shell = (script) => execFileSync("bash", ["-ec", script], { encodin
 export const photon = (words) => shell(`"$PHOTON" --timeout-s 60 ${words}`);
 /** @type {(name: string, content: string | Buffer, mimeType?: string) => {name: string, mimeType: string, buffer: Buffer}} */
 export const file = (name, content, mimeType = "text/plain") => ({ name, mimeType, buffer: Buffer.from(content) });
+
+/**
+ * Writes a disk whose boot sector prints `text` on the serial port, and then echoes its input.
+ * @type {(path: string, text?: string) => void}
+ */
+export function writeBootDisk(path, text = "") {
+  const print = [...Buffer.from(text)].flatMap((byte) => [0xb0, byte, 0xee]); // mov al, BYTE; out dx, al
+  const echo = [
+    [0xfb, 0xf4], // sti; hlt
+    [0xb2, 0xfd, 0xec, 0xa8, 0x01], // mov dl, LINE_STATUS; in al, dx; test al, DATA_READY
+    [0x74, 0xf7], // jz to the sti
+    [0xb2, 0xf8, 0xec, 0xee], // mov dl, DATA; in al, dx; out dx, al
+    [0xeb, 0xf1], // jmp to the sti
+  ];
+  const disk = Buffer.alloc(2 ** 20);
+  disk.set([0xba, 0xf8, 0x03, ...print, ...echo.flat()]); // mov dx, COM1
+  disk.set([0x55, 0xaa], 510);
+  writeFileSync(path, disk);
+}
+
 export const origin = new URL(photon("console")).origin;
 
 const browser = await chromium.launch({
@@ -70,10 +90,10 @@ export const pidOf = (service) =>
  */
 function assertParses(command) {
   if (command.startsWith("aws ")) return;
-  const { stderr } = spawnSync("bash", ["-c", command.replace(/^photon /, 'PHOTON_CONFIG=absent.toml "$PHOTON" ')], {
+  const { stderr } = spawnSync("bash", ["-c", command.replace(/^photon /gm, 'PHOTON_CONFIG=absent.toml "$PHOTON" ')], {
     encoding: "utf8",
   });
-  assert.match(stderr, /no context is set/, `${command}\n${stderr}`);
+  assert.match(stderr, /no context is set|no cloud/, `${command}\n${stderr}`);
 }
 
 /** One user's browser. */
@@ -82,12 +102,19 @@ export class User {
   constructor(page) {
     this.page = page;
     this.dialog = page.getByRole("dialog");
+    /** The command of the form that was submitted last. */
+    this.lastCommand = "";
   }
 
   /** @param {string} url */
   static async visit(url) {
     const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: DESKTOP });
     context.setDefaultTimeout(TIMEOUT_MS);
+    return User.#open(context, url);
+  }
+
+  /** @type {(context: import("playwright-core").BrowserContext, url: string) => Promise<User>} */
+  static async #open(context, url) {
     const page = await context.newPage();
     page.on("pageerror", (error) => problems.push(error.stack ?? error.message));
     page.on("console", (message) => message.text().includes("Content Security Policy") && problems.push(message.text()));
@@ -106,11 +133,47 @@ export class User {
   static async withToken(token, url = origin) {
     const user = await User.visit(url);
     // A new token takes a moment to reach every process.
-    await eventually(async () => assert.ok((await user.page.request.post(`${url}/session`, { data: { token } })).ok()));
+    await eventually(async () =>
+      assert.ok((await user.page.request.post(`${new URL(url).origin}/session`, { data: { token } })).ok()),
+    );
     await user.page.getByLabel("Token").fill(token);
     await user.page.keyboard.press("Enter");
     await user.button("Log out").waitFor();
     return user;
+  }
+
+  /** @param {string} url */
+  openTab(url) {
+    return User.#open(this.page.context(), url);
+  }
+
+  /** @param {string} label */
+  async selectProject(label) {
+    await this.page.getByLabel("Project", { exact: true }).selectOption({ label });
+    await this.page.waitForFunction((name) => document.title.includes(name), label);
+  }
+
+  /** Loads the page's data again, and waits until it shows no outdated row. */
+  async reload() {
+    await this.page.reload();
+    await this.page.locator("main h1").waitFor();
+  }
+
+  /** Waits for the page's data, and fails if any could not be loaded. */
+  async expectLoaded(name = "") {
+    await this.page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
+    assert.deepEqual(await this.page.locator("main .banner[role=alert]").allInnerTexts(), [], name);
+  }
+
+  /** @param {string} section */
+  async visitTabs(section) {
+    await this.go(section);
+    await this.expectLoaded(section);
+    for (const tab of await this.page.locator(".tabs a").all()) {
+      await tab.click();
+      await tab.and(this.page.locator("[aria-current=page]")).waitFor();
+      await this.expectLoaded(await tab.innerText());
+    }
   }
 
   /** @param {string} name */
@@ -118,9 +181,12 @@ export class User {
     return this.page.getByRole("button", { name, exact: true });
   }
 
-  /** @param {string | RegExp} hasText */
+  /**
+   * A table's row, or the header that holds the buttons of a whole table.
+   * @param {string | RegExp} hasText
+   */
   row(hasText) {
-    return this.page.locator("tbody tr", { hasText }).first();
+    return this.page.locator(/^Pool /.test(`${hasText}`) ? ".card > header" : "tbody tr", { hasText }).first();
   }
 
   /** @param {string | RegExp} text */
@@ -168,7 +234,8 @@ export class User {
    */
   async act(label, input, row) {
     await this.open(label, input, row);
-    assertParses(await this.dialog.locator("figure code").innerText());
+    this.lastCommand = await this.dialog.locator("figure code").innerText();
+    assertParses(this.lastCommand);
     await this.dialog.locator("[type=submit]").click();
     await this.page.waitForFunction(
       () => document.querySelector("dialog :is(.error, .bad)") || !document.querySelector("dialog form, .tasks progress"),
@@ -214,8 +281,7 @@ export class User {
    */
   async audit(name) {
     const { page } = this;
-    await page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
-    assert.deepEqual(await page.locator("main .banner[role=alert]").allInnerTexts(), [], name);
+    await this.expectLoaded(name);
     if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
     for (const [theme, size] of Object.entries({ dark: PHONE, light: DESKTOP })) {
       await page.setViewportSize(size);

@@ -29,7 +29,7 @@ test("a port gets a security group and a floating IP", async () => {
   await user.remove("tcp:630-631");
   await user.go("Networks", "Ports");
   photon("net port create office printer");
-  await user.act("Set security groups", { "Security groups": "printers" }, "printer");
+  await user.act("Edit", { "Security groups": "printers" }, "printer");
   await user.follow("Floating IPs");
   await user.act("Allocate floating IP");
   await user.act("Associate", { Port: "printer" });
@@ -186,7 +186,7 @@ test("every quota can be set", async () => {
   photon("project create limited");
   const user = await User.admin();
   await user.go("Projects", "Quotas");
-  await user.page.getByLabel("Project", { exact: true }).selectOption("limited");
+  await user.selectProject("limited");
   await user.page.locator("table").nth(3).waitFor();
   for (const title of await user.page.locator("td:first-child").allInnerTexts()) {
     const label = /memory|backup/.test(title) ? "Limit (MiB)" : /space|storage/.test(title) ? "Limit (GiB)" : "Limit";

@@ -1,14 +1,16 @@
 // The entry point: login, navigation, and the frame around the pages.
 
-import { cloud, net, storage, vm } from "./lib/api.js";
 import { loadSession, logIn, logOut, sessionId } from "./lib/http.js";
-import { events, href, isOperator, refresh, route, selectProject, state } from "./lib/state.js";
+import { adoptProject, loadOwnProject, loadProjects } from "./lib/session.js";
+import { ALL_PROJECTS, events, href, isAmong, refresh, route, selectProject, spansProjects, state } from "./lib/state.js";
+import { cloudBackups } from "./pages/backups.js";
 import { balancers } from "./pages/balancers.js";
 import { zones } from "./pages/dns.js";
 import { instances } from "./pages/instances.js";
 import { networks } from "./pages/networks.js";
 import { overview } from "./pages/overview.js";
 import { projects } from "./pages/projects.js";
+import { search } from "./pages/search.js";
 import { objectStorage } from "./pages/storage.js";
 import { Dialog } from "./ui/dialog.js";
 import { useLive } from "./ui/live.js";
@@ -17,7 +19,17 @@ import { heading, icon, link, tabBar } from "./ui/widgets.js";
 import { html, render, useErrorBoundary, useState } from "./vendor/preact.js";
 
 /** @type {Record<string, Section>} */
-const SECTIONS = { overview, instances, networks, balancers, storage: objectStorage, dns: zones, projects };
+const SECTIONS = {
+  overview,
+  instances,
+  networks,
+  balancers,
+  storage: objectStorage,
+  dns: zones,
+  backups: cloudBackups,
+  projects,
+  search,
+};
 
 const brand = () => html`<div class="brand"><img src="logo.svg" alt="" />PhotonCloud</div>`;
 
@@ -41,36 +53,52 @@ function Login() {
 }
 
 function ProjectPicker() {
-  const { data, error } = useLive(cloud.names("Projects/ListProjects"));
+  const { data, error } = useLive(loadProjects);
   /** @param {{target: HTMLInputElement}} event */
-  function change({ target }) {
-    const { section, parameters } = route();
-    if (parameters.id) location.hash = href(section);
-    selectProject(target.value.trim() || "default");
-  }
-  const common = { id: "project", value: state.project, onChange: change };
-  const options = [...new Set(["default", ...(data ?? []), state.project])].map(
-    (name) => html`<option key=${name}>${name}</option>`,
-  );
-  // Only operators' tokens may list projects; other admins type the name.
-  return html`<label for="project">Project</label>
-    ${error && !data ? html`<input id="project" defaultValue=${state.project} onChange=${change} />` : html`<select ...${common}>${options}</select>`}`;
+  const change = ({ target }) => selectProject(target.value.trim() || "default");
+  const names = new Set(["default", ...(data ?? []), state.project]);
+  names.delete(ALL_PROJECTS);
+  const select = html`<select id="project" value=${state.project} onChange=${change}>
+    <option value=${ALL_PROJECTS}>All projects</option>
+    ${[...names].map((name) => html`<option key=${name}>${name}</option>`)}
+  </select>`;
+  const input = html`<input id="project" key=${state.project} defaultValue=${state.project} onChange=${change}
+    title="A project's name, or * for all" />`;
+  const hasNoList = !data && (error || state.user?.isOperator === false);
+  return html`<label for="project">Project</label>${hasNoList ? input : select}`;
 }
 
 function OwnProject() {
-  const rpc = "Projects/GetProject";
-  const { data } = useLive(() =>
-    net
-      .call(rpc)
-      .catch(() => vm.call(rpc))
-      .catch(async () => (await storage.call(rpc)).project),
-  );
-  return html`<span>Project <b>${data?.name}</b></span>`;
+  useLive(loadOwnProject);
+  return html`<span>Project <b>${state.project}</b></span>`;
+}
+
+function SearchForm() {
+  /** @param {Event & {target: HTMLFormElement}} event */
+  function submit(event) {
+    event.preventDefault();
+    location.hash = href("search", { for: event.target.text.value.trim() });
+  }
+  return html`<form role="search" onSubmit=${submit}>
+    <input id="text" aria-label="Find a resource" placeholder="Find a resource" required autocomplete="off" />
+  </form>`;
 }
 
 function toggleTheme() {
   localStorage.setItem("theme", document.documentElement.dataset.theme === "dark" ? "light" : "dark");
   draw();
+}
+
+/**
+ * A member must not mistake the resources of the own project for those of a link's.
+ * @param {string} project
+ */
+function foreignProject(project) {
+  if (!state.projectNames.size) return html`<p class="empty" aria-busy="true">Loading…</p>`;
+  return html`<div class="banner warn" role="alert">
+    <strong>This link is for project ${project}</strong>
+    <p>Your token is for project ${link(state.project, route().section)}.</p>
+  </div>`;
 }
 
 /** @type {(props: {id: string}) => Content} */
@@ -79,10 +107,11 @@ function SectionPage({ id }) {
   if (crash) return html`<p class="banner bad" role="alert">This page failed: ${crash.message}</p>`;
   const { title, tabs, details = {} } = SECTIONS[id];
   const { page, parameters } = route();
+  if (parameters.project !== state.project) return foreignProject(parameters.project);
   if (Object.hasOwn(details, page)) {
     return html`<div>${link(`← ${title}`, id)}</div><${details[page]} id=${parameters.id} prefix=${parameters.prefix} />`;
   }
-  const visible = Object.keys(tabs).filter((name) => isOperator() || !tabs[name][2]);
+  const visible = Object.keys(tabs).filter((name) => isAmong(tabs[name][2]));
   const current = visible.includes(page) ? page : visible[0];
   return html`${heading(title)}
     ${visible.length > 1 && tabBar(visible.map((name) => [tabs[name][0], href(`${id}/${name}`), name === current]))}
@@ -91,10 +120,12 @@ function SectionPage({ id }) {
 
 function Frame() {
   const [isMenuOpen, setMenuOpen] = useState(false);
-  const visible = Object.keys(SECTIONS).filter((name) => isOperator() || !SECTIONS[name].operatorsOnly);
+  const allowed = Object.keys(SECTIONS).filter((name) => isAmong(SECTIONS[name].audience));
+  const visible = allowed.filter((name) => !SECTIONS[name].isHidden);
   const { section, parameters } = route();
-  const id = visible.includes(section) ? section : visible[0];
-  document.title = `${SECTIONS[id].title} · PhotonCloud`;
+  const id = allowed.includes(section) ? section : allowed[0];
+  state.isGlobal = Boolean(SECTIONS[id].isGlobal);
+  document.title = `${SECTIONS[id].title} · ${state.project === ALL_PROJECTS ? "All projects" : state.project} · PhotonCloud`;
   /** @param {string} name */
   const entry = (name) => html`<a href=${href(name)} aria-current=${name === id && "page"} onClick=${() => setMenuOpen(false)}>
     ${icon(SECTIONS[name].icon)}${SECTIONS[name].title}
@@ -103,7 +134,8 @@ function Frame() {
     <header class="topbar">
       <button class="unseen" onClick=${() => document.querySelector("main")?.focus()}>Skip to content</button>
       <button class="menu" aria-label="Menu" aria-expanded=${isMenuOpen} onClick=${() => setMenuOpen(!isMenuOpen)}>${icon("menu")}</button>
-      <${isOperator() ? ProjectPicker : OwnProject} />
+      <${spansProjects() ? ProjectPicker : OwnProject} />
+      <${SearchForm} />
       <span class="user"><b>${state.user?.name}</b> · ${state.user?.role}</span>
       <button aria-label="Switch theme" title="Switch theme" onClick=${toggleTheme}>${icon("sun-moon")}</button>
       <button aria-label="Log out" title="Log out" onClick=${logOut}>${icon("log-out")}</button>
@@ -118,6 +150,7 @@ function Frame() {
 function draw() {
   const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
   document.documentElement.dataset.theme = localStorage.getItem("theme") ?? preferred;
+  if (state.user) adoptProject();
   const page = state.user ? html`<${Frame} key=${state.user.name} />` : html`<${Login} />`;
   render(page, /** @type {HTMLElement} */ (document.getElementById("app")));
 }
@@ -125,7 +158,7 @@ function draw() {
 async function navigate() {
   const { section, parameters } = route();
   if (section === "login") {
-    history.replaceState(null, "", href(""));
+    history.replaceState(null, "", "#/");
     await logIn({ code: parameters.code ?? "" });
   }
   if (!state.user && sessionId()) await loadSession();

@@ -106,7 +106,7 @@ fn lint_stages() -> Vec<Stage> {
     vec![
         stage("format", &["cargo-fmt"], Check(|_| cargo::format())),
         stage("scripts", &["shellcheck", "pyflakes3"], Check(|_| tidy::scripts())),
-        stage("web", &["node", "npm"], Check(|_| web())),
+        stage("web", &["node", "npm", "jq"], Check(|_| web())),
         stage("ebpf", tidy::EBPF_NEEDS, Check(|_| tidy::ebpf())),
         stage("clippy", &["cargo-clippy"], Required(|_| cargo::clippy())),
         stage("docs", &[], Check(|_| cargo::docs())),
@@ -257,12 +257,14 @@ impl Stage {
     }
 }
 
-/// Checks the format, lints and types of the console's JavaScript.
+/// Checks the format, lints and types of the console's JavaScript, and its bundled libraries.
 fn web() -> Result<()> {
     let scratch = tempfile::tempdir()?;
     let console = scratch.path().join("console");
     xtask::web::stage(workspace::root(), &console)?;
-    relay::run_quietly(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(console))
+    let mut npm = Command::new("npm");
+    npm.args(["run", "--silent", "lint"]).current_dir(console);
+    relay::run_quietly(npm.env("OPENAPI_DIR", workspace::root().join("docs/openapi")))
 }
 
 fn split_args(line: &str) -> Vec<OsString> {

@@ -1,42 +1,54 @@
 // Clients of the services' JSON APIs.
 
 import { ApiError, send } from "./http.js";
-import { state } from "./state.js";
+import { requestProject, showsAllProjects } from "./state.js";
 
 export const ROWS_MAX = 20_000;
 /** For the few requests of a project-scoped service that have no `project` field. */
 export const UNSCOPED = { project: undefined };
 
+/** @typedef {RequestInit & {node?: string}} CallOptions `node` sends the call to the process on that node. */
+
+/** @template {Calls} C */
 class Client {
   /**
    * @param {string} service
-   * @param {boolean} isScoped Whether requests name the selected project.
+   * @param {boolean} isScoped Whether requests name the current project.
    */
   constructor(service, isScoped) {
     this.service = service;
     this.isScoped = isScoped;
   }
 
-  /** @type {(rpc: string, request: Resource, options?: RequestInit) => Promise<Response>} */
-  #post(rpc, request, options) {
-    const body = JSON.stringify(this.isScoped ? { project: state.project, ...request } : request);
-    return send(`/api/photon.${this.service}.v1.${rpc}`, { body, ...options });
+  /** @type {(rpc: string, request: object, options?: CallOptions) => Promise<Response>} */
+  #post(rpc, request, { node, ...options } = {}) {
+    // The service would apply the call to the default project.
+    if (this.isScoped && showsAllProjects() && !("project" in request)) throw new ApiError({ message: "Select a project." });
+    const body = JSON.stringify({ ...this.#scope(), ...request });
+    const query = node ? `?${new URLSearchParams({ node })}` : "";
+    return send(`/api/photon.${this.service}.v1.${rpc}${query}`, { body, ...options });
   }
 
-  /** @type {(rpc: string, request?: Resource, options?: RequestInit) => Promise<Resource>} */
-  async call(rpc, request = {}, options = {}) {
+  #scope() {
+    return this.isScoped ? { project: requestProject() } : {};
+  }
+
+  /** @type {<Rpc extends keyof C & string>(rpc: Rpc, request: C[Rpc]["request"], options?: CallOptions) => Promise<C[Rpc]["response"]>} */
+  async call(rpc, request, options) {
     return (await this.#post(rpc, request, options)).json();
   }
 
   /**
    * The rows of all pages, up to `ROWS_MAX`.
-   * @type {(rpc: string, request?: Resource) => Promise<Resource[]>}
+   * @type {<Rpc extends keyof C & string>(rpc: Rpc, request?: C[Rpc]["request"]) => Promise<C[Rpc]["row"][]>}
    */
-  async list(rpc, request = {}) {
+  async list(rpc, request) {
+    const scoped = { ...this.#scope(), ...request };
     const rows = [];
     let page_token;
     do {
-      const page = await this.call(rpc, { ...request, page_token });
+      /** @type {{next_page_token?: string}} */
+      const page = await (await this.#post(rpc, { ...scoped, page_token })).json();
       rows.push(...(Object.values(page).find(Array.isArray) ?? []));
       page_token = page.next_page_token;
     } while (page_token && rows.length < ROWS_MAX);
@@ -45,20 +57,21 @@ class Client {
 
   /**
    * Loads the options of a field.
-   * @type {(rpc: string, filter?: (row: Resource) => unknown, request?: Resource) => () => Promise<string[]>}
+   * @type {<Rpc extends keyof C & string>(rpc: Rpc, filter?: (row: C[Rpc]["row"]) => unknown, request?: C[Rpc]["request"]) => () => Promise<string[]>}
    */
-  names(rpc, filter = () => true, request = {}) {
-    return async () => (await this.list(rpc, request)).filter(filter).map(nameOf).sort();
+  names(rpc, filter = () => true, request) {
+    return async () => /** @type {Named[]} */ ((await this.list(rpc, request)).filter(filter)).map(nameOf).sort();
   }
 
   /**
    * Passes each message of a stream to `receive`, and returns the last one.
-   * @type {(rpc: string, request: Resource, receive: (message: Resource) => void, signal?: AbortSignal) => Promise<Resource>}
+   * @type {<Rpc extends keyof C & string>(rpc: Rpc, request: C[Rpc]["request"], receive: (message: C[Rpc]["response"]) => void, signal?: AbortSignal) => Promise<C[Rpc]["response"] | undefined>}
    */
   async stream(rpc, request, receive, signal) {
     const response = await this.#post(rpc, request, { signal });
     const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-    let [pending, last] = ["", {}];
+    let pending = "";
+    let last;
     for (let chunk; (chunk = await reader?.read()) && !chunk.done;) {
       const lines = (pending + chunk.value).split("\n");
       pending = lines.pop() ?? "";
@@ -72,17 +85,19 @@ class Client {
   }
 }
 
-export const vm = new Client("plasmavmc", true);
-export const net = new Client("prismnet", true);
-export const lb = new Client("fiberlb", true);
-export const storage = new Client("lightningstor", false);
-export const dns = new Client("flashdns", false);
-export const cloud = new Client("cloud", false);
+export const vm = /** @type {Client<Vm.Calls>} */ (new Client("plasmavmc", true));
+export const net = /** @type {Client<Net.Calls>} */ (new Client("prismnet", true));
+export const lb = /** @type {Client<Lb.Calls>} */ (new Client("fiberlb", true));
+export const storage = /** @type {Client<Store.Calls>} */ (new Client("lightningstor", false));
+export const dns = /** @type {Client<Dns.Calls>} */ (new Client("flashdns", false));
+export const cloud = /** @type {Client<Cloud.Calls>} */ (new Client("cloud", false));
 
-/** @type {(row: Resource) => string} */
-export const nameOf = (row) => row.name || row.id;
+/** @typedef {{name?: string, id?: string}} Named */
 
-/** @type {(rows: Resource[]) => (id: string) => string} */
+/** @type {(row: Named) => string} */
+export const nameOf = (row) => row.name || row.id || "";
+
+/** @type {(rows: Named[]) => (id: string) => string} */
 export function nameLookup(rows) {
   const names = new Map(rows.map((row) => [row.id, nameOf(row)]));
   return (id) => names.get(id) ?? id;

@@ -1,6 +1,6 @@
 // The `photon` command that a form shows.
 
-import { state } from "./state.js";
+import { requestProject } from "./state.js";
 
 /** @type {(word: unknown) => string} */
 export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(`${word}`) ? `${word}` : `'${`${word}`.replaceAll("'", `'\\''`)}'`);
@@ -10,7 +10,7 @@ export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(`${word}`) ? `${word}` :
  * @type {(verb: string, operands?: unknown[], flags?: Record<string, unknown>) => string}
  */
 export function photon(verb, operands = [], flags = {}) {
-  const project = /^(vm|image|net|lb|storage) /.test(verb) && state.project !== "default" && state.project;
+  const project = /^(vm|image|net|lb|storage) /.test(verb) && requestProject() !== "default" && requestProject();
   const options = Object.entries(/** @type {Values} */ ({ project, ...flags })).flatMap(([name, value]) => {
     if (value === true) return `--${name}`;
     if (value === undefined || value === false || value === "") return [];

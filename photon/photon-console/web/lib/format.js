@@ -15,6 +15,9 @@ export function bytes(value) {
   return `${count(Number(value) / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
 }
 
+/** @type {(microseconds: number) => string} */
+export const milliseconds = (microseconds) => `${count(microseconds / 1000)} ms`;
+
 /** @type {(unixMs: number | string) => string} */
 export const date = (unixMs) => (Number(unixMs) ? DATE.format(Number(unixMs)) : "");
 
@@ -25,7 +28,10 @@ export const fromEnum = (value, prefix) =>
     .toLowerCase()
     .replaceAll("_", "-");
 
-/** @type {(value: string | undefined, prefix: string) => string | undefined} */
+/**
+ * The value comes from a form's options, so its type is that of any enum.
+ * @type {(value: string | undefined, prefix: string) => any}
+ */
 export const toEnum = (value, prefix) => value && `${prefix}_${value.toUpperCase().replaceAll("-", "_")}`;
 
 /** @type {(text?: string) => string[]} */
@@ -38,5 +44,5 @@ export const lines = (text = "") =>
     .map((line) => line.trim())
     .filter(Boolean);
 
-/** @type {(rows: Resource[], value: (row: Resource) => number | string | undefined) => number} */
+/** @type {<Row>(rows: Row[], value: (row: Row) => number | string | undefined) => number} */
 export const sum = (rows, value) => rows.reduce((total, row) => total + Number(value(row) ?? 0), 0);

@@ -90,7 +90,8 @@ export function upload(method, url, body, task, progress) {
 export async function loadSession() {
   try {
     const user = await (await send("/session", { method: "GET" })).json();
-    update({ user, project: user.project ? "" : state.project || localStorage.getItem("project") || "default" });
+    const isSameUser = ["name", "role", "project"].every((key) => user[key] === Reflect.get(state.user ?? {}, key));
+    if (!isSameUser) update({ user, project: "", projectNames: new Map() });
   } catch (error) {
     if (asApiError(error).code === "unauthenticated") forgetSession("Your session has ended. Log in again.");
     else update({ notice: asApiError(error).message });
@@ -109,6 +110,8 @@ export async function logIn(credential) {
 }
 
 export async function logOut() {
+  // The next user may belong to another project.
+  history.replaceState(null, "", "#/");
   await send("/session", { method: "DELETE" }).finally(() => forgetSession(""));
 }
 

@@ -1,8 +1,8 @@
 // The S3 operations of the object browser. The console's server signs them.
 
 import { bytes, MIB } from "./format.js";
-import { parseError, parseXml, send, upload, xmlText } from "./http.js";
-import { state } from "./state.js";
+import { asApiError, parseError, parseXml, send, upload, xmlText } from "./http.js";
+import { requestProject } from "./state.js";
 
 const PART_BYTES = 32 * MIB;
 const PARTS_MAX = 10_000;
@@ -10,14 +10,17 @@ const PAGE_SIZE = "50";
 const DELETE_BATCH_SIZE = "1000";
 const NOT_XML_SAFE = /[\p{Cc}\uFFFE\uFFFF]/u;
 
-/** @typedef {Record<string, string>} Query */
+/**
+ * @typedef {Record<string, string>} Query
+ * @typedef {{key: string, isFolder?: boolean, size?: string, modified?: number, versionId?: string, isLatest?: boolean, isDeleteMarker?: boolean}} Entry
+ */
 
 export class Bucket {
   /** @param {string} name */
   constructor(name) {
     this.name = name;
     // A running upload stays in its project when the user switches to another.
-    this.project = state.project;
+    this.project = requestProject();
   }
 
   /** @type {(key: string, query?: Query) => URLSearchParams} */
@@ -36,8 +39,30 @@ export class Bucket {
   }
 
   /**
+   * Returns the text of a subresource such as `policy`, or undefined if it is not set.
+   * @type {(name: string) => Promise<string | undefined>}
+   */
+  async setting(name) {
+    try {
+      return await (await send(`/s3?${this.#target("", { [name]: "" })}`, { method: "GET" })).text();
+    } catch (error) {
+      const { code } = asApiError(error);
+      if (code.startsWith("NoSuch") && code !== "NoSuchBucket") return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Sets a subresource. Without a body, deletes it.
+   * @type {(name: string, body?: string) => Promise<unknown>}
+   */
+  set(name, body) {
+    return this.request(body === undefined ? "DELETE" : "PUT", "", { [name]: "" }, { body });
+  }
+
+  /**
    * One page of folders and objects, and the query that continues after it.
-   * @type {(query: Query, withVersions: boolean) => Promise<{rows: Resource[], next?: Query}>}
+   * @type {(query: Query, withVersions: boolean) => Promise<{rows: Entry[], next?: Query}>}
    */
   async list(query, withVersions) {
     const kind = Object.fromEntries([withVersions ? ["versions", ""] : ["list-type", "2"]]);
@@ -96,17 +121,17 @@ export class Bucket {
     }
   }
 
-  /** @type {(object: Resource) => Promise<string>} */
+  /** @type {(object: Entry) => Promise<string>} */
   async downloadUrl({ key, versionId }) {
     return (await (await send(`/downloads?${this.#target(key, versionId ? { versionId } : {})}`)).json()).url;
   }
 
-  /** @param {Resource} object */
+  /** @param {Entry} object */
   delete({ key, versionId }) {
     return this.request("DELETE", key, versionId ? { versionId } : {});
   }
 
-  /** @param {Resource[]} objects */
+  /** @param {Entry[]} objects */
   async #deleteBatch(objects) {
     let entries = "";
     for (const { key, versionId } of objects) {

@@ -3,15 +3,16 @@
 import { lb, nameOf } from "../lib/api.js";
 import { photon } from "../lib/command.js";
 import { toEnum } from "../lib/format.js";
-import { isOperator } from "../lib/state.js";
+import { spansProjects } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
+import { editForm, enabled, naming } from "../ui/edit.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
 import { heading, link, mono, tabs } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { Certificates } from "./balancers/certificates.js";
-import { LISTENER_FIELDS, listenerPort, listenerSpec, listenerTables } from "./balancers/listeners.js";
+import { LISTENER_FIELDS, listenerPort, Listeners, listenerSpec } from "./balancers/listeners.js";
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
 import { sharingFlags } from "./balancers/sharing.js";
 import { accessLog, trafficCharts } from "./balancers/traffic.js";
@@ -23,7 +24,7 @@ const createBalancer = {
     NAME,
     ...LISTENER_FIELDS,
     ...MEMBER_FIELDS,
-    { name: "dns_name", label: "DNS name", hint: "A name in one of your zones.", when: isOperator },
+    { name: "dns_name", label: "DNS name", hint: "A name in one of your zones.", when: spansProjects },
     { name: "address_pool", label: "Virtual IP from address pool", hint: "Default: the addresses of all nodes.", advanced: true },
     { name: "url_path", label: "HTTP health check path", hint: "Default: a connection check.", advanced: true },
   ],
@@ -39,6 +40,7 @@ const createBalancer = {
     }),
   run(input) {
     const { name, dns_name, address_pool, url_path, protocol } = input;
+    /** @type {Lb.Input.HealthMonitorSpec} */
     const health_monitor = url_path ? { type: "HEALTH_MONITOR_TYPE_HTTP", url_path } : {};
     const pool = {
       name,
@@ -52,7 +54,23 @@ const createBalancer = {
   },
 };
 
-/** @type {RowAction} */
+/** @type {RowAction<Lb.LoadBalancer>} */
+const editBalancer = (balancer) =>
+  editForm(
+    {
+      subject: nameOf(balancer),
+      verb: "lb update",
+      settings: [
+        ...naming(balancer),
+        { name: "dns_name", label: "DNS name", value: balancer.dns_name, hint: "A name in one of your zones." },
+        enabled(balancer),
+      ],
+      send: (spec) => lb.call("LoadBalancers/UpdateLoadBalancer", { load_balancer: balancer.id, spec }),
+    },
+    { label: "Edit load balancer" },
+  );
+
+/** @type {RowAction<Lb.LoadBalancer>} */
 const deleteBalancer = (row) =>
   deletion(
     nameOf(row),
@@ -87,26 +105,20 @@ const Balancers = () =>
 const Balancer = ({ id }) =>
   live(
     () => lb.call("LoadBalancers/GetLoadBalancerStatus", { load_balancer: id }),
-    ({ load_balancer, listeners, pools }) => [
-      heading(
-        nameOf(load_balancer),
-        [createPool(load_balancer), deleteBalancer(load_balancer)],
-        mono(load_balancer.dns_name || load_balancer.vip_address),
-      ),
-      tabs({
-        Members: () => [
-          trafficCharts(id),
-          pools.map((/** @type {Resource} */ status) => html`<${Pool} key=${status.pool.id} ...${status} />`),
-        ],
-        Listeners: () =>
-          listenerTables(
-            load_balancer,
-            listeners,
-            pools.map((/** @type {Resource} */ { pool }) => pool),
-          ),
-        "Access log": () => accessLog(id),
-      }),
-    ],
+    ({ load_balancer, listeners, pools }) =>
+      load_balancer && [
+        heading(
+          nameOf(load_balancer),
+          [editBalancer(load_balancer), createPool(load_balancer), deleteBalancer(load_balancer)],
+          mono(load_balancer.dns_name || load_balancer.vip_address),
+        ),
+        tabs({
+          Members: () => [trafficCharts(id), pools.map((status) => html`<${Pool} key=${status.pool?.id} ...${status} />`)],
+          Listeners: () =>
+            html`<${Listeners} balancer=${load_balancer} statuses=${listeners} pools=${pools.flatMap(({ pool }) => pool ?? [])} />`,
+          "Access log": () => accessLog(id),
+        }),
+      ],
   );
 
 /** @type {Section} */

@@ -2,13 +2,13 @@
 
 import { base64, dns } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { count, date, words } from "../lib/format.js";
-import { isOperator } from "../lib/state.js";
+import { count, words } from "../lib/format.js";
+import { spansProjects } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { heading, link, saveFile, tabs, warningBanners } from "../ui/widgets.js";
+import { amount, heading, link, saveFile, tabs, time, warningBanners } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { ChangeLog, recordSets } from "./dns/records.js";
 import { dnssec, secondaries, tsigKeys } from "./dns/settings.js";
@@ -21,7 +21,7 @@ const OWNER = {
   name: "project",
   label: "Owning project",
   hint: "Its editors manage the zone. Empty: only operators do.",
-  when: isOperator,
+  when: spansProjects,
 };
 
 /** @type {Action} */
@@ -48,7 +48,7 @@ const importZone = {
     {
       name: "source",
       label: "Source",
-      when: isOperator,
+      when: spansProjects,
       options: [
         ["upload", "A zone file"],
         ["axfr", "Another server (AXFR)"],
@@ -70,19 +70,19 @@ const importZone = {
   command: ({ name, file, primary, key }) =>
     photon("dns zone import", [name, file?.name], { from: primary, "key-file": key && "tsig.key" }),
   async run({ name, file, primary, key, secret, algorithm }, task) {
-    const source = file ? { zone_file: await base64(file) } : { primary, key: key && { name: key, secret, algorithm } };
-    const last = await dns.stream(
-      file ? "Zones/ImportZoneFile" : "Zones/ImportZoneTransfer",
-      { name, ...source },
-      ({ stored, record_sets }) => task.report(`${count(stored)} record sets stored`, stored / record_sets),
-    );
-    if (!last.zone) throw new Error("The import was interrupted.");
+    /** @param {{stored: Int64, record_sets: Int64}} update */
+    const report = ({ stored, record_sets }) =>
+      task.report(`${count(stored)} record sets stored`, Number(stored) / Number(record_sets));
+    const last = file
+      ? await dns.stream("Zones/ImportZoneFile", { name, zone_file: (await base64(file)) ?? "" }, report)
+      : await dns.stream("Zones/ImportZoneTransfer", { name, primary, key: key && { name: key, secret, algorithm } }, report);
+    if (!last?.zone) throw new Error("The import was interrupted.");
     return last;
   },
   result: ({ records, notes }) => [html`<p>Imported ${count(records)} records.</p>`, warningBanners(notes)],
 };
 
-/** @type {RowAction} */
+/** @type {RowAction<Dns.Zone>} */
 const exportZone = ({ name }) => ({
   label: "Export",
   subject: name,
@@ -97,14 +97,16 @@ const exportZone = ({ name }) => ({
   },
 });
 
-/** @type {RowAction} */
-const deleteZone = ({ name }) =>
-  deletion(name, photon("dns zone delete", [name]), () => dns.call("Zones/DeleteZone", { name }), {
-    text: "All its records are deleted. This cannot be undone.",
-    next: "dns",
-  });
+/** @type {RowAction<Dns.Zone>} */
+const deleteZone = ({ name, project_name }) =>
+  deletion(
+    project_name ? `${name} in project ${project_name}` : name,
+    photon("dns zone delete", [name]),
+    () => dns.call("Zones/DeleteZone", { name }),
+    { text: "All its records are deleted. This cannot be undone.", next: "dns" },
+  );
 
-/** @type {RowAction} */
+/** @type {RowAction<Dns.Zone>} */
 const assignZone = ({ name, project_name }) => ({
   label: "Assign",
   subject: name,
@@ -122,9 +124,9 @@ const Zones = () =>
     columns: {
       Name: ({ name }) => link(name, "dns/zone", { id: name }),
       Project: (row) => row.project_name,
-      "Record sets": (row) => count(row.record_sets),
+      "Record sets": (row) => amount(row.record_sets),
       Serial: (row) => row.serial,
-      Created: (row) => date(row.created_unix_ms),
+      Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [assignZone(row), deleteZone(row)],
   });
@@ -135,9 +137,9 @@ const Zone = ({ id }) =>
     () => dns.call("Zones/GetZone", { name: id }),
     (zone) => [
       heading(zone.name, [exportZone(zone), deleteZone(zone)]),
-      warningBanners(zone.conditions.flatMap((/** @type {Resource} */ { ok, message }) => (ok ? [] : message))),
+      warningBanners(zone.conditions.flatMap(({ ok, message }) => (ok ? [] : message))),
       tabs({
-        Records: () => recordSets(id),
+        Records: () => recordSets(zone),
         History: () => html`<${ChangeLog} zone=${id} />`,
         DNSSEC: () => dnssec(id),
         Transfers: () => [secondaries(id), tsigKeys(id)],
@@ -146,4 +148,4 @@ const Zone = ({ id }) =>
   );
 
 /** @type {Section} */
-export const zones = { title: "DNS", icon: "globe", tabs: { zones: ["Zones", Zones] }, details: { zone: Zone } };
+export const zones = { title: "DNS", icon: "globe", isGlobal: true, tabs: { zones: ["Zones", Zones] }, details: { zone: Zone } };

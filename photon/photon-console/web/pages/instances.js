@@ -1,32 +1,34 @@
 // The list of instances, and the page of one.
 
-import { nameOf, vm } from "../lib/api.js";
-import { bytes, date, fromEnum, MIB } from "../lib/format.js";
-import { live } from "../ui/live.js";
+import { nameLookup, nameOf, net, vm } from "../lib/api.js";
+import { date, fromEnum, MIB } from "../lib/format.js";
+import { live, useLive } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { badge, card, facts, heading, link, mono, tabs } from "../ui/widgets.js";
+import { badge, card, facts, heading, link, mono, size, tabs } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { backups } from "./instances/backups.js";
 import { Images, KeyPairs, PlacementGroups } from "./instances/catalog.js";
 import { Display } from "./instances/display.js";
 import { interfaces } from "./instances/interfaces.js";
-import { changeCd, deleteInstance, launch, limitIo, move, power, resize, togglePower } from "./instances/lifecycle.js";
+import { launch, listImages } from "./instances/launch.js";
+import { deleteInstance, move, power, togglePower } from "./instances/lifecycle.js";
+import { changeCd, editInstance, limitIo, resize } from "./instances/settings.js";
 import { snapshots, volumes } from "./instances/volumes.js";
 
 /** @type {Record<string, Tone>} */
 const TONES = { running: "good", off: "neutral", failed: "bad", unknown: "bad" };
 
-/** @param {Resource} instance */
+/** @param {Vm.Instance} instance */
 function stateBadge({ state, reason, destination }) {
   const word = fromEnum(state, "STATE");
   return badge(word, TONES[word] ?? "warn", destination ? `moving to ${destination}` : reason);
 }
 
-/** @type {Table["columns"]} */
+/** @type {Table<Vm.Instance>["columns"]} */
 const COLUMNS = {
-  Addresses: ({ interfaces }) => mono(interfaces.flatMap((/** @type {Resource} */ nic) => nic.addresses)),
+  Addresses: ({ interfaces }) => mono(interfaces.flatMap((nic) => nic.addresses)),
   vCPUs: ({ cpus }) => cpus,
-  Memory: ({ memory_mib }) => bytes(memory_mib * MIB),
+  Memory: ({ memory_mib }) => size(memory_mib * MIB),
   Node: ({ machine }) => machine,
 };
 
@@ -39,13 +41,39 @@ const Instances = () =>
     rowActions: (row) => [togglePower(row), deleteInstance(row)],
   });
 
-/** @param {Resource} instance */
-const summary = (instance) => [
-  card(
+/**
+ * Returns the names of what an instance refers to. IDs stand in for them while a service is down.
+ * @param {Vm.Instance} instance
+ */
+async function loadReferences(instance) {
+  const ports = instance.interfaces.map(({ port_id }) => net.call("Ports/GetPort", { port: port_id }).catch(() => undefined));
+  const lists = [
+    listImages(),
+    vm.list("Groups/ListGroups"),
+    net.list("Networks/ListNetworks"),
+    net.list("SecurityGroups/ListSecurityGroups"),
+  ];
+  const rows = await Promise.all(lists.map((list) => list.catch(() => [])));
+  const groupIds = (await Promise.all(ports)).flatMap((port) => port?.security_group_ids ?? []);
+  return { name: nameLookup(rows.flat()), groupIds: [...new Set(groupIds)] };
+}
+
+/** @type {(props: {instance: Vm.Instance}) => Content} */
+function Configuration({ instance }) {
+  const { data } = useLive(() => loadReferences(instance), [instance.version]);
+  const name = data?.name ?? nameLookup([]);
+  const { hardware } = instance;
+  return card(
     "Configuration",
     facts({
       ...Object.fromEntries(Object.entries(COLUMNS).map(([title, cell]) => [title, cell(instance)])),
-      Firmware: instance.hardware && fromEnum(instance.hardware.firmware, "FIRMWARE"),
+      Image: name(instance.image_id),
+      CD: [instance.cdrom_image_id, instance.driver_cdrom_image_id].filter(Boolean).map(name).join(", "),
+      Networks: instance.interfaces.map(({ network_id }) => name(network_id)).join(", "),
+      "Security groups": data?.groupIds.map((id, index) => [index > 0 && ", ", link(name(id), "networks/group", { id })]),
+      "Placement group": name(instance.group_id),
+      Firmware: hardware && fromEnum(hardware.firmware, "FIRMWARE"),
+      "CPU model": hardware?.cpu_model,
       "Restart after node failure": instance.recovers ? "yes" : "no",
       "Disk IOPS limit": instance.disk_iops || "none",
       "Disk MiB/s limit": instance.disk_mibps || "none",
@@ -55,10 +83,13 @@ const summary = (instance) => [
       Created: date(instance.created_unix_ms),
       ID: mono(instance.id),
     }),
-    [resize(instance), changeCd(instance), limitIo(instance), move(instance)],
-  ),
-  volumes(instance),
-];
+    [editInstance(instance), resize(instance), changeCd(instance), limitIo(instance), move(instance)],
+  );
+}
+
+/** @type {(instance: Vm.Instance) => Actions} */
+const runningActions = (instance) =>
+  instance.power === "POWER_RUNNING" ? [power(instance, "Restart"), power(instance, "Pause")] : [];
 
 /** @type {Page} */
 const Instance = ({ id }) =>
@@ -67,11 +98,11 @@ const Instance = ({ id }) =>
     (instance) => [
       heading(
         nameOf(instance),
-        [togglePower(instance), instance.power === "POWER_RUNNING" && power(instance, "Restart"), deleteInstance(instance)],
+        [togglePower(instance), ...runningActions(instance), deleteInstance(instance)],
         stateBadge(instance),
       ),
       tabs({
-        Summary: () => summary(instance),
+        Summary: () => [html`<${Configuration} instance=${instance} />`, volumes(instance)],
         Console: () => html`<${Display} instance=${instance} />`,
         Screen: () => html`<${Display} instance=${instance} isScreen />`,
         Interfaces: () => interfaces(instance),

@@ -2,48 +2,63 @@
 
 import { cloud, storage, UNSCOPED, vm } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { bytes, count, date, MIB, sum } from "../lib/format.js";
+import { bytes, count, MIB, sum } from "../lib/format.js";
+import { ALL_PROJECTS } from "../lib/state.js";
 import { chart, record } from "../ui/chart.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
-import { badge, card, link, meter, mono, secrets } from "../ui/widgets.js";
+import { badge, card, link, meter, mono, secrets, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 
 const INSPECTED_NODES_MAX = 16;
 const INSPECTION_TIMEOUT_MS = 4000;
 
-/** @type {Map<string, Resource>} */
-const lastInspections = new Map();
+/**
+ * A node, with its figures if it was inspected.
+ * @typedef {Partial<Cloud.Node> & {name: string, report?: Cloud.Inspection, isDown?: boolean, cpu?: number, memory?: number}} NodeRow
+ */
+
+/** @type {Map<string, Cloud.Inspection>} */
+const lastReports = new Map();
 /** @param {number} value */
 const percent = (value) => `${Math.round(value)}%`;
-const diagnose = () => cloud.call("Nodes/Diagnose");
+const diagnose = () => cloud.call("Nodes/Diagnose", {});
 
-/** @type {(node: Resource) => Promise<Resource>} */
+/** @type {(node: NodeRow) => Promise<NodeRow>} */
 async function inspect(node) {
-  const rpc = `Nodes/InspectNode${node.address ? `?node=${encodeURIComponent(node.name)}` : ""}`;
-  const now = await cloud.call(rpc, {}, { signal: AbortSignal.timeout(INSPECTION_TIMEOUT_MS) }).catch(() => undefined);
-  if (!now) return { ...node, isDown: true };
-  const before = lastInspections.get(node.name) ?? now;
-  lastInspections.set(node.name, now);
-  const cpu = (100 * (now.cpu_busy_ticks - before.cpu_busy_ticks)) / (now.cpu_ticks - before.cpu_ticks);
-  return { ...node, ...now, cpu, memory: 100 * (1 - now.memory_available_bytes / now.memory_bytes) };
+  const options = { node: node.address && node.name, signal: AbortSignal.timeout(INSPECTION_TIMEOUT_MS) };
+  const report = await cloud.call("Nodes/InspectNode", {}, options).catch(() => undefined);
+  if (!report) return { ...node, isDown: true };
+  const before = lastReports.get(node.name) ?? report;
+  lastReports.set(node.name, report);
+  /** @param {"cpu_busy_ticks" | "cpu_ticks"} counter */
+  const increase = (counter) => Number(report[counter]) - Number(before[counter]);
+  const cpu = (100 * increase("cpu_busy_ticks")) / increase("cpu_ticks");
+  const memory = 100 * (1 - Number(report.memory_available_bytes) / Number(report.memory_bytes));
+  return { ...node, report, cpu, memory };
 }
 
 async function loadNodes() {
   const listed = await cloud.list("Nodes/ListNodes");
+  /** @type {NodeRow[]} */
   const all = listed.length ? listed : [{ name: "this node", voter: true }];
   const nodes = await Promise.all(all.map((node, index) => (index < INSPECTED_NODES_MAX ? inspect(node) : node)));
-  const [cpu, memory] = ["cpu", "memory"].map((metric) =>
-    record(metric, Object.fromEntries(nodes.filter((node) => node[metric] >= 0).map((node) => [node.name, node[metric]]))),
-  );
-  return { nodes, cpu, memory };
+  /** @param {"cpu" | "memory"} metric */
+  function history(metric) {
+    const samples = nodes.map((node) => /** @type {const} */ ([node.name, node[metric] ?? NaN]));
+    return record(metric, Object.fromEntries(samples.filter(([, value]) => value >= 0)));
+  }
+  return { nodes, cpu: history("cpu"), memory: history("memory") };
 }
 
-/** @type {(node: Resource, label: string, rpc: string, text: string) => Action} */
+/** @type {(label: string, total: Int64, free: Int64) => Content} */
+const usage = (label, total, free) => Number(total) > 0 && meter(label, Number(total) - Number(free), total, bytes);
+
+/** @type {(node: NodeRow, label: string, rpc: "Nodes/SetMaintenance" | "Nodes/DrainNode", text: string) => Action} */
 const switchNode = ({ name }, label, rpc, text) => ({
   label,
   subject: name,
-  role: "admin",
+  role: "operator",
   text,
   fields: [{ name: "cancel", label: "Return the node to service instead", type: "checkbox" }],
   command: (input) => photon(`node ${label.toLowerCase()}`, [name], input),
@@ -54,14 +69,14 @@ const switchNode = ({ name }, label, rpc, text) => ({
 /** @type {Action} */
 const addNode = {
   label: "Add node",
-  role: "admin",
+  role: "operator",
   fields: [{ name: "voter", label: "Voter", type: "checkbox", hint: "Three voters tolerate one failure." }],
   command: (input) => photon("token create", [], { join: true, ...input }),
   run: (input) => cloud.call("Tokens/CreateJoinToken", input),
   result: ({ token }) => secrets({ "Run on the new node": photon("up", [], { join: token }) }),
 };
 
-/** @param {Resource[]} nodes */
+/** @param {NodeRow[]} nodes */
 const nodeTable = (nodes) =>
   table(nodes, {
     noun: "nodes",
@@ -69,12 +84,11 @@ const nodeTable = (nodes) =>
     actions: [nodes[0].address && addNode],
     columns: {
       Name: (node) => node.name,
-      State: (node) => (node.isDown ? badge("no answer", "bad") : node.unix_ms && badge("up", "good")),
+      State: (node) => (node.isDown ? badge("no answer", "bad") : node.report && badge("up", "good")),
       Address: (node) => mono(node.address),
       Role: (node) => (node.voter ? "voter" : "worker"),
-      Memory: (node) =>
-        node.memory_bytes && meter("Memory", node.memory_bytes - node.memory_available_bytes, node.memory_bytes, bytes),
-      Disk: (node) => node.disk_bytes && meter("Disk", node.disk_bytes - node.disk_free_bytes, node.disk_bytes, bytes),
+      Memory: ({ report }) => report && usage("Memory", report.memory_bytes, report.memory_available_bytes),
+      Disk: ({ report }) => report && usage("Disk", report.disk_bytes, report.disk_free_bytes),
     },
     rowActions: (node) =>
       node.address
@@ -85,9 +99,9 @@ const nodeTable = (nodes) =>
         : [],
   });
 
-/** @param {Resource[]} hosts */
+/** @param {Vm.Machine[]} hosts */
 function computeCapacity(hosts) {
-  /** @type {(title: string, field: string, format: (value: number) => string) => Content} */
+  /** @type {(title: string, field: "cpus" | "memory_mib", format: (value: number) => string) => Content} */
   const tile = (title, field, format) =>
     card(
       title,
@@ -99,19 +113,22 @@ function computeCapacity(hosts) {
       ),
     );
   return [
-    card("Instances", link(html`<b>${sum(hosts, (host) => host.instances)}</b> in all projects`, "instances")),
+    card(
+      "Instances",
+      link(html`<b>${sum(hosts, (host) => host.instances)}</b> in all projects`, "instances", { project: ALL_PROJECTS }),
+    ),
     tile("vCPUs allocated", "cpus", count),
     tile("Memory allocated", "memory_mib", (mib) => bytes(mib * MIB)),
   ];
 }
 
-/** @param {Resource[]} disks */
+/** @param {Store.Disk[]} disks */
 function storageCapacity(disks) {
   const used = sum(disks, (disk) => disk.used_bytes);
   return card("Object storage", meter("Object storage", used, used + sum(disks, (disk) => disk.free_bytes), bytes));
 }
 
-/** @param {Resource[]} problems */
+/** @param {Cloud.Problem[]} problems */
 const problemTable = (problems) =>
   table(problems, {
     noun: "problems",
@@ -121,7 +138,7 @@ const problemTable = (problems) =>
       Level: ({ severity }) => badge(severity, severity === "error" ? "bad" : "warn"),
       Kind: ({ kind }) => kind,
       Where: ({ subject }) => subject,
-      Since: ({ since_unix_ms }) => date(since_unix_ms),
+      Since: ({ since_unix_ms }) => time(since_unix_ms),
       Problem: ({ message }) => message,
       Fix: ({ fix }) => mono(fix),
     },
@@ -140,13 +157,13 @@ const Summary = () => html`
     ${nodeTable(nodes)}`,
   )}`;
 
-/** @param {Resource} backend */
+/** @param {Cloud.MetadataBackend} backend */
 function migration({ service, migration_phase: phase, is_paused, source_records, target_records }) {
   if (phase === "untouched") return ["Not started: ", mono(photon("migrate run", [service]))];
   return (
     phase &&
     html`${badge(is_paused ? `${phase}, paused` : phase, phase === "completed" ? "good" : "warn")}
-    <progress aria-label="Records copied" value=${phase === "copying" ? target_records / Math.max(1, source_records) : 1} />
+    <progress aria-label="Records copied" value=${phase === "copying" ? Number(target_records) / Math.max(1, Number(source_records)) : 1} />
     <small>${count(target_records)} records in FlareDB, ${count(source_records)} in ChainFire</small>`
   );
 }
@@ -155,6 +172,7 @@ const Services = () =>
   live(diagnose, ({ processes, backends }) => [
     table(processes, {
       noun: "processes",
+      key: ({ name, endpoint }) => `${name} ${endpoint}`,
       heading: "Processes",
       columns: {
         Process: ({ name }) => name,
@@ -176,6 +194,7 @@ const Services = () =>
 export const overview = {
   title: "Overview",
   icon: "layout-dashboard",
-  operatorsOnly: true,
+  audience: "admin",
+  isGlobal: true,
   tabs: { summary: ["Summary", Summary], services: ["Services", Services] },
 };

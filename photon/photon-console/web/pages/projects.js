@@ -2,13 +2,12 @@
 
 import { cloud, nameLookup, nameOf } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { date } from "../lib/format.js";
-import { selectProject, state } from "../lib/state.js";
+import { requestProject, selectProject, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { liveTable, table } from "../ui/table.js";
-import { mono, secrets } from "../ui/widgets.js";
+import { mono, secrets, time } from "../ui/widgets.js";
 import { Quotas } from "./projects/quotas.js";
 
 /** @type {Action} */
@@ -16,10 +15,10 @@ const createProject = {
   label: "Create project",
   fields: [NAME],
   command: ({ name }) => photon("project create", [name]),
-  run: (input) => cloud.call("Projects/CreateProject", input),
+  run: ({ name }) => cloud.call("Projects/CreateProject", { name }),
 };
 
-/** @type {(project: Resource) => Actions} */
+/** @type {(project: Cloud.Project) => Actions} */
 const projectActions = ({ id, name: current }) => [
   {
     label: "Rename",
@@ -59,14 +58,14 @@ const createToken = () => ({
     {
       name: "project",
       label: "Project",
-      value: state.project,
+      value: requestProject(),
       required: true,
       options: cloud.names("Projects/ListProjects"),
       when: ({ role }) => role !== "admin",
     },
   ],
   command: ({ name, ...flags }) => photon("token create", [name], flags),
-  run: (input) => cloud.call("Tokens/CreateToken", input),
+  run: ({ name, role, project }) => cloud.call("Tokens/CreateToken", { name, role, project }),
   result: ({ token }) => secrets({ Token: token }),
 });
 
@@ -82,13 +81,15 @@ const Tokens = () =>
           Name: nameOf,
           Role: (row) => row.role,
           Project: (row) => projectName(row.project_id) || "all",
-          Created: (row) => date(row.created_unix_ms),
+          Created: (row) => time(row.created_unix_ms),
         },
-        rowActions: ({ name }) => [
-          deletion(name, photon("token revoke", [name]), () => cloud.call("Tokens/RevokeToken", { name }), {
-            label: "Revoke",
-            text: "Its sessions end within seconds. Access keys created with it remain valid.",
-          }),
+        rowActions: ({ name, project_id }) => [
+          deletion(
+            project_id ? `${name} in project ${projectName(project_id)}` : name,
+            photon("token revoke", [name]),
+            () => cloud.call("Tokens/RevokeToken", { name }),
+            { label: "Revoke", text: "Its sessions end within seconds. Access keys created with it remain valid." },
+          ),
         ],
       }),
   );
@@ -97,5 +98,6 @@ const Tokens = () =>
 export const projects = {
   title: "Projects",
   icon: "users",
-  tabs: { list: ["Projects", Projects, true], tokens: ["Tokens", Tokens, true], quotas: ["Quotas", Quotas] },
+  isGlobal: true,
+  tabs: { list: ["Projects", Projects, "operator"], tokens: ["Tokens", Tokens, "operator"], quotas: ["Quotas", Quotas] },
 };

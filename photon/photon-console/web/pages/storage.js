@@ -1,30 +1,38 @@
 // Buckets, access keys and disks.
 
-import { storage } from "../lib/api.js";
+import { nameOf, storage } from "../lib/api.js";
 import { photon, unit } from "../lib/command.js";
-import { bytes, count, date, fromEnum } from "../lib/format.js";
+import { bytes, count, fromEnum } from "../lib/format.js";
 import { ApiError } from "../lib/http.js";
 import { Bucket } from "../lib/s3.js";
-import { state } from "../lib/state.js";
+import { requestProject } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { liveTable } from "../ui/table.js";
-import { badge, facts, heading, link, meter, mono, secrets, tabs } from "../ui/widgets.js";
+import { amount, badge, facts, heading, link, meter, mono, secrets, size, tabs, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { ObjectBrowser } from "./storage/objects.js";
 import { bucketSettings, replicationState } from "./storage/settings.js";
 
-/** The comment of the keys that the console's server creates; see s3.rs. */
-const TEMPORARY_KEY = "web console, for one request";
-const IMAGE_BUCKET = "plasmavmc";
-
 /**
  * These lists have no project filter, so operators get all projects' rows.
- * @param {Resource} row
+ * @returns {(row: {project: string, project_name: string}) => boolean}
  */
-const isInProject = (row) => !state.project || [row.project_name, row.project].includes(state.project);
-const listBuckets = async () => (await storage.list("Buckets/ListBuckets")).filter(isInProject);
+function projectFilter() {
+  const project = requestProject();
+  return (row) => !project || [row.project_name, row.project].includes(project);
+}
+
+export async function listBuckets() {
+  const isInProject = projectFilter();
+  return (await storage.list("Buckets/ListBuckets")).filter(isInProject);
+}
+
+async function listKeys() {
+  const isInProject = projectFilter();
+  return (await storage.list("AccessKeys/ListAccessKeys")).filter(isInProject);
+}
 
 /** @type {Action} */
 const createBucket = {
@@ -38,12 +46,13 @@ const createBucket = {
   },
 };
 
-/** @type {RowAction} */
+/** @type {RowAction<Store.Bucket>} */
 const deleteBucket = ({ name }) => ({
   label: "Delete",
   subject: name,
   danger: true,
-  text: name === IMAGE_BUCKET ? "The images and local backups of all projects are stored here." : "This cannot be undone.",
+  isBulk: true,
+  text: "This cannot be undone.",
   fields: [{ name: "recursive", label: "Delete all its objects and versions too", type: "checkbox" }],
   command: (input) => photon("storage bucket delete", [name], input),
   async run({ recursive }, task) {
@@ -60,10 +69,10 @@ const Buckets = () =>
     actions: [createBucket],
     columns: {
       Name: ({ name }) => link(name, "storage/bucket", { id: name }),
-      Objects: (row) => count(row.objects),
-      Size: (row) => (row.quota?.bytes ? meter("Size", row.bytes, row.quota.bytes, bytes) : bytes(row.bytes)),
+      Objects: (row) => amount(row.objects),
+      Size: (row) => (row.quota?.bytes ? meter("Size", row.bytes, row.quota.bytes, bytes) : size(row.bytes)),
       Replication: replicationState,
-      Created: (row) => date(row.created_unix_ms),
+      Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [deleteBucket(row)],
   });
@@ -73,7 +82,7 @@ const BucketPage = ({ id, prefix = "" }) => [
   heading(id),
   tabs({
     Objects: () => html`<${ObjectBrowser} key=${prefix} name=${id} prefix=${prefix} />`,
-    Settings: () => live(listBuckets, (rows) => bucketSettings(rows.find(({ name }) => name === id) ?? { name: id })),
+    Settings: () => live(listBuckets, (rows) => rows.filter(({ name }) => name === id).map(bucketSettings)),
   }),
 ];
 
@@ -83,7 +92,7 @@ const createKey = {
   fields: [
     { name: "comment", label: "Comment" },
     { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", errors: /lifetime/ },
-    { name: "bucket", label: "Bucket", blank: "All", options: storage.names("Buckets/ListBuckets", isInProject) },
+    { name: "bucket", label: "Bucket", blank: "All", options: async () => (await listBuckets()).map(nameOf) },
     { name: "prefix", label: "Key prefix", when: ({ bucket }) => bucket },
     { name: "is_read_only", label: "Read-only", type: "checkbox" },
   ],
@@ -91,7 +100,7 @@ const createKey = {
     photon("storage key create", [], { ...flags, "read-only": is_read_only, "expires-in": unit(days || undefined, "d") }),
   run: ({ days, ...input }) =>
     storage.call(days || input.bucket || input.is_read_only ? "AccessKeys/CreateScopedAccessKey" : "AccessKeys/CreateAccessKey", {
-      project: state.project,
+      project: requestProject(),
       lifetime_s: days ? days * 86_400 : undefined,
       ...input,
     }),
@@ -101,11 +110,8 @@ const createKey = {
   ],
 };
 
-/** @param {Resource} key */
-const isInFlight = (key) => key.comment === TEMPORARY_KEY && Date.now() - key.created_unix_ms < 10_000;
-
 const AccessKeys = () =>
-  liveTable(async () => (await storage.list("AccessKeys/ListAccessKeys")).filter((key) => isInProject(key) && !isInFlight(key)), {
+  liveTable(listKeys, {
     noun: "access keys",
     empty: "Create a key for each application that uses S3.",
     actions: [createKey],
@@ -114,7 +120,7 @@ const AccessKeys = () =>
       Comment: ({ comment }) => mono(comment),
       Rights: (row) => (row.is_read_only ? "read" : "read, write"),
       Scope: ({ scope }) => (scope?.bucket ? mono(`${scope.bucket}/${scope.prefix}`) : "all buckets"),
-      Expires: ({ scope }) => date(scope?.expires_unix_ms) || "never",
+      Expires: ({ scope }) => time(scope?.expires_unix_ms) || "never",
     },
     rowActions: ({ id }) => [
       deletion(id, photon("storage key delete", [id]), () => storage.call("AccessKeys/DeleteAccessKey", { id }), {
@@ -123,18 +129,21 @@ const AccessKeys = () =>
     ],
   });
 
-/** @type {(disk: Resource) => Actions} */
+/** @type {(disk: Store.Disk) => Actions} */
 function diskActions({ id, state: diskState }) {
   const cancel = diskState === "DISK_STATE_DRAINING";
   return [
     {
       label: cancel ? "Use again" : "Drain",
       subject: id,
+      isGlobal: true,
       command: () => photon("storage disk drain", [id], { cancel }),
       run: () => storage.call("Disks/DrainDisk", { id, is_cancelled: cancel }),
     },
     deletion(id, photon("storage disk remove", [id]), () => storage.call("Disks/RemoveDisk", { id }), {
       label: "Remove",
+      isGlobal: true,
+      isBulk: false,
       text: "Only for a disk that is empty or gone for good.",
     }),
   ];
@@ -164,6 +173,6 @@ const Disks = () =>
 export const objectStorage = {
   title: "Storage",
   icon: "database",
-  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], disks: ["Disks", Disks, true] },
+  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], disks: ["Disks", Disks, "admin"] },
   details: { bucket: BucketPage },
 };

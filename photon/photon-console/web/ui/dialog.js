@@ -1,7 +1,7 @@
 // The dialog of an action: its fields, its equivalent command, its progress and its result.
 
 import { asApiError } from "../lib/http.js";
-import { href, state, update } from "../lib/state.js";
+import { href, inProject, route, state, update } from "../lib/state.js";
 import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 import { blamedField, firstInvalid, FormField, readValues } from "./fields.js";
 import { progress, runTask } from "./tasks.js";
@@ -9,10 +9,16 @@ import { copyable } from "./widgets.js";
 
 /** @typedef {Event & {currentTarget: HTMLFormElement}} FormEvent */
 
-/** @type {(props: {action: Action}) => Content} */
+/** @type {(action: BoundAction) => string} */
+function titleOf({ label, subject, project, isGlobal }) {
+  const title = [label, subject].filter(Boolean).join(": ");
+  return isGlobal ? title : `${title} in project ${project}`;
+}
+
+/** @type {(props: {action: BoundAction}) => Content} */
 export function Dialog({ action }) {
-  const { fields = [], label } = action;
-  const title = [label, action.subject].filter(Boolean).join(": ");
+  const { fields = [], label, project } = action;
+  const title = titleOf(action);
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [values, setValues] = useState({});
   const [{ task, error, result }, setStatus] = useState(
@@ -31,11 +37,11 @@ export function Dialog({ action }) {
     try {
       const returned = await runTask(title, close, (started) => {
         setStatus({ task: started });
-        return action.run(input, started);
+        return inProject(project, () => action.run(input, started));
       });
       const content = action.result?.(returned);
       if (content) return setStatus({ result: content });
-      if (action.next && location.hash === origin) location.hash = href(action.next);
+      if (action.next && location.hash === origin && route().parameters.id) location.hash = href(action.next);
       close();
     } catch (thrown) {
       const failure = asApiError(thrown);
@@ -45,16 +51,17 @@ export function Dialog({ action }) {
   }
 
   const shown = fields.filter((field) => !field.when || field.when(values));
+  const command = inProject(project, () => action.command({ ...placeholders(shown), ...values }));
   /** @param {boolean} advanced */
   const group = (advanced) => html`<div class="fields">
-    ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} error=${error} />`)}
+    ${shown.map((field) => Boolean(field.advanced) === advanced && html`<${FormField} key=${field.name} field=${field} project=${project} error=${error} />`)}
   </div>`;
   const form = html`<form noValidate onSubmit=${submit}
     onInput=${(/** @type {FormEvent} */ event) => setValues(readValues(event.currentTarget, fields))}>
     ${action.text && html`<p>${action.text}</p>`}
     ${group(false)}
     ${shown.some((field) => field.advanced) && html`<details><summary>More options</summary>${group(true)}</details>`}
-    ${copyable("Equivalent command", action.command({ ...placeholders(shown), ...values }))}
+    ${copyable("Equivalent command", command)}
     <footer>
       ${error && !error.field && html`<p class="banner bad" role="alert">${error.message}</p>`}
       ${task && progress(task)}
@@ -87,6 +94,7 @@ export const deletion = (subject, command, run, more) => ({
   label: "Delete",
   subject,
   danger: true,
+  isBulk: true,
   text: "This cannot be undone.",
   command: () => command,
   run,

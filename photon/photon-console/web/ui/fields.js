@@ -1,20 +1,21 @@
 // Form fields: rendering them, reading them, and finding the one that an error is about.
 
 import { ApiError } from "../lib/http.js";
+import { inProject } from "../lib/state.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 
 /** @type {Field} */
 export const NAME = { name: "name", label: "Name", required: true };
 
-/** @type {(props: {field: Field, error?: ApiError}) => Content} */
-export function FormField({ field, error }) {
+/** @type {(props: {field: Field, project: string, error?: ApiError}) => Content} */
+export function FormField({ field, project, error }) {
   const { name, label, type, required, options, blank } = field;
   const [choices, setChoices] = useState(Array.isArray(options) ? options : undefined);
   const [loadError, setLoadError] = useState("");
   const ref = useRef(/** @type {HTMLInputElement | null} */ (null));
   const message = error?.field === name ? error.message : loadError;
   useEffect(() => {
-    if (typeof options === "function") options().then(setChoices, (failure) => setLoadError(failure.message));
+    if (typeof options === "function") inProject(project, options).then(setChoices, (failure) => setLoadError(failure.message));
   }, []);
   useLayoutEffect(() => {
     if (!ref.current) return;
@@ -32,6 +33,8 @@ export function FormField({ field, error }) {
   let control;
   if (options) {
     const pairs = (choices ?? []).map((choice) => (Array.isArray(choice) ? choice : [choice, choice]));
+    // The current value stays selected even if the options do not arrive or lack it.
+    if (field.value && !pairs.some(([value]) => value === field.value)) pairs.push([`${field.value}`, `${field.value}`]);
     control = html`<select ...${common} aria-busy=${!choices && !loadError}>
       ${blank && html`<option value="">${blank}</option>`}
       ${pairs.map(([value, text]) => html`<option value=${value}>${text}</option>`)}

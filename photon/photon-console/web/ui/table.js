@@ -1,10 +1,14 @@
-// Tables with search and paging.
+// Tables with search, sorting and paging. All three are in the URL, so that they survive Back and a reload.
 
 import { ROWS_MAX } from "../lib/api.js";
 import { count } from "../lib/format.js";
-import { html, useMemo, useState } from "../vendor/preact.js";
+import { replaceParameters, route, state, update } from "../lib/state.js";
+import { html, useMemo } from "../vendor/preact.js";
+import { columnsOf, Grid } from "./grid.js";
 import { live } from "./live.js";
 import { buttons } from "./widgets.js";
+
+/** @typedef {import("./grid.js").Order} Order */
 
 const PAGE_SIZE = 25;
 const { compare } = new Intl.Collator("en", { numeric: true });
@@ -18,21 +22,28 @@ function textOf(content) {
   return content?.props ? textOf(content.props.children) : `${content || ""}`;
 }
 
-/** @type {(rows: Resource[], spec: Table) => Content} */
-export function grid(rows, { noun, columns, rowActions, empty }) {
-  if (!rows.length) return html`<div class="empty"><strong>No ${noun}</strong><p>${empty}</p></div>`;
-  /** @param {Resource} row */
-  const line = (row) => html`<tr key=${row.id}>
-    ${Object.entries(columns).map(([title, cell]) => html`<td data-title=${title}><div>${cell(row) || "–"}</div></td>`)}
-    ${rowActions && html`<td class="actions">${buttons(rowActions(row))}</td>`}
-  </tr>`;
-  return html`<table aria-label=${noun}>
-    <thead><tr>
-      ${Object.keys(columns).map((title) => html`<th scope="col">${title}</th>`)}
-      ${rowActions && html`<th scope="col"><span class="unseen">Actions</span></th>`}
-    </tr></thead>
-    <tbody>${rows.map(line)}</tbody>
-  </table>`;
+/**
+ * The value of the first `amount` in a rendered cell.
+ * @type {(content: any) => number | undefined}
+ */
+function amountOf(content) {
+  if (Array.isArray(content)) return content.map(amountOf).find((value) => value !== undefined);
+  if (content?.type === "data") return content.props.value;
+  return content?.props && amountOf(content.props.children);
+}
+
+/**
+ * Rows with equal cells keep their order.
+ * @type {<Row>(rows: Row[], cell: (row: Row) => Content, isDescending: boolean) => Row[]}
+ */
+function sorted(rows, cell, isDescending) {
+  const entries = rows.map((row) => {
+    const content = cell(row);
+    return { row, amount: amountOf(content) ?? -1, text: textOf(content) };
+  });
+  const sign = isDescending ? -1 : 1;
+  entries.sort((a, b) => sign * (a.amount - b.amount || compare(a.text, b.text)));
+  return entries.map(({ row }) => row);
 }
 
 /** @type {(label: string, value: string, change: (value: string) => void) => Content} */
@@ -52,33 +63,62 @@ export const pager = (text, page, hasNext, go) =>
   <button disabled=${!hasNext} onClick=${() => go(page + 1)}>Next</button>
 </footer>`;
 
-/** @type {(props: {rows: Resource[], spec: Table}) => Content} */
+/**
+ * Reads and writes a table's URL parameters. A page can have several tables, so their names start with its heading.
+ * @param {string} [heading]
+ */
+function viewOf(heading) {
+  const prefix = heading ? `${heading}.` : "";
+  const { parameters } = route();
+  const sort = parameters[`${prefix}sort`] ?? "";
+  return {
+    search: parameters[`${prefix}q`] ?? "",
+    page: (parseInt(parameters[`${prefix}page`]) || 1) - 1,
+    order: { column: sort.replace(/^-/, ""), isDescending: sort.startsWith("-") },
+    /** @param {{q?: string, sort?: string, page?: string}} changes */
+    change(changes) {
+      const entries = Object.entries({ page: "", ...changes });
+      replaceParameters(Object.fromEntries(entries.map(([name, value]) => [prefix + name, value])));
+      update();
+    },
+  };
+}
+
+/** @type {<Row extends import("./grid.js").Identity>(props: {rows: Row[], spec: Table<Row>}) => Content} */
 function DataTable({ rows, spec }) {
-  const [view, setView] = useState({ search: "", page: 0 });
+  const view = viewOf(spec.heading);
+  const { search, order } = view;
   const matches = useMemo(() => {
-    const [needle, cells] = [view.search.trim().toLowerCase(), Object.values(spec.columns)];
+    const needle = search.trim().toLowerCase();
+    const columns = columnsOf(rows, spec);
+    const cells = Object.values(columns);
     const found = rows.filter(
       (row) => !needle || row.id === needle || cells.some((cell) => textOf(cell(row)).toLowerCase().includes(needle)),
     );
-    return found.sort((a, b) => compare(a.name ?? "", b.name ?? ""));
-  }, [rows, view.search]);
+    found.sort((a, b) => compare(a.name ?? "", b.name ?? ""));
+    return Object.hasOwn(columns, order.column) ? sorted(found, columns[order.column], order.isDescending) : found;
+  }, [rows, search, order.column, order.isDescending, state.projectNames]);
   const page = Math.max(0, Math.min(view.page, Math.ceil(matches.length / PAGE_SIZE) - 1));
-  const [start, end] = [page * PAGE_SIZE, Math.min((page + 1) * PAGE_SIZE, matches.length)];
-  const isSearchable = !spec.heading || rows.length > PAGE_SIZE / 2 || view.search;
+  const start = page * PAGE_SIZE;
+  const end = Math.min(start + PAGE_SIZE, matches.length);
+  const isSearchable = !spec.heading || rows.length > PAGE_SIZE / 2 || search;
+  /** @param {Order} chosen */
+  const sort = ({ column, isDescending }) => view.change({ sort: isDescending ? `-${column}` : column });
   return html`<section class="card">
     <header>
       ${spec.heading && html`<h2>${spec.heading}</h2>`}
-      ${isSearchable && searchBox(`Search ${spec.noun}`, view.search, (search) => setView({ search, page: 0 }))}
+      ${isSearchable && searchBox(`Search ${spec.noun}`, search, (q) => view.change({ q }))}
       ${buttons(spec.actions ?? [], !spec.heading)}
     </header>
     ${rows.length >= ROWS_MAX && html`<p class="banner warn">Only the first ${count(rows.length)} are loaded. The CLI lists all.</p>`}
-    ${grid(matches.slice(start, end), rows.length ? { ...spec, empty: "Nothing matches the search." } : spec)}
-    ${pager(`${start + 1}–${end} of ${count(matches.length)}`, page, end < matches.length, (to) => setView({ ...view, page: to }))}
+    <${Grid} rows=${matches.slice(start, end)} matches=${matches} order=${order} sort=${sort}
+      spec=${rows.length ? { ...spec, empty: "Nothing matches the search." } : spec} />
+    ${pager(`${start + 1}–${end} of ${count(matches.length)}`, page, end < matches.length, (to) => view.change({ page: `${to + 1}` }))}
   </section>`;
 }
 
-/** @type {(rows: Resource[], spec: Table) => Content} */
+/** @type {<Row extends object>(rows: Row[], spec: Table<Row>) => Content} */
 export const table = (rows, spec) => html`<${DataTable} rows=${rows} spec=${spec} />`;
 
-/** @type {(load: () => Promise<Resource[]>, spec: Table) => Content} */
+/** @type {<Row extends object>(load: () => Promise<Row[]>, spec: Table<Row>) => Content} */
 export const liveTable = (load, spec) => live(load, (rows) => table(rows, spec));

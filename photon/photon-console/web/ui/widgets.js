@@ -1,7 +1,7 @@
 // Small pieces of markup.
 
-import { count } from "../lib/format.js";
-import { href, route, state, update } from "../lib/state.js";
+import { bytes, count, date } from "../lib/format.js";
+import { currentProject, hasRole, href, route, showsAllProjects, state, update } from "../lib/state.js";
 import { html, useState } from "../vendor/preact.js";
 
 /** @type {(name: string) => Content} */
@@ -14,8 +14,25 @@ export const badge = (text, tone, detail) =>
 /** @type {(text: Content, path: string, parameters?: Record<string, string>) => Content} */
 export const link = (text, path, parameters) => html`<a href=${href(path, parameters)}>${text}</a>`;
 
-/** @type {(text: string | string[]) => Content} */
-export const mono = (text) => text?.length > 0 && html`<code>${[text].flat().join("\n")}</code>`;
+/** The length of an IPv6 prefix. Shorter lines are never broken, because half an address looks like another one. */
+const UNBROKEN_CHARS_MAX = 43;
+
+/** @type {(text?: string | string[]) => Content} */
+export function mono(text = "") {
+  const lines = [text].flat();
+  const isShort = lines.every((line) => line.length <= UNBROKEN_CHARS_MAX && !line.includes(" "));
+  return text.length > 0 && html`<code class=${isShort && "unbroken"}>${lines.join("\n")}</code>`;
+}
+
+/**
+ * Text that a table sorts by its numeric value.
+ * @type {(value: number | string, format?: (value: number) => string) => Content}
+ */
+export const amount = (value, format = count) => html`<data value=${Number(value)}>${format(Number(value))}</data>`;
+/** @type {(value: number | string) => Content} */
+export const size = (value) => amount(value, bytes);
+/** @type {(unixMs?: number | string) => Content} */
+export const time = (unixMs = 0) => Number(unixMs) > 0 && amount(unixMs, date);
 
 /** @type {(title: string, body: Content, actions?: Actions) => Content} */
 export const card = (title, body, actions = []) => html`<section class="card">
@@ -28,25 +45,39 @@ export const facts = (entries) => html`<dl>
   ${Object.entries(entries).map(([term, value]) => html`<div><dt>${term}</dt><dd>${value || "–"}</dd></div>`)}
 </dl>`;
 
-/** @type {(label: string, used: number, total: number, format?: (value: number) => string) => Content} */
-export const meter = (label, used, total, format = count) => html`<div class="meter ${used > 0.9 * total ? "bad" : ""}">
-  <span><b>${format(used)}</b> of ${format(total)}</span>
-  <progress aria-label=${label} value=${used} max=${total || 1} />
+/** @type {(label: string, used: number | string, total: number | string, format?: (value: number) => string) => Content} */
+export const meter = (
+  label,
+  used,
+  total,
+  format = count,
+) => html`<div class="meter ${Number(used) > 0.9 * Number(total) ? "bad" : ""}">
+  <span><b>${amount(used, format)}</b> of ${format(Number(total))}</span>
+  <progress aria-label=${label} value=${used} max=${Number(total) || 1} />
 </div>`;
 
 /**
- * Buttons for the actions that the user's role allows. The services enforce the roles.
- * @type {(actions: Actions, hasPrimary?: boolean) => Content}
+ * The actions that the user's role allows, bound to the current project. The services enforce the roles.
+ * @type {(actions: Actions) => BoundAction[]}
  */
-export function buttons(actions, hasPrimary) {
-  const roles = ["viewer", "editor", "admin"];
-  const shown = actions.map((action, index) => {
-    if (!action || roles.indexOf(state.user?.role ?? "") < roles.indexOf(action.role ?? "editor")) return null;
-    const style = action.danger ? "danger" : hasPrimary && index === 0 ? "primary" : "";
-    return html`<button key=${action.label} class=${style} onClick=${() => update({ action })}>${action.label}</button>`;
+export const permitted = (actions) =>
+  actions.flatMap((action) => {
+    if (!action || !hasRole(action.role ?? "editor")) return [];
+    const bound = { project: currentProject(), isGlobal: state.isGlobal, ...action };
+    return bound.isGlobal || !showsAllProjects() ? bound : [];
   });
-  return html`<div class="buttons">${shown}</div>`;
-}
+
+/** @type {(action: BoundAction, isPrimary?: boolean, text?: string) => Content} */
+export const button = (action, isPrimary, text = action.label) => html`<button key=${action.label}
+  class=${action.danger ? "danger" : isPrimary && "primary"} onClick=${() => update({ action })}>${text}</button>`;
+
+/** @type {(actions: Actions, hasPrimary?: boolean) => Content} */
+export const buttons = (actions, hasPrimary) =>
+  html`<div class="buttons">${permitted(actions).map((action, index) => button(action, hasPrimary && index === 0))}</div>`;
+
+/** The content of a page that has no view of all projects. */
+export const projectPrompt = () =>
+  html`<div class="card empty"><strong>Select a project</strong><p>This page shows one project at a time.</p></div>`;
 
 /** @type {(title: string, actions?: Actions, status?: Content) => Content} */
 export const heading = (title, actions = [], status = undefined) =>

@@ -19,6 +19,14 @@ pub(super) async fn console_enforces_access_and_submits_its_forms(run: Run) -> R
     run_browser_tests(run, "console/access.sh").await
 }
 
+pub(super) async fn console_keeps_projects_apart_in_lists_and_tabs(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/lists.sh").await
+}
+
+pub(super) async fn console_forms_have_the_effect_of_their_commands(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/parity.sh").await
+}
+
 pub(super) async fn console_works_through_outages_and_on_two_nodes(run: Run) -> Result<()> {
     build_image(&run)?;
     run_browser_tests(run, "console/faults.sh").await

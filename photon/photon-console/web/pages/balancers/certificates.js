@@ -2,11 +2,11 @@
 
 import { base64, lb, nameOf } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { date, words } from "../../lib/format.js";
+import { words } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { liveTable } from "../../ui/table.js";
-import { badge, mono } from "../../ui/widgets.js";
+import { badge, mono, time } from "../../ui/widgets.js";
 
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
@@ -48,11 +48,11 @@ const ACTIONS = [
   },
 ];
 
-/** @param {Resource} certificate */
+/** @param {Lb.Certificate} certificate */
 function validity({ acme, not_after_unix_ms }) {
   if (acme?.placeholder) return badge("ordered", "warn", acme.failure);
-  const leftMs = not_after_unix_ms - Date.now();
-  if (leftMs < 0) return not_after_unix_ms > 0 && badge("expired", "bad", acme?.failure);
+  const leftMs = Number(not_after_unix_ms) - Date.now();
+  if (leftMs < 0) return Number(not_after_unix_ms) > 0 && badge("expired", "bad", acme?.failure);
   return leftMs < EXPIRY_WARNING_MS ? badge("expires soon", "warn", acme?.failure) : badge("valid", "good", acme?.failure);
 }
 
@@ -65,7 +65,7 @@ export const Certificates = () =>
       Name: nameOf,
       State: validity,
       Hosts: (row) => mono((row.acme ?? row).dns_names),
-      Expires: (row) => date(row.not_after_unix_ms),
+      Expires: (row) => time(row.not_after_unix_ms),
       Renewal: (row) => (row.acme ? "automatic" : "manual"),
     },
     rowActions: (row) => [
@@ -74,7 +74,12 @@ export const Certificates = () =>
         subject: nameOf(row),
         fields: FILES,
         command: (input) => photon("lb certificate update", [nameOf(row)], fileFlags(input)),
-        run: async (input) => lb.call("Certificates/UpdateCertificate", { certificate: row.id, spec: await fileSpec(input) }),
+        run: async (input) =>
+          lb.call("Certificates/UpdateCertificate", {
+            project: row.project_id,
+            certificate: row.id,
+            spec: await fileSpec(input),
+          }),
       },
       deletion(nameOf(row), photon("lb certificate delete", [nameOf(row)]), () =>
         lb.call("Certificates/DeleteCertificate", { certificate: row.id }),

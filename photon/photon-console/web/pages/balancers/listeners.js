@@ -1,13 +1,16 @@
-// Listeners and their routes (L7 policies).
+// The listeners of a load balancer.
 
 import { lb, nameLookup, nameOf } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { fromEnum, toEnum } from "../../lib/format.js";
+import { lines, toEnum } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
-import { liveTable, table } from "../../ui/table.js";
+import { changedFields, changedFlags, enabled, listOf } from "../../ui/edit.js";
+import { useLive } from "../../ui/live.js";
+import { table } from "../../ui/table.js";
 import { mono } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 import { rewriteFields, rewriteFlags, rewriteSpec, rewriteSummary } from "./rewrite.js";
+import { Routes } from "./routes.js";
 import { sharingFields, sharingFlags, sharingSpec } from "./sharing.js";
 import { health } from "./traffic.js";
 
@@ -25,7 +28,7 @@ export const LISTENER_FIELDS = [
   ...sharingFields(),
 ];
 
-/** @type {(balancer: string, input: Values) => Resource} */
+/** @type {(balancer: string, input: Values) => Lb.Input.ListenerSpec} */
 export const listenerSpec = (balancer, { protocol, port, certificate, pool, ...input }) => ({
   name: `${balancer}-${port}${protocol === "udp" ? "-udp" : ""}`,
   protocol: toEnum(protocol.replace("https", "terminated-https"), "LISTENER_PROTOCOL"),
@@ -35,16 +38,62 @@ export const listenerSpec = (balancer, { protocol, port, certificate, pool, ...i
   ...sharingSpec(input),
 });
 
-/** @param {Resource} listener */
-export const listenerPort = ({ protocol_port, protocol }) => `${protocol_port}/${protocol.split("_").at(-1).toLowerCase()}`;
-/** @param {Resource} listener */
+/** @param {Lb.Listener} listener */
+export const listenerPort = ({ protocol_port, protocol }) => `${protocol_port}/${protocol.split("_").at(-1)?.toLowerCase()}`;
+/** @param {Lb.Listener} listener */
 const isHttp = ({ protocol }) => protocol.includes("HTTP");
 
-/** @type {RowAction} */
-const editListener = (listener) => ({
-  label: "Edit",
-  subject: nameOf(listener),
-  fields: [
+/** @type {(listener: Lb.Listener, certificates: Lb.Certificate[]) => Setting[]} */
+function certificateSettings(listener, certificates) {
+  if (listener.protocol !== "LISTENER_PROTOCOL_TERMINATED_HTTPS") return [];
+  const name = nameLookup(certificates);
+  return [
+    {
+      name: "default_certificate",
+      label: "Certificate",
+      flag: "certificate",
+      value: name(listener.default_certificate_id),
+      options: certificates.map(nameOf),
+    },
+    {
+      name: "sni_certificates",
+      label: "More certificates",
+      flag: "sni-certificate",
+      hint: "One name per line. Each serves the host names in it.",
+      ...listOf(listener.sni_certificate_ids.map(name), (names) => ({ certificates: names }), lines),
+    },
+  ];
+}
+
+/** @type {(listener: Lb.Listener, pools: Lb.Pool[], certificates: Lb.Certificate[]) => Setting[]} */
+function listenerSettings(listener, pools, certificates) {
+  /** @type {(name: keyof Lb.Listener, label: string, hint?: string) => Setting} */
+  const number = (name, label, hint) => ({
+    name,
+    label,
+    hint,
+    type: "number",
+    value: Number(listener[name]),
+    required: true,
+    advanced: true,
+  });
+  return [
+    {
+      name: "default_pool",
+      label: "Default pool",
+      flag: "pool",
+      value: nameLookup(pools)(listener.default_pool_id),
+      options: pools.map(nameOf),
+      blank: "None",
+    },
+    {
+      name: "allowed_cidrs",
+      label: "Allowed clients",
+      flag: "allow",
+      hint: "CIDRs. Empty: all.",
+      ...listOf(listener.allowed_cidrs, (cidrs) => ({ cidrs })),
+    },
+    ...certificateSettings(listener, certificates),
     { name: "access_log", label: "Access log", type: "checkbox", value: listener.access_log },
     {
       name: "abort_on_close",
@@ -53,109 +102,45 @@ const editListener = (listener) => ({
       value: listener.abort_on_close,
       when: () => isHttp(listener),
     },
-    ...sharingFields(listener),
-    ...(isHttp(listener) ? rewriteFields(listener.rewrite) : []),
-  ],
+    enabled(listener),
+    number("timeout_client_data_ms", "Client timeout (ms)"),
+    number("timeout_member_connect_ms", "Member connect timeout (ms)"),
+    number("timeout_member_data_ms", "Member timeout (ms)"),
+    number("connection_limit", "Connections per node", "0: no limit."),
+    number("client_connection_limit", "Connections per client", "0: no limit."),
+    { ...number("client_request_limit", "Requests per client and second", "0: no limit."), when: () => isHttp(listener) },
+  ];
+}
+
+/** @type {(listener: Lb.Listener, settings: Setting[]) => Action} */
+const editListener = (listener, settings) => ({
+  label: "Edit",
+  subject: nameOf(listener),
+  fields: [...settings, ...sharingFields(listener), ...(isHttp(listener) ? rewriteFields(listener.rewrite) : [])],
   command: (input) =>
     photon("lb listener update", [nameOf(listener)], {
-      "access-log": `${input.access_log}`,
-      "abort-on-close": input.abort_on_close?.toString(),
-      "clear-rewrite": isHttp(listener),
+      ...changedFlags(settings, input),
+      "clear-rewrite": Boolean(listener.rewrite),
       ...sharingFlags(input, listener),
       ...rewriteFlags(input),
     }),
-  run: ({ access_log, abort_on_close, ...input }) =>
+  run: (input) =>
     lb.call("Listeners/UpdateListener", {
       listener: listener.id,
       expected_version: listener.version,
       spec: {
-        access_log,
-        abort_on_close,
-        clear_rewrite: isHttp(listener),
+        ...changedFields(settings, input),
+        clear_rewrite: Boolean(listener.rewrite),
         rewrite: rewriteSpec(input),
         ...sharingSpec(input, listener),
       },
     }),
 });
 
-/** @type {(listener: Resource, pools: Resource[]) => Action} */
-function addRoute(listener, pools) {
-  /** @param {Values} input */
-  const split = (input) =>
-    pools.map((pool, index) => ({ pool: nameOf(pool), weight: input[`weight${index}`] })).filter(({ weight }) => weight);
-  return {
-    label: "Add route",
-    subject: nameOf(listener),
-    text: "Matching requests are split between the pools by weight.",
-    fields: [
-      { name: "path", label: "Path starts with", value: "/", required: true },
-      { name: "host", label: "Host", hint: "Empty: any." },
-      ...pools.map((pool, index) => ({
-        name: `weight${index}`,
-        label: `Weight of ${nameOf(pool)}`,
-        type: /** @type {const} */ ("number"),
-        value: pool.id === listener.default_pool_id ? 100 : 0,
-      })),
-      ...rewriteFields(),
-    ],
-    command: (input) =>
-      photon("lb policy create", [nameOf(listener)], {
-        if: [`path starts with ${input.path}`, ...(input.host ? [`host = ${input.host}`] : [])],
-        split: split(input)
-          .map(({ pool, weight }) => `${pool}=${weight}`)
-          .join(),
-        ...rewriteFlags(input),
-      }),
-    run(input) {
-      const rules = [
-        { type: "RULE_TYPE_PATH", compare_type: "COMPARE_TYPE_STARTS_WITH", value: input.path },
-        { type: "RULE_TYPE_HOST_NAME", value: input.host },
-      ].filter(({ value }) => value);
-      return lb.call("Policies/CreatePolicy", {
-        listener: listener.id,
-        spec: { rules: { rules }, weighted_pools: split(input), rewrite: rewriteSpec(input) },
-      });
-    },
-  };
-}
-
-/** @param {Resource} rule */
-const condition = ({ invert, type, key, compare_type, value }) =>
-  [invert && "not", fromEnum(type, "RULE_TYPE"), key, fromEnum(compare_type, "COMPARE_TYPE"), value].filter(Boolean).join(" ");
-
-/** @type {(props: {listener: Resource, pools: Resource[]}) => Content} */
-function Routes({ listener, pools }) {
-  const name = nameLookup(pools);
-  // Without names, the table keeps the order of the positions.
-  const load = async () =>
-    (await lb.list("Policies/ListPolicies", { listener: listener.id })).map((policy) => ({ ...policy, name: "" }));
-  return liveTable(load, {
-    noun: "routes",
-    heading: `Routes of ${listenerPort(listener)}`,
-    empty: "All requests go to the default pool. Add a route to send some elsewhere.",
-    actions: [addRoute(listener, pools)],
-    columns: {
-      Position: (row) => row.position,
-      Conditions: (row) => mono(row.rules.map(condition)),
-      Target: (row) =>
-        row.weighted_pools?.map((/** @type {Resource} */ { pool, weight }) => `${name(pool)}=${weight}`).join(", ") ||
-        name(row.redirect_pool_id) ||
-        row.redirect_url ||
-        row.redirect_prefix ||
-        "reject",
-      Rewrite: rewriteSummary,
-    },
-    rowActions: ({ id, position }) => [
-      deletion(`route ${position}`, photon("lb policy delete", [nameOf(listener), id]), () =>
-        lb.call("Policies/DeletePolicy", { listener: listener.id, policy: id }),
-      ),
-    ],
-  });
-}
-
-/** @type {(balancer: Resource, statuses: Resource[], pools: Resource[]) => Content} */
-export function listenerTables(balancer, statuses, pools) {
-  const rows = statuses.map(({ listener, findings }) => ({ ...listener, findings }));
+/** @type {(props: {balancer: Lb.LoadBalancer, statuses: Lb.ListenerStatus[], pools: Lb.Pool[]}) => Content} */
+export function Listeners({ balancer, statuses, pools }) {
+  const { data: certificates = [] } = useLive(() => lb.list("Certificates/ListCertificates"));
+  const rows = statuses.flatMap(({ listener, findings }) => (listener ? { ...listener, findings } : []));
   /** @type {Action} */
   const add = {
     label: "Add listener",
@@ -181,12 +166,16 @@ export function listenerTables(balancer, statuses, pools) {
         Rewrite: rewriteSummary,
       },
       rowActions: (row) => [
-        editListener(row),
+        editListener(row, listenerSettings(row, pools, certificates)),
         deletion(nameOf(row), photon("lb listener delete", [nameOf(row)]), () =>
           lb.call("Listeners/DeleteListener", { listener: row.id }),
         ),
       ],
     }),
-    rows.filter(isHttp).map((listener) => html`<${Routes} key=${listener.id} listener=${listener} pools=${pools} />`),
+    rows
+      .filter(isHttp)
+      .map(
+        (listener) => html`<${Routes} key=${listener.id} listener=${listener} port=${listenerPort(listener)} pools=${pools} />`,
+      ),
   ];
 }

@@ -2,13 +2,14 @@
 
 import { lb, nameOf, UNSCOPED, vm } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { count, fromEnum, toEnum } from "../../lib/format.js";
+import { fromEnum, milliseconds, toEnum } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { useLive } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
-import { badge, warningBanners } from "../../ui/widgets.js";
+import { amount, badge, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+import { editChecks } from "./checks.js";
 import { health } from "./traffic.js";
 
 const DRAIN_POLL_INTERVAL_MS = 1000;
@@ -64,7 +65,7 @@ export function memberSpec({ instance, group, address, host, member_port: protoc
   return host ? { add_hosts: [{ host, protocol_port }] } : { members: [{ instance, address, protocol_port }] };
 }
 
-/** @type {RowAction} */
+/** @type {RowAction<Lb.LoadBalancer>} */
 export const createPool = (balancer) => ({
   label: "Add pool",
   subject: nameOf(balancer),
@@ -77,18 +78,18 @@ export const createPool = (balancer) => ({
     }),
 });
 
-/** @type {(pool: Resource) => Actions} */
+/** @type {(pool: Lb.Pool) => Actions} */
 function poolActions(pool) {
   const subject = nameOf(pool);
-  /** @param {Resource} spec */
+  /** @param {Lb.Input.PoolSpec} spec */
   const change = (spec) => lb.call("Pools/UpdatePool", { pool: pool.id, spec });
-  /** @param {Resource} source A placement group or a host name, whose members come and go together. */
+  /** @param {Lb.MemberGroup | Lb.MemberHost} source A placement group or a host name, whose members come and go together. */
   function removeSource(source) {
     const operand = memberOperand({ ...source, member_port: source.protocol_port });
     return deletion(
       "",
       photon("lb member remove", [subject, operand]),
-      () => change({ [source.group ? "remove_groups" : "remove_hosts"]: [source] }),
+      () => change({ ["group" in source ? "remove_groups" : "remove_hosts"]: [source] }),
       { label: `Remove ${operand}`, text: "All its members leave the pool." },
     );
   }
@@ -125,6 +126,7 @@ function poolActions(pool) {
         photon("lb pool update", [subject], { algorithm, "fail-open": `${fail_open}`, "close-on-down": `${close_on_down}` }),
       run: ({ algorithm, ...spec }) => change({ lb_algorithm: toEnum(algorithm, "LB_ALGORITHM"), ...spec }),
     },
+    editChecks(pool),
     ...[...pool.groups, ...(pool.hosts ?? [])].map(removeSource),
     deletion(subject, photon("lb pool delete", [subject]), () => lb.call("Pools/DeletePool", { pool: pool.id }), {
       label: "Delete pool",
@@ -132,10 +134,10 @@ function poolActions(pool) {
   ];
 }
 
-/** @type {(stats: Resource | undefined, member: Resource) => Resource | undefined} */
-const statsOf = (stats, member) => stats?.members.find((/** @type {Resource} */ { member_id }) => member_id === member.id);
+/** @type {(stats: Lb.GetMemberStatsResponse | undefined, member: Lb.Member) => Lb.MemberStats | undefined} */
+const statsOf = (stats, member) => stats?.members.find(({ member_id }) => member_id === member.id);
 
-/** @type {(member: Resource, task: Task) => Promise<void>} */
+/** @type {(member: Lb.Member, task: Task) => Promise<void>} */
 async function untilIdle(member, task) {
   const cancellation = new AbortController();
   task.cancel = () => cancellation.abort(new Error("Stopped waiting. The member gets no new requests."));
@@ -151,7 +153,7 @@ async function untilIdle(member, task) {
   }
 }
 
-/** @type {(pool: Resource, member: Resource) => Actions} */
+/** @type {(pool: Lb.Pool, member: Lb.Member) => Actions} */
 function memberActions(pool, member) {
   const subject = hostPort(member.address, member.protocol_port);
   const [operands, target] = [[nameOf(pool), subject], { pool: pool.id, member: member.id }];
@@ -160,6 +162,7 @@ function memberActions(pool, member) {
   return [
     member.weight > 0 && {
       label: "Drain",
+      isBulk: true,
       subject,
       text: "The member finishes its requests and gets no new ones until you set a weight.",
       command: () => photon("lb member drain", operands, { "until-idle": true }),
@@ -178,10 +181,10 @@ function memberActions(pool, member) {
   ];
 }
 
-/** @type {(status: {pool: Resource, members: Resource[]}) => Content} */
+/** @type {(status: {pool: Lb.Pool, members: Lb.MemberStatus[]}) => Content} */
 export function Pool({ pool, members }) {
   const { data, error } = useLive(() => lb.call("Traffic/GetMemberStats", { pool: pool.id }));
-  const rows = members.map(({ member, findings }) => ({ ...member, findings, stats: statsOf(data, member) }));
+  const rows = members.flatMap(({ member, findings }) => (member ? { ...member, findings, stats: statsOf(data, member) } : []));
   return [
     warningBanners(error ? [`No member statistics: ${error.message}`] : data?.warnings),
     table(rows, {
@@ -192,11 +195,11 @@ export function Pool({ pool, members }) {
       columns: {
         Member: (row) => html`${hostPort(row.address, row.protocol_port)}<small>${row.name || row.host}</small>`,
         Health: (row) => (row.weight ? health(row.findings) : badge("draining", "warn")),
-        Weight: (row) => count(row.weight),
-        Active: ({ stats }) => stats && count(stats.active),
-        Requests: ({ stats }) => stats && count(stats.requests),
-        Errors: ({ stats }) => stats && count(stats.errors),
-        "Latency p99": ({ stats }) => stats && `${count(stats.latency_p99_us / 1000)} ms`,
+        Weight: (row) => amount(row.weight),
+        Active: ({ stats }) => stats && amount(stats.active),
+        Requests: ({ stats }) => stats && amount(stats.requests),
+        Errors: ({ stats }) => stats && amount(stats.errors),
+        "Latency p99": ({ stats }) => stats && amount(stats.latency_p99_us, milliseconds),
       },
       rowActions: (member) => memberActions(pool, member),
     }),

@@ -6,10 +6,13 @@ import { mono } from "../../ui/widgets.js";
 
 const SIDES = { request: "Request headers", response: "Response headers" };
 
-/** @param {Resource} rule */
+/** @param {Lb.HeaderRule} rule */
 const ruleText = ({ name, value }) => (value === undefined ? `-${name}` : `${name}: ${value}`);
 
-/** @type {(current?: Resource) => Field[]} */
+/** @type {(rewrite: Lb.Rewrite | undefined, side: string) => Lb.HeaderRule[]} */
+const headerRules = (rewrite, side) => (side === "request" ? rewrite?.request_headers : rewrite?.response_headers) ?? [];
+
+/** @type {(current?: Lb.Rewrite) => Field[]} */
 export const rewriteFields = (current) => [
   {
     name: "strip_path_prefix",
@@ -22,7 +25,7 @@ export const rewriteFields = (current) => [
     name: side,
     label,
     type: /** @type {const} */ ("textarea"),
-    value: current?.[`${side}_headers`].map(ruleText).join("\n"),
+    value: headerRules(current, side).map(ruleText).join("\n"),
     hint: "One per line. “Name: value” sets a header and “-Name” removes it.",
     advanced: true,
   })),
@@ -52,12 +55,10 @@ export function rewriteSpec(input) {
   return { request_headers, response_headers, strip_path_prefix: input.strip_path_prefix };
 }
 
-/** @param {Resource} owner */
+/** @param {{rewrite?: Lb.Rewrite}} owner */
 export const rewriteSummary = ({ rewrite }) =>
   rewrite &&
   mono([
     ...(rewrite.strip_path_prefix ? [`strip ${rewrite.strip_path_prefix}`] : []),
-    ...Object.keys(SIDES).flatMap((side) =>
-      rewrite[`${side}_headers`].map((/** @type {Resource} */ rule) => `${side} ${ruleText(rule)}`),
-    ),
+    ...Object.keys(SIDES).flatMap((side) => headerRules(rewrite, side).map((rule) => `${side} ${ruleText(rule)}`)),
   ]);

@@ -4,7 +4,7 @@ import { words } from "../../lib/format.js";
 
 /**
  * Without a listener, the fields follow the form's protocol.
- * @type {(listener?: Resource) => Field[]}
+ * @type {(listener?: Lb.Listener) => Field[]}
  */
 export const sharingFields = (listener) => {
   /** @param {Values} input */
@@ -38,10 +38,10 @@ export const sharingFields = (listener) => {
 
 /**
  * Only the settings that differ from the listener's, so that other edits work during a rolling upgrade.
- * @type {(input: Values, listener?: Resource) => Resource}
+ * @type {(input: Values, listener?: Partial<Lb.Listener>) => Lb.Input.ListenerSpec}
  */
 export function sharingSpec(input, listener = {}) {
-  /** @param {string} name */
+  /** @param {"host_names" | "trusted_proxies"} name */
   const differs = (name) => `${words(input[name])}` !== `${listener[name] ?? []}`;
   const replaces = Boolean(input.replace_forwarded_headers);
   return {
@@ -51,13 +51,13 @@ export function sharingSpec(input, listener = {}) {
   };
 }
 
-/** @type {(input: Values, listener?: Resource) => Values} */
+/** @type {(input: Values, listener?: Lb.Listener) => Values} */
 export function sharingFlags(input, listener) {
   const { host_names, replace_forwarded_headers, trusted_proxies } = sharingSpec(input, listener);
   // In an array, an empty string is shown, and clears the list.
   return {
-    host: host_names && [host_names.names.join()],
+    host: host_names && [host_names.names?.join()],
     "replace-forwarded-headers": replace_forwarded_headers?.toString(),
-    "trusted-proxy": trusted_proxies && [trusted_proxies.cidrs.join()],
+    "trusted-proxy": trusted_proxies && [trusted_proxies.cidrs?.join()],
   };
 }

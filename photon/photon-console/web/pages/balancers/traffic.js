@@ -1,17 +1,17 @@
 // What the nodes report about a load balancer: health, rates and the access log.
 
 import { lb } from "../../lib/api.js";
-import { bytes, count, sum } from "../../lib/format.js";
+import { bytes, count, milliseconds, sum } from "../../lib/format.js";
 import { chart, rates, record } from "../../ui/chart.js";
 import { live } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
-import { badge, mono, warningBanners } from "../../ui/widgets.js";
+import { amount, badge, mono, size, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 
 /** Nodes report their counters every ten seconds. */
 const RATE_WINDOW_S = 20;
 
-/** @param {Resource[]} findings */
+/** @param {Lb.Finding[]} findings */
 export const health = (findings) =>
   findings.map(
     ({ gets_traffic, message, machines }) =>
@@ -22,7 +22,7 @@ export const health = (findings) =>
 export function trafficCharts(load_balancer) {
   async function load() {
     const listeners = await lb.list("LoadBalancers/GetLoadBalancerStats", { load_balancer });
-    /** @param {string} field */
+    /** @param {"total_requests" | "total_connections" | "request_errors" | "bytes_in" | "bytes_out"} field */
     const total = (field) => sum(listeners, (listener) => listener[field]);
     return [
       record(`${load_balancer} requests`, {
@@ -51,13 +51,13 @@ export const accessLog = (load_balancer) =>
         noun: "log entries",
         empty: "Turn on the access log on the Listeners tab, then send a request.",
         columns: {
-          Time: ({ time }) => new Date(time).toLocaleString(),
+          Time: ({ time }) => amount(Date.parse(time), (unixMs) => new Date(unixMs).toLocaleString()),
           Client: ({ client }) => client,
           Request: ({ method, host, path }) => method && mono(`${method} ${host}${path}`),
           Status: ({ status, error }) => badge(`${status || "–"}`, error || status >= 500 ? "bad" : "neutral", error),
           Member: ({ member }) => member,
-          Sent: ({ bytes_out }) => bytes(bytes_out),
-          Duration: ({ duration_us }) => `${count(duration_us / 1000)} ms`,
+          Sent: ({ bytes_out }) => size(bytes_out),
+          Duration: ({ duration_us }) => amount(duration_us, milliseconds),
         },
       }),
     ],

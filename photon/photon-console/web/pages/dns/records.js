@@ -2,17 +2,18 @@
 
 import { dns } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { date, lines } from "../../lib/format.js";
+import { lines } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
+import { grid } from "../../ui/grid.js";
 import { live } from "../../ui/live.js";
-import { grid, liveTable, pager } from "../../ui/table.js";
-import { badge, mono } from "../../ui/widgets.js";
+import { liveTable, pager } from "../../ui/table.js";
+import { badge, mono, time, warningBanners } from "../../ui/widgets.js";
 import { html, useState } from "../../vendor/preact.js";
 
 const TYPES = ["A", "AAAA", "CNAME", "MX", "TXT", "NS", "SRV", "CAA", "PTR", "HTTPS", "SVCB", "TLSA", "SSHFP", "DS"];
 
-/** @type {(current?: Resource) => Field[]} */
+/** @type {(current?: Dns.RecordSet) => Field[]} */
 const dataFields = (current) => [
   { name: "ttl", label: "TTL (seconds)", type: "number", value: current?.ttl_s ?? 300, required: true },
   { name: "comment", label: "Comment for the history" },
@@ -32,8 +33,8 @@ const command = (verb, zone, { name, type, data, ttl, comment }) =>
   photon(`dns record ${verb}`, [zone, name, type, ...lines(data)], { "ttl-s": ttl, comment });
 
 /**
- * Fails if somebody else has changed the record set since it was shown. Without data, deletes it.
- * @type {(zone: string, input: Values) => Promise<Resource>}
+ * Fails if another user has changed the record set since it was shown. Without data, deletes it.
+ * @type {(zone: string, input: Values) => Promise<Dns.ChangeRecordSetsResponse>}
  */
 const change = (zone, { name, type, version, data, ttl, comment }) =>
   dns.call("RecordSets/ChangeRecordSets", {
@@ -51,9 +52,16 @@ const change = (zone, { name, type, version, data, ttl, comment }) =>
     ],
   });
 
-/** @type {(zone: string, row: Resource) => Actions} */
-function recordActions(zone, row) {
-  const [subject, identity] = [`${row.name} ${row.type}`, { name: row.name, type: row.type, version: row.version }];
+/**
+ * The server's warnings about records that it stored although they look wrong.
+ * @param {Dns.ChangeRecordSetsResponse} response
+ */
+const showNotes = ({ notes }) => notes.length > 0 && [html`<p>The change was stored.</p>`, warningBanners(notes)];
+
+/** @type {(zone: Dns.Zone, row: Dns.RecordSet) => Actions} */
+function recordActions({ name: zone, project_name }, row) {
+  const subject = `${row.name} ${row.type}${project_name && ` in project ${project_name}`}`;
+  const identity = { name: row.name, type: row.type, version: row.version };
   return [
     {
       label: "Edit",
@@ -61,26 +69,29 @@ function recordActions(zone, row) {
       fields: dataFields(row),
       command: (input) => command("update", zone, { ...identity, ...input }),
       run: (input) => change(zone, { ...identity, ...input }),
+      result: showNotes,
     },
-    deletion(subject, command("delete", zone, identity), () => change(zone, identity)),
+    deletion(subject, command("delete", zone, identity), () => change(zone, identity), { result: showNotes }),
   ];
 }
 
-/** @param {string} zone */
+/** @param {Dns.Zone} zone */
 export const recordSets = (zone) =>
-  liveTable(() => dns.list("RecordSets/ListRecordSets", { zone, page_size: 1000 }), {
+  liveTable(() => dns.list("RecordSets/ListRecordSets", { zone: zone.name, page_size: 1000 }), {
     noun: "records",
+    key: ({ name, type }) => `${name} ${type}`,
     actions: [
       {
         label: "Add record",
-        subject: zone,
+        subject: zone.name,
         fields: [
           { ...NAME, hint: "Such as www, or @ for the zone itself." },
           { name: "type", label: "Type", options: TYPES },
           ...dataFields(),
         ],
-        command: (input) => command("create", zone, input),
-        run: (input) => change(zone, input),
+        command: (input) => command("create", zone.name, input),
+        run: (input) => change(zone.name, input),
+        result: showNotes,
       },
     ],
     columns: {
@@ -92,14 +103,14 @@ export const recordSets = (zone) =>
     rowActions: (row) => (row.type === "SOA" ? [] : recordActions(zone, row)),
   });
 
-/** @type {(sign: string, sets: Resource[]) => string[]} */
+/** @type {(sign: string, sets: Dns.RecordSet[]) => string[]} */
 const diff = (sign, sets) => sets.map(({ name, ttl_s, type, data }) => `${sign} ${name} ${ttl_s} ${type} ${data.join(", ")}`);
 
-/** @type {Table} */
+/** @type {Table<Dns.Change>} */
 const CHANGES = {
   noun: "changes",
   columns: {
-    Time: (row) => date(row.at_unix_ms),
+    Time: (row) => time(row.at_unix_ms),
     Serial: (row) => row.serial,
     By: (row) => row.actor,
     Change: (row) => (row.unlisted ? "too large to list" : mono([...diff("−", row.removed), ...diff("+", row.added)])),

@@ -7,11 +7,11 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
 import { liveTable, table } from "../../ui/table.js";
-import { badge, card, copyable, facts, mono, secrets, warningBanners } from "../../ui/widgets.js";
+import { badge, card, copyable, facts, mono, secrets, time, warningBanners } from "../../ui/widgets.js";
 
-/** @type {(zone: string, status: Resource) => Actions} */
+/** @type {(zone: string, status: Dns.Dnssec) => Actions} */
 function dnssecActions(zone, status) {
-  /** @type {(label: string, verb: string, method: string, more: Partial<Action>) => Action} */
+  /** @type {(label: string, verb: string, method: "EnableDnssec" | "ConfirmDs" | "RollDnssecKey" | "DisableDnssec", more: Partial<Action>) => Action} */
   const action = (label, verb, method, more) => ({
     label,
     subject: zone,
@@ -76,7 +76,7 @@ export const dnssec = (zone) =>
           Tag: (key) => key.tag,
           Role: (key) => key.role,
           State: (key) => key.state,
-          "Next step": (key) => date(key.next_unix_ms),
+          "Next step": (key) => time(key.next_unix_ms),
         },
       }),
     ],
@@ -86,6 +86,7 @@ export const dnssec = (zone) =>
 export const secondaries = (zone) =>
   liveTable(() => dns.list("ZoneSettings/ListSecondaries", { zone }), {
     noun: "secondaries",
+    key: ({ address }) => address,
     heading: "Secondaries",
     empty: "Create a TSIG key for transfers, then an operator adds the servers that follow this zone.",
     actions: [
@@ -103,7 +104,7 @@ export const secondaries = (zone) =>
           },
         ],
         command: ({ address, key }) => photon("dns secondary add", [zone, address], { key }),
-        run: (input) => dns.call("ZoneSettings/AddSecondary", { zone, ...input }),
+        run: ({ address, key }) => dns.call("ZoneSettings/AddSecondary", { zone, address, key }),
       },
     ],
     columns: {
@@ -137,8 +138,8 @@ const createTsigKey = (zone) => ({
   ],
   command: ({ name, names, types, ...flags }) =>
     photon("dns key create", [zone, name], { ...flags, name: words(names), type: words(types) }),
-  run: ({ names, types, ...key }) =>
-    dns.call("ZoneSettings/CreateTsigKey", { zone, key: { ...key, names: words(names), types: words(types) } }),
+  run: ({ name, names, types, ...rights }) =>
+    dns.call("ZoneSettings/CreateTsigKey", { zone, key: { name, ...rights, names: words(names), types: words(types) } }),
   result: ({ name, algorithm, secret }) => [secrets({ Secret: secret }), facts({ Name: name, Algorithm: algorithm })],
 });
 
@@ -152,7 +153,7 @@ export const tsigKeys = (zone) =>
     columns: {
       Name: nameOf,
       Algorithm: (key) => key.algorithm,
-      Rights: (key) => ["transfer", "update"].filter((right) => key[right]).join(", "),
+      Rights: (key) => [key.transfer && "transfer", key.update && "update"].filter(Boolean).join(", "),
       "Limited to": (key) => mono([...key.names, ...key.types]),
     },
     rowActions: ({ name }) => [

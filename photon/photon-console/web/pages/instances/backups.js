@@ -7,15 +7,16 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
 import { liveTable } from "../../ui/table.js";
-import { card, facts } from "../../ui/widgets.js";
+import { card, facts, size, time } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
-import { NETWORK, operate } from "./lifecycle.js";
+import { keyFlags, NETWORK, SSH_KEY } from "./launch.js";
+import { operate } from "./lifecycle.js";
 
 const remoteTargets = vm.names("Backups/ListBackupTargets", ({ name }) => name !== "local", UNSCOPED);
 /** @type {Field} */
 const TARGET = { name: "target", label: "Target", options: remoteTargets, blank: "local" };
 
-/** @type {RowAction} */
+/** @type {RowAction<Vm.Instance>} */
 const backUp = (instance) => ({
   label: "Back up now",
   subject: nameOf(instance),
@@ -29,14 +30,17 @@ const backUp = (instance) => ({
       "Transfers/CreateBackup",
       { instance: instance.id, target },
       (update) =>
-        task.report(`${bytes(update.done_bytes)} of ${bytes(update.total_bytes)}`, update.done_bytes / update.total_bytes),
+        task.report(
+          `${bytes(update.done_bytes)} of ${bytes(update.total_bytes)}`,
+          Number(update.done_bytes) / Number(update.total_bytes),
+        ),
       cancellation.signal,
     );
-    if (!last.result_id) throw new Error("The backup was interrupted.");
+    if (!last?.result_id) throw new Error("The backup was interrupted.");
   },
 });
 
-/** @type {RowAction} */
+/** @type {RowAction<Vm.Instance>} */
 function schedule(instance) {
   const { interval_s = 86_400, keep = 7, target = "" } = instance.backup_schedule ?? {};
   return {
@@ -55,15 +59,15 @@ function schedule(instance) {
     ],
     command: ({ hours, ...rest }) =>
       photon("vm backup schedule", [nameOf(instance)], hours ? { every: `${hours}h`, ...rest } : { off: true }),
-    run: ({ hours, ...rest }) =>
+    run: ({ hours, keep, target }) =>
       vm.call("Backups/ScheduleBackups", {
         instance: instance.id,
-        schedule: hours ? { interval_s: hours * 3600, ...rest } : undefined,
+        schedule: hours ? { interval_s: hours * 3600, keep, target } : undefined,
       }),
   };
 }
 
-/** @type {(target: string, instance?: Resource) => Content} */
+/** @type {(target: string, instance?: Vm.Instance) => Content} */
 const backupsIn = (target, instance) =>
   liveTable(async () => (await vm.list("Backups/ListBackups", { target, instance: instance?.id })).reverse(), {
     noun: "backups",
@@ -71,9 +75,9 @@ const backupsIn = (target, instance) =>
     empty: "Choose “Back up now” on an instance's Backups tab.",
     columns: {
       Instance: (row) => row.instance_name,
-      Created: (row) => date(row.created_unix_ms),
-      Size: (row) => bytes(row.size_bytes),
-      Transferred: (row) => bytes(row.transferred_bytes),
+      Created: (row) => time(row.created_unix_ms),
+      Size: (row) => size(row.size_bytes),
+      Transferred: (row) => size(row.transferred_bytes),
       Kind: (row) => (row.is_scheduled ? "scheduled" : "manual"),
     },
     rowActions: ({ id, instance_name, created_unix_ms }) => [
@@ -81,10 +85,16 @@ const backupsIn = (target, instance) =>
         label: "Restore",
         subject: instance_name,
         text: "This creates a new instance.",
-        fields: [NAME, NETWORK],
-        command: ({ name, network }) => photon("vm backup restore", [id, name], { target, network }),
-        run: ({ name, network }, task) =>
-          operate(task, "CreateInstance", { name, backup: id, backup_target: target, interfaces: network && [{ network }] }),
+        fields: [NAME, NETWORK, SSH_KEY],
+        command: ({ name, network, key }) => photon("vm backup restore", [id, name], { target, network, ...keyFlags(key) }),
+        run: ({ name, network, key }, task) =>
+          operate(task, "Instances/CreateInstance", {
+            name,
+            key_pairs: key && [key],
+            backup: id,
+            backup_target: target,
+            interfaces: network && [{ network }],
+          }),
       },
       deletion(`backup of ${instance_name}, ${date(created_unix_ms)}`, photon("vm backup delete", [id], { target }), () =>
         vm.call("Backups/DeleteBackup", { backup: id, target }),
@@ -92,7 +102,7 @@ const backupsIn = (target, instance) =>
     ],
   });
 
-/** @param {Resource} [instance] Only its backups. */
+/** @param {Vm.Instance} [instance] Only its backups. */
 export function backups(instance) {
   const plan = instance?.backup_schedule;
   const summary = plan

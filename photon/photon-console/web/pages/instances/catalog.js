@@ -2,13 +2,13 @@
 
 import { nameOf, vm } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { bytes, count, date, fromEnum, toEnum } from "../../lib/format.js";
+import { bytes, fromEnum, toEnum } from "../../lib/format.js";
 import { ApiError, upload } from "../../lib/http.js";
-import { isOperator, state } from "../../lib/state.js";
+import { requestProject, spansProjects } from "../../lib/state.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { liveTable } from "../../ui/table.js";
-import { mono } from "../../ui/widgets.js";
+import { amount, mono, size, time } from "../../ui/widgets.js";
 
 /** @type {Action} */
 const uploadImage = {
@@ -24,14 +24,15 @@ const uploadImage = {
       errors: /^(data|format):/,
     },
     { name: "sha256", label: "Expected SHA-256" },
-    { name: "is_public", label: "Share with all projects", type: "checkbox", when: isOperator },
+    { name: "is_public", label: "Share with all projects", type: "checkbox", when: spansProjects },
   ],
   command: ({ file, is_public, ...flags }) => photon("image import", [file.name], { ...flags, public: is_public }),
   async run({ file, ...spec }, task) {
+    const query = new URLSearchParams({ project: requestProject(), ...spec });
     // The browser would report the service's refusal only after sending the whole file.
     const existing = await vm.call("Images/GetImage", { image: spec.name }).catch(() => undefined);
     if (existing && !existing.is_public) throw new ApiError({ field: "name", message: "An image with this name exists." });
-    await upload("POST", `/images?${new URLSearchParams({ project: state.project, ...spec })}`, file, task, (sent) =>
+    await upload("POST", `/images?${query}`, file, task, (sent) =>
       sent < file.size
         ? task.report(`${bytes(sent)} of ${bytes(file.size)}`, sent / file.size)
         : task.report("Converting and storing"),
@@ -47,10 +48,10 @@ export const Images = () =>
     columns: {
       Name: nameOf,
       Format: (row) => fromEnum(row.format, "IMAGE_FORMAT"),
-      "Disk size": (row) => bytes(row.disk_bytes),
-      Stored: (row) => bytes(row.stored_bytes),
+      "Disk size": (row) => size(row.disk_bytes),
+      Stored: (row) => size(row.stored_bytes),
       Visibility: (row) => (row.is_public ? "all projects" : "project"),
-      Created: (row) => date(row.created_unix_ms),
+      Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [
       deletion(nameOf(row), photon("image delete", [nameOf(row)]), () => vm.call("Images/DeleteImage", { image: row.id })),
@@ -78,7 +79,7 @@ export const PlacementGroups = () =>
     columns: {
       Name: nameOf,
       Rule: (row) => fromEnum(row.rule, "GROUP_RULE") + (row.is_soft ? ", if possible" : ""),
-      Instances: (row) => count(row.instance_ids.length),
+      Instances: (row) => amount(row.instance_ids.length),
     },
     rowActions: (row) => [
       deletion(nameOf(row), photon("vm group delete", [nameOf(row)]), () => vm.call("Groups/DeleteGroup", { group: row.id })),
@@ -107,7 +108,7 @@ export const KeyPairs = () =>
     noun: "SSH keys",
     empty: "Import a public key to log in to new instances.",
     actions: [importKey],
-    columns: { Name: nameOf, Fingerprint: (row) => mono(row.fingerprint), Created: (row) => date(row.created_unix_ms) },
+    columns: { Name: nameOf, Fingerprint: (row) => mono(row.fingerprint), Created: (row) => time(row.created_unix_ms) },
     rowActions: (row) => [
       deletion(row.name, photon("vm key delete", [row.name]), () => vm.call("KeyPairs/DeleteKeyPair", { key_pair: row.id })),
     ],

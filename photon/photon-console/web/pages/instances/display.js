@@ -2,10 +2,12 @@
 
 import { vm } from "../../lib/api.js";
 import { sessionId } from "../../lib/http.js";
-import { state } from "../../lib/state.js";
+import { requestProject, state } from "../../lib/state.js";
 import { html, useEffect, useRef, useState } from "../../vendor/preact.js";
 
 const HISTORY_BYTES = 64 * 1024;
+/** The first message of a console repeats this much output: `SCROLLBACK_BYTES` of PlasmaVMC. */
+const REPLAY_BYTES = 2048;
 const INPUT_BYTES_MAX = 4096;
 
 /** @typedef {{host: HTMLElement, instance: string, signal: AbortSignal, report: (status: string) => void}} Connection */
@@ -13,13 +15,23 @@ const INPUT_BYTES_MAX = 4096;
 /** @type {(connection: Connection, screen: boolean) => WebSocket} */
 function connect({ instance, signal, report }, screen) {
   signal.throwIfAborted();
-  const query = new URLSearchParams({ project: state.project, instance, screen: `${screen}` });
+  const query = new URLSearchParams({ project: requestProject(), instance, screen: `${screen}` });
   const socket = new WebSocket(`${location.origin.replace("http", "ws")}/terminal?${query}`, ["photon", sessionId()]);
   socket.binaryType = "arraybuffer";
   socket.addEventListener("open", () => report("Connected"));
   socket.addEventListener("close", ({ reason }) => report(`Disconnected${reason && `: ${reason}`}`));
   signal.addEventListener("abort", () => socket.close());
   return socket;
+}
+
+/**
+ * The length of the longest end of `earlier` that `later` starts with.
+ * @type {(earlier: Uint8Array, later: Uint8Array) => number}
+ */
+function overlap(earlier, later) {
+  let length = Math.min(earlier.length, later.length);
+  while (length > 0 && !earlier.subarray(-length).every((byte, index) => byte === later[index])) length--;
+  return length;
 }
 
 /** @param {Connection} connection */
@@ -41,17 +53,23 @@ async function openSerial(connection) {
 
   const follows = state.user?.role === "viewer";
   if (follows) report("Read-only");
-  await vm.stream(
-    "Consoles/ReadConsole",
-    { instance, last_bytes: HISTORY_BYTES, follows },
-    ({ data }) => terminal.write(Uint8Array.from(atob(data), (character) => character.charCodeAt(0))),
-    signal,
-  );
+  let history = new Uint8Array();
+  /** @param {Vm.ReadConsoleResponse} response */
+  function showHistory({ data }) {
+    const output = Uint8Array.from(atob(data), (character) => character.charCodeAt(0));
+    terminal.write(output);
+    history = Uint8Array.from([...history, ...output].slice(-REPLAY_BYTES));
+  }
+  await vm.stream("Consoles/ReadConsole", { instance, last_bytes: HISTORY_BYTES, follows }, showHistory, signal);
   if (follows) return;
   // The terminal's answers to queries in the history must not reach the guest.
   await new Promise((resolve) => terminal.write("", () => resolve(undefined)));
   const socket = connect(connection, false);
-  socket.addEventListener("message", ({ data }) => terminal.write(new Uint8Array(data)));
+  socket.addEventListener("message", ({ data }) => {
+    const output = new Uint8Array(data);
+    terminal.write(output.subarray(overlap(history, output)));
+    history = new Uint8Array();
+  });
   terminal.onData((text) => {
     const input = new TextEncoder().encode(text);
     for (let at = 0; at < input.length && socket.readyState === WebSocket.OPEN; at += INPUT_BYTES_MAX) {
@@ -71,7 +89,7 @@ async function openScreen(connection) {
   return client;
 }
 
-/** @type {(props: {instance: Resource, isScreen?: boolean}) => Content} */
+/** @type {(props: {instance: Vm.Instance, isScreen?: boolean}) => Content} */
 export function Display({ instance, isScreen }) {
   const host = useRef(/** @type {HTMLElement | null} */ (null));
   const [status, setStatus] = useState("");

@@ -2,11 +2,11 @@
 
 import { nameLookup, nameOf, vm } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
-import { bytes, date, fromEnum, GIB } from "../../lib/format.js";
+import { fromEnum, GIB } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { liveTable } from "../../ui/table.js";
-import { badge, link } from "../../ui/widgets.js";
+import { badge, link, size, time } from "../../ui/widgets.js";
 import { operate } from "./lifecycle.js";
 
 /** @type {Field} */
@@ -20,7 +20,7 @@ const createVolume = {
   run: ({ name, size, pool }) => vm.call("Volumes/CreateVolume", { name, size_bytes: size * GIB, pool }),
 };
 
-/** @type {(row: Resource) => Actions} */
+/** @type {(row: Vm.Volume & {isBoot: boolean}) => Actions} */
 function volumeActions(row) {
   const [subject, volume] = [nameOf(row), row.id];
   return [
@@ -37,21 +37,21 @@ function volumeActions(row) {
           subject,
           text: "Unmount it in the guest first.",
           command: () => photon("vm volume detach", [subject]),
-          run: (_, task) => operate(task, "DetachVolume", { volume, instance: row.instance_id }),
+          run: (_, task) => operate(task, "Instances/DetachVolume", { volume, instance: row.instance_id }),
         }
       : {
           label: "Attach",
           subject,
           fields: [{ name: "instance", label: "Instance", required: true, options: vm.names("Instances/ListInstances") }],
           command: ({ instance }) => photon("vm volume attach", [subject, instance]),
-          run: ({ instance }, task) => operate(task, "AttachVolume", { volume, instance }),
+          run: ({ instance }, task) => operate(task, "Instances/AttachVolume", { volume, instance }),
         },
     !row.instance_id &&
       deletion(subject, photon("vm volume delete", [subject]), () => vm.call("Volumes/DeleteVolume", { volume })),
   ];
 }
 
-/** @param {Resource} [instance] Only its volumes. */
+/** @param {Vm.Instance} [instance] Only its volumes. */
 export function volumes(instance) {
   async function load() {
     const [all, owners] = await Promise.all([
@@ -71,7 +71,7 @@ export function volumes(instance) {
     actions: [!instance && createVolume],
     columns: {
       Name: (row) => row.name || (row.isBoot ? "(boot disk)" : row.id),
-      Size: (row) => bytes(row.size_bytes),
+      Size: (row) => size(row.size_bytes),
       Instance: (row) => row.owner && link(row.owner, "instances/instance", { id: row.instance_id }),
       Nodes: (row) => [row.machine, ...row.copies].join(", "),
       Pool: (row) => row.pool,
@@ -80,7 +80,7 @@ export function volumes(instance) {
   });
 }
 
-/** @param {Resource} instance */
+/** @param {Vm.Instance} instance */
 export const snapshots = (instance) =>
   liveTable(() => vm.list("Snapshots/ListSnapshots", { instance: instance.id }), {
     noun: "snapshots",
@@ -98,7 +98,7 @@ export const snapshots = (instance) =>
       Name: nameOf,
       State: ({ state, error }) =>
         badge(fromEnum(state, "SNAPSHOT_STATE"), error ? "bad" : state.endsWith("READY") ? "good" : "warn", error),
-      Created: (row) => date(row.created_unix_ms),
+      Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [
       {
@@ -107,7 +107,7 @@ export const snapshots = (instance) =>
         danger: true,
         text: "Everything written to the instance's disks since this snapshot is lost.",
         command: () => photon("vm snapshot restore", [nameOf(row)]),
-        run: (_, task) => operate(task, "RestoreSnapshot", { instance: instance.id, snapshot: row.id }),
+        run: (_, task) => operate(task, "Instances/RestoreSnapshot", { instance: instance.id, snapshot: row.id }),
       },
       deletion(nameOf(row), photon("vm snapshot delete", [nameOf(row)]), () =>
         vm.call("Snapshots/DeleteSnapshot", { snapshot: row.id }),

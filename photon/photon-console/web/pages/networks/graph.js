@@ -12,12 +12,13 @@ const OUTSIDE_ADDRESS = "198.51.100.7";
 /**
  * `ends` are the names by which `why` knows a vertex; the first is the preferred one.
  * @typedef {{id: string, icon: string, title: string, detail: string, ends?: string[], x: number, y: number}} Vertex
+ * @typedef {[Net.Network[], Net.Subnet[], Net.Port[], Net.Router[], Net.FloatingIp[]]} Resources
  * @typedef {{vertices: Vertex[], edges: Vertex[][]}} Graph
  */
 
 /**
  * Columns from the left: outside and nodes, external networks, routers, networks, ports.
- * @type {(resources: Resource[][], selected: string[]) => Graph}
+ * @type {(resources: Resources, selected: string[]) => Graph}
  */
 export function buildGraph([networks, subnets, ports, routers, floatingIps], selected) {
   /** @type {Vertex[]} */
@@ -50,9 +51,7 @@ export function buildGraph([networks, subnets, ports, routers, floatingIps], sel
   }
   let routerRow = -1;
   for (const router of routers) {
-    const attached = router.interfaces.map(
-      (/** @type {Resource} */ { subnet_id }) => subnets.find(({ id }) => id === subnet_id)?.network_id,
-    );
+    const attached = router.interfaces.map(({ subnet_id }) => subnets.find(({ id }) => id === subnet_id)?.network_id ?? "");
     routerRow = Math.max(routerRow + 1, vertices.find(({ id }) => id === attached[0])?.y ?? 0);
     vertices.push({
       id: router.id,
@@ -72,7 +71,7 @@ export function buildGraph([networks, subnets, ports, routers, floatingIps], sel
   return { vertices: [...placed.values()], edges };
 }
 
-/** @type {(ports: Resource[], floatingIps: Resource[], selected: string[]) => Omit<Vertex, "x" | "y">[]} */
+/** @type {(ports: Net.Port[], floatingIps: Net.FloatingIp[], selected: string[]) => Omit<Vertex, "x" | "y">[]} */
 function portVertices(ports, floatingIps, selected) {
   const all = ports.map((port) => {
     const addresses = addressesOf([...port.fixed_ips, ...floatingIps.filter(({ port_id }) => port_id === port.id)]);

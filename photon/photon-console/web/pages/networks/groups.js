@@ -2,13 +2,14 @@
 
 import { nameLookup, nameOf, net } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { date } from "../../lib/format.js";
+import { toEnum } from "../../lib/format.js";
 import { ApiError } from "../../lib/http.js";
 import { deletion } from "../../ui/dialog.js";
+import { editForm, naming } from "../../ui/edit.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
 import { liveTable, table } from "../../ui/table.js";
-import { heading, link, mono } from "../../ui/widgets.js";
+import { heading, link, mono, time } from "../../ui/widgets.js";
 import { listAll, PROTOCOLS } from "./resources.js";
 
 /** The source addresses of the nodes and their load balancers: `prismnet_proto::hosts::HOSTS`. */
@@ -31,9 +32,15 @@ export const SecurityGroups = () =>
     columns: {
       Name: (row) => link(nameOf(row), "networks/group", { id: row.id }),
       Description: (row) => row.description,
-      Created: (row) => date(row.created_unix_ms),
+      Created: (row) => time(row.created_unix_ms),
     },
     rowActions: (row) => [
+      editForm({
+        subject: nameOf(row),
+        verb: "net group update",
+        settings: naming(row),
+        send: (spec) => net.call("SecurityGroups/UpdateSecurityGroup", { security_group: row.id, spec }),
+      }),
       deletion(nameOf(row), photon("net group delete", [nameOf(row)]), () =>
         net.call("SecurityGroups/DeleteSecurityGroup", { security_group: row.id }),
       ),
@@ -42,25 +49,25 @@ export const SecurityGroups = () =>
 
 /**
  * One rule for each IP version that the remote end can have.
- * @param {Values} input
+ * @type {(input: Values) => Net.Input.RuleSpec[]}
  */
 function ruleSpecs({ direction, protocol, ports, remote, cidr, group }) {
   const range = /^(\d+)(?:-(\d+))?$/.exec(ports);
   if (ports && !range) throw new ApiError({ field: "ports", message: "Expected a port or a range, such as 443 or 8000-8100." });
   const prefix = remote === "hosts" ? HOSTS : cidr;
-  const versions = prefix ? [prefix.includes(":") ? 6 : 4] : [4, 6];
+  const versions = prefix ? [prefix.includes(":") ? "ipv6" : "ipv4"] : ["ipv4", "ipv6"];
   return versions.map((version) => ({
     direction: direction === "from" ? "DIRECTION_INGRESS" : "DIRECTION_EGRESS",
-    ethertype: `ETHER_TYPE_IPV${version}`,
-    protocol: PROTOCOLS[protocol === "icmp" && version === 6 ? "icmpv6" : protocol],
-    port_range_min: range?.[1],
-    port_range_max: range?.[2] ?? range?.[1],
+    ethertype: toEnum(version, "ETHER_TYPE"),
+    protocol: PROTOCOLS[protocol === "icmp" && version === "ipv6" ? "icmpv6" : protocol],
+    port_range_min: range ? Number(range[1]) : undefined,
+    port_range_max: range ? Number(range[2] ?? range[1]) : undefined,
     remote_ip_prefix: prefix,
     remote_group: group,
   }));
 }
 
-/** @type {RowAction} */
+/** @type {RowAction<{id: string, name: string}>} */
 const addRule = (owner) => ({
   label: "Add rule",
   subject: nameOf(owner),
@@ -108,7 +115,7 @@ const addRule = (owner) => ({
   run: (input) => net.call("SecurityGroups/AddRules", { security_group: owner.id, rules: ruleSpecs(input) }),
 });
 
-/** @param {Resource} rule */
+/** @param {Net.Rule} rule */
 function traffic({ protocol, port_range_min, port_range_max }) {
   const name = Object.keys(PROTOCOLS).find((key) => PROTOCOLS[key] === protocol) ?? `${protocol ?? "all"}`;
   const ports = [...new Set([port_range_min, port_range_max])].filter((port) => port !== undefined);
@@ -121,7 +128,7 @@ export const SecurityGroup = ({ id }) =>
     () => Promise.all([net.list("SecurityGroups/ListRules", { security_group: id }), listAll("SecurityGroups", "AddressGroups")]),
     ([rules, groups]) => {
       const name = nameLookup(groups.flat());
-      /** @param {Resource} rule */
+      /** @param {Net.Rule} rule */
       function remote({ remote_ip_prefix: prefix, remote_group_id, remote_address_group_id }) {
         const group = remote_group_id || remote_address_group_id;
         return group ? `group ${name(group)}` : prefix === HOSTS ? "nodes and load balancers" : prefix || "anywhere";

@@ -2,8 +2,9 @@
 
 import { net } from "../../lib/api.js";
 import { photon, quote } from "../../lib/command.js";
+import { showsAllProjects } from "../../lib/state.js";
 import { live, useLive } from "../../ui/live.js";
-import { card, copyable } from "../../ui/widgets.js";
+import { card, copyable, projectPrompt } from "../../ui/widgets.js";
 import { html, useState } from "../../vendor/preact.js";
 import { BOX, buildGraph, findPath } from "./graph.js";
 import { listAll, PROTOCOLS } from "./resources.js";
@@ -33,7 +34,7 @@ function curve(edge) {
 
 /**
  * The mark is at the destination, unless the packet is dropped before the destination's rules see it.
- * @type {(path: Vertex[], answer: Resource) => Content}
+ * @type {(path: Vertex[], answer: Net.WhyResponse) => Content}
  */
 function trace(path, { outcome, reason }) {
   const [, tone, mark] = OUTCOMES[outcome];
@@ -65,15 +66,15 @@ function box({ id, icon, title, detail, ends, x, y }, selected, pick) {
   </g>`;
 }
 
-/** @param {Resource} answer */
+/** @param {Net.WhyResponse} answer */
 function explanation({ outcome, message, steps, remedy }) {
   const [title, tone] = OUTCOMES[outcome];
   return html`<div class="banner ${tone}" role="status"><strong>${title}</strong><p>${message}</p></div>
-    <ol>${steps.map((/** @type {Resource} */ step) => html`<li class=${!step.passes && "error"}>${step.message}</li>`)}</ol>
+    <ol>${steps.map((step) => html`<li class=${!step.passes && "error"}>${step.message}</li>`)}</ol>
     ${remedy.length > 0 && copyable("Fix", photon(`net ${remedy.map(quote).join(" ")}`))}`;
 }
 
-/** @type {(question: Record<string, string>) => Promise<Resource | undefined>} */
+/** @type {(question: Record<string, string>) => Promise<(Net.WhyResponse & {ends: string[]}) | undefined>} */
 async function ask({ from, to, traffic }) {
   if (!from || !to) return undefined;
   const parsed = /^(?:(icmp)|(?:(tcp|udp):)?(\d+))$/.exec(traffic.toLowerCase());
@@ -82,12 +83,12 @@ async function ask({ from, to, traffic }) {
     from,
     to,
     protocol: PROTOCOLS[parsed[1] ?? parsed[2] ?? "tcp"],
-    port: parsed[3],
+    port: parsed[3] ? Number(parsed[3]) : undefined,
   });
   return { ...answer, ends: [from, to] };
 }
 
-/** @type {(props: {resources: Resource[][]}) => Content} */
+/** @type {(props: {resources: import("./graph.js").Resources}) => Content} */
 function Explorer({ resources }) {
   const [question, setQuestion] = useState(/** @type {Record<string, string>} */ ({ from: "", to: "", traffic: "tcp:22" }));
   const { from, to, traffic } = question;
@@ -122,10 +123,12 @@ function Explorer({ resources }) {
 }
 
 export const Topology = () =>
-  live(
-    () => listAll("Networks", "Subnets", "Ports", "Routers", "FloatingIps"),
-    (resources) =>
-      resources[0].length
-        ? html`<${Explorer} resources=${resources} />`
-        : html`<div class="card empty"><strong>No networks</strong><p>Create one on the Networks tab, or launch an instance.</p></div>`,
-  );
+  showsAllProjects()
+    ? projectPrompt()
+    : live(
+        () => listAll("Networks", "Subnets", "Ports", "Routers", "FloatingIps"),
+        (resources) =>
+          resources[0].length
+            ? html`<${Explorer} resources=${resources} />`
+            : html`<div class="card empty"><strong>No networks</strong><p>Create one on the Networks tab, or launch an instance.</p></div>`,
+      );

@@ -3,10 +3,12 @@
 import { lb, net, storage, vm } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
 import { bytes, count, GIB, MIB } from "../../lib/format.js";
-import { state } from "../../lib/state.js";
+import { currentProject, requestProject, showsAllProjects } from "../../lib/state.js";
 import { liveTable } from "../../ui/table.js";
-import { meter } from "../../ui/widgets.js";
+import { meter, projectPrompt } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+
+/** @typedef {{resource: string, used: number | Int64, limit?: number | Int64}} Quota */
 
 /**
  * The CLI's flag where it differs from the API's name, and for a size its unit and its bytes per API unit.
@@ -24,29 +26,29 @@ const FLAGS = {
 
 /** @param {string} resource */
 const describe = (resource) => FLAGS[resource] ?? [resource.replaceAll("_", "-").replace(/s?$/, "s")];
-/** @param {Resource} quota */
+/** @param {Quota} quota */
 const titleOf = ({ resource }) => describe(resource)[0].replaceAll("-", " ").replace("cpus", "vCPUs").replace(" ips", " IPs");
 
-/** @param {Resource} quota */
+/** @param {Quota} quota */
 function usage(quota) {
-  if (quota.resource.startsWith("instance_disk_")) return `${count(quota.limit)} per instance`;
+  if (quota.resource.startsWith("instance_disk_")) return `${count(quota.limit ?? 0)} per instance`;
   const [, suffix, scale = 1] = describe(quota.resource);
   const format = suffix ? bytes : count;
   return quota.limit === undefined
     ? `${format(quota.used)}, no limit`
-    : meter(titleOf(quota), quota.used * scale, quota.limit * scale, format);
+    : meter(titleOf(quota), Number(quota.used) * scale, Number(quota.limit) * scale, format);
 }
 
-/** @type {(heading: string, client: typeof vm, read: (project: Resource) => Resource[], write: (resource: string, limit: number) => Resource) => Content} */
-function quotaTable(heading, client, read, write) {
-  const { project } = state;
-  /** @type {RowAction} */
+/** @type {(heading: string, read: () => Promise<Quota[]>, write: (resource: string, limit: number) => Promise<unknown>) => Content} */
+function quotaTable(heading, read, write) {
+  const project = currentProject();
+  /** @type {RowAction<Quota>} */
   function edit(quota) {
     const [flag, suffix = "", scale] = describe(quota.resource);
     const factor = scale === 1 ? GIB : 1;
     return {
       label: "Set limit",
-      subject: titleOf(quota),
+      subject: `${titleOf(quota)} in project ${project}`,
       role: "admin",
       fields: [
         {
@@ -54,15 +56,15 @@ function quotaTable(heading, client, read, write) {
           label: suffix ? `Limit (${suffix}iB)` : "Limit",
           type: "number",
           required: true,
-          value: quota.limit && Math.ceil(quota.limit / factor),
+          value: quota.limit && Math.ceil(Number(quota.limit) / factor),
         },
       ],
       command: ({ limit }) => photon("project limit", [project], { [flag]: unit(limit, suffix) }),
-      run: ({ limit }) => client.call("Projects/LimitProject", { project, ...write(quota.resource, limit * factor) }),
+      run: ({ limit }) => write(quota.resource, limit * factor),
     };
   }
   async function load() {
-    const quotas = read(await client.call("Projects/GetProject", { project }));
+    const quotas = await read();
     // No command sets a metadata budget for one service alone.
     return quotas.filter(({ resource }) => !resource.startsWith("metadata_"));
   }
@@ -74,34 +76,40 @@ function quotaTable(heading, client, read, write) {
   });
 }
 
-/** @param {Resource} project */
+/**
+ * Finds the pairs of fields such as `pools` and `pools_max`.
+ * @type {(project: Record<string, any>) => Quota[]}
+ */
 const readMaxima = (project) =>
   Object.keys(project)
     .filter((key) => `${key}_max` in project)
     .map((resource) => ({ resource, used: project[resource], limit: project[`${resource}_max`] }));
-/** @type {(resource: string, limit: number) => Resource} */
-const writeMaximum = (resource, limit) => ({ [`${resource}_max`]: limit });
 
 export function Quotas() {
+  if (showsAllProjects()) return projectPrompt();
+  const project = requestProject();
+  async function readStorage() {
+    const usage = (await storage.call("Projects/GetProject", { project })).project;
+    return readMaxima({ ...usage, bytes_max: usage?.quota?.bytes, objects_max: usage?.quota?.objects });
+  }
   const tables = [
     quotaTable(
       "Instances",
-      vm,
-      ({ stocks }) => stocks,
-      (resource, limit) => ({ limits: { [resource]: limit } }),
+      async () => (await vm.call("Projects/GetProject", { project })).stocks,
+      (resource, limit) => vm.call("Projects/LimitProject", { project, limits: { [resource]: limit } }),
     ),
     quotaTable(
       "Networks",
-      net,
-      ({ quotas }) => quotas,
-      (resource, limit) => ({ limits: [{ resource, limit }] }),
+      async () => (await net.call("Projects/GetProject", { project })).quotas,
+      (resource, limit) => net.call("Projects/LimitProject", { project, limits: [{ resource, limit }] }),
     ),
-    quotaTable("Load balancers", lb, readMaxima, writeMaximum),
     quotaTable(
-      "Storage",
-      storage,
-      ({ project }) => readMaxima({ ...project, bytes_max: project.quota?.bytes, objects_max: project.quota?.objects }),
-      writeMaximum,
+      "Load balancers",
+      async () => readMaxima(await lb.call("Projects/GetProject", { project })),
+      (resource, limit) => lb.call("Projects/LimitProject", { project, [`${resource}_max`]: limit }),
+    ),
+    quotaTable("Storage", readStorage, (resource, limit) =>
+      storage.call("Projects/LimitProject", { project, [`${resource}_max`]: limit }),
     ),
   ];
   return html`<div class="columns" style="--column: 28rem">${tables}</div>`;

@@ -2,15 +2,18 @@
 
 import { nameOf, storage } from "../../lib/api.js";
 import { photon, quote, unit } from "../../lib/command.js";
-import { bytes, date } from "../../lib/format.js";
 import { Bucket } from "../../lib/s3.js";
+import { replaceParameters, route } from "../../lib/state.js";
 import { deletion } from "../../ui/dialog.js";
+import { grid } from "../../ui/grid.js";
 import { live } from "../../ui/live.js";
-import { grid, pager, searchBox } from "../../ui/table.js";
+import { pager, searchBox } from "../../ui/table.js";
 import { runTask } from "../../ui/tasks.js";
-import { badge, buttons, copyable, icon, link, mono, saveFile } from "../../ui/widgets.js";
+import { badge, buttons, copyable, icon, link, mono, saveFile, size, time } from "../../ui/widgets.js";
 import { AwsV4Signer } from "../../vendor/aws4fetch.js";
 import { html, useState } from "../../vendor/preact.js";
+
+/** @typedef {import("../../lib/s3.js").Entry} Entry */
 
 /** @type {(bucket: Bucket, prefix: string) => Action} */
 function uploadFiles(bucket, prefix) {
@@ -57,7 +60,7 @@ const share = ({ name, project }, key) => ({
     const url = `${created.endpoint}/${name}/${key.split("/").map(encodeURIComponent).join("/")}?X-Amz-Expires=${scope.lifetime_s}`;
     return new AwsV4Signer({
       url,
-      accessKeyId: created.key.id,
+      accessKeyId: created.key?.id ?? "",
       secretAccessKey: created.secret_key,
       region: created.region,
       service: "s3",
@@ -67,7 +70,7 @@ const share = ({ name, project }, key) => ({
   result: ({ url }) => copyable("Presigned URL", `${url}`),
 });
 
-/** @type {(bucket: Bucket, object: Resource) => Actions} */
+/** @type {(bucket: Bucket, object: Entry) => Actions} */
 function objectActions(bucket, object) {
   const { key, isFolder, versionId } = object;
   if (versionId) {
@@ -85,7 +88,7 @@ function objectActions(bucket, object) {
   return [share(bucket, key), deletion(key, command, () => bucket.delete(object))];
 }
 
-/** @type {(bucket: Bucket, prefix: string, object: Resource) => Content} */
+/** @type {(bucket: Bucket, prefix: string, object: Entry) => Content} */
 function nameCell(bucket, prefix, object) {
   const name = mono(object.key.slice(prefix.length) || "(folder marker)");
   if (object.isFolder) return link(html`${icon("folder")} ${name}`, "storage/bucket", { id: bucket.name, prefix: object.key });
@@ -106,18 +109,24 @@ function nameCell(bucket, prefix, object) {
 /** @type {(props: {name: string, prefix: string}) => Content} */
 export function ObjectBrowser({ name, prefix }) {
   const bucket = new Bucket(name);
-  const [view, setView] = useState({ search: "", withVersions: false, markers: [{}] });
+  const { parameters } = route();
+  const [view, setView] = useState({ search: parameters.q ?? "", withVersions: "versions" in parameters, markers: [{}] });
   const { search, withVersions, markers } = view;
   /** @param {Partial<typeof view>} changes */
-  const restart = (changes) => setView({ ...view, ...changes, markers: [{}] });
-  /** @type {Table} */
+  function restart(changes) {
+    const next = { ...view, ...changes, markers: [{}] };
+    replaceParameters({ q: next.search, versions: next.withVersions ? "all" : "" });
+    setView(next);
+  }
+  /** @type {Table<Entry>} */
   const spec = {
     noun: "objects",
+    key: ({ key, versionId = "" }) => `${versionId}/${key}`,
     empty: search ? "No name starts with this text." : "Upload files here, or with any S3 client.",
     columns: {
       Name: (row) => nameCell(bucket, prefix, row),
-      Size: (row) => (row.isDeleteMarker ? "delete marker" : row.size && bytes(row.size)),
-      Modified: (row) => date(row.modified),
+      Size: (row) => (row.isDeleteMarker ? "delete marker" : row.size && size(row.size)),
+      Modified: (row) => time(row.modified),
     },
     rowActions: (row) => objectActions(bucket, row),
   };

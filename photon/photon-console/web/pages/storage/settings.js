@@ -1,13 +1,14 @@
-// A bucket's versioning, ACLs and replication.
+// A bucket's versioning, quota, ACLs and replication.
 
 import { storage } from "../../lib/api.js";
-import { photon } from "../../lib/command.js";
-import { count } from "../../lib/format.js";
+import { photon, unit } from "../../lib/command.js";
+import { bytes, count, GIB } from "../../lib/format.js";
 import { xmlText } from "../../lib/http.js";
 import { Bucket } from "../../lib/s3.js";
 import { deletion } from "../../ui/dialog.js";
 import { live } from "../../ui/live.js";
 import { badge, card, facts } from "../../ui/widgets.js";
+import { policyCard } from "./policy.js";
 
 /** @type {(name: string, isOn: boolean) => Action} */
 const toggleVersioning = (name, isOn) => ({
@@ -27,7 +28,7 @@ const toggleVersioning = (name, isOn) => ({
 /** @type {Record<string, string>} */
 const ACL_MODES = { off: "Off", private: "On, without public grants", public: "On: uploads may make objects public" };
 
-/** @type {RowAction} */
+/** @type {RowAction<Store.Bucket>} */
 const setAcls = ({ name, acls: value }) => ({
   label: "Set ACLs",
   subject: name,
@@ -36,7 +37,39 @@ const setAcls = ({ name, acls: value }) => ({
   run: ({ acls }) => storage.call("Buckets/SetBucketAcls", { bucket: name, acls }),
 });
 
-/** @type {RowAction} */
+/** @type {RowAction<Store.Bucket>} */
+function setQuota({ name, quota }) {
+  const currentGib = quota?.bytes && Math.ceil(Number(quota.bytes) / GIB);
+  /**
+   * A size that is not a whole number of GiB stays exact unless the field is changed.
+   * @param {number} [gib]
+   */
+  const toBytes = (gib) => (gib === undefined ? undefined : gib === currentGib ? quota?.bytes : gib * GIB);
+  /** @param {Values} input */
+  const isLimited = ({ gib, objects }) => gib !== undefined || objects !== undefined;
+  return {
+    label: "Set quota",
+    subject: name,
+    role: "admin",
+    text: "Old versions count too. Leave a field empty for no limit.",
+    fields: [
+      { name: "gib", label: "Size (GiB)", type: "number", value: currentGib },
+      { name: "objects", label: "Objects", type: "number", value: quota?.objects },
+    ],
+    command: (input) =>
+      photon(isLimited(input) ? "storage quota set" : "storage quota remove", [name], {
+        size: input.gib === currentGib ? quota?.bytes : unit(input.gib, "GiB"),
+        objects: input.objects,
+      }),
+    run: (input) =>
+      storage.call("Buckets/SetBucketQuota", {
+        bucket: name,
+        quota: isLimited(input) ? { bytes: toBytes(input.gib), objects: input.objects } : undefined,
+      }),
+  };
+}
+
+/** @type {RowAction<Store.Bucket>} */
 function replicate({ name, replication }) {
   /** @type {Field[]} */
   const fields = [
@@ -53,7 +86,7 @@ function replicate({ name, replication }) {
     label: "Set replication",
     subject: name,
     role: "admin",
-    fields: fields.map((field) => ({ ...field, value: replication?.target?.[field.name] })),
+    fields: fields.map((field) => ({ ...field, value: Reflect.get(replication?.target ?? {}, field.name) })),
     command: ({ bucket, prefix = "", endpoint, region, ...input }) =>
       photon("storage replication set", [name, `s3://${bucket}/${prefix}`], {
         endpoint,
@@ -63,28 +96,28 @@ function replicate({ name, replication }) {
         ca: input.ca_pem && "ca.pem",
         "keep-deleted": input.keeps_deleted,
       }),
-    run: ({ secret_key, prefix, ...target }) =>
+    run: ({ secret_key, endpoint, bucket, prefix, access_key, ...options }) =>
       storage.call("Buckets/SetBucketReplication", {
         bucket: name,
         secret_key,
-        target: { ...target, prefix: prefix?.replace(/\/?$/, "/") },
+        target: { endpoint, bucket, access_key, ...options, prefix: prefix?.replace(/\/?$/, "/") },
       }),
   };
 }
 
-/** @param {Resource} bucket */
+/** @param {Store.Bucket} bucket */
 export function replicationState({ replication }) {
   if (!replication) return undefined;
   const { error, is_scanning, pending_objects, failed_objects, lag_ms } = replication;
   if (replication.is_paused) return badge("paused", "warn", error);
-  if (error || failed_objects > 0) return badge("failing", "bad", error || `${failed_objects} objects failed`);
+  if (error || Number(failed_objects) > 0) return badge("failing", "bad", error || `${failed_objects} objects failed`);
   if (is_scanning) return badge("initial copy", "warn");
-  return pending_objects > 0
-    ? badge("behind", "warn", `${pending_objects} objects, ${count(lag_ms / 1000)} s`)
+  return Number(pending_objects) > 0
+    ? badge("behind", "warn", `${pending_objects} objects, ${count(Number(lag_ms) / 1000)} s`)
     : badge("in sync", "good");
 }
 
-/** @param {Resource} bucket */
+/** @param {Store.Bucket} bucket */
 export function bucketSettings(bucket) {
   const { name, acls, replication } = bucket;
   const target = replication?.target;
@@ -99,6 +132,15 @@ export function bucketSettings(bucket) {
       async () => xmlText(await new Bucket(name).request("GET", "", { versioning: "" }), "Status") || "Off",
       (versioning) => card("Versioning", versioning, [toggleVersioning(name, versioning === "Enabled")]),
     ),
+    card(
+      "Quota",
+      facts({
+        Size: bucket.quota?.bytes ? bytes(bucket.quota.bytes) : "no limit",
+        Objects: bucket.quota?.objects ? count(bucket.quota.objects) : "no limit",
+      }),
+      [setQuota(bucket)],
+    ),
+    policyCard(name),
     card("ACLs", ACL_MODES[acls], [setAcls(bucket)]),
     card(
       "Replication",

@@ -63,10 +63,13 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    71 joining::bootstrap_node_is_replaced_with_two_commands "root ip dig" timed exclusive,
     Full Flaredb   120 joining::cloud_survives_loss_of_any_of_five_nodes "root ip dig" timed exclusive,
     Full Flaredb   120 joining::certificates_renew_under_load_and_after_downtime "root ip dig" exclusive,
+    Full Flaredb    35 http_api::http_apis_honour_required_fields_and_examples "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    34 http_api::http_control_apis_match_their_openapi_documents "root ip curl python3 qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 console::console_logs_in_and_stores_an_object "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    50 examples::shop_example_takes_an_order "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   240 console::console_builds_and_deletes_the_shop "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
     Full Flaredb   120 console::console_enforces_access_and_submits_its_forms "root ip chromium node npm dig",
+    Full Flaredb    90 console::console_keeps_projects_apart_in_lists_and_tabs "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb   420 console::console_forms_have_the_effect_of_their_commands "root ip chromium node npm jq nft iptables openssl ssh qemu-system-x86_64 qemu-img",
     Full Flaredb   120 console::console_works_through_outages_and_on_two_nodes "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
 };

@@ -1,0 +1,42 @@
+// Who the user is, beyond what the console's server knows, and which project the URL selects.
+
+import { cloud, net, storage, vm } from "./api.js";
+import { replaceParameters, route, spansProjects, state, update } from "./state.js";
+
+/** Looks up the name of a member's project, at whichever service answers first. */
+export async function loadOwnProject() {
+  const id = state.user?.project;
+  if (!id || state.projectNames.has(id)) return;
+  const rpc = "Projects/GetProject";
+  const project = await Promise.any([net.call(rpc, {}), vm.call(rpc, {}), storage.call(rpc, {}).then(({ project }) => project)]);
+  update({ projectNames: new Map([[id, project?.name ?? id]]) });
+}
+
+/** Only operators may list projects. Returns the names. */
+export async function loadProjects() {
+  const { user } = state;
+  if (user && user.isOperator === undefined) {
+    user.isOperator = (await cloud.call("Nodes/ListNodes", {})).is_operator;
+    update();
+  }
+  if (!user?.isOperator) return undefined;
+  const projects = await cloud.list("Projects/ListProjects", {});
+  const projectNames = new Map(projects.map(({ id, name }) => [id, name]));
+  if (`${[...projectNames]}` !== `${[...state.projectNames]}`) update({ projectNames });
+  return [...projectNames.values()].sort();
+}
+
+/** Takes the project from the URL. A URL without one gets the member's own, or the one that this browser used last. */
+export function adoptProject() {
+  const requested = route().parameters.project;
+  const ownId = state.user?.project ?? "";
+  const previous = state.project;
+  if (spansProjects()) {
+    state.project = requested || previous || localStorage.getItem("project") || "default";
+    if (state.project !== previous) localStorage.setItem("project", state.project);
+  } else {
+    state.project = state.projectNames.get(ownId) ?? ownId;
+  }
+  const isOwn = !requested || requested === ownId || requested === previous;
+  if (isOwn && requested !== state.project) replaceParameters({ project: state.project });
+}

@@ -1,0 +1,195 @@
+// The backups of the whole cloud: schedules, their results, and targets.
+
+import { cloud } from "../lib/api.js";
+import { photon } from "../lib/command.js";
+import { date, words } from "../lib/format.js";
+import { deletion } from "../ui/dialog.js";
+import { live } from "../ui/live.js";
+import { table } from "../ui/table.js";
+import { amount, badge, card, copyable, mono, time } from "../ui/widgets.js";
+import { html } from "../vendor/preact.js";
+
+const SECONDS = { d: 86_400, h: 3600, m: 60, s: 1 };
+const PERIODS = /** @type {const} */ (["daily", "weekly", "monthly"]);
+
+/**
+ * Returns the largest unit that divides an interval, and their number.
+ * @param {number} seconds
+ */
+function splitInterval(seconds) {
+  const [unit, size] = Object.entries(SECONDS).find(([, size]) => seconds % size === 0) ?? ["s", 1];
+  return { every: seconds / size, unit };
+}
+
+/** @param {number} seconds */
+const intervalText = (seconds) => Object.values(splitInterval(seconds)).join(" ");
+
+/**
+ * Without a schedule, the form adds one.
+ * @type {(targets: string[], schedule?: Cloud.BackupSchedule) => Action}
+ */
+function scheduleForm(targets, schedule) {
+  const { every, unit } = splitInterval(Number(schedule?.every_s ?? SECONDS.d));
+  const retention = schedule?.retention ?? { last: 7, daily: 0, weekly: 0, monthly: 0 };
+  /** @param {Values} input */
+  const scheduleName = ({ name, target }) => schedule?.name ?? name ?? target;
+  return {
+    label: schedule ? "Edit" : "Add schedule",
+    subject: schedule?.name,
+    role: "operator",
+    text: "A backup starts now. A schedule with the same name is replaced.",
+    fields: [
+      { name: "target", label: "Target", value: schedule?.target, required: true, options: targets },
+      { name: "name", label: "Name", hint: "Default: the target's name.", when: () => !schedule },
+      { name: "every", label: "Every", type: "number", value: every, required: true, errors: /interval/ },
+      {
+        name: "unit",
+        label: "Unit",
+        value: unit,
+        options: Object.entries({ d: "days", h: "hours", m: "minutes", s: "seconds" }),
+      },
+      {
+        name: "last",
+        label: "Latest backups to keep",
+        type: "number",
+        value: retention.last,
+        required: true,
+        errors: /retention/,
+      },
+      ...PERIODS.map((period) => ({
+        name: period,
+        label: `Also keep ${period}`,
+        type: /** @type {const} */ ("number"),
+        value: retention[period] || undefined,
+      })),
+      {
+        name: "only",
+        label: "Only",
+        value: schedule?.only.join(" "),
+        hint: "Such as metadata, objects or instances.",
+        advanced: true,
+      },
+      {
+        name: "exclude",
+        label: "Exclude",
+        value: schedule?.exclude.join(" "),
+        hint: "Such as bucket:cache or instance:shop/web.",
+        advanced: true,
+      },
+    ],
+    command: (input) =>
+      photon("backup schedule", [input.target], {
+        name: scheduleName(input) === input.target ? undefined : scheduleName(input),
+        every: `${input.every}${input.unit}`,
+        keep: input.last,
+        ...Object.fromEntries(PERIODS.map((period) => [`keep-${period}`, input[period]])),
+        only: words(input.only),
+        exclude: words(input.exclude),
+      }),
+    run: ({ target, every, unit, last, daily, weekly, monthly, only, exclude, name }) =>
+      cloud.call("Backups/PutBackupSchedule", {
+        schedule: {
+          name: scheduleName({ name, target }),
+          target,
+          every_s: every * SECONDS[/** @type {keyof typeof SECONDS} */ (unit)],
+          retention: { last, daily, weekly, monthly },
+          only: words(only),
+          exclude: words(exclude),
+        },
+      }),
+  };
+}
+
+/** @param {Cloud.BackupResult} [result] */
+function outcome(result) {
+  if (!result) return undefined;
+  if (result.error) return badge("failed", "bad", result.error);
+  if (result.gaps) return badge("incomplete", "warn", `It lacks ${result.gaps}`);
+  return result.prune_error ? badge("not pruned", "bad", result.prune_error) : badge("complete", "good");
+}
+
+/** @param {Cloud.BackupSchedule} schedule */
+const retentionText = ({ retention }) =>
+  Object.entries(retention ?? {})
+    .flatMap(([period, total]) => (total ? `${total} ${period}` : []))
+    .join(", ");
+
+/** @param {Cloud.BackupSchedule} schedule */
+const contents = ({ only, exclude }) => [only.join(", ") || "everything", exclude.join(", ")].filter(Boolean).join(" except ");
+
+/** @param {Cloud.BackupStatus} status */
+function scheduleTable({ schedules, targets, running_node, running_schedule }) {
+  // The other targets hold metadata archives, whose schedules only their own node can set.
+  const repositories = targets.filter((target) => target.repository_id).map(({ name }) => name);
+  return table(schedules, {
+    noun: "schedules",
+    heading: "Schedules",
+    empty: "The cloud is not backed up regularly. Add a target, then a schedule.",
+    actions: [scheduleForm(repositories)],
+    columns: {
+      Name: (row) => row.name,
+      Target: (row) => row.target,
+      Every: (row) => amount(row.every_s, intervalText),
+      Keeps: retentionText,
+      Contents: contents,
+      "Last result": ({ last_result }) =>
+        last_result && [outcome(last_result), html`<small>${date(last_result.finished_unix_ms)}</small>`],
+      Next: (row) =>
+        row.name === running_schedule ? badge("running", "warn", running_node) : time(Date.now() + 1000 * Number(row.due_in_s)),
+    },
+    rowActions: (row) => [
+      repositories.includes(row.target) && scheduleForm(repositories, row),
+      deletion(
+        row.name,
+        photon("backup unschedule", [row.name]),
+        () => cloud.call("Backups/DeleteBackupSchedule", { name: row.name }),
+        { label: "Unschedule", role: "operator", text: "Its backups are kept." },
+      ),
+    ],
+  });
+}
+
+/** @param {Cloud.BackupTarget[]} targets */
+const targetTable = (targets) =>
+  table(targets, {
+    noun: "targets",
+    heading: "Targets",
+    empty: "A target is a directory or an S3 bucket outside this cloud.",
+    columns: {
+      Name: (row) => row.name,
+      Format: (row) => (row.repository_id ? "repository" : "metadata archives"),
+      Location: (row) => mono(row.location),
+      Endpoint: (row) => mono(row.endpoint),
+    },
+    rowActions: ({ name }) => [
+      deletion(name, photon("backup target remove", [name]), () => cloud.call("Backups/DeleteBackupTarget", { name }), {
+        label: "Remove",
+        role: "operator",
+        text: "Its backups are kept.",
+      }),
+    ],
+  });
+
+const CloudBackups = () =>
+  live(
+    () => cloud.call("Backups/GetBackupStatus", {}),
+    (status) => [
+      scheduleTable(status),
+      targetTable(status.targets),
+      card("On a voter", [
+        html`<p>These commands read or write the target itself, which the console cannot do.</p>`,
+        copyable("Add a target", "photon backup target add NAME LOCATION --passphrase-file FILE"),
+        copyable("List the backups", "photon backup list"),
+        copyable("Restore one instance", "photon restore TARGET --instance NAME --project PROJECT"),
+      ]),
+    ],
+  );
+
+/** @type {Section} */
+export const cloudBackups = {
+  title: "Backups",
+  icon: "archive",
+  audience: "operator",
+  isGlobal: true,
+  tabs: { schedules: ["Schedules", CloudBackups] },
+};
