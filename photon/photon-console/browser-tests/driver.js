@@ -104,6 +104,10 @@ export class User {
     this.dialog = page.getByRole("dialog");
     /** The command of the form that was submitted last. */
     this.lastCommand = "";
+    this.pendingRequests = new Set();
+    page.on("request", (request) => this.pendingRequests.add(request));
+    page.on("requestfinished", (request) => this.pendingRequests.delete(request));
+    page.on("requestfailed", (request) => this.pendingRequests.delete(request));
   }
 
   /** @param {string} url */
@@ -153,10 +157,14 @@ export class User {
     await this.page.waitForFunction((name) => document.title.includes(name), label);
   }
 
-  /** Loads the page's data again, and waits until it shows no outdated row. */
-  async reload() {
-    await this.page.reload();
-    await this.page.locator("main h1").waitFor();
+  /** Waits until the page has loaded its data again. */
+  async settle() {
+    await this.page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+    await eventually(async () => {
+      await this.page.evaluate(() => new Promise(requestAnimationFrame));
+      assert.equal(this.pendingRequests.size, 0);
+    });
+    await this.page.evaluate(() => new Promise(requestAnimationFrame));
   }
 
   /** Waits for the page's data, and fails if any could not be loaded. */

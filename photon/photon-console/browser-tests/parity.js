@@ -16,7 +16,9 @@ const EXEMPT = { "net why": "not a form", "migrate run": "not a form", "storage 
 function compare(name, body) {
   test(name, async () => {
     const user = await User.admin();
-    await body(user, await Twins.open(user));
+    const twins = await Twins.open(user);
+    await body(user, twins).catch((error) => twins.faults.push(`after ${shownCommands.at(-1)}: ${error.message}`));
+    assert.ok(!twins.faults.length, twins.faults.join("\n"));
   });
 }
 
@@ -148,6 +150,7 @@ compare("instances", async (user, twins) => {
   await twins.act("Back up now");
   await twins.act("Restore", { Name: "copy", Network: "office" });
   await twins.act("Delete", {}, "manual");
+  await user.follow("Summary");
   await twins.act("Start");
   await twins.act("Move", { Node: "n2", Mode: "restart" });
   await user.go("Instances", "Volumes");

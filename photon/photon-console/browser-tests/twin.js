@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 
 import { eventually, origin } from "./driver.js";
 
@@ -10,7 +11,12 @@ const CLOUDS = { n1: origin, twin: "https://192.168.1.30:7280" };
 
 /** Fields that tell when, by whom or how far something was done, or that hold a random value. */
 const INCIDENTAL =
-  /^(.*_unix_ms|.*version|.*generation|updated_by|serial|vni|secret|arn|account|reason|due_in_s|last_result|repository_id|(transferred|read|used|free)_bytes|lag_ms|pending_objects|is_scanning|access_key|conditions)$/;
+  /^(.*_unix_ms|.*version|.*generation|updated_by|serial|vni|tap|secret|arn|account|reason|due_in_s|last_result|repository_id|used|(transferred|read|used|free)_bytes|lag_ms|pending_objects|is_scanning|access_key|conditions)$/;
+
+/** An ID, a MAC address or an IP address, among other words. */
+const WORD = /[\w:.-]{8,}/g;
+/** The values that were typed into forms. Other addresses of ports are random. */
+const chosen = new Set();
 
 /**
  * The lists that make up a cloud's state. A row may refer to those of earlier lists.
@@ -35,16 +41,24 @@ class Snapshot {
   /** @param {unknown} value */
   #text(value) {
     const json = JSON.stringify(value, (key, field) => (INCIDENTAL.test(key) ? undefined : field));
-    const labelled = json.replace(/[\w:-]{17,}/g, (word) => this.labels.get(word) ?? word);
+    const labelled = json.replace(WORD, (word) => this.labels.get(word) ?? word);
     return labelled.replace(/192\.168\.1\.3(\d)/g, "192.168.1.1$1");
   }
 
   /** @type {(kind: string, row: Values) => void} */
   add(kind, row) {
-    const contents = () => this.#text({ ...row, id: undefined, mac_address: undefined }).replace(/[\da-f-]{36}|\W/g, "");
+    const contents = () =>
+      this.#text({ ...row, id: undefined, mac_address: undefined }).replace(
+        /[\da-f-]{36}|"fixed_ips":.*?"address":"[\d.]+"|\W/g,
+        "",
+      );
     const label = `${kind} ${row.name || row.comment || contents()}`.replace(/["\\]/g, "");
     if (row.id) this.labels.set(row.id, label);
     if (row.mac_address) this.labels.set(row.mac_address, `MAC of ${label}`);
+    for (const part of [row.health_monitor ?? [], row.rules ?? []].flat()) this.labels.set(part.id, `part of ${kind}`);
+    for (const [index, { address }] of (row.fixed_ips ?? []).entries()) {
+      if (!chosen.has(address)) this.labels.set(address, `address ${index} of ${label}`);
+    }
     assert.ok(!(label in this.rows), `two rows are ${label}`);
     this.rows[label] = row;
   }
@@ -169,6 +183,15 @@ class Cloud {
 /** The commands that forms have shown. */
 export const shownCommands = /** @type {string[]} */ ([]);
 
+/** Labels of rows that differ. Each is reported once, so that one run finds all faulty forms. */
+const diverged = new Set();
+
+/** @type {(clicked: Values, typed: Values) => string[]} */
+const differences = (clicked, typed) =>
+  Object.keys({ ...clicked, ...typed }).filter(
+    (label) => !diverged.has(label) && !isDeepStrictEqual(clicked[label], typed[label]),
+  );
+
 export class Twins {
   /** @param {import("./driver.js").User} user */
   static async open(user) {
@@ -184,6 +207,7 @@ export class Twins {
   constructor(user, clicked, typed) {
     this.user = user;
     this.clouds = [clicked, typed];
+    this.faults = /** @type {string[]} */ ([]);
     /** The last snapshots in which the clouds were equal. */
     this.agreed = /** @type {Snapshot[] | undefined} */ (undefined);
   }
@@ -196,12 +220,23 @@ export class Twins {
 
   /** @type {(context: string, before?: Snapshot) => Promise<Snapshot[]>} */
   async #converge(context, before) {
-    this.agreed = await eventually(async () => {
-      const [clicked, typed] = await Promise.all(this.clouds.map((cloud) => cloud.snapshot()));
-      assert.deepEqual(clicked.normalized(), typed.normalized());
-      if (before) assert.notDeepEqual(clicked.normalized(), before.normalized(), "the snapshot does not show the change");
-      return [clicked, typed];
-    }).catch((error) => assert.fail(`${context}: ${error.message}`));
+    let snapshots = /** @type {Snapshot[]} */ ([]);
+    await eventually(async () => {
+      snapshots = await Promise.all(this.clouds.map((cloud) => cloud.snapshot()));
+      const [clicked, typed] = snapshots.map((snapshot) => snapshot.normalized());
+      assert.deepEqual(differences(clicked, typed), []);
+      if (before) assert.notDeepEqual(clicked, before.normalized(), "the snapshot does not show the change");
+    }).catch((error) => {
+      if (!(error instanceof assert.AssertionError) || !snapshots.length) throw error;
+      const [clicked, typed] = snapshots.map((snapshot) => snapshot.normalized());
+      const labels = differences(clicked, typed);
+      const rows = labels.map(
+        (label) => `${label}\n form: ${JSON.stringify(clicked[label])}\n command: ${JSON.stringify(typed[label])}`,
+      );
+      this.faults.push(`${context}\n${rows.join("\n") || error.message}`);
+      labels.forEach((label) => diverged.add(label));
+    });
+    this.agreed = snapshots;
     return this.agreed;
   }
 
@@ -210,18 +245,18 @@ export class Twins {
    * @type {(label: string, input?: Values, row?: string | RegExp, options?: {leavesNoTrace?: boolean}) => Promise<string[]>}
    */
   async act(label, input, row, { leavesNoTrace = false } = {}) {
+    for (const value of Object.values(input ?? {})) chosen.add(value);
     const [clicked, typed] = this.agreed ?? (await this.#converge("after the setup"));
     const results = await this.user.act(label, input, row);
     const twinIds = new Map([...typed.labels].map(([id, name]) => [name, id]));
     /** @param {string} word */
-    const translate = (word) =>
-      Object.values(input ?? {}).includes(word) ? undefined : twinIds.get(clicked.labels.get(word) ?? "");
-    const command = this.user.lastCommand.replace(/[\w:-]{17,}/g, (word) => translate(word) ?? word);
+    const translate = (word) => (chosen.has(word) ? undefined : twinIds.get(clicked.labels.get(word) ?? ""));
+    const command = this.user.lastCommand.replace(WORD, (word) => translate(word) ?? word);
     shownCommands.push(command);
     this.clouds[1].type(command);
     await this.#converge(command, leavesNoTrace ? undefined : clicked);
     // The next form starts from the values on the page.
-    await this.user.reload();
+    await this.user.settle();
     return results;
   }
 }
