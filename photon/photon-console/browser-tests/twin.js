@@ -41,7 +41,8 @@ class Snapshot {
   /** @param {unknown} value */
   #text(value) {
     const json = JSON.stringify(value, (key, field) => (INCIDENTAL.test(key) ? undefined : field));
-    const labelled = json.replace(WORD, (word) => this.labels.get(word) ?? word);
+    // As one word, a range keeps a bound that happens to be a port's address.
+    const labelled = json.replaceAll('","last":"', "-").replace(WORD, (word) => this.labels.get(word) ?? word);
     return labelled.replace(/192\.168\.1\.3(\d)/g, "192.168.1.1$1");
   }
 
