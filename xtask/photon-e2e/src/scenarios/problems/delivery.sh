@@ -41,7 +41,7 @@ ids mail test test
 photon -o json notify list > channels.json
 fails grep -E 'hidden-path|s3cret' channels.json
 tenant shop
-refused permission as shop notify list
+refused 'may not read' as shop notify list
 
 # A failing channel does not hold up the other, and one voter sends.
 touch refuse

@@ -26,6 +26,15 @@ free_disk() {
     prints 'kind="disk",subject="n1",severity="error"} 1' metrics
     rm -f n1/filler n1/rest
 }
+unmount_disks() {
+    mv d2/extents d2.away
+    mv d4/extents d4.away
+}
+mount_disks() {
+    rm -rf d2/extents d4/extents
+    mv d2.away d2/extents
+    mv d4.away d4/extents
+}
 damage_disk() {
     mv d3/extents/id id
     echo damaged > d3/extents/id
@@ -34,16 +43,15 @@ add_absent_pool() { configure plasmavmc node.pools.fast "path = \"$PWD/pool\"\nr
 
 truncate -s 3G disk
 mkfs.ext4 -q -m 0 disk
-mkdir n1 d1 d2 d3
+mkdir n1 d1 d2 d3 d4
 mount -o loop disk n1
-export LIGHTNINGSTOR__DISKS__FOLDERS="[\"$PWD/d1\", \"$PWD/d2\", \"$PWD/d3\"]"
+export LIGHTNINGSTOR__DISKS__FOLDERS="[\"$PWD/d1\", \"$PWD/d2\", \"$PWD/d3\", \"$PWD/d4\"]"
 up
 add_channels
-eventually disks_are_settled 3
+eventually disks_are_settled 4
 mkdir objects
-for number in {1..10}; do
-    head -c 2M /dev/urandom > "objects/large-$number"
-done
+# Each is stored on three of the four disks, so a quarter of them are lost when only one disk is left.
+head -c 2M /dev/urandom | split --bytes 20000 - objects/large-
 # Small objects are stored in FlareDB.
 head -c 850000 /dev/urandom | split --bytes 8000 - objects/small-
 photon storage bucket create files
