@@ -66,6 +66,7 @@ impl Service for ChainFire {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.node.data_dir);
         let client = &config.client;
         let tls_min_version = client.tls_min_version;
         let port =

@@ -99,9 +99,19 @@ impl Keystone {
     /// 401 if the token is missing or invalid, 503 if the tokens are not loaded yet.
     pub fn login(&self, headers: &HeaderMap) -> Result<Login, KeystoneError> {
         let token = headers.get(AUTH_TOKEN_HEADER).and_then(|token| token.to_str().ok());
-        self.authenticate(
+        self.authenticate_caller(
             token.ok_or_else(|| KeystoneError::unauthorized("send the token of a login as X-Auth-Token"))?,
         )
+    }
+
+    /// Like [`Self::authenticate`], and names the caller in the request's audit entry.
+    fn authenticate_caller(&self, token: &str) -> Result<Login, KeystoneError> {
+        let login = self.authenticate(token)?;
+        let call = photon_runtime::audit::current();
+        call.set_project(login.project.as_deref().unwrap_or_default());
+        call.set_caller(&login.principal, self.0.authenticator.user(split_scope(token).0).as_ref());
+        call.announce();
+        Ok(login)
     }
 
     /// Authenticates a login token or a plain token.

@@ -19,7 +19,7 @@ pub use self::{
     lists::{Links, has_tags, has_value, is_filter, list, one},
     query::Query,
     request::RequestContext,
-    response::{Answer, created, shortened, version_document},
+    response::{Answer, audited_as, created, shortened, version_document},
 };
 
 #[allow(deprecated, reason = "released names keep their paths")]

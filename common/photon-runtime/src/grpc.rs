@@ -10,6 +10,7 @@
 //! count the connections that it aborts, and reads the certificate again for every call.
 
 mod api;
+mod audited;
 mod body;
 mod call;
 mod concurrency;
@@ -43,6 +44,7 @@ pub(crate) use self::{
     concurrency::ConcurrencyLimit,
     listener::{DrainOutcome, ListenerConfig, serve},
     metrics::GrpcMetrics,
+    protocol::code_name,
     router::{Router, RouterError},
 };
 use self::{json::JsonPaths, service::Handler};

@@ -106,6 +106,10 @@ impl CommonName {
         let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;
         Some(Self(name.into()))
     }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
 }
 
 /// Returns the common name of the caller's certificate, or `None` if the port does not request certificates

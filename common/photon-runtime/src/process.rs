@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::Admin,
+    audit::AuditLog,
     auth::Authenticator,
     config::{CommonRef, HasCommon as _, ServerConfig},
     connections::Connections,
@@ -255,7 +256,16 @@ impl Prepared {
     fn serve(self, started: Started) -> Result<Process, RouterError> {
         let Self { server, authenticator, keys, grpc, admin_address, process_info, context, .. } = self;
         let Context {
-            health, metrics, connections, tasks, shutdown, tls, grpc: grpc_address, takeover, ..
+            health,
+            metrics,
+            connections,
+            tasks,
+            shutdown,
+            tls,
+            grpc: grpc_address,
+            takeover,
+            audit,
+            ..
         } = context;
         let metrics = GrpcMetrics::new(&metrics, &connections);
         let ports = if started.open.is_some() { 2 } else { 1 };
@@ -271,6 +281,7 @@ impl Prepared {
             let dispatcher = Dispatcher {
                 router: Router::new(grpc, health_server, &metrics, api_bytes_max)?,
                 authenticator,
+                audit: audit.clone(),
                 timeout: server.request_timeout(),
                 concurrency: ConcurrencyLimit::new(server.requests_max, &metrics),
                 draining: shutdown.draining(),
@@ -343,8 +354,10 @@ impl Context {
     ) -> Self {
         let shutdown = Shutdown::default();
         let tasks = Tasks::new(shutdown.clone());
+        let health = Health::default();
         Self {
-            health: Health::default(),
+            audit: AuditLog::new(service, health.clone()),
+            health,
             metrics: Metrics::new(service),
             connections: Connections::default(),
             tasks,

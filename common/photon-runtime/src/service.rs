@@ -11,6 +11,7 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
+    audit::AuditLog,
     auth::{Authenticator, TokenSource},
     config::{ConfigError, HasCommon},
     connections::Connections,
@@ -97,6 +98,8 @@ pub struct Context {
     pub authenticator: Authenticator,
     /// Hands sockets and state over from one process to its successor.
     pub takeover: Takeover,
+    /// The audit log. It records nothing until the service [opens](AuditLog::open) it.
+    pub audit: AuditLog,
     /// The path in `tls.ca`. The node roster is in the same directory.
     pub(crate) ca_file: Option<PathBuf>,
 }

@@ -159,6 +159,11 @@ impl Tls {
         self.initial.clone()
     }
 
+    /// This process's current certificate, for a client that is configured by hand.
+    pub fn client_certificate(&self) -> Arc<dyn rustls::client::ResolvesClientCert> {
+        Arc::clone(&self.certificate) as _
+    }
+
     /// The TLS settings for outgoing connections.
     pub fn handshake(&self) -> &Handshake {
         &self.handshake

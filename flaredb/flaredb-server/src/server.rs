@@ -55,6 +55,7 @@ impl Service for FlareDb {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.node.data_dir);
         let storage = context.health.condition("storage");
         storage.not_ready("opening the data directory");
         // The future is boxed because it is large, and test harnesses hold several of them.
@@ -71,13 +72,13 @@ impl Service for FlareDb {
             ServiceInfo { service: Self::NAME, number, address },
             &context,
         )?;
-        Ok(services(&node, config.server.message_size_max()).into())
+        Ok(services(&node, &context, config.server.message_size_max()).into())
     }
 }
 
 /// Builds the gRPC server with all services and their request size limit.
-fn services(node: &Arc<Node>, request_bytes_max: usize) -> GrpcServer {
-    let api = Api::new(Arc::clone(node));
+fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> GrpcServer {
+    let api = Api::new(Arc::clone(node), context.audit.clone());
     let audits = AuditsHandler::service(node.regions.iter().map(|region| Arc::clone(region.hosted())));
     GrpcServer::new()
         .descriptors(flaredb_proto::FILE_DESCRIPTOR_SET)

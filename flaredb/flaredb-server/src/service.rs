@@ -14,6 +14,7 @@ pub(crate) mod moves;
 pub(crate) mod namespaces;
 pub(crate) mod raw;
 mod response_size;
+mod shared_records;
 pub(crate) mod state_hash;
 pub(crate) mod watch;
 
@@ -21,7 +22,7 @@ use std::{ops::Deref, sync::Arc};
 
 use flaredb_engine::ReadError;
 use flaredb_proto::{DEFAULT_NAMESPACE, validate::InvalidField};
-use photon_runtime::{Action, Principal, Resource, authorize, principal};
+use photon_runtime::{Action, Principal, Resource, audit::AuditLog, authorize, principal};
 use tonic::{Request, Status};
 
 use self::clients::Clients;
@@ -32,6 +33,7 @@ use crate::{node::Node, region::Region, status::RequestError};
 pub(crate) struct Api {
     node: Arc<Node>,
     clients: Arc<Clients>,
+    audit_log: AuditLog,
 }
 
 impl Deref for Api {
@@ -43,8 +45,8 @@ impl Deref for Api {
 }
 
 impl Api {
-    pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, clients: Arc::default() }
+    pub(crate) fn new(node: Arc<Node>, audit_log: AuditLog) -> Self {
+        Self { node, clients: Arc::default(), audit_log }
     }
 
     /// Authorizes the caller for `action` on a namespace, and returns the namespace's region.

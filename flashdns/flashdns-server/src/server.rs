@@ -87,6 +87,7 @@ impl Service for FlashDns {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.data_dir);
         let listeners = listen::bind(&config.dns)?;
         let checkpoints = CheckpointStore::open(&config.data_dir)?;
         let store = ServiceStore::default();

@@ -282,6 +282,7 @@ impl AccessKeys for Api {
         }
         if record.reader != Some(caller.principal().to_string()) {
             caller.allow(Action::Write, &record.project)?;
+            photon_runtime::audit::current().set_project(&record.project);
         }
         access_keys::delete(&self.objects, entry).await.map_err(|error| commit_status(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))

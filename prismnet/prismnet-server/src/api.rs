@@ -80,6 +80,7 @@ impl Api {
             && name_or_id.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.owning_project(id).await.map_err(EditError::from)?
         {
+            photon_runtime::audit::current().set_project(&project);
             return Ok(ResourceRef { project, id });
         }
         Ok(ResourceRef { project: resolved_project, id })

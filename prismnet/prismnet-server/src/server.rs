@@ -67,6 +67,7 @@ impl Service for PrismNet {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.data_dir);
         let port = match &config.neutron {
             Some(neutron) => Some(bind_neutron_port(neutron, &context).await?),
             None => None,

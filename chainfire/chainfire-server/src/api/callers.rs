@@ -68,7 +68,9 @@ impl Api {
             }
             None => certificate_user(request).ok_or(refusal::USER_EMPTY),
         };
-        Ok(Caller { user: user.map_err(status::refused)?, auth_revision: auth.revision() })
+        let user = user.map_err(status::refused)?;
+        photon_runtime::audit::current().set_user("", &user);
+        Ok(Caller { user, auth_revision: auth.revision() })
     }
 
     /// Authenticates the request that opens a stream.

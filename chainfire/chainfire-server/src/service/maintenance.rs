@@ -48,6 +48,7 @@ impl Maintenance for Api {
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
         let caller = self.caller(&request)?;
         let request = request.into_inner();
+        photon_runtime::audit::current().set_is_change(request.action() != AlarmAction::Get);
         let kind = request.alarm();
         let immediate_result = match request.action() {
             AlarmAction::Get => Some(self.all_alarms().await?),

@@ -81,6 +81,8 @@ pub(super) async fn create(
     address: Address,
     body: Bytes,
 ) -> Result<Response, KeystoneError> {
+    // A login changes nothing, and clients log in for each command.
+    photon_runtime::audit::current().record_only_denial();
     let malformed = |error: serde_json::Error| {
         KeystoneError::new(StatusCode::BAD_REQUEST, format!("invalid login request: {error}"))
     };
@@ -88,7 +90,7 @@ pub(super) async fn create(
     let hint =
         "log in with a PhotonCloud token as the password, or as the secret of an application credential";
     let (method, secret) = auth.identity.secret().ok_or_else(|| KeystoneError::unauthorized(hint))?;
-    let login = keystone.authenticate(secret.trim())?;
+    let login = keystone.authenticate_caller(secret.trim())?;
     let login = keystone.apply_scope(login, &auth.scope["project"]).await?;
     let scope_suffix =
         login.project.as_ref().map(|project| format!("{SCOPE_SEPARATOR}{project}")).unwrap_or_default();

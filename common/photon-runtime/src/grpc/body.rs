@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -18,6 +19,8 @@ pub(super) struct CallBody {
     inner: Body,
     protocol: Protocol,
     cutoff: Cutoff,
+    /// Completes when the caller loses its rights.
+    revocation: Option<BoxFuture<'static, ()>>,
     _permit: Option<Permit>,
 }
 
@@ -35,7 +38,19 @@ pub(super) enum Cutoff {
 
 impl CallBody {
     pub(super) fn new(inner: Body, protocol: Protocol, cutoff: Cutoff, permit: Option<Permit>) -> Self {
-        Self { inner, protocol, cutoff, _permit: permit }
+        Self { inner, protocol, cutoff, revocation: None, _permit: permit }
+    }
+
+    /// Ends the response with `UNAUTHENTICATED` when `revocation` completes.
+    pub(super) fn until(mut self, revocation: Option<impl Future<Output = ()> + Send + 'static>) -> Self {
+        self.revocation = revocation.map(futures::FutureExt::boxed);
+        self
+    }
+
+    /// Checks the revocation first, so that a busy stream cannot outlast it.
+    fn poll_revocation(&mut self, cx: &mut Context<'_>) -> Option<Status> {
+        let is_revoked = self.revocation.as_mut()?.as_mut().poll(cx).is_ready();
+        is_revoked.then(|| Status::unauthenticated("the token or session has ended, or its role has changed"))
     }
 }
 
@@ -64,10 +79,16 @@ impl HttpBody for CallBody {
         if matches!(this.cutoff, Cutoff::Reached) {
             return Poll::Ready(None);
         }
-        if let Poll::Ready(frame) = Pin::new(&mut this.inner).poll_frame(cx) {
+        let revoked = this.poll_revocation(cx);
+        if revoked.is_none()
+            && let Poll::Ready(frame) = Pin::new(&mut this.inner).poll_frame(cx)
+        {
             return Poll::Ready(frame);
         }
-        let status = ready!(this.cutoff.poll_end(cx));
+        let status = match revoked {
+            Some(status) => status,
+            None => ready!(this.cutoff.poll_end(cx)),
+        };
         this.cutoff = Cutoff::Reached;
         this.inner = Body::empty();
         Poll::Ready(Some(this.protocol.last_frame(status)))

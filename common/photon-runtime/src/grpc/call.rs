@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
 use super::{
+    audited,
     body::{CallBody, Cutoff},
     concurrency::ConcurrencyLimit,
     deadline,
@@ -21,6 +22,7 @@ use super::{
     slots::Slot,
 };
 use crate::{
+    audit::{AuditLog, Call, FromControlService},
     auth::{Authenticator, Peer},
     open_port::CommonName,
     principal::Principal,
@@ -32,6 +34,7 @@ pub(crate) struct Dispatcher {
     /// `None` on an open port, where calls have no principal, only the common name of a client certificate,
     /// if any.
     pub(crate) authenticator: Option<Authenticator>,
+    pub(crate) audit: AuditLog,
     pub(crate) timeout: Duration,
     pub(crate) concurrency: ConcurrencyLimit,
     pub(crate) draining: CancellationToken,
@@ -63,22 +66,29 @@ impl Dispatcher {
         }
     }
 
-    /// Handles one call from `peer` and records its metrics.
+    /// Handles one call from `peer` and records its metrics and audit entry.
     pub(super) async fn handle(
         &self,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
         peer: &Peer,
         slot: &Slot,
     ) -> Response<CallBody> {
         let started_at = Instant::now();
         let rpc = self.router.find(&request);
         let protocol = rpc.map_or_else(|| self.router.fallback_protocol(&request), |rpc| rpc.protocol);
+        let call = rpc.map(|rpc| audited::begin(&self.audit, rpc, &request, peer)).unwrap_or_default();
+        if call.is_active() {
+            request.extensions_mut().insert(call.clone());
+        }
         let response = match self.admit_and_call(request, peer, slot, rpc, started_at).await {
             Ok(response) => response,
             Err(status) => {
                 protocol.error_response(status).map(|body| CallBody::new(body, protocol, Cutoff::Never, None))
             }
         };
+        if call.is_active() {
+            audited::finish(&call, protocol, &response).await;
+        }
         self.router.metrics(rpc).record(started_at, &response);
         response
     }
@@ -91,7 +101,8 @@ impl Dispatcher {
         rpc: Option<&Rpc>,
         started_at: Instant,
     ) -> Result<Response<CallBody>, Status> {
-        if let Err(status) = self.attach_identity(&mut request, peer) {
+        let call = request.extensions_mut().remove::<Call>().unwrap_or_default();
+        if let Err(status) = self.attach_identity(&mut request, peer, &call) {
             discard(request.into_body()).await;
             return Err(status);
         }
@@ -110,12 +121,17 @@ impl Dispatcher {
         };
         let timeout = self.timeout(rpc, deadline::from_headers(request.headers())?);
         let deadline = timeout.and_then(|timeout| started_at.checked_add(timeout));
+        let authenticator = self.authenticator.as_ref().filter(|_| rpc.is_long_lived);
+        let revocation = authenticator.and_then(|authenticator| authenticator.revocation(request.headers()));
         let charge = project.map(|project| Charge::new(&self.concurrency.request_memory, project));
         let request = request.map(|body| match &charge {
             Some(charge) => charge.meter(Body::new(body), rpc.protocol == Protocol::Grpc),
             None => Body::new(body),
         });
-        let response_future = rpc.call(request);
+        let response_future = match call.is_active() {
+            true => Box::pin(call.scope(async move { rpc.call(request).await })),
+            false => rpc.call(request),
+        };
         let response = match deadline {
             Some(deadline) => {
                 timeout_at(deadline, response_future).await.map_err(|_elapsed| deadline_exceeded())?
@@ -125,15 +141,24 @@ impl Dispatcher {
         let response =
             if self.authenticator.is_none() { translate_oversized_error(response) } else { response };
         let cutoff = self.cutoff(rpc, deadline);
-        Ok(response.map(|body| CallBody::new(body, rpc.protocol, cutoff, Some(permit))))
+        Ok(response.map(|body| CallBody::new(body, rpc.protocol, cutoff, Some(permit)).until(revocation)))
     }
 
     /// Adds the caller's principal, or on an open port its certificate's common name, to the request's
     /// extensions.
-    fn attach_identity(&self, request: &mut Request<Incoming>, peer: &Peer) -> Result<(), Status> {
+    fn attach_identity(
+        &self,
+        request: &mut Request<Incoming>,
+        peer: &Peer,
+        call: &Call,
+    ) -> Result<(), Status> {
         if let Some(authenticator) = &self.authenticator {
             let principal = authenticator.authenticate(request.headers(), peer)?;
+            audited::identify(call, &principal, request.headers(), authenticator);
             request.extensions_mut().insert(principal);
+            if audited::is_control_service(peer) {
+                request.extensions_mut().insert(FromControlService);
+            }
         } else if let Peer::Named(name) = peer {
             request.extensions_mut().insert(name.clone());
         }

@@ -35,6 +35,11 @@ pub(super) static CODES: [&str; 17] = [
     "unauthenticated",
 ];
 
+/// Returns the Connect protocol's name for a status code.
+pub(crate) fn code_name(code: Code) -> &'static str {
+    usize::try_from(code as i32).ok().and_then(|code| CODES.get(code).copied()).unwrap_or("unknown")
+}
+
 /// The protocol of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -177,8 +182,7 @@ impl Protocol {
 
 impl<'a> ConnectError<'a> {
     fn from_status(status: &'a Status) -> Self {
-        let code = usize::try_from(status.code() as i32).ok().and_then(|code| CODES.get(code).copied());
-        Self { code: code.unwrap_or("unknown"), message: status.message() }
+        Self { code: code_name(status.code()), message: status.message() }
     }
 }
 

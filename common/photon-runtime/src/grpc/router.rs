@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use futures::future::BoxFuture;
 use http::{Request, Response, Version, uri::PathAndQuery};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tonic::body::Body;
@@ -17,13 +18,14 @@ use tonic_reflection::server::v1::{ServerReflection, ServerReflectionServer};
 use super::{
     GrpcServer, HttpFallback, RpcRules,
     api::{self, Api},
+    audited::{AuditedHandler, Auditing},
     descriptors::{DescriptorError, RpcPath, rpc_paths},
     json::{JsonHandler, JsonPaths, JsonRpc},
     metrics::{GrpcMetrics, RpcMetrics},
     protocol::Protocol,
     service::Handler,
 };
-use crate::health;
+use crate::{audit::policy::Policy, health};
 
 /// The long-lived RPCs of the runtime's built-in services.
 const STREAMS: [&str; 2] =
@@ -54,6 +56,7 @@ pub(super) struct Rpc {
     pub(super) server_streaming: bool,
     pub(super) protocol: Protocol,
     pub(super) metrics: Arc<RpcMetrics>,
+    pub(super) auditing: Auditing,
 }
 
 /// The services do not match their descriptors. This is a programming error, detected at startup.
@@ -96,6 +99,7 @@ impl Router {
         for (name, handler) in server.services {
             add_service(&mut rpcs, (name, handler), &declared_rpcs, &server.rules, metrics)?;
         }
+        add_auditing(&mut rpcs, &server.descriptors)?;
         if server.has_go_metrics {
             declared_rpcs.into_iter().for_each(|rpc| metrics.export_go_metrics(rpc));
         }
@@ -163,6 +167,24 @@ fn add_service(
     }
 }
 
+/// Makes the RPCs that change something record their calls.
+fn add_auditing(rpcs: &mut HashMap<String, Rpc>, descriptors: &[&[u8]]) -> Result<(), RouterError> {
+    let mut pool = DescriptorPool::new();
+    for encoded in descriptors {
+        pool.decode_file_descriptor_set(*encoded)?;
+    }
+    for service in pool.services() {
+        for method in service.methods() {
+            let policy = Policy::for_rpc(service.full_name(), method.name());
+            let rpc = rpcs.get_mut(&format!("/{}/{}", service.full_name(), method.name()));
+            let Some(rpc) = rpc.filter(|_| policy != Policy::Never) else { continue };
+            rpc.handler = Arc::new(AuditedHandler::new(Arc::clone(&rpc.handler), &method));
+            rpc.auditing = Auditing::Rpc { method: method.name().into(), policy };
+        }
+    }
+    Ok(())
+}
+
 /// Adds the grpc-gateway routes.
 fn add_json(rpcs: &mut HashMap<String, Rpc>, json: JsonPaths) -> Result<(), RouterError> {
     let pool = DescriptorPool::decode(json.descriptors)?;
@@ -209,7 +231,8 @@ fn add_http(rpcs: &mut HashMap<String, Rpc>, http: HttpFallback, metrics: &GrpcM
         Rpc { is_long_lived: http.is_long_lived, finishes_on_drain: http.is_long_lived, ..fallback };
     let vital = || Rpc { vital: true, ..fallback.with_handler(Arc::clone(&fallback.handler)) };
     rpcs.extend(http.vital.iter().map(|path| ((*path).to_owned(), vital())));
-    fallback
+    // Long transfers are a data path.
+    Rpc { auditing: if http.is_long_lived { Auditing::Off } else { Auditing::Http }, ..fallback }
 }
 
 impl Rpc {
@@ -227,7 +250,18 @@ impl Rpc {
         let handler = Arc::clone(handler);
         let server_streaming = rpc.server_streaming;
         let protocol = Protocol::Grpc;
-        (path, Self { handler, is_long_lived, finishes_on_drain, vital, server_streaming, protocol, metrics })
+        let auditing = Auditing::Off;
+        let rpc = Self {
+            handler,
+            is_long_lived,
+            finishes_on_drain,
+            vital,
+            server_streaming,
+            protocol,
+            metrics,
+            auditing,
+        };
+        (path, rpc)
     }
 
     /// Creates a route for plain HTTP requests.
@@ -241,6 +275,7 @@ impl Rpc {
             server_streaming: false,
             protocol,
             metrics,
+            auditing: Auditing::Off,
         }
     }
 
@@ -257,10 +292,10 @@ impl Rpc {
     }
 
     fn with_handler(&self, handler: Arc<dyn Handler>) -> Self {
-        Self { handler, metrics: Arc::clone(&self.metrics), ..*self }
+        Self { handler, metrics: Arc::clone(&self.metrics), auditing: self.auditing.clone(), ..*self }
     }
 
-    pub(super) fn call(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send + use<> {
+    pub(super) fn call(&self, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         self.handler.call(request)
     }
 }

@@ -81,14 +81,15 @@ impl Octavia {
         let keystone = self.keystone.routes();
         let routes: Router<Self> =
             BASES.iter().fold(Router::new(), |routes, base| routes.merge(routes_under(base)));
-        routes
+        let routes = routes
             .route("/load-balancer", get(discovery::versions))
             .route("/load-balancer/", get(discovery::versions))
             .merge(networks::routes())
             .merge(secrets::routes())
             .fallback(discovery::not_found)
             .with_state(self)
-            .merge(keystone)
+            .merge(keystone);
+        photon_projects::openstack::audited_as("octavia", routes)
     }
 }
 

@@ -39,12 +39,16 @@ impl KvCas for Api {
         mut request: Request<CasRequest>,
     ) -> Result<Response<CasResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let CasRequest { namespace, key, value, .. } = request.get_ref();
+        let audit = self.audit_writes(&request, namespace, [(&key[..], Some(&value[..]))]);
+        let region = audit.check(self.authorize_namespace(&request, Action::Write, namespace))?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::cas(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        Ok(Response::new(self.propose_cas_put(region, route, request).await?))
+        audit.announce();
+        let result = self.propose_cas_put(region, route, request).await;
+        audit.finish(result, |response| response.success).await
     }
 
     async fn get(&self, mut request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
@@ -79,21 +83,28 @@ impl KvCas for Api {
         mut request: Request<CasDeleteRequest>,
     ) -> Result<Response<CasDeleteResponse>, Status> {
         resolve(&mut request.get_mut().namespace);
-        let region = self.authorize_namespace(&request, Action::Write, &request.get_ref().namespace)?;
+        let CasDeleteRequest { namespace, key, .. } = request.get_ref();
+        let audit = self.audit_writes(&request, namespace, [(&key[..], None)]);
+        let region = audit.check(self.authorize_namespace(&request, Action::Write, namespace))?;
         let client = ClientKind::from_request(&request);
         let request = request.into_inner();
         validate::cas_delete(&request).map_err(RequestError::from)?;
         let route = client.route(region).await?;
-        Ok(Response::new(self.propose_cas_delete(region, route, request).await?))
+        audit.announce();
+        let result = self.propose_cas_delete(region, route, request).await;
+        audit.finish(result, |response| response.success).await
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let caller = principal(&request)?.clone();
         let client = self.clients.classify_commit(&request);
+        let audit = self.audit_commit(&request);
         let mut request = request.into_inner();
-        let region = self.authorize_commit(&caller, &mut request)?;
+        let region = audit.check(self.authorize_commit(&caller, &mut request))?;
         let route = client.route(region).await?;
-        Ok(Response::new(self.commit_one(region, client, route, request).await?))
+        audit.announce();
+        let result = self.commit_one(region, client, route, request).await;
+        audit.finish(result, |response| response.success).await
     }
 
     async fn commit_each(

@@ -38,7 +38,7 @@ impl Api {
         let id = record
             .map(|project| project.id)
             .filter(|id| member_project.is_none_or(|member_project| member_project == id));
-        id.ok_or_else(|| {
+        id.inspect(|id| photon_runtime::audit::current().set_project(id)).ok_or_else(|| {
             Status::not_found(format!(
                 "there is no project {}; see: photon project list",
                 status::quoted(project)

@@ -66,6 +66,7 @@ impl Editor {
         commit: &mut Commit,
     ) -> Result<(), EditError> {
         let Some(project) = self.charged_project(zone, effect, commit).await? else { return Ok(()) };
+        photon_runtime::audit::current().set_project(&project);
         let key = keys::account(&project);
         let (before, version) = self.read::<Account>(&key).await?;
         let mut account = before.clone();

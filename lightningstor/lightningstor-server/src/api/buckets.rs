@@ -131,6 +131,7 @@ impl Buckets for BucketsApi {
             return Err(object_status(&ObjectError::NoBucket(name)));
         }
         caller.allow(Action::Write, &bucket.record.project)?;
+        photon_runtime::audit::current().set_project(&bucket.record.project);
         let change = |record: &mut BucketRecord| {
             let block = record.public_access.0.get_or_insert_default();
             block.blocks_acls = is_blocked;

@@ -12,7 +12,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use photon_runtime::{Health, Origin};
+use photon_runtime::{
+    Health, Origin,
+    audit::{AuditLog, Call},
+};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use s3s::{
     S3Result,
@@ -27,6 +30,7 @@ use super::{
     S3,
     access::Access,
     access_log::{Entry, Resolved},
+    audit,
     proxies::TrustedProxies,
 };
 use crate::{
@@ -46,14 +50,17 @@ pub(crate) struct Metered {
     proxies: Arc<TrustedProxies>,
     access_log: AccessLog,
     health: Health,
+    audit_log: AuditLog,
 }
 
 /// The request's operation, filled in after routing. Carried in the request's extensions.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 struct Operation(Arc<OperationState>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct OperationState {
+    audit_log: AuditLog,
+    audited: OnceLock<Call>,
     resolved: OnceLock<Resolved>,
     permit: OnceLock<RequestPermit>,
 }
@@ -80,9 +87,22 @@ struct InFlightGuard {
 }
 
 impl Metered {
-    pub(crate) fn new(s3: S3, requests: RequestMetrics, config: &S3Config, health: Health) -> Self {
+    pub(crate) fn new(
+        s3: S3,
+        requests: RequestMetrics,
+        config: &S3Config,
+        context: &photon_runtime::Context,
+    ) -> Self {
         let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
-        Self { s3, requests, proxies, access_log: config.access_log, health }
+        let health = context.health.clone();
+        Self {
+            s3,
+            requests,
+            proxies,
+            access_log: config.access_log,
+            health,
+            audit_log: context.audit.clone(),
+        }
     }
 
     /// The response to a load balancer's health check, which is neither counted nor logged.
@@ -100,9 +120,15 @@ impl Metered {
 }
 
 impl InFlightGuard {
-    fn begin(gauge: &Gauge) -> Self {
+    fn begin(gauge: &Gauge, audit_log: AuditLog) -> Self {
         gauge.inc();
-        Self { gauge: gauge.clone(), operation: Operation::default() }
+        let state = OperationState {
+            audit_log,
+            audited: OnceLock::new(),
+            resolved: OnceLock::new(),
+            permit: OnceLock::new(),
+        };
+        Self { gauge: gauge.clone(), operation: Operation(Arc::new(state)) }
     }
 }
 
@@ -132,7 +158,7 @@ impl Service<Request<Body>> for Metered {
         let entry = Entry::begin(self.access_log, &request);
         let start = Instant::now();
         let requests = self.requests.clone();
-        let in_flight = InFlightGuard::begin(&requests.in_flight);
+        let in_flight = InFlightGuard::begin(&requests.in_flight, self.audit_log.clone());
         let operation = in_flight.operation.clone();
         let received = requests.received_bytes.clone();
         let mut request =
@@ -141,6 +167,9 @@ impl Service<Request<Body>> for Metered {
         let s3 = self.s3.clone();
         Box::pin(async move {
             let response = s3.handle(request).await;
+            if let Some(call) = operation.0.audited.get() {
+                call.finish_http(response.status()).await;
+            }
             let name = operation.0.resolved.get().map_or(UNKNOWN, |resolved| &resolved.operation);
             if let Some(entry) = entry {
                 entry.write(operation.0.resolved.get(), &response, start.elapsed());
@@ -161,7 +190,10 @@ impl S3Access for MeteredAccess {
             is_on_bucket: matches!(request.s3_path(), S3Path::Bucket { .. }),
             uri: request.uri().clone(),
         };
-        if let Some(operation) = request.extensions_mut().get::<Operation>() {
+        if let Some(operation) = request.extensions_mut().get::<Operation>().cloned() {
+            if let Some(call) = audit::begin(&operation.0.audit_log, request, &resolved.identity) {
+                drop(operation.0.audited.set(call));
+            }
             // Each request is checked once, so the cell is still empty.
             drop(operation.0.resolved.set(resolved));
         }

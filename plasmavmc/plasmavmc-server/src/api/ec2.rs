@@ -11,6 +11,7 @@
 //! - Unsupported parameters are rejected.
 
 mod attributes;
+mod audit;
 mod call;
 mod console;
 mod fault;
@@ -128,6 +129,7 @@ async fn execute(ec2: Ec2, parts: &Parts, body: &[u8]) -> Result<(String, Xml), 
     let _permit = permit.map_err(|status| Fault::new(Code::RequestLimitExceeded, status.message()))?;
     let action = call.action.clone();
     let response = dispatch(call)?.await?;
+    audit::describe_response(&action, &response);
     Ok((action, response))
 }
 

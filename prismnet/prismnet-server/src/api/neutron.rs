@@ -80,12 +80,13 @@ impl Neutron {
         let keystone = self.keystone.routes();
         let routes: Router<Self> =
             BASE_PATHS.iter().fold(Router::new(), |routes, base| routes.merge(routes_under(base)));
-        routes
+        let routes = routes
             .route("/network", get(documents::versions))
             .route("/network/", get(documents::versions))
             .fallback(documents::not_found)
             .with_state(self)
-            .merge(keystone)
+            .merge(keystone);
+        photon_projects::openstack::audited_as("neutron", routes)
     }
 }
 

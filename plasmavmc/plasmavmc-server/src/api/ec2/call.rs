@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use tonic::Request;
 
 use super::{
-    Ec2,
+    Ec2, audit,
     fault::{Code, Fault},
     form::Form,
 };
@@ -28,9 +28,13 @@ pub(super) struct Call {
 impl Call {
     /// Authenticates a request and parses its parameters.
     pub(super) async fn from_request(ec2: Ec2, parts: &Parts, body: &[u8]) -> Result<Self, Fault> {
-        let principal = authenticate(&ec2, parts, body).await?;
         let query = parts.uri.query().unwrap_or_default();
-        let mut form = Form::parse(query, &String::from_utf8_lossy(body))?;
+        let form = Form::parse(query, &String::from_utf8_lossy(body));
+        let entry = audit::describe_request(form.as_ref().ok());
+        let principal = authenticate(&ec2, parts, body).await?;
+        entry.set_caller(&principal, None);
+        entry.announce();
+        let mut form = form?;
         let action = form.required("Action")?;
         // Any version is accepted, because later versions only add to this one.
         form.text("Version");

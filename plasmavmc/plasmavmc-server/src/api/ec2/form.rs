@@ -18,6 +18,11 @@ pub(super) struct Form {
 }
 
 impl Form {
+    /// The parameters that have not been consumed.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     /// Parses the parameters of a query string and a form body.
     pub(super) fn parse(query: &str, body: &str) -> Result<Self, Fault> {
         let query = Query::new(query);

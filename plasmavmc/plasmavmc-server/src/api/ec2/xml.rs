@@ -53,6 +53,12 @@ impl Xml {
         format!("{DECLARATION}\n{}", Self::default().element(root, self).0)
     }
 
+    /// The escaped texts of the elements called `name`.
+    pub(super) fn texts(&self, name: &str) -> Vec<&str> {
+        let start_tag = format!("<{name}>");
+        self.0.split(start_tag.as_str()).skip(1).filter_map(|rest| rest.split('<').next()).collect()
+    }
+
     fn open(&mut self, name: &str) {
         self.0.extend(["<", name, ">"]);
     }
