@@ -1,9 +1,10 @@
-//! Each service's cache of the projects and tokens.
+//! Each service's cache of the projects, users and tokens.
 //!
 //! The cache watches the records for the lifetime of the process. While the database is unavailable, the last
 //! contents stay valid.
 
 mod domains;
+mod sessions;
 
 use std::{
     sync::{Arc, Mutex},
@@ -14,7 +15,7 @@ use metadata_store::{
     Backend, Cache, CacheLimits, Credentials, MetadataConfig, MetadataStore, OpenError, StoreError, Version,
     open_shared,
 };
-use photon_runtime::{Context, Principal, TokenSource, TokensUnread, errors::chain};
+use photon_runtime::{Context, Principal, TokenSource, TokensUnread, UserRef, errors::chain};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout},
@@ -22,7 +23,8 @@ use tokio::{
 
 use crate::{
     DEFAULT_PROJECT, DomainGrants, NAMESPACE, Project, SYSTEM_PROJECT, credentials, editor,
-    records::{self, ProjectRecord, TokenRecord},
+    records::{self, ProjectRecord, StoredToken},
+    token_uses::Recorder,
 };
 
 /// How often to check whether the namespace has been created. The first token can take this long to become
@@ -32,8 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a lookup waits for one poll while the namespace is not open yet.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Covers projects and tokens, including their name and account indexes.
-const LIMITS: CacheLimits = CacheLimits { records_max: 300_000, bytes_max: 256 << 20 };
+/// Covers projects, users and tokens, including their indexes.
+const LIMITS: CacheLimits = CacheLimits { records_max: 600_000, bytes_max: 768 << 20 };
 
 /// This process's cache of the cloud's projects and tokens. Clones share the cache.
 #[derive(Debug, Clone)]
@@ -44,6 +46,7 @@ struct Shared {
     state: watch::Sender<CacheState>,
     /// Notified when a lookup needs the namespace before it is open.
     poll_requested: Notify,
+    uses: Recorder,
 }
 
 #[derive(Debug, Clone)]
@@ -77,8 +80,12 @@ impl Projects {
         let config = config.clone();
         let credentials = credentials(context);
         context.tasks.spawn("projects", async move {
+            let work = async {
+                poller.poll_until_open(&config, &credentials).await;
+                poller.0.uses.write_periodically(&config, &credentials).await;
+            };
             // Cancellation at shutdown is not an error.
-            let _stopped = shutdown.run_until_cancelled(poller.poll_until_open(&config, &credentials)).await;
+            let _stopped = shutdown.run_until_cancelled(work).await;
         });
         projects
     }
@@ -89,7 +96,8 @@ impl Projects {
     }
 
     fn new(state: CacheState) -> Self {
-        Self(Arc::new(Shared { state: watch::Sender::new(state), poll_requested: Notify::new() }))
+        let state = watch::Sender::new(state);
+        Self(Arc::new(Shared { state, poll_requested: Notify::new(), uses: Recorder::default() }))
     }
 
     /// Returns a project's current name, or its id if the project is unknown.
@@ -123,6 +131,15 @@ impl Projects {
             CacheState::Embedded | CacheState::Empty => Ok(None),
             CacheState::Loading => Err(StoreError::unavailable(TokensUnread)),
         }
+    }
+
+    fn authenticate(&self, sha256_hex: &str, scope: Option<&str>) -> Result<Option<Principal>, TokensUnread> {
+        let principal = match &*self.0.state.borrow() {
+            CacheState::Embedded | CacheState::Empty => None,
+            CacheState::Loading => return Err(TokensUnread),
+            CacheState::Records(records) => records.owner(sha256_hex, scope)?,
+        };
+        Ok(principal.inspect(|_| self.0.uses.note(sha256_hex)))
     }
 
     /// Returns the state, first polling for the namespace if it is not open yet.
@@ -175,28 +192,37 @@ impl Records {
         Self { store, cache, domains: Mutex::default() }
     }
 
-    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
+    /// Only a session may have a `scope`.
+    fn owner(&self, sha256_hex: &str, scope: Option<&str>) -> Result<Option<Principal>, TokensUnread> {
         let snapshot = self.cache.snapshot();
         if snapshot.version() == Version::ABSENT && self.cache.staleness().fresh_at.is_none() {
             return Err(TokensUnread);
         }
-        let record = snapshot.entity::<TokenRecord>(&records::token(sha256_hex));
-        Ok(record.unwrap_or_else(reject_unreadable_token).map(Principal::from))
+        let principal = match snapshot.get(&records::token(sha256_hex)) {
+            Some(record) => StoredToken::decode(record)
+                .map(|stored| (stored.is_valid() && scope.is_none()).then(|| stored.token.into())),
+            None => sessions::principal(&snapshot, sha256_hex, scope),
+        };
+        Ok(principal.unwrap_or_else(reject_unreadable))
     }
 }
 
 /// Logs the error and treats a token with an undecodable record as invalid.
-fn reject_unreadable_token(error: StoreError) -> Option<TokenRecord> {
+fn reject_unreadable<T>(error: StoreError) -> Option<T> {
     tracing::warn!(error = %chain(&error), "rejecting a token whose record is unreadable");
     None
 }
 
 impl TokenSource for Projects {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        match &*self.0.state.borrow() {
-            CacheState::Embedded | CacheState::Empty => Ok(None),
-            CacheState::Loading => Err(TokensUnread),
-            CacheState::Records(records) => records.owner(sha256_hex),
-        }
+        self.authenticate(sha256_hex, None)
+    }
+
+    fn scoped_owner(&self, sha256_hex: &str, project: &str) -> Result<Option<Principal>, TokensUnread> {
+        self.authenticate(sha256_hex, Some(project))
+    }
+
+    fn user(&self, sha256_hex: &str) -> Option<UserRef> {
+        self.session(sha256_hex).map(|(user, _)| UserRef::new(user.id, user.name))
     }
 }

@@ -1,4 +1,4 @@
-//! The only place where projects and tokens are created, changed and deleted.
+//! The only place where projects, users and tokens are created, changed and deleted.
 //!
 //! Each change is an optimistic transaction: it commits only if the records that it read are unchanged, and
 //! is retried on conflict.
@@ -6,8 +6,10 @@
 mod change;
 mod deletion;
 mod domains;
+mod groups;
 mod nodes;
 mod tokens;
+mod users;
 
 use std::sync::Arc;
 
@@ -136,16 +138,7 @@ impl Editor {
     }
 
     async fn scan_all(&self, prefix: &str) -> Result<Vec<Record>, StoreError> {
-        let mut records = Vec::new();
-        let mut page_token = None;
-        loop {
-            let page = self.0.scan(prefix, 0, page_token.as_ref()).await?;
-            records.extend(page.records);
-            page_token = page.next;
-            if page_token.is_none() {
-                return Ok(records);
-            }
-        }
+        scan_all(self.0.as_ref(), prefix).await
     }
 
     /// Adds a counter increment to `change`, or fails if the limit is reached.
@@ -162,6 +155,19 @@ impl Editor {
         let (version, CountRecord { count }) = self.read(kind.count_key).await?.unwrap_or_default();
         let count = count.saturating_sub(1);
         Ok(change.replace(kind.count_key.to_owned(), version, &CountRecord { count })?)
+    }
+}
+
+pub(crate) async fn scan_all(store: &dyn MetadataStore, prefix: &str) -> Result<Vec<Record>, StoreError> {
+    let mut records = Vec::new();
+    let mut page_token = None;
+    loop {
+        let page = store.scan(prefix, 0, page_token.as_ref()).await?;
+        records.extend(page.records);
+        page_token = page.next;
+        if page_token.is_none() {
+            return Ok(records);
+        }
     }
 }
 

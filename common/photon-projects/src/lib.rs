@@ -1,4 +1,4 @@
-//! Records shared by the whole cloud: projects, user tokens and nodes.
+//! Records shared by the whole cloud: projects, [`users`], tokens and nodes.
 //!
 //! The records have their own FlareDB namespace. Operators write them with `photon`, through an [`Editor`].
 //! Services only read them, from [`Projects`], a cache that watches the records. Calls therefore do not wait
@@ -14,7 +14,7 @@
 //! - [`SYSTEM_PROJECT`] has no record either, so no list, lookup or token reaches it.
 //! - Ids and account numbers never change and are never reused. Names may change.
 //! - Each change is one commit, conditional on every record that it depends on.
-//! - Tokens are stored only as SHA-256 hashes.
+//! - Tokens and sessions are stored only as SHA-256 hashes.
 //!
 //! # Out of scope
 //! Authorization decisions belong to [`photon_runtime::authorize()`].
@@ -26,6 +26,7 @@ pub mod domains;
 mod editor;
 mod error;
 pub mod keystone;
+mod lifetime;
 mod machine;
 mod name;
 pub mod openstack;
@@ -33,6 +34,8 @@ mod project;
 mod records;
 mod store;
 pub mod tenancy;
+pub mod token_uses;
+pub mod users;
 
 pub use self::{
     cache::Projects,
@@ -42,7 +45,7 @@ pub use self::{
     error::EditError,
     machine::{JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys},
     project::{DEFAULT_ACCOUNT, DEFAULT_PROJECT, Project, SYSTEM_ACCOUNT, SYSTEM_PROJECT},
-    records::{Grant, NAMESPACE, TokenRecord},
+    records::{Grant, NAMESPACE, StoredToken, TokenRecord},
     store::{attach, attach_guarded},
 };
 

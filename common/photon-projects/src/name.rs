@@ -23,6 +23,11 @@ pub(crate) fn check(field: &'static str, name: &str) -> Result<(), EditError> {
     Err(EditError::Invalid { field, found: redacted.into_owned(), accepted })
 }
 
+/// Whether `name` is that of the operator's token that `photon up` creates. No user or new token may have it.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    name.eq_ignore_ascii_case("admin")
+}
+
 /// Whether `text` is a well-formed name or id, and therefore safe to use in a store key.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');

@@ -11,11 +11,12 @@
 //! /photon/join-tokens/<SHA-256>    a join token's limits and permissions
 //! /photon/machines/<number>        a node; numbers are never reused
 //! /photon/counts/joined            the last assigned node number
+//! /photon/identity/                see the module `users`
 //! ```
 
 use std::net::IpAddr;
 
-use metadata_store::{Entity, Namespace};
+use metadata_store::{Entity, Namespace, Record, StoreError};
 use photon_runtime::{MemberRole, Principal, Role};
 use serde::{Deserialize, Serialize};
 
@@ -142,6 +143,50 @@ pub struct TokenRecord {
 impl Entity for TokenRecord {
     const KIND: &'static str = "Token";
     const SCHEMA: u32 = 1;
+}
+
+/// A token that expires. It has its own kind, so that releases without expiry reject it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExpiringTokenRecord {
+    #[serde(flatten)]
+    pub(crate) token: TokenRecord,
+    pub(crate) expires_unix_ms: u64,
+}
+
+impl Entity for ExpiringTokenRecord {
+    const KIND: &'static str = "ExpiringToken";
+    const SCHEMA: u32 = 1;
+}
+
+/// A token of either kind, permanent or expiring.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredToken {
+    /// The name, permissions and creation time.
+    pub token: TokenRecord,
+    /// The SHA-256 of the secret.
+    pub sha256: String,
+    /// When the token expires, if it does.
+    pub expires_unix_ms: Option<u64>,
+}
+
+impl StoredToken {
+    /// Decodes a record under [`TOKENS`].
+    pub(crate) fn decode(record: &Record) -> Result<Self, StoreError> {
+        let sha256 = record.key[TOKENS.len()..].to_owned();
+        match record.decode::<TokenRecord>() {
+            Ok(token) => Ok(Self { token, sha256, expires_unix_ms: None }),
+            Err(error) => {
+                let ExpiringTokenRecord { token, expires_unix_ms } = record.decode().or(Err(error))?;
+                Ok(Self { token, sha256, expires_unix_ms: Some(expires_unix_ms) })
+            }
+        }
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        let created_unix_ms = self.token.created_unix_ms;
+        self.expires_unix_ms.is_none_or(|expires| crate::lifetime::is_valid_now(created_unix_ms, expires))
+    }
 }
 
 /// The role and scope of a token.

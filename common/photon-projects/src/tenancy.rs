@@ -195,14 +195,17 @@ impl Projects {
         caller: &Caller<D>,
         requested_project: &str,
     ) -> Result<String, Status> {
+        let call = photon_runtime::audit::current();
         if requested_project.is_empty() {
+            call.set_project(caller.project());
             return Ok(caller.project().to_owned());
         }
         let project = self
             .find(requested_project)
             .await
             .map_err(|error| Status::new(photon_records::code(&error), chain(&error).to_string()))?;
-        project.map(|project| project.id).filter(|id| caller.sees(id)).ok_or_else(|| {
+        let visible_id = project.map(|project| project.id).filter(|id| caller.sees(id));
+        visible_id.inspect(|id| call.set_project(id)).ok_or_else(|| {
             let quoted = if requested_project.len() > QUOTED_BYTES_MAX {
                 format!("a text of {} bytes", requested_project.len())
             } else {

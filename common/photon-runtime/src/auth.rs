@@ -10,11 +10,13 @@ mod tokens;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use http::{HeaderMap, header::AUTHORIZATION};
 use parking_lot::RwLock;
 use rustls_pki_types::CertificateDer;
+use tokio::time::sleep;
 use tonic::Status;
 
 use self::tokens::Tokens;
@@ -27,10 +29,13 @@ use crate::{
     errors::chain,
     identity::{Identity, IdentityError},
     open_port::CommonName,
-    principal::Principal,
+    principal::{Principal, UserRef},
     reload::watch_files,
-    token::digest_hex,
+    token::{digest_hex, split_scope},
 };
+
+/// How often the credential of an open stream is checked again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Identifies callers by token or cluster certificate. Clones share the tokens.
 #[derive(Debug, Clone, Default)]
@@ -146,6 +151,33 @@ impl Authenticator {
         Ok(self.owner(token)?)
     }
 
+    /// Returns the user behind a session, with or without a scope. Plain tokens have no user.
+    pub fn user(&self, token: &str) -> Option<UserRef> {
+        self.fallback.as_ref()?.user(&digest_hex(split_scope(token).0))
+    }
+
+    /// Whether a token in the tokens file has this name, in any case.
+    pub fn is_operator_name(&self, name: &str) -> bool {
+        self.tokens.read().has_name(name)
+    }
+
+    /// Returns a future that completes when the request's stored token or session no longer has the rights
+    /// that it has now. Returns `None` for certificates and for the tokens file.
+    pub(crate) fn revocation(&self, headers: &HeaderMap) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let token = bearer(headers.get(AUTHORIZATION)?.as_bytes())?;
+        if self.tokens.read().find(token).is_some() {
+            return None;
+        }
+        let principal = self.owner(token).ok();
+        let token = crate::Secret::new(token);
+        let authenticator = self.clone();
+        Some(async move {
+            while principal.is_some() && authenticator.owner(token.expose()).ok() == principal {
+                sleep(RECHECK_INTERVAL).await;
+            }
+        })
+    }
+
     /// Returns a token's principal. The file is checked first, so its operators can authenticate while the
     /// database is down.
     fn owner(&self, token: &str) -> Result<Arc<Principal>, Unauthenticated> {
@@ -154,7 +186,11 @@ impl Authenticator {
             return Ok(principal);
         }
         let fallback = self.fallback.as_ref().ok_or(Unauthenticated::Token)?;
-        fallback.owner(&digest_hex(token))?.map(Arc::new).ok_or(Unauthenticated::Token)
+        let owner = match split_scope(token) {
+            (secret, Some(project)) => fallback.scoped_owner(&digest_hex(secret), project)?,
+            (secret, None) => fallback.owner(&digest_hex(secret))?,
+        };
+        owner.map(Arc::new).ok_or(Unauthenticated::Token)
     }
 }
 

@@ -15,6 +15,9 @@ pub const SYSTEM_PROJECT: &str = "00000000000000000000000000000001";
 /// write it.
 const SHARED_NAMESPACE: &str = "photon";
 
+/// The namespace in which every service records when it last accepted each token.
+const TOKEN_USES_NAMESPACE: &str = "token-uses";
+
 /// The compute service. It attaches instances to networks, and its clients sign requests with object storage
 /// access keys.
 const COMPUTE_SERVICE: &str = "plasmavmc";
@@ -86,10 +89,14 @@ pub fn authorize(principal: &Principal, action: Action, resource: &Resource<'_>)
         Principal::Operator { role, .. } => operator_may(*role, action, resource),
         Principal::Member { project, role, .. } => member_may(project, *role, action, resource),
     };
-    match allowed {
-        true => Ok(()),
-        false => Err(Denied { principal: principal.to_string(), action, resource: resource.to_string() }),
+    if allowed {
+        return Ok(());
     }
+    let resource = match principal.project() {
+        Some(Principal::NO_PROJECT) => "this: the user has no role in the selected project".to_owned(),
+        _ => resource.to_string(),
+    };
+    Err(Denied { principal: principal.to_string(), action, resource })
 }
 
 /// Like [`authorize`], for a DNS zone. `owner` is the zone's project, or `None` for an operator's zone.
@@ -107,6 +114,7 @@ pub fn authorize_zone(principal: &Principal, action: Action, owner: Option<&str>
 fn service_may(service: &str, action: Action, resource: &Resource<'_>) -> bool {
     match (action, resource) {
         (_, Resource::Namespace(SHARED_NAMESPACE)) => action == Action::Read,
+        (_, Resource::Namespace(TOKEN_USES_NAMESPACE)) => matches!(action, Action::Read | Action::Write),
         (Action::Read | Action::Write | Action::Admin, Resource::Namespace(name)) => *name == service,
         // Clients find the leader by listing the members.
         (Action::Read, Resource::Cluster) => true,
@@ -156,7 +164,7 @@ fn role_allows(own_project: &str, role: MemberRole, action: Action, project: &st
         Action::Write => role == MemberRole::Editor,
         Action::Admin | Action::Peer => false,
     };
-    is_action_allowed && project == own_project && project != SYSTEM_PROJECT
+    is_action_allowed && project == own_project && ![SYSTEM_PROJECT, Principal::NO_PROJECT].contains(&project)
 }
 
 impl fmt::Display for Action {
@@ -303,6 +311,21 @@ mod tests {
         assert_eq!(rights(&insider, storage), "");
         assert_eq!(rights(&service("plasmavmc"), storage), "rw");
         assert_eq!(rights(&service("fiberlb"), storage), "");
+    }
+
+    #[test]
+    fn user_without_a_role_has_no_rights() {
+        let project = Principal::NO_PROJECT.to_owned();
+        let user = Principal::Member { name: "eve".to_owned(), project, role: MemberRole::Viewer };
+        assert_eq!(rights(&user, Resource::Computing(Principal::NO_PROJECT)), "");
+        assert!(authorize_zone(&user, Action::Read, Some(Principal::NO_PROJECT)).is_err());
+    }
+
+    #[test]
+    fn services_record_token_uses() {
+        let namespace = Resource::Namespace("token-uses");
+        assert_eq!(rights(&service("fiberlb"), namespace), "rw");
+        assert_eq!(rights(&member(MemberRole::Editor), namespace), "");
     }
 
     #[test]

@@ -34,6 +34,23 @@ pub enum Principal {
     },
 }
 
+/// The user behind a session. A [`Principal`] has only the name, which another user may take after a deletion.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserRef {
+    /// The permanent ID.
+    pub id: String,
+    /// The login name.
+    pub name: String,
+}
+
+impl UserRef {
+    /// Refers to the user with this ID and name.
+    pub fn new(id: impl Into<String>, name: impl Into<String>) -> Self {
+        Self { id: id.into(), name: name.into() }
+    }
+}
+
 /// The role of an operator's token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -55,6 +72,10 @@ pub enum MemberRole {
 }
 
 impl Principal {
+    /// The project of a user who has no role in the selected one. No project has this ID, and
+    /// [`authorize`](crate::authorize()) denies its members everything.
+    pub const NO_PROJECT: &str = "(none)";
+
     /// Returns a member's project ID, or `None` for services and operators.
     pub fn project(&self) -> Option<&str> {
         match self {
@@ -70,6 +91,7 @@ impl fmt::Display for Principal {
             Self::Service { service, node } => write!(f, "service {service}/{node}"),
             Self::Operator { name, role: Role::Admin } => write!(f, "admin {name}"),
             Self::Operator { name, role: Role::Viewer } => write!(f, "viewer {name}"),
+            Self::Member { name, project, .. } if project == Self::NO_PROJECT => write!(f, "user {name}"),
             Self::Member { name, project, role } => {
                 let role = match role {
                     MemberRole::Viewer => "viewer",

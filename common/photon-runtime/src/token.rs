@@ -2,6 +2,9 @@
 //!
 //! The prefix lets secret scanners find leaked tokens. The checksum distinguishes a mistyped token from a
 //! revoked one before it is sent. Servers store only the SHA-256: a random 256-bit secret needs no slow hash.
+//!
+//! A user's session has the same form. It may be followed by a *scope*: `.` and the name or ID of the project
+//! in which the call acts.
 
 use std::{fmt, str::FromStr};
 
@@ -13,6 +16,8 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 const SECRET_CHARS: usize = 43;
 /// 62^6 > 2^32
 const CHECKSUM_CHARS: usize = 6;
+const SCOPE_SEPARATOR: char = '.';
+const SCOPE_BYTES_MAX: usize = 64;
 
 /// A bearer token. Debug output hides it; [`Token::expose`] shows it.
 #[derive(Clone, PartialEq, Eq)]
@@ -36,7 +41,18 @@ impl Token {
 
     /// The token's SHA-256 in hexadecimal, as stored in a server's tokens file.
     pub fn sha256_hex(&self) -> String {
-        digest_hex(&self.0)
+        digest_hex(split_scope(&self.0).0)
+    }
+
+    /// The project that this session selects, if any.
+    pub fn scope(&self) -> Option<&str> {
+        split_scope(&self.0).1
+    }
+
+    /// Returns this session with `project` as its scope, or `None` if that is not a project's name or ID.
+    pub fn with_scope(&self, project: &str) -> Option<Self> {
+        let (secret, _) = split_scope(&self.0);
+        is_scope(project).then(|| Self(format!("{secret}{SCOPE_SEPARATOR}{project}")))
     }
 
     fn from_secret(secret: [u8; 32]) -> Self {
@@ -52,11 +68,12 @@ impl FromStr for Token {
     /// Parses a token. Surrounding whitespace, such as a file's final newline, is ignored.
     fn from_str(text: &str) -> Result<Self, MalformedToken> {
         let text = text.trim();
-        let (secret, sum) = text
+        let (unscoped, scope) = split_scope(text);
+        let (secret, sum) = unscoped
             .strip_prefix(PREFIX)
             .and_then(|rest| rest.split_at_checked(SECRET_CHARS))
             .ok_or(MalformedToken)?;
-        match checksum(secret) == sum {
+        match checksum(secret) == sum && scope.is_none_or(is_scope) {
             true => Ok(Self(text.to_owned())),
             false => Err(MalformedToken),
         }
@@ -67,6 +84,16 @@ impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(pct_<hidden>)")
     }
+}
+
+/// Splits a credential into its secret and its scope, if any.
+pub fn split_scope(credential: &str) -> (&str, Option<&str>) {
+    credential.split_once(SCOPE_SEPARATOR).map_or((credential, None), |(secret, scope)| (secret, Some(scope)))
+}
+
+fn is_scope(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    (1..=SCOPE_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
 /// The digest that servers compare.
@@ -121,6 +148,19 @@ mod tests {
         assert_eq!(token.expose().len(), 53);
         assert_eq!(Token::from_secret([255; 32]).expose().len(), 53);
         assert_eq!(format!("{token:?}"), "Token(pct_<hidden>)");
+    }
+
+    #[test]
+    fn scope_is_replaced_and_not_hashed() {
+        let token = Token::generate();
+        let scoped = token.with_scope("shop").unwrap().with_scope("shop.eu").unwrap();
+        assert_eq!(scoped.scope(), Some("shop.eu"));
+        assert_eq!(scoped.sha256_hex(), token.sha256_hex());
+        assert_eq!(scoped.expose().parse(), Ok(scoped));
+        for scope in ["", "a b", "a\nb", "é"] {
+            assert_eq!(token.with_scope(scope), None);
+            assert!(format!("{}.{scope}", token.expose()).parse::<Token>().is_err());
+        }
     }
 
     #[test]

@@ -1,7 +1,11 @@
 //! `photon login`: creates a context on another computer from a single pasted command.
 //!
-//! The command contains the voters' addresses, the hash of the CA's public key and a token. The token is sent
-//! only to a server whose certificate that CA has signed.
+//! The command contains the voters' addresses, the hash of the CA's public key, and a token or a way to log in
+//! as a user. Tokens and passwords are sent only to a server whose certificate that CA has signed.
+
+mod browser;
+pub(crate) mod password;
+pub(crate) mod session;
 
 use std::{
     fs,
@@ -13,14 +17,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use photon_join::{
     ROSTER,
     cloud::{Empty, ListNodesResponse, Node, nodes_client::NodesClient},
 };
 use photon_runtime::{
-    CaDiscoveryError, CaPin, ClientTls, Secret, WholeFile, authority_sha256,
+    CaDiscoveryError, CaPin, ClientTls, Secret, Token, WholeFile, authority_sha256,
     operator::Contexts,
     roster::{Roster, RosterNode},
 };
@@ -28,6 +32,7 @@ use photon_up::layout::JoinService;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
+use self::session::Method;
 use crate::{
     connect::{
         failover::{self, FORWARDED_FILE},
@@ -47,24 +52,68 @@ const ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 /// The longest time until the servers accept a newly created token.
 const TOKEN_DELAY: Duration = Duration::from_secs(3);
 
+pub(crate) const DEFAULT_NAME: &str = "remote";
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  photon login 10.0.0.1 --ca-sha256 HEX --user ada@example.org
+  photon login 10.0.0.1 --ca-sha256 HEX --oidc
+  photon login --oidc
+  photon login --project shop
+
+`photon user create`, `photon oidc show` and `photon token create --login` print the whole command. Without voters, it
+applies to the current context. A session also takes its project from --project or PHOTON_PROJECT of each command.";
+
 /// Arguments of `photon login`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("credential")))]
+#[command(group(ArgGroup::new("action").args(["token", "user", "oidc", "project", "print"]).required(true).multiple(true)))]
 pub(crate) struct Login {
     /// Comma-separated addresses or host names of voters.
-    #[arg(value_delimiter = ',', required_unless_present = "print")]
+    #[arg(value_delimiter = ',', requires_all = ["ca_sha256", "credential"])]
     voters: Vec<String>,
     /// SHA-256 of the public key of the cloud's CA.
-    #[arg(long, value_name = "HEX", value_parser = sha256, required_unless_present = "print")]
+    #[arg(long, value_name = "HEX", value_parser = sha256, requires = "voters")]
     ca_sha256: Option<[u8; 32]>,
     /// Token; - reads stdin, which keeps it out of the shell history.
-    #[arg(long, required_unless_present = "print")]
+    #[arg(long, group = "credential", conflicts_with = "project")]
     token: Option<Secret>,
+    /// Log in as this user. The password is read from the terminal or stdin.
+    #[arg(long, value_name = "NAME", group = "credential")]
+    user: Option<String>,
+    /// Log in through the cloud's OIDC provider, with a browser.
+    #[arg(long, group = "credential")]
+    oidc: bool,
+    /// The provider redirects the browser to `http://127.0.0.1:PORT/`.
+    #[arg(long, value_name = "PORT", default_value_t = 7281, requires = "oidc")]
+    callback_port: u16,
+    /// The project in which the user works by default. Alone, it changes that of the current session.
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
     /// Context name.
-    #[arg(long, default_value = "remote", value_parser = name)]
+    #[arg(long, default_value = DEFAULT_NAME, value_parser = name)]
     name: String,
     /// Print a login command for another computer, with the current context's token.
-    #[arg(long, conflicts_with_all = ["voters", "ca_sha256", "token"])]
+    #[arg(long, conflicts_with_all = ["voters", "ca_sha256", "credential", "project"])]
     print: bool,
+}
+
+/// The cloud to log in to, and the name of its context.
+struct Destination {
+    name: String,
+    voters: Vec<String>,
+    ca_hash: [u8; 32],
+}
+
+impl Destination {
+    /// Returns the cloud of a context that an earlier login has created.
+    fn from_context(current: Option<&str>) -> Result<Self> {
+        let contexts = Contexts::read(&Contexts::path()?)?;
+        let message =
+            "give the voters and --ca-sha256, because no earlier login has created the current context";
+        let selected = contexts.select(current).ok().filter(|(_, context)| is_login(context));
+        let (name, context) = selected.ok_or_else(|| Misuse(message.to_owned()))?;
+        Ok(Self { name: name.to_owned(), voters: voters(context), ca_hash: ca_hash(context)? })
+    }
 }
 
 fn sha256(text: &str) -> Result<[u8; 32], &'static str> {
@@ -88,46 +137,89 @@ pub(crate) fn is_login(context: &Context) -> bool {
     context.ca.ancestors().nth(2).is_some_and(|dir| dir.ends_with(LOGINS_DIR))
 }
 
-/// Returns the `photon login` command for a context's cloud. The caller appends the token.
-pub(crate) fn command_prefix(context: &Context, name: &str) -> Result<String> {
-    let mut voters: Vec<_> = failover::roster(context)
-        .iter()
-        .filter(|node| node.voter)
-        .map(|node| node.address.to_string())
-        .collect();
+fn voters(context: &Context) -> Vec<String> {
     if failover::is_forwarded(context) {
         let host = |url: &String| Some(failover::host_of(url)?.trim_matches(['[', ']']).to_owned());
-        voters = failover::join_endpoints(context).iter().filter_map(host).collect();
+        return failover::join_endpoints(context).iter().filter_map(host).collect();
     }
+    failover::roster(context).iter().filter(|node| node.voter).map(|node| node.address.to_string()).collect()
+}
+
+fn ca_hash(context: &Context) -> Result<[u8; 32]> {
+    authority_sha256(&fs::read(&context.ca)?).context("the context's CA is not a certificate")
+}
+
+/// Returns the `photon login` command for a context's cloud, without a credential.
+pub(crate) fn command_for_cloud(context: &Context, name: &str) -> Result<String> {
+    let voters = voters(context);
     ensure!(
         !voters.is_empty(),
         Misuse("other computers cannot reach this cloud; start it with `photon up --address IP`".to_owned())
     );
-    let ca_hash =
-        authority_sha256(&fs::read(&context.ca)?).context("the context's CA is not a certificate")?;
-    let ca_hash = ca_hash.map(|byte| format!("{byte:02x}")).concat();
-    Ok(format!("photon login {} --name={name} --ca-sha256 {ca_hash} --token ", voters.join(",")))
+    let ca_hash = ca_hash(context)?.map(|byte| format!("{byte:02x}")).concat();
+    Ok(format!("photon login {} --name={name} --ca-sha256 {ca_hash}", voters.join(",")))
+}
+
+/// Like [`command_for_cloud`]. The caller appends the token.
+pub(crate) fn command_prefix(context: &Context, name: &str) -> Result<String> {
+    Ok(command_for_cloud(context, name)? + " --token ")
 }
 
 pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> Result<()> {
-    let Some((ca_hash, token)) = login.ca_sha256.zip(login.token) else {
+    let timeout = Duration::from_secs(timeout_s);
+    if login.print {
         let context = context::load(current)?;
         let prefix = command_prefix(&context, &login.name)?;
         let token = fs::read_to_string(&context.token_file)?;
         return Ok(report(&(prefix + token.trim()))?);
+    }
+    let oidc = login.oidc.then_some(Method::Oidc { callback_port: login.callback_port });
+    let method = login.user.map(|user| Method::Password { user }).or(oidc);
+    let project = login.project.as_deref();
+    if method.is_none() && login.token.is_none() {
+        return Ok(report(&session::select_project(&context::load(current)?, project, timeout).await?)?);
+    }
+    let destination = match login.ca_sha256 {
+        Some(ca_hash) => Destination { name: login.name, voters: login.voters, ca_hash },
+        None => Destination::from_context(current)?,
     };
-    let token =
-        if token.expose() == "-" { io::read_to_string(io::stdin())? } else { token.expose().to_owned() };
-    let path = Contexts::path()?;
-    let mut contexts = Contexts::read(&path)?;
+    let previous_session = replaced_context(&destination)?.as_ref().and_then(session::read);
+    let token = match (method, login.token.unwrap_or_default()) {
+        (Some(method), _) => {
+            let pin = CaPin(destination.ca_hash);
+            let previous_project = previous_session.as_ref().and_then(Token::scope);
+            let session =
+                Box::pin(session::start(method, &destination.voters, pin, previous_project, timeout)).await;
+            session.context("you are not logged in")?.expose().to_owned()
+        }
+        (None, token) if token.expose() == "-" => io::read_to_string(io::stdin())?,
+        (None, token) => token.expose().to_owned(),
+    };
+    let context = save_context(&destination, &token, timeout_s).await?;
+    report(&format!("logged in; the current context is {}", destination.name))?;
+    if session::read(&context).is_some() {
+        report(&session::select_project(&context, project, timeout).await?)?;
+    }
+    Ok(())
+}
+
+/// Returns the context that the login replaces. Fails if its name belongs to another cloud.
+fn replaced_context(Destination { name, ca_hash, .. }: &Destination) -> Result<Option<Context>> {
+    let old = Contexts::read(&Contexts::path()?)?.contexts.remove(name);
     let is_same_cloud_login = |old: &Context| {
-        is_login(old) && fs::read(&old.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(ca_hash))
+        is_login(old) && fs::read(&old.ca).ok().is_none_or(|ca| authority_sha256(&ca) == Some(*ca_hash))
     };
     ensure!(
-        contexts.contexts.get(&login.name).is_none_or(is_same_cloud_login),
-        Misuse(format!("there is a context {:?} already; choose another name with --name", login.name))
+        old.as_ref().is_none_or(is_same_cloud_login),
+        Misuse(format!("there is a context {name:?} already; choose another name with --name"))
     );
-    let contact = contact_any(&login.voters, CaPin(ca_hash), token.trim(), timeout_s).await;
+    Ok(old)
+}
+
+/// Writes the context and makes it the current one, once a voter has accepted the token.
+async fn save_context(login: &Destination, token: &str, timeout_s: u64) -> Result<Context> {
+    let path = Contexts::path()?;
+    let contact = contact_any(&login.voters, CaPin(login.ca_hash), token.trim(), timeout_s).await;
     let Contact { host, address, ca, response } = contact.context("you are not logged in")?;
     let ListNodesResponse { nodes, is_operator } = response;
     // A node's own address also works while DNS is down, which this cloud may be serving.
@@ -161,10 +253,11 @@ pub(crate) async fn run(login: Login, current: Option<&str>, timeout_s: u64) -> 
     } else if marker.exists() {
         fs::remove_file(marker)?;
     }
-    contexts.contexts.insert(login.name.clone(), context);
+    let mut contexts = Contexts::read(&path)?;
+    contexts.contexts.insert(login.name.clone(), context.clone());
     contexts.current = Some(login.name.clone());
     contexts.write(&path)?;
-    Ok(report(&format!("logged in; the current context is {}", login.name))?)
+    Ok(context)
 }
 
 fn url(host: &str, port: u16) -> String {

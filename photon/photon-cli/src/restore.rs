@@ -17,6 +17,7 @@ mod records;
 mod replication;
 mod single;
 mod transfer;
+mod users;
 mod zones;
 
 use std::{net::IpAddr, path::PathBuf};

@@ -1,22 +1,27 @@
-//! `photon token`: manages the tokens that grant users a role in a project.
+//! `photon token`: manages the tokens that grant programs a role in a project.
 //!
 //! A token is printed only once, at creation, because the cloud stores only its hash.
 
 mod join;
+mod remote;
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use photon_projects::{DEFAULT_PROJECT, EditError, Grant, TokenRecord};
+use metadata_store::FlareDbStore;
+use photon_projects::{DEFAULT_PROJECT, EditError, Grant, StoredToken, TokenRecord, token_uses};
 use serde::Serialize;
 
 use crate::{
     context::{self, Context},
     failure::Misuse,
+    login::session,
     outcome::report,
     output::{Output, Row, line, remark},
     project,
+    service::duration::parse_duration,
+    user::{Voter, time_or},
 };
 
 /// Subcommands for tokens.
@@ -25,7 +30,7 @@ pub(crate) enum TokenCommand {
     /// Create a token and print it only once, e.g. `photon token create ci --project shop --role editor >
     /// ci.token`.
     Create(Create),
-    /// List tokens by name, without their secrets.
+    /// List tokens with their expiry and last use, without their secrets.
     List {
         /// List valid join tokens instead.
         #[arg(long)]
@@ -59,6 +64,9 @@ pub(crate) struct Create {
     /// Print a login command for another computer instead of the bare token.
     #[arg(long, conflicts_with = "join")]
     login: bool,
+    /// Let the token expire after this time, such as 12h or 90d. Default: never.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "join")]
+    expires_in: Option<Duration>,
     #[command(flatten)]
     ticket: join::JoinTokenOptions,
 }
@@ -72,6 +80,16 @@ enum Role {
     Editor,
     /// All user operations in all projects.
     Admin,
+}
+
+impl Role {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Editor => "editor",
+            Self::Admin => "admin",
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -88,29 +106,46 @@ struct CreatedToken {
 #[derive(Debug, Serialize)]
 struct TokenRow {
     name: String,
-    role: &'static str,
+    role: String,
     /// The project's id.
     project: Option<String>,
     project_name: Option<String>,
     created_unix_ms: u64,
+    expires_unix_ms: Option<u64>,
+    last_used_unix_ms: Option<u64>,
 }
 
 impl TokenRow {
-    /// `names` maps project IDs to names.
-    fn new(record: TokenRecord, names: &HashMap<String, String>) -> Self {
-        let TokenRecord { name, grant, created_unix_ms } = record;
+    /// `names` maps project IDs to names, and `uses` maps hashes to the time of their last use.
+    fn new(stored: StoredToken, names: &HashMap<String, String>, uses: &HashMap<String, u64>) -> Self {
+        let TokenRecord { name, grant, created_unix_ms } = stored.token;
         let project = grant.project().map(str::to_owned);
         let project_name = project.as_ref().and_then(|id| names.get(id)).cloned();
-        Self { name, role: grant.role(), project, project_name, created_unix_ms }
+        Self {
+            name,
+            role: grant.role().to_owned(),
+            project,
+            project_name,
+            created_unix_ms,
+            expires_unix_ms: stored.expires_unix_ms,
+            last_used_unix_ms: uses.get(&stored.sha256).copied(),
+        }
     }
 }
 
 impl Row for TokenRow {
-    const COLUMNS: &'static [&'static str] = &["NAME", "ROLE", "PROJECT"];
+    const COLUMNS: &'static [&'static str] = &["NAME", "ROLE", "PROJECT", "EXPIRES", "LAST USED"];
 
     fn cells(&self) -> Vec<String> {
         let project = self.project_name.as_ref().or(self.project.as_ref());
-        vec![self.name.clone(), self.role.to_owned(), project.cloned().unwrap_or_else(|| "all".to_owned())]
+        let is_expired = self.expires_unix_ms.is_some_and(|expires| expires <= photon_records::unix_ms());
+        vec![
+            self.name.clone(),
+            self.role.clone(),
+            project.cloned().unwrap_or_else(|| "all".to_owned()),
+            if is_expired { "expired".to_owned() } else { time_or(self.expires_unix_ms, "never") },
+            time_or(self.last_used_unix_ms, "-"),
+        ]
     }
 }
 
@@ -128,20 +163,28 @@ pub(crate) async fn run(
         TokenCommand::List { join: true } => join::list(&context, output, timeout_s).await,
         TokenCommand::List { join: false } => Ok(output.rows(&list(&context, timeout_s).await?)?),
         TokenCommand::Revoke { name, join } => {
-            let editor = project::open(&context, timeout_s).await?;
-            let editor = editor.ok_or_else(|| EditError::Missing { what: "token", name: name.clone() })?;
-            if join {
-                editor.revoke_join_token(&name).await?
-            } else {
-                editor.revoke_token(&name).await?
-            }
+            revoke(&name, join, context, timeout_s).await?;
             Ok(report(&format!("revoked {name}; services refuse it within seconds"))?)
         }
     }
 }
 
+async fn revoke(name: &str, is_join_token: bool, context: Context, timeout_s: u64) -> Result<()> {
+    if !is_join_token && session::read(&context).is_some() {
+        return remote::revoke(&Voter::connect(context, timeout_s)?, name.to_owned()).await;
+    }
+    let editor = project::open(&context, timeout_s).await?;
+    let editor = editor.ok_or_else(|| EditError::Missing { what: "token", name: name.to_owned() })?;
+    if is_join_token {
+        editor.revoke_join_token(name).await?;
+    } else {
+        editor.revoke_token(name).await?;
+    }
+    Ok(())
+}
+
 async fn create(args: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let Create { name, project, role, join, login, ticket } = args;
+    let Create { name, project, role, join, login, expires_in, ticket } = args;
     if join {
         return join::create(&ticket, context, output, timeout_s).await;
     }
@@ -153,14 +196,20 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
         return Err(Misuse(message.to_owned()).into());
     }
     let command = login.then(|| crate::login::command_prefix(context, &name)).transpose()?;
-    let editor = project::open_or_create(context, timeout_s).await?;
-    let project = editor.project(project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?.id;
-    let grant = match role {
-        Role::Viewer => Grant::Viewer { project },
-        Role::Editor => Grant::Editor { project },
-        Role::Admin => Grant::Admin,
+    let (token, project) = if expires_in.is_some() || session::read(context).is_some() {
+        remote::create(&Voter::connect(context.clone(), timeout_s)?, name.clone(), role, project, expires_in)
+            .await?
+    } else {
+        let editor = project::open_or_create(context, timeout_s).await?;
+        let project = editor.project(project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?.id;
+        let grant = match role {
+            Role::Viewer => Grant::Viewer { project },
+            Role::Editor => Grant::Editor { project },
+            Role::Admin => Grant::Admin,
+        };
+        let project = grant.project().map(str::to_owned);
+        (editor.create_token(&name, grant).await?.expose().to_owned(), project)
     };
-    let token = editor.create_token(&name, grant.clone()).await?.expose().to_owned();
     let login = command.map(|command| command + &token);
     let hint = match login {
         Some(_) => {
@@ -172,8 +221,7 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
     match output {
         Output::Table => line(login.as_ref().unwrap_or(&token))?,
         Output::Json => {
-            let role = grant.role();
-            let project = grant.project().map(str::to_owned);
+            let role = role.name();
             line(&serde_json::to_string_pretty(&CreatedToken { name, role, project, token, login })?)?;
         }
     }
@@ -198,14 +246,24 @@ fn setup_hint(name: &str, context: &Context) -> String {
 }
 
 async fn list(context: &Context, timeout_s: u64) -> Result<Vec<TokenRow>> {
+    if session::read(context).is_some() {
+        return remote::list(&Voter::connect(context.clone(), timeout_s)?).await;
+    }
     let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
     if let count @ 1.. = editor.join_tokens().await?.len() {
         remark(&format!("join tokens that still work: {count}; see: photon token list --join"));
     }
     let projects = editor.projects().await?.into_iter();
     let names = projects.map(|project| (project.id, project.name)).collect();
-    let mut rows: Vec<_> =
-        editor.tokens().await?.into_iter().map(|record| TokenRow::new(record, &names)).collect();
+    let uses = match FlareDbStore::over(project::database(context, timeout_s)?, token_uses::NAMESPACE, false)
+        .await
+    {
+        // A cloud without `photon-join` records no uses.
+        Err(metadata_store::OpenError::Namespace { .. }) => HashMap::new(),
+        store => token_uses::read_all(&store?).await?,
+    };
+    let tokens = editor.stored_tokens().await?.into_iter();
+    let mut rows: Vec<_> = tokens.map(|stored| TokenRow::new(stored, &names, &uses)).collect();
     rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
 }

@@ -47,6 +47,8 @@ const browser = await chromium.launch({
 });
 /** Script errors, policy violations and requests to other origins. */
 const problems = /** @type {string[]} */ ([]);
+/** The other origins that a test sends the browser to. */
+export const foreignOrigins = /** @type {Set<string>} */ (new Set());
 after(() => browser.close());
 afterEach(async () => {
   for (const context of browser.contexts()) await context.close();
@@ -122,7 +124,10 @@ export class User {
     const page = await context.newPage();
     page.on("pageerror", (error) => problems.push(error.stack ?? error.message));
     page.on("console", (message) => message.text().includes("Content Security Policy") && problems.push(message.text()));
-    page.on("request", (request) => new URL(request.url()).origin === new URL(url).origin || problems.push(request.url()));
+    page.on("request", (request) => {
+      const target = new URL(request.url()).origin;
+      if (target !== new URL(url).origin && !foreignOrigins.has(target)) problems.push(request.url());
+    });
     await page.goto(url);
     return new User(page);
   }

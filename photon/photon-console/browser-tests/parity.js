@@ -22,6 +22,22 @@ function compare(name, body) {
   });
 }
 
+compare("users and roles", async (user, twins) => {
+  const Name = "o'neil@example.org";
+  await user.go("Users");
+  await twins.act("Create user", { Name });
+  await twins.act("Grant role", { Role: "editor", Project: "default" }, Name);
+  await twins.act("Disable", {}, Name);
+  await user.follow(Name);
+  await twins.act("Enable");
+  await twins.act("Reset password", {}, undefined, NO_TRACE);
+  await twins.act("Revoke", {}, "editor");
+  await twins.act("Delete");
+  await user.go("Users", "Single sign-on");
+  await twins.act("Grant role", { Group: "Cloud admins", Role: "operator" });
+  await twins.act("Revoke", {}, "Cloud admins");
+});
+
 compare("projects, tokens and quotas", async (user, twins) => {
   await user.go("Projects");
   await twins.act("Create project", { Name: "red" });

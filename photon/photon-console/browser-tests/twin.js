@@ -23,7 +23,7 @@ const chosen = new Set();
  * @type {Record<string, string[]>}
  */
 const LISTS = {
-  cloud: ["Projects", "Tokens"],
+  cloud: ["Projects", "Tokens", "Users"],
   prismnet: ["Networks", "Subnets", "Routers", "SecurityGroups", "SecurityGroups/ListRules", "Ports", "FloatingIps"],
   plasmavmc: ["Images", "KeyPairs", "Groups", "Instances", "Volumes", "Snapshots", "Backups"],
   fiberlb: ["Certificates", "LoadBalancers", "Pools", "Listeners"],
@@ -158,6 +158,7 @@ class Cloud {
     for (const { id, address, state } of await this.list("lightningstor", "Disks")) {
       snapshot.add("Disks", { id, state, name: address.replace(/.*(\d):\d+$/, "$1") });
     }
+    for (const role of (await this.call("cloud", "SingleSignOn/GetProvider")).group_roles) snapshot.add("Group roles", role);
     const { targets, schedules } = await this.call("cloud", "Backups/GetBackupStatus");
     for (const { name } of targets) snapshot.add("Targets", { name });
     for (const schedule of schedules) snapshot.add("Schedules", schedule);

@@ -36,7 +36,7 @@ struct Upload {
 pub(crate) async fn upload(app: AppState, session: Session, uri: Uri, body: Body) -> Result {
     let Upload { project, name, sha256, is_public } = parse_query(&uri)?;
     let spec = ImageSpec { project, name, sha256, is_public, ..ImageSpec::default() };
-    let mut client = ImagesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
+    let mut client = ImagesClient::new(app.upstream.channel(&session.caller, "plasmavmc").await?);
     let (steps, step_receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let (sender, outcome) = oneshot::channel();
     let shutdown = app.tasks.shutdown();

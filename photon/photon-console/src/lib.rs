@@ -1,8 +1,8 @@
 //! The web console's server: static pages, sessions, and a proxy to the public APIs. The pages are in `web/`.
 //!
 //! # Invariants
-//! - Every upstream call carries the user's own token and no client certificate, so the services decide all
-//!   access.
+//! - Every upstream call except a login carries the user's own token or session, so the services decide all
+//!   access. The node's certificate only vouches for the browser's address.
 //! - The token is checked again on every request, and every second while a stream or WebSocket is open.
 //! - There are no cookies. Browsers send them to every port of a host, where tenants' load balancers listen
 //!   too.
@@ -16,6 +16,7 @@ mod expiring;
 mod guard;
 mod images;
 mod listener;
+mod login;
 mod proxy;
 mod s3;
 mod session;
@@ -28,7 +29,7 @@ use axum::{
     Router, middleware,
     routing::{any, get, post},
 };
-use photon_runtime::{Authenticator, Budget, CommonRef, Context, StartError, Tasks};
+use photon_runtime::{Authenticator, Budget, CommonRef, Context, StartError, Tasks, audit::AuditLog};
 use tonic::Status;
 
 pub use self::config::ConsoleConfig;
@@ -46,6 +47,7 @@ pub struct Console {
 struct App {
     sessions: Arc<Sessions>,
     upstream: Upstream,
+    audit: AuditLog,
     downloads: Expiring<s3::Download>,
     /// Counts open terminals per project. Operators use the key `None`.
     terminals: Budget<Option<String>>,
@@ -67,11 +69,12 @@ impl Console {
         context: &Context,
     ) -> Result<Option<Self>, StartError> {
         let Some(url) = config.url() else { return Ok(None) };
-        let ca = context.tls.as_ref().ok_or_else(|| StartError::new("the console needs [tls]"))?.ca_pem();
+        let tls = context.tls.as_ref().ok_or_else(|| StartError::new("the console needs [tls]"))?;
         let sessions = Arc::new(Sessions::new(authenticator));
         let router = router(App {
             sessions: Arc::clone(&sessions),
-            upstream: Upstream::new(&config.apis, common.auth.machines_file.clone(), ca)?,
+            upstream: Upstream::new(&config.apis, common.auth.machines_file.clone(), tls)?,
+            audit: context.audit.clone(),
             downloads: Expiring::new(s3::DOWNLOAD_LINK_LIFETIME),
             terminals: Budget::default(),
             assets_dir: config.assets_dir.clone(),
@@ -99,7 +102,8 @@ impl Console {
 
 fn router(app: App) -> Router {
     Router::new()
-        .route("/session", post(session::log_in).get(session::describe).delete(session::log_out))
+        .route("/session", post(login::with_token).get(session::describe).delete(login::log_out))
+        .route("/login/{method}", post(login::forward))
         .route("/api/{service}/{method}", post(proxy::call))
         .route("/s3", any(s3::proxy))
         .route("/downloads", post(s3::create_download))

@@ -12,8 +12,12 @@ use axum::{
     Router,
     response::{IntoResponse as _, Redirect, Response},
 };
-use http::{HeaderMap, StatusCode, header::HOST, uri::Authority};
-use hyper::server::conn::http1;
+use http::{HeaderMap, Request, StatusCode, header::HOST, uri::Authority};
+use hyper::{
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
@@ -41,6 +45,10 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
 /// The first byte of a TLS connection (RFC 8446 §5.1).
 const TLS_HANDSHAKE: u8 = 22;
+
+/// The browser's address, in the extensions of every request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClientAddress(pub(crate) IpAddr);
 
 /// Paths of the certificate and key, which are reloaded periodically to pick up renewals.
 pub(crate) struct Identity {
@@ -121,22 +129,31 @@ async fn handle_connection(
     _permit: BudgetPermit<IpAddr>,
 ) -> Result<(), BoxError> {
     stream.set_nodelay(true)?;
-    let Some(tls) = tls else { return serve(stream, router).await };
+    let client = ClientAddress(stream.peer_addr()?.ip().to_canonical());
+    let Some(tls) = tls else { return serve(stream, client, router).await };
     let mut first_byte = [0];
     timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first_byte)).await??;
     match first_byte {
-        [TLS_HANDSHAKE] => serve(timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??, router).await,
-        _ => serve(stream, Router::new().fallback(redirect_to_https)).await,
+        [TLS_HANDSHAKE] => {
+            serve(timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??, client, router).await
+        }
+        _ => serve(stream, client, Router::new().fallback(redirect_to_https)).await,
     }
 }
 
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    client: ClientAddress,
     router: Router,
 ) -> Result<(), BoxError> {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
-    Ok(http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)).with_upgrades().await?)
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(client);
+        router.call(request)
+    });
+    Ok(http.serve_connection(TokioIo::new(stream), service).with_upgrades().await?)
 }
 
 /// Browsers assume HTTP for an address that is typed with a port.

@@ -22,6 +22,6 @@ pub(crate) async fn call(app: AppState, session: Session, uri: Uri, body: Body) 
     let Target { node } = parse_query(&uri)?;
     let rpc = uri.path().trim_start_matches("/api/");
     let body = read_body(body, REQUEST_BYTES_MAX).await?;
-    let (head, body) = app.upstream.call(&session.token, rpc, node.as_deref(), body).await?.into_parts();
+    let (head, body) = app.upstream.call(&session.caller, rpc, node.as_deref(), body).await?.into_parts();
     Ok((head.status, [(CONTENT_TYPE, "application/json")], session.bind_body(body)).into_response())
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::{Body, HttpBody as _},
-    extract::{Path, Request},
+    extract::{Extension, Path, Request},
     response::IntoResponse as _,
 };
 use http::{
@@ -12,7 +12,6 @@ use http::{
     header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG},
 };
 use lightningstor_sigv4::{self as sigv4, Endpoint, Signer, encode_path, encode_value};
-use photon_runtime::Secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -22,7 +21,9 @@ use tonic::Status;
 use crate::{
     App, AppState,
     error::{ApiError, Result, invalid, json_response, parse_query, read_body},
+    listener::ClientAddress,
     session::Session,
+    upstream::Caller,
 };
 
 pub(crate) const DOWNLOAD_LINK_LIFETIME: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ struct Credentials {
 /// An access key, for servers without sessions. Deleted when it is dropped.
 struct TemporaryKey {
     app: Arc<App>,
-    token: Secret,
+    caller: Caller,
     response: Value,
 }
 
@@ -79,14 +80,18 @@ pub(crate) async fn proxy(app: AppState, session: Session, request: Request) -> 
 
 pub(crate) async fn create_download(app: AppState, session: Session, uri: Uri) -> Result {
     let download = Download { session_id: session.id, target: parse_query(&uri)? };
-    let code = app.downloads.insert(session.token.expose(), download)?;
+    let code = app.downloads.insert(session.caller.token.expose(), download)?;
     Ok(json_response(&json!({ "url": format!("/downloads/{code}") })))
 }
 
-pub(crate) async fn download(app: AppState, Path(code): Path<String>) -> Result {
+pub(crate) async fn download(
+    app: AppState,
+    Extension(client): Extension<ClientAddress>,
+    Path(code): Path<String>,
+) -> Result {
     let link =
         app.downloads.take(&code).ok_or_else(|| Status::not_found("this link was used or has expired"))?;
-    let session = app.sessions.admit(&link.session_id)?;
+    let session = app.sessions.admit(&link.session_id, client)?;
     forward(&app, &session, &link.target, Request::new(Body::empty())).await
 }
 
@@ -114,11 +119,11 @@ impl TemporaryKey {
         let request = json!({ "project": project, "is_read_only": is_read_only, "comment": "web console, for one request" });
         let tasks = &app.tasks;
         let app = Arc::clone(app);
-        let token = session.token.clone();
+        let caller = session.caller.clone();
         let (sender, key) = oneshot::channel();
         tasks.spawn("console key creation", async move {
-            let response = create_key(&app, &token, &request).await;
-            drop(sender.send(response.map(|response| Self { app, token, response })));
+            let response = create_key(&app, &caller, &request).await;
+            drop(sender.send(response.map(|response| Self { app, caller, response })));
         });
         key.await.map_err(|_closed| Status::unavailable("the console is shutting down"))?
     }
@@ -132,7 +137,7 @@ impl Credentials {
     async fn obtain(app: &Arc<App>, session: &Session, project: &str, is_read_only: bool) -> Result<Self> {
         let request =
             json!({ "project": project, "is_read_only": is_read_only, "lifetime_s": KEY_LIFETIME_S });
-        match call(app, &session.token, "Sessions/CreateSession", &request).await {
+        match call(app, &session.caller, "Sessions/CreateSession", &request).await {
             // During a rolling upgrade, the service may not have sessions yet.
             Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
                 let key = TemporaryKey::create(app, session, project, is_read_only).await?;
@@ -179,32 +184,33 @@ impl Credentials {
 impl Drop for TemporaryKey {
     fn drop(&mut self) {
         let app = Arc::clone(&self.app);
-        let token = self.token.clone();
+        let caller = self.caller.clone();
         let id = self.field("/key/id").to_owned();
         self.app.tasks.spawn("console key deletion", async move {
-            if let Err(error) = call(&app, &token, "AccessKeys/DeleteAccessKey", &json!({ "id": id })).await {
+            if let Err(error) = call(&app, &caller, "AccessKeys/DeleteAccessKey", &json!({ "id": id })).await
+            {
                 tracing::warn!(id, ?error, "cannot delete a temporary access key");
             }
         });
     }
 }
 
-async fn create_key(app: &App, token: &Secret, request: &Value) -> Result<Value> {
+async fn create_key(app: &App, caller: &Caller, request: &Value) -> Result<Value> {
     let mut expiring = request.clone();
     expiring["lifetime_s"] = KEY_LIFETIME_S.into();
-    match call(app, token, "AccessKeys/CreateScopedAccessKey", &expiring).await {
+    match call(app, caller, "AccessKeys/CreateScopedAccessKey", &expiring).await {
         // During a rolling upgrade, the service may not have expiring keys yet.
         Err(ApiError::Upstream(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED, _)) => {
-            call(app, token, "AccessKeys/CreateAccessKey", request).await
+            call(app, caller, "AccessKeys/CreateAccessKey", request).await
         }
         response => response,
     }
 }
 
-async fn call(app: &App, token: &Secret, method: &str, request: &Value) -> Result<Value> {
+async fn call(app: &App, caller: &Caller, method: &str, request: &Value) -> Result<Value> {
     let rpc = format!("photon.lightningstor.v1.{method}");
     let response =
-        timeout(KEY_CALL_TIMEOUT, app.upstream.call(token, &rpc, None, request.to_string().into())).await;
+        timeout(KEY_CALL_TIMEOUT, app.upstream.call(caller, &rpc, None, request.to_string().into())).await;
     let (head, body) =
         response.map_err(|_elapsed| Status::unavailable("lightningstor does not answer"))??.into_parts();
     let bytes = read_body(body, KEY_RESPONSE_BYTES_MAX).await?;

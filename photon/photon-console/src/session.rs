@@ -1,33 +1,39 @@
-//! Sessions. The browser holds a random id; the token stays in this process's memory.
+//! Resolves the credential that a browser sends with each request.
+//!
+//! A user's browser holds the session itself, which every node accepts. After a login with a token or a link,
+//! it holds a random ID, and the token stays in this process's memory. That way in needs no database. Either
+//! credential may be followed by a project, which selects the role of a user.
 
 use std::{sync::Arc, time::Duration};
 
 use axum::{body::Body, extract::FromRequestParts};
 use futures::StreamExt as _;
 use http::{header::AUTHORIZATION, request::Parts};
-use photon_runtime::{Authenticator, Budget, BudgetPermit, MemberRole, Principal, Role, Secret};
-use serde::Deserialize;
+use photon_runtime::{
+    Authenticator, Budget, BudgetPermit, MemberRole, Principal, Role, Secret, token::split_scope,
+};
 use serde_json::json;
 use tokio::time::sleep;
 use tonic::Status;
 
 use crate::{
-    App, AppState,
-    error::{ApiError, Result, invalid, json_response, read_body},
+    App,
+    error::{ApiError, Result, json_response},
     expiring::Expiring,
+    listener::ClientAddress,
+    upstream::Caller,
 };
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 const CODE_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
-const LOGIN_BYTES_MAX: usize = 4 << 10;
 const REQUESTS_PER_PROJECT_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Sessions {
-    authenticator: Authenticator,
-    tokens: Expiring<Secret>,
-    codes: Expiring<Secret>,
+    pub(crate) authenticator: Authenticator,
+    pub(crate) tokens: Expiring<Secret>,
+    pub(crate) codes: Expiring<Secret>,
     requests: Budget,
 }
 
@@ -35,18 +41,11 @@ pub(crate) struct Sessions {
 #[derive(Clone)]
 pub(crate) struct Session {
     pub(crate) id: String,
-    pub(crate) token: Secret,
-    principal: Arc<Principal>,
+    pub(crate) caller: Caller,
+    pub(crate) principal: Arc<Principal>,
     sessions: Arc<Sessions>,
     /// Held until the request and its streamed bodies end.
     _permit: Option<Arc<BudgetPermit<String>>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Credential {
-    Token(String),
-    Code(String),
 }
 
 impl Sessions {
@@ -61,18 +60,29 @@ impl Sessions {
 
     pub(crate) fn create_code(&self, token: &str) -> std::result::Result<String, Status> {
         self.authenticator.identify(token)?;
-        self.codes.insert(token, Secret::new(token))
+        let (secret, _scope) = split_scope(token);
+        self.codes.insert(secret, Secret::new(secret))
     }
 
-    pub(crate) fn find(self: &Arc<Self>, id: &str) -> Result<Session> {
-        let token = self.tokens.get(id).ok_or_else(session_ended)?;
+    pub(crate) fn find(self: &Arc<Self>, id: &str, ClientAddress(address): ClientAddress) -> Result<Session> {
+        let (secret, scope) = split_scope(id);
+        let stored = self.tokens.get(secret);
+        let token = stored.as_ref().map_or(secret, Secret::expose);
+        // Unlike the lookup of the user, this tells an ended session from a cache that is still loading.
+        self.authenticator.identify(token)?;
+        let token = match (self.authenticator.user(token), scope) {
+            (Some(_), Some(project)) => Secret::new(format!("{token}.{project}")),
+            (None, _) if stored.is_none() => return Err(session_ended().into()),
+            _ => Secret::new(token),
+        };
         let principal = self.authenticator.identify(token.expose())?;
-        Ok(Session { id: id.to_owned(), token, principal, sessions: Arc::clone(self), _permit: None })
+        let caller = Caller { token, address };
+        Ok(Session { id: id.to_owned(), caller, principal, sessions: Arc::clone(self), _permit: None })
     }
 
     /// Like [`Self::find`], and counts a member's request against the project's budget.
-    pub(crate) fn admit(self: &Arc<Self>, id: &str) -> Result<Session> {
-        let session = self.find(id)?;
+    pub(crate) fn admit(self: &Arc<Self>, id: &str, client: ClientAddress) -> Result<Session> {
+        let session = self.find(id, client)?;
         let Some(project) = session.project() else { return Ok(session) };
         let permit = self.requests.try_acquire(project, REQUESTS_PER_PROJECT_MAX).ok_or_else(|| {
             Status::resource_exhausted(format!(
@@ -89,9 +99,10 @@ impl Session {
         self.principal.project().map(str::to_owned)
     }
 
-    /// Returns after logout, expiry, or revocation of the token.
+    /// Returns after logout, expiry, revocation of the token, or a change of the user's role.
     pub(crate) async fn wait_for_end(self) -> Status {
-        while self.sessions.find(&self.id).is_ok() {
+        let client = ClientAddress(self.caller.address);
+        while self.sessions.find(&self.id, client).is_ok_and(|current| current.principal == self.principal) {
             sleep(RECHECK_INTERVAL).await;
         }
         session_ended()
@@ -109,7 +120,9 @@ impl FromRequestParts<Arc<App>> for Session {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self> {
         let id =
             parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        app.sessions.admit(id.unwrap_or_default())
+        let client =
+            parts.extensions.get().ok_or_else(|| Status::internal("the client's address is not known"))?;
+        app.sessions.admit(id.unwrap_or_default(), *client)
     }
 }
 
@@ -117,22 +130,8 @@ fn session_ended() -> Status {
     Status::unauthenticated("the session has ended")
 }
 
-pub(crate) async fn log_in(app: AppState, body: Body) -> Result {
-    let bytes = read_body(body, LOGIN_BYTES_MAX).await?;
-    let token = match serde_json::from_slice(&bytes).map_err(invalid)? {
-        Credential::Token(token) => Secret::new(token.trim()),
-        Credential::Code(code) => app.sessions.codes.take(&code).ok_or_else(|| {
-            Status::unauthenticated("this link was used or has expired; run `photon console` for a new one")
-        })?,
-    };
-    let principal = app.sessions.authenticator.identify(token.expose())?;
-    let id = app.sessions.tokens.insert(token.expose(), token.clone())?;
-    tracing::info!(%principal, "console login");
-    Ok(json_response(&json!({ "id": id })))
-}
-
 /// Returns the user's name, role and project, so that the pages can hide actions that the services would
-/// deny.
+/// deny. A token has no `id`.
 pub(crate) async fn describe(session: Session) -> Result {
     let (name, role) = match &*session.principal {
         Principal::Operator { name, role: Role::Admin } => (name, "admin"),
@@ -141,10 +140,8 @@ pub(crate) async fn describe(session: Session) -> Result {
         | Principal::Member { name, .. }
         | Principal::Service { service: name, .. } => (name, "viewer"),
     };
-    Ok(json_response(&json!({ "name": name, "role": role, "project": session.principal.project() })))
-}
-
-pub(crate) async fn log_out(session: Session) -> Result {
-    session.sessions.tokens.take(&session.id);
-    Ok(json_response(&json!({})))
+    let id = session.sessions.authenticator.user(session.caller.token.expose()).map(|user| user.id);
+    Ok(json_response(
+        &json!({ "id": id, "name": name, "role": role, "project": session.principal.project() }),
+    ))
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use axum::{extract::Request, response::IntoResponse as _};
+use axum::{
+    extract::{Extension, Request},
+    response::IntoResponse as _,
+};
 use futures::{SinkExt as _, StreamExt as _};
 use http::{
     StatusCode,
@@ -10,7 +13,6 @@ use http::{
 };
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use photon_runtime::client::BearerToken;
 use plasmavmc_proto::v1::{OpenConsoleRequest, consoles_client::ConsolesClient};
 use serde::Deserialize;
 use tokio::{sync::mpsc, time::timeout};
@@ -28,7 +30,9 @@ use tonic::{Status, service::interceptor::InterceptedService, transport::Channel
 use crate::{
     AppState,
     error::{Result, invalid, parse_query},
+    listener::ClientAddress,
     session::Session,
+    upstream::Caller,
 };
 
 const CONNECTIONS_MAX: usize = 256;
@@ -44,7 +48,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 const PROTOCOL: &str = "photon";
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
-type Client = ConsolesClient<InterceptedService<Channel, BearerToken>>;
+type Client = ConsolesClient<InterceptedService<Channel, Caller>>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -54,11 +58,15 @@ struct Target {
     screen: bool,
 }
 
-pub(crate) async fn open(app: AppState, request: Request) -> Result {
+pub(crate) async fn open(
+    app: AppState,
+    Extension(client): Extension<ClientAddress>,
+    request: Request,
+) -> Result {
     let subprotocols =
         request.headers().get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok()?.split_once(','));
     let (_, session_id) = subprotocols.unwrap_or_default();
-    let session = app.sessions.find(session_id.trim())?;
+    let session = app.sessions.find(session_id.trim(), client)?;
     let key = request.headers().get(SEC_WEBSOCKET_KEY).ok_or_else(|| invalid("expected a WebSocket"))?;
     let accept = derive_accept_key(key.as_bytes());
     let target = parse_query(request.uri())?;
@@ -69,7 +77,7 @@ pub(crate) async fn open(app: AppState, request: Request) -> Result {
     })?;
     let upgrade = hyper::upgrade::on(request);
     let shutdown = app.tasks.shutdown();
-    let client = ConsolesClient::new(app.upstream.channel(&session.token, "plasmavmc").await?);
+    let client = ConsolesClient::new(app.upstream.channel(&session.caller, "plasmavmc").await?);
     app.tasks.spawn("console terminal", async move {
         if let Ok(upgraded) = upgrade.await {
             shutdown.run_until_cancelled(Box::pin(serve(upgraded, client, target, session))).await;

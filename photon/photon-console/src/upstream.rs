@@ -1,6 +1,12 @@
 //! Connections to the services, with failover to the other nodes of the roster.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
@@ -16,8 +22,8 @@ use hyper_util::{
 };
 use parking_lot::Mutex;
 use photon_runtime::{
-    ClientTls, Secret, StartError,
-    client::BearerToken,
+    ClientTls, Secret, StartError, Tls,
+    audit::FORWARDED_FOR,
     errors::chain,
     roster::{Roster, RosterNode},
 };
@@ -30,9 +36,16 @@ use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout},
 };
-use tonic::{Status, service::interceptor::InterceptedService, transport::Channel};
+use tonic::{
+    Status,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
 
-use crate::error::{Result, invalid};
+use crate::{
+    error::{Result, invalid},
+    login::LoginMethod,
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay between connection attempts to successive candidates (RFC 8305 §5).
@@ -42,6 +55,27 @@ const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The API that only voters serve.
 const CLOUD: &str = "cloud";
+const LOG_OUT: &str = "photon.cloud.v1.UserSessions/LogOut";
+
+/// The user for whom a call is made.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) token: Secret,
+    /// The browser's address, for the audit log.
+    pub(crate) address: IpAddr,
+}
+
+impl Interceptor for Caller {
+    fn call(&mut self, mut request: tonic::Request<()>) -> std::result::Result<tonic::Request<()>, Status> {
+        let bearer = format!("Bearer {}", self.token.expose());
+        for (name, value) in [("authorization", bearer), (FORWARDED_FOR, self.address.to_string())] {
+            let value =
+                value.parse().map_err(|_invalid| Status::unauthenticated("the token is malformed"))?;
+            request.metadata_mut().insert(name, value);
+        }
+        Ok(request)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Upstream {
@@ -50,7 +84,7 @@ pub(crate) struct Upstream {
     apis: BTreeMap<String, SocketAddr>,
     roster: Option<PathBuf>,
     address_cache: Mutex<AddressCache>,
-    ca_pem: Vec<u8>,
+    tls: ClientTls,
 }
 
 /// The address selected for each service, and when it was selected.
@@ -60,14 +94,14 @@ impl Upstream {
     pub(crate) fn new(
         apis: &BTreeMap<String, SocketAddr>,
         roster: Option<PathBuf>,
-        ca_pem: &[u8],
+        node_tls: &Tls,
     ) -> std::result::Result<Self, StartError> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem).flatten());
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(node_tls.ca_pem()).flatten());
         let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
-            .with_no_client_auth();
+            .with_client_cert_resolver(node_tls.client_certificate());
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -78,27 +112,36 @@ impl Upstream {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(HttpsConnector::from((tcp, tls)));
-        Ok(Self {
-            http,
-            apis: apis.clone(),
-            roster,
-            address_cache: Mutex::default(),
-            ca_pem: ca_pem.to_owned(),
-        })
+        Ok(Self { http, apis: apis.clone(), roster, address_cache: Mutex::default(), tls: node_tls.client() })
     }
 
     /// Sends a JSON call such as `photon.flashdns.v1.Zones/ListZones` to `node`, or to any node if that is
     /// `None`. Never retries.
-    pub(crate) async fn call(&self, token: &Secret, rpc: &str, node: Option<&str>, body: Bytes) -> Result {
+    pub(crate) async fn call(&self, caller: &Caller, rpc: &str, node: Option<&str>, body: Bytes) -> Result {
         let service = rpc.split('.').nth(1).unwrap_or_default();
         let address = match node {
             Some(node) => self.address_on_node(service, node)?,
             None => self.locate(service).await?,
         };
-        let request = Request::post(format!("https://{address}/{rpc}"))
-            .header(AUTHORIZATION, format!("Bearer {}", token.expose()))
-            .header(CONTENT_TYPE, "application/json");
+        let bearer = format!("Bearer {}", caller.token.expose());
+        let request = json_request(address, rpc, caller.address).header(AUTHORIZATION, bearer);
         self.send(service, request.body(body.into()).map_err(invalid)?).await
+    }
+
+    /// Calls a voter's `Logins` service. Without a token the call has this node's rights, so it must reach no
+    /// other service.
+    pub(crate) async fn call_logins(&self, method: LoginMethod, client: IpAddr, body: Bytes) -> Result {
+        let rpc = format!("photon.login.v1.Logins/{method:?}");
+        // A JSON route passes a header on to its handler only under this prefix.
+        let metadata = format!("grpc-metadata-{FORWARDED_FOR}");
+        let request =
+            json_request(self.locate(CLOUD).await?, &rpc, client).header(metadata, client.to_string());
+        self.send(CLOUD, request.body(body.into()).map_err(invalid)?).await
+    }
+
+    /// Ends a user's session in the whole cloud.
+    pub(crate) async fn log_out(&self, caller: &Caller) -> Result {
+        self.call(caller, LOG_OUT, None, Bytes::from_static(b"{}")).await
     }
 
     pub(crate) async fn send(&self, service: &str, request: Request<Body>) -> Result<Response> {
@@ -113,14 +156,12 @@ impl Upstream {
     /// Opens a new gRPC connection for one client-streaming call.
     pub(crate) async fn channel(
         &self,
-        token: &Secret,
+        caller: &Caller,
         service: &str,
-    ) -> Result<InterceptedService<Channel, BearerToken>> {
-        let token = Some(token.expose().parse().map_err(invalid)?);
-        let tls = ClientTls { ca_pem: Some(self.ca_pem.clone()), identity_pem: None, token };
+    ) -> Result<InterceptedService<Channel, Caller>> {
         let address = self.locate(service).await?;
-        let endpoint = tls.endpoint(&format!("https://{address}")).map_err(invalid)?;
-        Ok(InterceptedService::new(endpoint.connect_lazy(), tls.bearer()))
+        let endpoint = self.tls.endpoint(&format!("https://{address}")).map_err(invalid)?;
+        Ok(InterceptedService::new(endpoint.connect_lazy(), caller.clone()))
     }
 
     /// Returns the service's address on the first node that accepts a connection, preferring the local node.
@@ -166,6 +207,12 @@ impl Upstream {
     fn nodes(&self) -> Vec<RosterNode> {
         self.roster.as_deref().and_then(|file| Roster::read(file).ok()).unwrap_or_default().machines
     }
+}
+
+fn json_request(address: SocketAddr, rpc: &str, client: IpAddr) -> http::request::Builder {
+    Request::post(format!("https://{address}/{rpc}"))
+        .header(CONTENT_TYPE, "application/json")
+        .header(FORWARDED_FOR, client.to_string())
 }
 
 async fn probe(address: SocketAddr, delay: Duration) -> Option<SocketAddr> {

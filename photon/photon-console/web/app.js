@@ -2,16 +2,31 @@
 
 import { loadSession, logIn, logOut, sessionId } from "./lib/http.js";
 import { adoptProject, loadOwnProject, loadProjects } from "./lib/session.js";
-import { ALL_PROJECTS, events, href, isAmong, refresh, route, selectProject, spansProjects, state } from "./lib/state.js";
+import {
+  ALL_PROJECTS,
+  events,
+  href,
+  isAmong,
+  membershipOf,
+  refresh,
+  route,
+  selectProject,
+  spansProjects,
+  state,
+} from "./lib/state.js";
+import { account } from "./pages/account.js";
+import { auditLog } from "./pages/audit.js";
 import { cloudBackups } from "./pages/backups.js";
 import { balancers } from "./pages/balancers.js";
 import { zones } from "./pages/dns.js";
 import { instances } from "./pages/instances.js";
+import { brand, finishOidcLogin, Login } from "./pages/login.js";
 import { networks } from "./pages/networks.js";
 import { overview } from "./pages/overview.js";
 import { projects } from "./pages/projects.js";
 import { search } from "./pages/search.js";
 import { objectStorage } from "./pages/storage.js";
+import { users } from "./pages/users.js";
 import { Dialog } from "./ui/dialog.js";
 import { useLive } from "./ui/live.js";
 import { taskList } from "./ui/tasks.js";
@@ -28,29 +43,33 @@ const SECTIONS = {
   dns: zones,
   backups: cloudBackups,
   projects,
+  users,
+  audit: auditLog,
   search,
+  account,
 };
 
-const brand = () => html`<div class="brand"><img src="logo.svg" alt="" />PhotonCloud</div>`;
+/**
+ * The page of the manual for each section. Others link to the console's own page.
+ * @type {Record<string, string>}
+ */
+const MANUAL_PAGES = {
+  overview: "/manual/operations/problems.html",
+  instances: "/manual/guides/plasmavmc.html",
+  networks: "/manual/guides/prismnet.html",
+  balancers: "/manual/guides/fiberlb.html",
+  storage: "/manual/guides/lightningstor.html",
+  dns: "/manual/guides/dns.html",
+  audit: "/manual/operations/audit.html",
+  backups: "/manual/operations/backup.html",
+  projects: "/manual/guides/projects.html",
+  users: "/manual/guides/users.html",
+  account: "/manual/guides/users.html",
+};
 
-function Login() {
-  /** @param {Event & {target: HTMLFormElement}} event */
-  function submit(event) {
-    event.preventDefault();
-    logIn({ token: event.target.token.value });
-  }
-  return html`<main class="login"><form class="card" onSubmit=${submit}>
-    ${brand()}
-    <h1>Log in</h1>
-    <p>Run <code>photon console</code> for a login link, or paste a token.</p>
-    <div class="field">
-      <label for="token">Token</label>
-      <input id="token" type="password" required autofocus autocomplete="current-password" aria-describedby="notice" />
-      <small id="notice" class="error" role="alert">${state.notice}</small>
-    </div>
-    <button class="primary">Log in</button>
-  </form></main>`;
-}
+/** @param {string} section */
+const manualLink = (section) =>
+  html`<a href=${MANUAL_PAGES[section] ?? "/manual/guides/console.html"} target="_blank">${icon("book-open")}Manual</a>`;
 
 function ProjectPicker() {
   const { data, error } = useLive(loadProjects);
@@ -71,6 +90,23 @@ function ProjectPicker() {
 function OwnProject() {
   useLive(loadOwnProject);
   return html`<span>Project <b>${state.project}</b></span>`;
+}
+
+function MembershipPicker() {
+  /** @param {{target: HTMLInputElement}} event */
+  const change = ({ target }) => selectProject(target.value);
+  const names = new Set([...(state.user?.memberships ?? []).map(({ name }) => name), state.project]);
+  return html`<label for="project">Project</label><select id="project" value=${state.project} onChange=${change}>
+    ${[...names].map((name) => html`<option key=${name}>${name}</option>`)}
+  </select>`;
+}
+
+/** Links to the account, and follows changes of the user's roles. */
+function UserLink() {
+  useLive(loadSession);
+  const hasRole = spansProjects() || membershipOf(state.project);
+  const role = spansProjects() ? "operator" : state.user?.role;
+  return html`<span class="user">${link(html`<b>${state.user?.name}</b>`, "account")}${hasRole && ` · ${role}`}</span>`;
 }
 
 function SearchForm() {
@@ -101,13 +137,19 @@ function foreignProject(project) {
   </div>`;
 }
 
+const missingRole = () => html`<div class="banner warn" role="alert">
+  <strong>${state.project ? `You have no role in project ${state.project}` : "You have no role yet"}</strong>
+  <p>Ask an operator for one${state.user?.memberships?.length ? ", or select another project" : ""}.</p>
+</div>`;
+
 /** @type {(props: {id: string}) => Content} */
 function SectionPage({ id }) {
   const [crash] = useErrorBoundary(reportError);
   if (crash) return html`<p class="banner bad" role="alert">This page failed: ${crash.message}</p>`;
   const { title, tabs, details = {} } = SECTIONS[id];
   const { page, parameters } = route();
-  if (parameters.project !== state.project) return foreignProject(parameters.project);
+  if (state.user?.memberships && !membershipOf(state.project) && id !== "account") return missingRole();
+  if ((parameters.project ?? "") !== state.project) return foreignProject(parameters.project);
   if (Object.hasOwn(details, page)) {
     return html`<div>${link(`← ${title}`, id)}</div><${details[page]} id=${parameters.id} prefix=${parameters.prefix} />`;
   }
@@ -120,7 +162,9 @@ function SectionPage({ id }) {
 
 function Frame() {
   const [isMenuOpen, setMenuOpen] = useState(false);
-  const allowed = Object.keys(SECTIONS).filter((name) => isAmong(SECTIONS[name].audience));
+  const allowed = Object.keys(SECTIONS).filter(
+    (name) => isAmong(SECTIONS[name].audience) && (name !== "account" || state.user?.id),
+  );
   const visible = allowed.filter((name) => !SECTIONS[name].isHidden);
   const { section, parameters } = route();
   const id = allowed.includes(section) ? section : allowed[0];
@@ -134,13 +178,13 @@ function Frame() {
     <header class="topbar">
       <button class="unseen" onClick=${() => document.querySelector("main")?.focus()}>Skip to content</button>
       <button class="menu" aria-label="Menu" aria-expanded=${isMenuOpen} onClick=${() => setMenuOpen(!isMenuOpen)}>${icon("menu")}</button>
-      <${spansProjects() ? ProjectPicker : OwnProject} />
+      <${spansProjects() ? ProjectPicker : state.user?.memberships ? MembershipPicker : OwnProject} />
       <${SearchForm} />
-      <span class="user"><b>${state.user?.name}</b> · ${state.user?.role}</span>
+      ${state.user?.id ? html`<${UserLink} />` : html`<span class="user"><b>${state.user?.name}</b> · ${state.user?.role}</span>`}
       <button aria-label="Switch theme" title="Switch theme" onClick=${toggleTheme}>${icon("sun-moon")}</button>
       <button aria-label="Log out" title="Log out" onClick=${logOut}>${icon("log-out")}</button>
     </header>
-    <nav class="sidebar ${isMenuOpen && "open"}" aria-label="Sections">${brand()}${visible.map(entry)}</nav>
+    <nav class="sidebar ${isMenuOpen && "open"}" aria-label="Sections">${brand()}${visible.map(entry)}${manualLink(id)}</nav>
     <main class="stack" tabindex="-1"><${SectionPage} key=${[state.project, id, parameters.id].join()} id=${id} /></main>
     ${taskList()}
     ${state.action && html`<${Dialog} key=${state.action} action=${state.action} />`}
@@ -156,6 +200,7 @@ function draw() {
 }
 
 async function navigate() {
+  await finishOidcLogin();
   const { section, parameters } = route();
   if (section === "login") {
     history.replaceState(null, "", "#/");

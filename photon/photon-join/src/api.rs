@@ -1,13 +1,18 @@
-//! The control API for projects, tokens and nodes: authorization and helpers shared by its handlers.
+//! The control API for projects, users, tokens and nodes: authorization and helpers shared by its handlers.
 
 mod backups;
 mod diagnosis;
 mod load;
+mod logins;
 mod nodes;
 mod notifications;
 mod problems;
 mod projects;
+mod roles;
+mod sessions;
+mod single_sign_on;
 mod tokens;
+mod users;
 
 use std::{
     path::PathBuf,
@@ -21,15 +26,25 @@ use photon_join_proto::{
     cloud::{
         Outcome, backups_server::BackupsServer, nodes_server::NodesServer,
         notifications_server::NotificationsServer, problems_server::ProblemsServer,
-        projects_server::ProjectsServer, tokens_server::TokensServer,
+        projects_server::ProjectsServer, single_sign_on_server::SingleSignOnServer,
+        token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
+        user_sessions_server::UserSessionsServer, users_server::UsersServer,
     },
 };
-use photon_projects::{EditError, Editor};
-use photon_runtime::{Action, Authenticator, GrpcServer, Resource, authorize, errors::chain, principal};
+use photon_projects::{EditError, Editor, Projects};
+use photon_runtime::{
+    Action, Authenticator, Context, GrpcServer, Resource, Token, audit::AuditLog, authorize, errors::chain,
+    principal,
+};
 use tokio::{runtime::Handle, sync::Semaphore, task::spawn_blocking};
 use tonic::{Code, Request, Response, Status};
 
-use crate::{CONTEXT_FILE, JoinConfig, control::Control, records::Records};
+use self::logins::LoginApi;
+use crate::{
+    CONTEXT_FILE, JoinConfig,
+    control::{Control, identity::Identity},
+    records::Records,
+};
 
 const COMMANDS_MAX: usize = 8;
 /// Calls that may outlast the server's request timeout.
@@ -54,6 +69,9 @@ pub(crate) struct Api {
     pki: PathBuf,
     /// Accepts only the operator tokens in the tokens file.
     operators: Authenticator,
+    /// Resolves the sessions of users.
+    projects: Projects,
+    audit_log: AuditLog,
     commands: Arc<Semaphore>,
     config_dir: PathBuf,
     diagnosis: Arc<diagnosis::Cache>,
@@ -66,15 +84,18 @@ impl Api {
         records: Option<Records>,
         control: Option<Control>,
         config: &JoinConfig,
-        operators: Authenticator,
+        projects: Projects,
         console: Result<Console, String>,
+        context: &Context,
     ) -> Self {
         Self {
             records,
             control,
             pki: config.credentials.clone(),
             config_dir: config.config_dir.clone(),
-            operators,
+            operators: context.authenticator.clone(),
+            projects,
+            audit_log: context.audit.clone(),
             commands: Arc::new(Semaphore::new(COMMANDS_MAX)),
             diagnosis: Arc::default(),
             console,
@@ -90,27 +111,50 @@ impl Api {
             .service(ProblemsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(NotificationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(TokensServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(TokenLifetimesServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(UsersServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(UserSessionsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(SingleSignOnServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }
 
-    fn is_operator<T>(&self, request: &Request<T>) -> bool {
+    /// The service that starts sessions. It needs no principal, so the join port serves it too.
+    pub(crate) fn logins(&self) -> photon_join_proto::login::logins_server::LoginsServer<LoginApi> {
+        LoginApi::service(self.identity().ok().cloned(), self.audit_log.clone())
+    }
+
+    fn has_file_token<T>(&self, request: &Request<T>) -> bool {
         bearer_token(request).is_some_and(|token| self.operators.identify(token).is_ok())
     }
 
-    /// Authorizes a request and returns its message. Like FlareDB, accepts only operator tokens: a token
+    fn is_operator<T>(&self, request: &Request<T>) -> bool {
+        let session = || self.projects.session(&credential_sha256(request)?);
+        self.has_file_token(request) || session().is_some_and(|(_, roles)| roles.is_operator)
+    }
+
+    /// Authorizes a request and returns its message. Accepts the tokens file and operator users. A token
     /// stored in the cloud's records must not mint other tokens or obtain the CA key through a join.
     fn authorize_operator<T>(&self, request: Request<T>, action: Action) -> Result<T, Status> {
         authorize(principal(&request)?, action, &Resource::Cluster)?;
         match self.is_operator(&request) {
             true => self.records().map(|_| request.into_inner()),
-            false => {
-                Err(Status::permission_denied("this needs an operator's token, such as pki/admin.token"))
-            }
+            false => Err(Status::permission_denied(
+                "this needs an operator's token, such as pki/admin.token, or a user who is an operator",
+            )),
         }
     }
 
     fn records(&self) -> Result<&Records, Status> {
         self.records.as_ref().ok_or_else(not_a_voter)
+    }
+
+    fn editor(&self) -> Result<&Editor, Status> {
+        Ok(&self.records()?.editor)
+    }
+
+    fn identity(&self) -> Result<&Identity, Status> {
+        Ok(&self.control()?.identity)
     }
 
     fn control(&self) -> Result<&Control, Status> {
@@ -176,7 +220,20 @@ fn bearer_token<T>(request: &Request<T>) -> Option<&str> {
     Some(token.trim())
 }
 
-fn edit_error_status(error: &EditError) -> Status {
+/// Returns the hash under which the caller's token or session is stored.
+fn credential_sha256<T>(request: &Request<T>) -> Option<String> {
+    let (secret, _scope) = photon_runtime::token::split_scope(bearer_token(request)?);
+    Some(secret.parse::<Token>().ok()?.sha256_hex())
+}
+
+fn require_field(field: &str, value: &str) -> Result<(), Status> {
+    if value.is_empty() {
+        return Err(Status::invalid_argument(format!("{field}: this field is required")));
+    }
+    Ok(())
+}
+
+pub(crate) fn edit_error_status(error: &EditError) -> Status {
     let code = match error {
         EditError::Invalid { .. } => Code::InvalidArgument,
         EditError::Taken { .. } => Code::AlreadyExists,

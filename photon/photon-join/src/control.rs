@@ -4,6 +4,7 @@
 //! the process, on which the node's certificates depend.
 
 pub(crate) mod backups;
+pub(crate) mod identity;
 pub(crate) mod maintenance;
 mod notifications;
 pub(crate) mod problems;
@@ -11,7 +12,7 @@ pub(crate) mod problems;
 use std::{sync::Arc, time::Duration};
 
 use metadata_store::{Credentials, LazyStore, MetadataStore, Namespace};
-use photon_projects::credentials;
+use photon_projects::{Editor, credentials};
 use photon_runtime::{Context, StartError, errors::chain};
 use tokio::time::sleep;
 
@@ -28,14 +29,16 @@ const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct Control {
     pub(crate) backups: backups::Backups,
+    pub(crate) identity: identity::Identity,
     pub(crate) notifications: notifications::Notifications,
     pub(crate) problems: problems::Monitor,
 }
 
 impl Control {
     /// Starts the background tasks, without waiting for the store.
-    pub(crate) fn start(config: &Config, context: &Context) -> Result<Self, StartError> {
-        let store = open_store(config, context)?;
+    pub(crate) fn start(editor: Editor, config: &Config, context: &Context) -> Result<Self, StartError> {
+        let store = open_store(NAMESPACE, config, context)?;
+        let identity = identity::Identity::start(editor, Arc::clone(&store), config, context)?;
         let state_dir = config.join.state_dir();
         let node = if config.join.name.is_empty() { STANDALONE_NODE } else { &config.join.name };
         let backups = backups::Backups::start(Arc::clone(&store), &config.join, &state_dir, node, context);
@@ -47,7 +50,7 @@ impl Control {
             problems.rounds(),
             context,
         );
-        Ok(Self { backups, notifications, problems })
+        Ok(Self { backups, identity, notifications, problems })
     }
 }
 
@@ -57,9 +60,13 @@ impl std::fmt::Debug for Control {
     }
 }
 
-/// Opens or creates the namespace in the background. It uses the operator's token, so that no service
+/// Opens or creates a namespace in the background. It uses the operator's token, so that no service
 /// certificate needs access.
-fn open_store(config: &Config, context: &Context) -> Result<Arc<dyn MetadataStore>, StartError> {
+fn open_store(
+    namespace: Namespace,
+    config: &Config,
+    context: &Context,
+) -> Result<Arc<dyn MetadataStore>, StartError> {
     let token = CredentialStore::new(&config.join.credentials).read_text("admin.token")?;
     let credentials = Credentials { token: Some(token.trim().to_owned()), ..credentials(context) };
     let mut metadata = config.metadata.clone();
@@ -68,8 +75,8 @@ fn open_store(config: &Config, context: &Context) -> Result<Arc<dyn MetadataStor
     let store = LazyStore::default();
     let handle = Arc::new(store.clone());
     let open = async move {
-        while let Err(error) = store.open(&metadata, NAMESPACE, &credentials, |_| ()).await {
-            tracing::warn!(error = %chain(&error), "cannot open the control namespace");
+        while let Err(error) = store.open(&metadata, namespace, &credentials, |_| ()).await {
+            tracing::warn!(error = %chain(&error), "cannot open the {} namespace", namespace.name);
             sleep(OPEN_RETRY_INTERVAL).await;
         }
     };

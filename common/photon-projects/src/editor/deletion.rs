@@ -1,9 +1,9 @@
-//! Deletes projects together with their tokens.
+//! Deletes projects together with their tokens and roles.
 
 use super::{Change, Editor, PROJECTS, TOKENS, retry_on_conflict};
 use crate::{
     EditError, Project,
-    records::{self, CountRecord, TokenRecord},
+    records::{self, CountRecord, StoredToken, TokenRecord},
 };
 
 /// Deleting a token takes two writes, and the database accepts 1,024 writes per commit.
@@ -17,13 +17,14 @@ impl Editor {
         Ok((Project::new(&id, record), tokens))
     }
 
-    /// Deletes a project with its tokens and domain grants. The name can then be reused.
+    /// Deletes a project with its tokens, roles and domain grants. The name can then be reused.
     ///
     /// The caller must first close the project in every service that stores project resources, because this
     /// commit cannot check their records.
     pub async fn delete_project(&self, id_or_name: &str) -> Result<(), EditError> {
         // Resolve the id once: another client could delete the project and reuse its name meanwhile.
         let id = self.read_mutable_project(id_or_name).await?.0;
+        self.revoke_project_roles(&id).await?;
         while !retry_on_conflict(async || self.delete_batch(&id).await).await? {}
         Ok(())
     }
@@ -59,7 +60,7 @@ impl Editor {
     async fn project_tokens(&self, id: &str) -> Result<Vec<(String, TokenRecord)>, EditError> {
         let mut tokens = Vec::new();
         for record in self.scan_all(records::TOKENS).await? {
-            let token: TokenRecord = record.decode()?;
+            let token = StoredToken::decode(&record)?.token;
             if token.grant.project() == Some(id) {
                 tokens.push((record.key, token));
             }

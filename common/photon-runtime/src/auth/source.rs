@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::principal::Principal;
+use crate::principal::{Principal, UserRef};
 
 /// Resolves tokens that are not in the tokens file. A service provides it at startup
 /// ([`Started::tokens`](crate::Started::tokens)).
@@ -13,6 +13,19 @@ pub trait TokenSource: fmt::Debug + Send + Sync {
     /// # Errors
     /// [`TokensUnread`] if the tokens are not loaded yet.
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread>;
+
+    /// Like [`Self::owner`], for a session that selects a project by its name or ID.
+    ///
+    /// # Errors
+    /// [`TokensUnread`] if the sessions are not loaded yet.
+    fn scoped_owner(&self, _sha256_hex: &str, _project: &str) -> Result<Option<Principal>, TokensUnread> {
+        Ok(None)
+    }
+
+    /// Returns the user if the hash is that of a valid session. It must use in-memory data.
+    fn user(&self, _sha256_hex: &str) -> Option<UserRef> {
+        None
+    }
 }
 
 /// The tokens are not loaded yet: the process has just started, or the database has been unavailable since

@@ -48,6 +48,13 @@ impl Tokens {
         text.parse().map_err(|problem: String| ConfigError::file(KEY, path, problem.trim_end(), None))
     }
 
+    pub(super) fn has_name(&self, token_name: &str) -> bool {
+        self.0.iter().any(|entry| match entry.principal.as_ref() {
+            Principal::Operator { name, .. } => name.eq_ignore_ascii_case(token_name),
+            Principal::Service { .. } | Principal::Member { .. } => false,
+        })
+    }
+
     /// Returns the token's principal.
     pub(super) fn find(&self, token: &str) -> Option<Arc<Principal>> {
         let digest = digest(token);

@@ -31,7 +31,7 @@ use super::{
     records::{Records, edit, forget_pending_uploads, last_segment, read},
     replication,
     transfer::{Destinations, Transfer},
-    zones,
+    users, zones,
 };
 use crate::{
     backup::{
@@ -45,8 +45,9 @@ use crate::{
 };
 
 /// Keys and key prefixes whose current records are preserved, in addition to the nodes' [`REPORTS`].
-const INFRASTRUCTURE: [&str; 10] = [
+const INFRASTRUCTURE: [&str; 11] = [
     "/control/",
+    photon_projects::users::PREFIX,
     "/photon/machines/",
     "/photon/join-tokens/",
     "/photon/counts/joined",
@@ -122,6 +123,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
             // Fenced records cannot be read, but accept no revocation either.
             drop(timeout(REFRESH_TIMEOUT, Box::pin(credentials.refresh(&live))).await);
         }
+        drop(timeout(REFRESH_TIMEOUT, Box::pin(users::refresh(&mut journal.infrastructure, &live))).await);
         Journal { destinations: Some(destinations.clone()), ..journal }
     } else {
         Box::pin(save_current(&source, &cloud, &backup.passphrase)).await?;

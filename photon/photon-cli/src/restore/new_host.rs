@@ -15,7 +15,7 @@ use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, SINGLE_NODE_NAME, START_HINT, Source, backends, gaps,
     in_place, nodes, objects,
     records::{self, Records},
-    replication, transfer, zones,
+    replication, transfer, users, zones,
 };
 use crate::{
     backup::{
@@ -32,7 +32,8 @@ use crate::{
 const STALE_PREFIXES: [&str; 2] = ["/control/problems/", "/control/maintenance/"];
 const UNCHECKED_OBJECTS: &str =
     " The objects on its old disks are not checked; once it runs: photon storage doctor";
-const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup.";
+const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup. Users, their roles \
+                                and their passwords are as in the backup, and all their sessions have ended.";
 
 pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restore) -> Result<()> {
     let Archive { manifest, flaredb, chainfire } = &backup.archive;
@@ -94,6 +95,7 @@ async fn prepare_records(source: &Source<'_>, cloud: &Cloud<'_>) -> Result<()> {
     for prefix in STALE_PREFIXES {
         records::edit(cloud.stores, prefix, Records::clear).await?;
     }
+    users::end_sessions(cloud.stores).await?;
     backup::cloud::after_rebuild(cloud.stores).await?;
     zones::prepare(cloud.stores, None, source.archive.manifest.created_unix_ms).await?;
     objects::prepare(source, cloud).await

@@ -1,13 +1,13 @@
 // Clients of the services' JSON APIs.
 
 import { ApiError, send } from "./http.js";
-import { requestProject, showsAllProjects } from "./state.js";
+import { currentProject, requestProject, showsAllProjects } from "./state.js";
 
 export const ROWS_MAX = 20_000;
 /** For the few requests of a project-scoped service that have no `project` field. */
 export const UNSCOPED = { project: undefined };
 
-/** @typedef {RequestInit & {node?: string}} CallOptions `node` sends the call to the process on that node. */
+/** @typedef {import("./http.js").SendOptions & {node?: string}} CallOptions `node` sends the call to the process on that node. */
 
 /** @template {Calls} C */
 class Client {
@@ -24,9 +24,14 @@ class Client {
   #post(rpc, request, { node, ...options } = {}) {
     // The service would apply the call to the default project.
     if (this.isScoped && showsAllProjects() && !("project" in request)) throw new ApiError({ message: "Select a project." });
-    const body = JSON.stringify({ ...this.#scope(), ...request });
+    /** @type {{project?: string}} */
+    const message = { ...this.#scope(), ...request };
     const query = node ? `?${new URLSearchParams({ node })}` : "";
-    return send(`/api/photon.${this.service}.v1.${rpc}${query}`, { body, ...options });
+    return send(`/api/photon.${this.service}.v1.${rpc}${query}`, {
+      body: JSON.stringify(message),
+      project: message.project,
+      ...options,
+    });
   }
 
   #scope() {
@@ -44,11 +49,12 @@ class Client {
    */
   async list(rpc, request) {
     const scoped = { ...this.#scope(), ...request };
+    const project = Reflect.get(scoped, "project") || currentProject();
     const rows = [];
     let page_token;
     do {
       /** @type {{next_page_token?: string}} */
-      const page = await (await this.#post(rpc, { ...scoped, page_token })).json();
+      const page = await (await this.#post(rpc, { ...scoped, page_token }, { project })).json();
       rows.push(...(Object.values(page).find(Array.isArray) ?? []));
       page_token = page.next_page_token;
     } while (page_token && rows.length < ROWS_MAX);

@@ -1,6 +1,6 @@
 // Requests to the console's server, and the session that they carry.
 
-import { state, update } from "./state.js";
+import { currentProject, membershipOf, NO_PROJECT, state, update } from "./state.js";
 
 const TIMEOUT_MS = 40_000;
 
@@ -35,7 +35,12 @@ export const asApiError = (error) =>
     ? error
     : new ApiError({ code: "unknown", message: error instanceof Error ? error.message : String(error) });
 
-export const sessionId = () => localStorage.getItem("session") ?? "";
+/** Returns this browser's credential. That of a user names the project in which the request acts. */
+export function sessionId(project = currentProject()) {
+  const id = localStorage.getItem("session") ?? "";
+  return id && state.user?.memberships ? `${id}.${membershipOf(project)?.id ?? NO_PROJECT}` : id;
+}
+
 const unreachable = () => new ApiError({ code: "unavailable", message: "The request got no answer, so its outcome is unknown." });
 
 /** @type {(text: string) => Element} */
@@ -53,18 +58,30 @@ export function parseError(status, body) {
   return new ApiError({ code: xmlText(xml, "Code"), message: xmlText(xml, "Message") || `HTTP status ${status}` });
 }
 
-/** @type {(url: string, options?: RequestInit) => Promise<Response>} */
-export async function send(url, options = {}) {
-  const headers = { authorization: `Bearer ${sessionId()}`, ...options.headers };
+/** @typedef {RequestInit & {project?: string}} SendOptions `project` selects a user's role. Default: the URL's. */
+
+/** @type {(url: string, project?: string) => string} */
+const authorization = (url, project) =>
+  `Bearer ${sessionId(project || new URL(url, location.origin).searchParams.get("project") || undefined)}`;
+
+/** @type {(url: string, options?: SendOptions) => Promise<Response>} */
+async function fetchOrThrow(url, { project, ...options } = {}) {
+  const headers = { authorization: authorization(url, project), ...options.headers };
   const signal = scopeSignal ?? AbortSignal.timeout(TIMEOUT_MS);
   const response = await fetch(url, { method: "POST", signal, ...options, headers }).catch(() => {
     throw unreachable();
   });
-  if (response.ok) return response;
-  // One service may not know a new token yet, so the console's server decides whether the session is over.
-  if (response.status === 401 && url !== "/session") await loadSession();
-  throw parseError(response.status, await response.text());
+  if (!response.ok) throw parseError(response.status, await response.text());
+  return response;
 }
+
+/** @type {(url: string, options?: SendOptions) => Promise<Response>} */
+export const send = (url, options) =>
+  fetchOrThrow(url, options).catch(async (error) => {
+    // One service may not know a new token yet, so the console's server decides whether the session is over.
+    if (error.code === "unauthenticated") await loadSession();
+    throw error;
+  });
 
 /**
  * Sends a file with progress, which `fetch` cannot report. Returns the ETag.
@@ -74,7 +91,7 @@ export function upload(method, url, body, task, progress) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open(method, url);
-    request.setRequestHeader("authorization", `Bearer ${sessionId()}`);
+    request.setRequestHeader("authorization", authorization(url));
     request.upload.onprogress = (event) => progress(event.loaded);
     request.onerror = () => reject(unreachable());
     request.onabort = () => reject(new Error("The upload was cancelled."));
@@ -87,32 +104,78 @@ export function upload(method, url, body, task, progress) {
   });
 }
 
+/**
+ * Returns who is logged in. A user who has several roles in a project gets the highest.
+ * @returns {Promise<import("./state.js").Identity>}
+ */
+async function fetchIdentity() {
+  const identity = await (await fetchOrThrow("/session", { method: "GET" })).json();
+  if (!identity.id) return identity;
+  if (!identity.project) return { ...identity, isOperator: true };
+  /** @type {Cloud.User} */
+  const { roles } = await (await fetchOrThrow("/api/photon.cloud.v1.UserSessions/GetCurrentUser", { body: "{}" })).json();
+  const memberships = new Map();
+  for (const { project_id: id, project_name: name, role } of roles) {
+    if (id && memberships.get(id)?.role !== "editor") memberships.set(id, { id, name, role });
+  }
+  return { ...identity, memberships: [...memberships.values()].sort((a, b) => a.name.localeCompare(b.name)) };
+}
+
+/**
+ * What does not depend on the selected project.
+ * @param {import("./state.js").Identity} [identity]
+ */
+const fingerprint = (identity) =>
+  JSON.stringify([identity?.id, identity?.name, identity?.memberships ?? [identity?.role, identity?.project]]);
+
 export async function loadSession() {
   try {
-    const user = await (await send("/session", { method: "GET" })).json();
-    const isSameUser = ["name", "role", "project"].every((key) => user[key] === Reflect.get(state.user ?? {}, key));
-    if (!isSameUser) update({ user, project: "", projectNames: new Map() });
+    const user = await fetchIdentity();
+    if (fingerprint(user) === fingerprint(state.user)) return;
+    update({ user, project: "", notice: "", projectNames: new Map(user.memberships?.map(({ id, name }) => [id, name])) });
   } catch (error) {
-    if (asApiError(error).code === "unauthenticated") forgetSession("Your session has ended. Log in again.");
-    else update({ notice: asApiError(error).message });
+    const { code, message } = asApiError(error);
+    // A voter may not know a new session yet, but the console's server does.
+    const hasEnded =
+      code === "unauthenticated" && !(await fetchOrThrow("/session", { method: "GET" }).then(Boolean, () => false));
+    if (hasEnded) forgetSession("Your session has ended. Log in again.");
+    else update({ notice: message });
   }
 }
 
-/** @param {{token: string} | {code: string}} credential */
-export async function logIn(credential) {
+/** @type {(method: string, request: object) => Promise<Values>} */
+export const callLogins = async (method, request) =>
+  (await fetchOrThrow(`/login/${method}`, { body: JSON.stringify(request) })).json();
+
+/** @param {Promise<string>} newSession */
+async function adoptSession(newSession) {
   try {
-    const { id } = await (await send("/session", { body: JSON.stringify(credential) })).json();
-    localStorage.setItem("session", id);
+    localStorage.setItem("session", await newSession);
     await loadSession();
   } catch (error) {
     update({ notice: asApiError(error).message });
   }
 }
 
+/** @param {{token: string} | {code: string}} credential */
+export const logIn = (credential) =>
+  adoptSession(
+    fetchOrThrow("/session", { body: JSON.stringify(credential) }).then(async (response) => (await response.json()).id),
+  );
+
+/** @type {(method: "LogIn" | "LogInWithOidc", request: object) => Promise<void>} */
+export const logInAsUser = (method, request) =>
+  adoptSession(callLogins(method, { ...request, client: navigator.userAgent }).then(({ token }) => token));
+
 export async function logOut() {
   // The next user may belong to another project.
   history.replaceState(null, "", "#/");
-  await send("/session", { method: "DELETE" }).finally(() => forgetSession(""));
+  const warning = await fetchOrThrow("/session", { method: "DELETE" }).then(
+    () => "",
+    ({ code, message }) =>
+      code === "unauthenticated" ? "" : `This browser is logged out, but the session may remain: ${message}`,
+  );
+  forgetSession(warning);
 }
 
 /** @param {string} notice */

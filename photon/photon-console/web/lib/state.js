@@ -2,12 +2,22 @@
 
 /** Selects all projects in place of a name. */
 export const ALL_PROJECTS = "*";
+/** Stands for a project in which the user has no role. No project has this ID. */
+export const NO_PROJECT = "0".repeat(32);
+
+/**
+ * @typedef {{id: string, name: string, role: string}} Membership A project, and the user's role in it.
+ * @typedef {object} Identity
+ * @property {string | null} id Of a user. A token has none.
+ * @property {string} name
+ * @property {string} role In the selected project.
+ * @property {string | null} project The ID of a member's project.
+ * @property {boolean} [isOperator]
+ * @property {Membership[]} [memberships] Of a user who is not an operator.
+ */
 
 export const state = {
-  /**
-   * `project` is the ID of a member's project.
-   * @type {{name: string, role: string, project: string | null, isOperator?: boolean} | undefined}
-   */
+  /** @type {Identity | undefined} */
   user: undefined,
   /** The name of the selected project, or a member's own. Its ID stands in for a name that is not known. */
   project: "",
@@ -53,8 +63,11 @@ let scope;
 /** The project of the requests, commands and links that are being built. */
 export const currentProject = () => scope ?? state.project;
 export const showsAllProjects = () => currentProject() === ALL_PROJECTS;
-/** The project as requests name it. It is empty for all projects, and for a member, whose token implies it. */
-export const requestProject = () => (spansProjects() && !showsAllProjects() ? currentProject() : "");
+/** The project as requests name it. It is empty for all projects, and for a member's token, which implies it. */
+export const requestProject = () => ((spansProjects() || state.user?.memberships) && !showsAllProjects() ? currentProject() : "");
+
+/** @param {string} project A name or ID. */
+export const membershipOf = (project) => state.user?.memberships?.find(({ id, name }) => project === name || project === id);
 
 /**
  * Makes `project` the current one until `work` returns or first awaits.

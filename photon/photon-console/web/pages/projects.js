@@ -1,13 +1,13 @@
 // Projects, tokens and quotas.
 
 import { cloud, nameLookup, nameOf } from "../lib/api.js";
-import { photon } from "../lib/command.js";
+import { photon, unit } from "../lib/command.js";
 import { requestProject, selectProject, state } from "../lib/state.js";
 import { deletion } from "../ui/dialog.js";
 import { NAME } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { liveTable, table } from "../ui/table.js";
-import { mono, secrets, time } from "../ui/widgets.js";
+import { badge, mono, secrets, time } from "../ui/widgets.js";
 import { Quotas } from "./projects/quotas.js";
 
 /** @type {Action} */
@@ -37,7 +37,7 @@ const projectActions = ({ id, name: current }) => [
       await cloud.call("Projects/DeleteProject", { project: id });
       if (state.project === current) selectProject("default");
     },
-    { text: "The project must be empty. Its tokens are revoked." },
+    { text: "The project must be empty. Its tokens and roles are revoked." },
   ),
 ];
 
@@ -63,25 +63,37 @@ const createToken = () => ({
       options: cloud.names("Projects/ListProjects"),
       when: ({ role }) => role !== "admin",
     },
+    { name: "days", label: "Expires in days", type: "number", hint: "Default: never.", errors: /^lifetime_s/ },
   ],
-  command: ({ name, ...flags }) => photon("token create", [name], flags),
-  run: ({ name, role, project }) => cloud.call("Tokens/CreateToken", { name, role, project }),
+  command: ({ name, days, ...flags }) => photon("token create", [name], { ...flags, "expires-in": unit(days, "d") }),
+  run: ({ name, role, project, days }) =>
+    days === undefined
+      ? cloud.call("Tokens/CreateToken", { name, role, project })
+      : cloud.call("TokenLifetimes/CreateExpiringToken", { name, role, project, lifetime_s: days * 86_400 }),
   result: ({ token }) => secrets({ Token: token }),
 });
 
+/** @param {Cloud.TokenDetails} token */
+function expiry({ expires_unix_ms }) {
+  if (!Number(expires_unix_ms)) return "never";
+  return Number(expires_unix_ms) <= Date.now() ? badge("expired", "bad") : time(expires_unix_ms);
+}
+
 const Tokens = () =>
   live(
-    () => Promise.all([cloud.list("Tokens/ListTokens"), cloud.list("Projects/ListProjects").then(nameLookup)]),
+    () => Promise.all([cloud.list("TokenLifetimes/ListTokenDetails"), cloud.list("Projects/ListProjects").then(nameLookup)]),
     ([rows, projectName]) =>
       table(rows, {
         noun: "tokens",
-        empty: "Create a token for each person or program. It works in the console, the CLI and the APIs.",
+        empty: "Create a token for each program. People log in as users.",
         actions: [createToken()],
         columns: {
           Name: nameOf,
           Role: (row) => row.role,
           Project: (row) => projectName(row.project_id) || "all",
           Created: (row) => time(row.created_unix_ms),
+          Expires: expiry,
+          "Last used": (row) => time(row.last_used_unix_ms),
         },
         rowActions: ({ name, project_id }) => [
           deletion(

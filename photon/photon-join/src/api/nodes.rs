@@ -24,7 +24,7 @@ impl Nodes for Api {
             joined_unix_ms,
         };
         let nodes = records.iter().cloned().map(to_proto).collect();
-        Ok(Response::new(cloud::ListNodesResponse { nodes, is_operator: self.is_operator(&request) }))
+        Ok(Response::new(cloud::ListNodesResponse { nodes, is_operator: self.has_file_token(&request) }))
     }
 
     async fn inspect_node(&self, request: Request<cloud::Empty>) -> Reply<cloud::Inspection> {

@@ -1,0 +1,253 @@
+//! `photon user`: the people who log in. Its submodules have `photon role`, `session` and `oidc`.
+
+pub(crate) mod oidc;
+pub(crate) mod role;
+pub(crate) mod session;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::Subcommand;
+use photon_join::cloud::{
+    self, ChangePasswordRequest, CreateUserRequest, ListUsersRequest, ResetPasswordRequest, UserRequest,
+    UserWithPassword, user_sessions_client::UserSessionsClient, users_client::UsersClient,
+};
+use photon_runtime::operator::{NonInteractive, confirm};
+use serde::Serialize;
+use tonic::Request;
+
+use self::role::Grant;
+use crate::{
+    backup::format_time,
+    connect::{AuthChannel, nodes, request},
+    context::{self, Context},
+    login::{self, password},
+    outcome::report,
+    output::{Output, Row, line, remark},
+    service::collect_pages,
+};
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  photon user create ada@example.org
+  photon role grant editor --user ada@example.org --project shop
+  photon user list
+  photon user disable ada@example.org
+  photon user change-password";
+/// Users and groups may each have a hundred roles.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a user, and print a random password once. Give the user roles with `photon role grant`.
+    Create {
+        /// Login name, such as an email address. Case is ignored.
+        name: String,
+        /// Read the password from the terminal or stdin instead.
+        #[arg(long)]
+        ask_password: bool,
+    },
+    /// List users with their roles.
+    List,
+    /// End a user's sessions and refuse further logins.
+    Disable {
+        /// User name or ID.
+        user: String,
+    },
+    /// Let a disabled user log in again.
+    Enable {
+        /// User name or ID.
+        user: String,
+    },
+    /// Delete a user. A user of the OIDC provider comes back at the next login; disable the user instead.
+    Delete {
+        /// User name or ID.
+        user: String,
+        /// Skip confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Give a user a new random password, print it once, and end the user's sessions.
+    ResetPassword {
+        /// User name or ID.
+        user: String,
+        /// Read the password from the terminal or stdin instead.
+        #[arg(long)]
+        ask_password: bool,
+    },
+    /// Change your own password, and end your other sessions. Without a terminal, stdin has the current and
+    /// the new password on one line each.
+    ChangePassword,
+}
+
+/// A connection to a voter's API for users.
+pub(crate) struct Voter {
+    pub(crate) context: Context,
+    pub(crate) channel: AuthChannel,
+    timeout: Duration,
+}
+
+impl Voter {
+    pub(crate) fn connect(context: Context, timeout_s: u64) -> Result<Self> {
+        Ok(Self {
+            channel: nodes::voter_channel(&context)?,
+            context,
+            timeout: Duration::from_secs(timeout_s),
+        })
+    }
+
+    /// Wraps a message in a request with this command's timeout.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        request(message, self.timeout)
+    }
+
+    fn users(&self) -> UsersClient<AuthChannel> {
+        UsersClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    fn sessions(&self) -> UserSessionsClient<AuthChannel> {
+        UserSessionsClient::new(self.channel.clone())
+    }
+
+    async fn list_users(&self) -> Result<Vec<cloud::User>> {
+        collect_pages(async |page_token| {
+            let page =
+                self.users().list_users(self.request(ListUsersRequest { page_token })).await?.into_inner();
+            Ok((page.users, page.next_page_token))
+        })
+        .await
+    }
+
+    /// Prints how another computer logs in, if one can reach the cloud.
+    fn remark_login_command(&self, arguments: &str) {
+        if let Ok(command) = login::command_for_cloud(&self.context, login::DEFAULT_NAME) {
+            remark(&format!("Log in to the web console, or with: {command} {arguments}"));
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct UserRow {
+    id: String,
+    name: String,
+    is_disabled: bool,
+    roles: Vec<Grant>,
+    issuer: Option<String>,
+    subject: Option<String>,
+    created_unix_ms: u64,
+    last_login_unix_ms: Option<u64>,
+    /// Only right after it was generated.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    password: String,
+}
+
+impl From<cloud::User> for UserRow {
+    fn from(user: cloud::User) -> Self {
+        Self {
+            id: user.id,
+            name: user.name,
+            is_disabled: user.is_disabled,
+            roles: user.roles.into_iter().map(Grant::from).collect(),
+            issuer: non_empty(user.issuer),
+            subject: non_empty(user.subject),
+            created_unix_ms: user.created_unix_ms,
+            last_login_unix_ms: known_time(user.last_login_unix_ms),
+            password: String::new(),
+        }
+    }
+}
+
+impl Row for UserRow {
+    const COLUMNS: &'static [&'static str] = &["NAME", "STATE", "LOGIN", "ROLES", "LAST LOGIN"];
+
+    fn cells(&self) -> Vec<String> {
+        let roles: Vec<_> = self.roles.iter().map(Grant::to_string).collect();
+        vec![
+            self.name.clone(),
+            if self.is_disabled { "disabled" } else { "enabled" }.to_owned(),
+            if self.issuer.is_some() { "oidc" } else { "password" }.to_owned(),
+            roles.join(", "),
+            time_or(self.last_login_unix_ms, "never"),
+        ]
+    }
+}
+
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// The API uses 0 for a time that does not exist.
+pub(crate) fn known_time(unix_ms: u64) -> Option<u64> {
+    (unix_ms > 0).then_some(unix_ms)
+}
+
+pub(crate) fn time_or(unix_ms: Option<u64>, absent: &str) -> String {
+    unix_ms.map_or_else(|| absent.to_owned(), format_time)
+}
+
+pub(crate) async fn run(
+    command: Command,
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
+    let voter = Voter::connect(context::load(context)?, timeout_s)?;
+    let new_password = |is_asked: bool| if is_asked { password::read_new() } else { Ok(String::new()) };
+    match command {
+        Command::Create { name, ask_password } => {
+            let message = CreateUserRequest { name, password: new_password(ask_password)? };
+            let created = voter.users().create_user(voter.request(message)).await?.into_inner();
+            let name = print_password(created, output)?;
+            let name = if name.contains('\'') { format!("\"{name}\"") } else { name };
+            remark(&format!(
+                "Give the user a role with: photon role grant editor --user {name} --project NAME"
+            ));
+            voter.remark_login_command(&format!("--user {name}"));
+        }
+        Command::List => {
+            output.rows(&voter.list_users().await?.into_iter().map(UserRow::from).collect::<Vec<_>>())?
+        }
+        Command::Disable { user } => {
+            let user = voter.users().disable_user(voter.request(UserRequest { user })).await?.into_inner();
+            report(&format!("disabled {}; services refuse the user's sessions within seconds", user.name))?;
+            remark(session::REMAINING_ACCESS);
+        }
+        Command::Enable { user } => {
+            let user = voter.users().enable_user(voter.request(UserRequest { user })).await?.into_inner();
+            report(&format!("enabled {}", user.name))?;
+        }
+        Command::Delete { user, yes } => {
+            confirm(&format!("This deletes the user {user}."), yes, NonInteractive::Done)?;
+            voter.users().delete_user(voter.request(UserRequest { user: user.clone() })).await?;
+            report(&format!("deleted {user}"))?;
+            remark(session::REMAINING_ACCESS);
+        }
+        Command::ResetPassword { user, ask_password } => {
+            let message = ResetPasswordRequest { user, password: new_password(ask_password)? };
+            print_password(voter.users().reset_password(voter.request(message)).await?.into_inner(), output)?;
+        }
+        Command::ChangePassword => {
+            let current_password = password::read("Current password")?;
+            let message = ChangePasswordRequest { current_password, new_password: password::read_new()? };
+            voter
+                .sessions()
+                .change_password(voter.request(message))
+                .await
+                .map_err(login::session::without_hint)?;
+            report("changed your password and ended your other sessions")?;
+        }
+    }
+    Ok(())
+}
+
+/// Prints the generated password, if there is one, and returns the user's name.
+fn print_password(response: UserWithPassword, output: Output) -> Result<String> {
+    let user = response.user.context("the response has no user")?;
+    let row = UserRow { password: response.password, ..user.into() };
+    if output == Output::Json || row.password.is_empty() {
+        output.row(&row)?;
+    } else {
+        line(&row.password)?;
+        remark(&format!("This is the password of {}. It is shown only once.", row.name));
+    }
+    Ok(row.name)
+}
