@@ -5,8 +5,9 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let files = ["plasmavmc.proto", "archives.proto", "copies.proto", "guests.proto", "imports.proto"]
-        .map(|name| format!("photon/plasmavmc/v1/{name}"));
+    let files =
+        ["plasmavmc.proto", "archives.proto", "copies.proto", "guests.proto", "imports.proto", "usage.proto"]
+            .map(|name| format!("photon/plasmavmc/v1/{name}"));
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;

@@ -16,6 +16,7 @@ mod rollback;
 mod sharing;
 mod stats;
 pub(crate) mod traffic;
+pub(crate) mod usage;
 mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
@@ -63,6 +64,7 @@ impl Api {
             && name_or_id.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.find_project(kind, id).await.map_err(EditError::from)?
         {
+            photon_runtime::audit::current().set_project(&project);
             return Ok(ResourceRef { project, id });
         }
         Ok(ResourceRef { project: resolved_project, id })

@@ -42,6 +42,15 @@ impl NodeCache {
         Self { nodes, stats }
     }
 
+    /// Returns the nodes that have ever served traffic for any of `listeners`.
+    pub(crate) async fn contributors(
+        &self,
+        listeners: &BTreeSet<Uuid>,
+    ) -> Result<BTreeSet<String>, StoreError> {
+        until_known(&self.stats).await?;
+        Ok(stats::contributors(&self.stats.snapshot(), listeners))
+    }
+
     /// Returns the cumulative traffic of each listener, summed over all nodes. It lags by a few seconds.
     pub(crate) async fn traffic_totals(
         &self,

@@ -9,7 +9,7 @@ use fiberlb_proto::{
         listeners_server::ListenersServer, load_balancers_server::LoadBalancersServer,
         machines_server::MachinesServer, members_server::MembersServer, policies_server::PoliciesServer,
         pools_server::PoolsServer, projects_server::ProjectsServer, sharing_server::SharingServer,
-        traffic_server::TrafficServer,
+        traffic_server::TrafficServer, usage_peers_server::UsagePeersServer, usage_server::UsageServer,
     },
 };
 use photon_projects::{Projects, keystone::Keystone};
@@ -29,6 +29,7 @@ use crate::{
         Api,
         octavia::{CATALOG_ENTRIES, Octavia},
         traffic::TrafficApi,
+        usage::UsageApi,
     },
     certificates::Vault,
     cloud::Cloud,
@@ -43,7 +44,7 @@ use crate::{
     plan::Plan,
     reconciler::Reconciler,
     reports::Reports,
-    stats,
+    stats::{self, NodeHistory},
     traffic::NodeTraffic,
     workers::{self, Scoreboard},
 };
@@ -86,6 +87,7 @@ impl Service for FiberLb {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.data_dir);
         let port = match &config.octavia {
             Some(octavia) => Some(bind_octavia_port(octavia, &context).await?),
             None => None,
@@ -96,6 +98,11 @@ impl Service for FiberLb {
         let node = config.node.as_ref();
         let data_plane =
             node.map(|node| start_data_plane(node, &config, &store, &vault, &cloud, &context)).transpose()?;
+        let history = data_plane.as_ref().map(|(scoreboard, traffic)| {
+            let history = NodeHistory::new(&traffic.node, &config.data_dir, traffic.plans.clone());
+            history.start(scoreboard, &store, &context);
+            history
+        });
         let projects = Projects::follow(&config.metadata, &context);
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
@@ -132,8 +139,10 @@ impl Service for FiberLb {
             local: data_plane.map(|(_, traffic)| traffic),
             context: context.clone(),
         };
+        let roster_file = config.auth.machines_file;
+        let usage = UsageApi { api: api.clone(), local: history, roster_file, context: context.clone() };
         let started =
-            Started::new(grpc_server(api, traffic, config.server.message_size_max())).tokens(projects);
+            Started::new(grpc_server(api, traffic, usage, config.server.message_size_max())).tokens(projects);
         Ok(match octavia {
             Some((port, octavia)) => started.open(port, octavia),
             None => started,
@@ -218,11 +227,14 @@ fn octavia_server(api: &Api, projects: Arc<Projects>, context: &Context) -> Grpc
     GrpcServer::new().http(Octavia::new(api, keystone).routes(), &[])
 }
 
-fn grpc_server(api: Api, traffic: TrafficApi, message_bytes_max: usize) -> GrpcServer {
+fn grpc_server(api: Api, traffic: TrafficApi, usage: UsageApi, message_bytes_max: usize) -> GrpcServer {
+    let usage = Arc::new(usage);
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .service(TrafficServer::new(traffic).max_decoding_message_size(message_bytes_max))
+        .service(UsageServer::from_arc(Arc::clone(&usage)).max_decoding_message_size(message_bytes_max))
+        .internal(UsagePeersServer::from_arc(usage))
         .service(LoadBalancersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ListenersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PoolsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))

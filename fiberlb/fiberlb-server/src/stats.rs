@@ -2,7 +2,8 @@
 //!
 //! Each node adds its counters to its own records: `ledger` tracks the unsaved deltas, and [`spawn_reporter`]
 //! starts the task that writes them. [`sums`] totals the records of all nodes. Metrics listeners serve the
-//! same totals: `exports` holds their part of the plan, and `exporter` handles their requests.
+//! same totals: `exports` holds their part of the plan, and `exporter` handles their requests. `history`
+//! keeps rates over time on each node's own disk.
 //!
 //! # Invariants
 //! - Totals never decrease, whichever node is queried and whichever process or node exits. They are therefore
@@ -13,6 +14,7 @@
 
 mod exporter;
 mod exports;
+mod history;
 mod ledger;
 mod reporter;
 
@@ -23,7 +25,12 @@ use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::{exporter::spawn_exporter, exports::Exports, reporter::spawn_reporter};
+pub(crate) use self::{
+    exporter::spawn_exporter,
+    exports::Exports,
+    history::{NodeHistory, figures},
+    reporter::spawn_reporter,
+};
 use crate::{metadata::keys, status::NodeRecords, workers::TrafficTotals};
 
 /// The number of records per node. Sharding by listener means that only changed records are rewritten, and
@@ -105,6 +112,21 @@ pub(crate) fn sums(
         }
     }
     sums
+}
+
+/// Returns the nodes that have counted traffic for any of `listeners`.
+pub(crate) fn contributors(records: &Snapshot, listeners: &BTreeSet<Uuid>) -> BTreeSet<String> {
+    let mut nodes = BTreeSet::new();
+    for shard in listeners.iter().copied().map(shard_of).collect::<BTreeSet<_>>() {
+        let prefix = keys::stats(shard, "");
+        for entry in records.under(&prefix) {
+            let record: StatsRecord = entry.decode().unwrap_or_default();
+            if listeners.iter().any(|id| record.listeners.contains_key(id)) {
+                nodes.insert(entry.key[prefix.len()..].to_owned());
+            }
+        }
+    }
+    nodes
 }
 
 fn add_record(

@@ -30,6 +30,7 @@ mod stats;
 mod target;
 mod tls;
 mod transport;
+mod usage;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -39,6 +40,7 @@ use tonic::{Response, Status};
 use crate::{
     connect::FiberLb,
     service::{self, NotApplied, ProjectScope, change, collect_pages, name_or_id, partial_success_note},
+    vm::usage::HistoryOptions,
 };
 
 const CREATE_EXAMPLES: &str = "Examples:
@@ -137,6 +139,14 @@ enum Command {
         /// Load balancer name or ID.
         name: String,
     },
+    /// Show connections, requests, errors and bytes over the last hour, day, week or month.
+    #[command(after_help = usage::EXAMPLES)]
+    Usage {
+        /// Load balancer name or ID.
+        name: String,
+        #[command(flatten)]
+        options: HistoryOptions,
+    },
     /// Show the access log, merged from all nodes. Enable it with --access-log on `create` or
     /// `listener update`.
     Logs(logs::Logs),
@@ -188,6 +198,7 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Command::List => balancer::list(&session).await,
         Command::Show { name } => show::run(&name, &session).await,
         Command::Stats { name } => stats::run(&name, &session).await,
+        Command::Usage { name, options } => usage::run(&name, &options, &session).await,
         Command::Logs(options) => logs::run(options, &session).await,
         Command::Update(args) => balancer::update(args, &session).await,
         Command::Delete(args) => balancer::delete(args, &session).await,

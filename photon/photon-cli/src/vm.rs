@@ -27,6 +27,7 @@ mod ssh;
 mod template;
 mod text_file;
 pub(crate) mod transfer;
+pub(crate) mod usage;
 mod volume;
 
 use std::path::PathBuf;
@@ -115,6 +116,8 @@ const GROUP_EXAMPLES: &str = "Examples:
 
 const NODE_EXAMPLES: &str = "Examples:
   photon vm node list
+  photon vm node top
+  photon vm node usage host-3 --range week
   photon vm node cordon host-3
   photon vm node drain host-3
   photon vm node uncordon host-3
@@ -147,6 +150,17 @@ enum VmCommand {
     Show {
         /// Instance name or ID.
         instance: String,
+    },
+    /// Show the current CPU, memory, disk and network usage of running instances, busiest first.
+    #[command(after_help = usage::TOP_EXAMPLES)]
+    Top(usage::Top),
+    /// Show an instance's usage over the last hour, day, week or month.
+    #[command(after_help = usage::HISTORY_EXAMPLES)]
+    Usage {
+        /// Instance name or ID.
+        instance: String,
+        #[command(flatten)]
+        options: usage::HistoryOptions,
     },
     #[command(flatten)]
     Power(power::PowerCommand),
@@ -236,6 +250,10 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
         }
         VmCommand::List { node } => instance::list(&node, &session).await,
         VmCommand::Show { instance } => instance::show(&instance, &session).await,
+        VmCommand::Top(options) => usage::top(&options, &session).await,
+        VmCommand::Usage { instance, options } => {
+            usage::instance_history(&instance, &options, &session).await
+        }
         VmCommand::Power(command) => power::run(command, &session).await,
         VmCommand::Move(args) => migration::run(args, &session).await,
         VmCommand::Resize(args) => instance::resize(args, &session).await,

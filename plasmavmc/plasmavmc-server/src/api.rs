@@ -24,6 +24,7 @@ mod projects;
 mod snapshots;
 mod templates;
 mod transfers;
+mod usage;
 mod volumes;
 mod wire;
 
@@ -91,6 +92,7 @@ impl Api {
             && id_or_name.parse::<Uuid>().is_ok()
             && let Some(project) = self.editor.owning_project(id).await.map_err(EditError::from)?
         {
+            photon_runtime::audit::current().set_project(&project);
             return Ok(ResourceRef { project, id });
         }
         Ok(ResourceRef { project: resolved_project, id })

@@ -22,6 +22,7 @@ mod cdrom;
 mod clone;
 mod commands;
 mod console;
+mod counters;
 mod devices;
 mod error;
 #[cfg(test)]
@@ -96,6 +97,7 @@ pub(crate) use self::{
     catch_up::SYNC_IDS_MAX,
     cdrom::CdDrive,
     console::Console,
+    counters::GuestProcess,
     error::HypervisorError,
     guest::{Activity, Guest},
     guest_spec::{Boot, Disk, Format, GuestSpec, Nic},

@@ -10,7 +10,8 @@
 //! `plan` (its instances with their dependencies) → `reconciler` (one task per instance, which compares
 //! desired and actual state and takes the next step) → `hypervisor` (QEMU), `images` (downloads from object
 //! storage), `volumes` (disk files), `seed` (first-boot configuration) and `networks` (PrismNET ports). The
-//! node records each instance's state through `reports`, and `status` presents it to users.
+//! node records each instance's state through `reports`, and `status` presents it to users. `usage` samples
+//! the guests and the node, and keeps their history outside the store.
 //!
 //! # Invariants
 //! - A change is one atomic commit. A node's resources are never allocated twice.
@@ -46,6 +47,7 @@ mod server;
 mod spec;
 mod status;
 mod system_storage;
+mod usage;
 mod volumes;
 
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig, PoolConfig};

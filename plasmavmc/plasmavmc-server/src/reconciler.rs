@@ -70,6 +70,7 @@ use self::{
     workers::Workers,
 };
 use crate::{
+    api::Peers,
     backups::Targets,
     config::{Config, NodeConfig},
     desired_state::DesiredState,
@@ -84,6 +85,7 @@ use crate::{
     plan::Plan,
     replicas::{Copies, Tunnels},
     reports::{self, Reports},
+    usage::{NodeUsage, UsageDeps},
     volumes::Volumes,
 };
 
@@ -152,6 +154,8 @@ impl Reconciler {
             hosts: editor.hosts().clone(),
             images: images.clone(),
         };
+        let usage = NodeUsage::new(&node_name, data_dir, plans.clone());
+        context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(usage.clone())));
         let services = NodeServices {
             author: Author { is_operator: false, name: format!("machine {node_name}") },
             node: node_name,
@@ -161,6 +165,7 @@ impl Reconciler {
             backups: Targets::new(editor.store().clone(), config),
             claims: Claims::default(),
             transfers: TransferSlots::new(),
+            usage,
             replica_wait: Duration::from_secs(node.replica_wait_s.into()),
             tunnels: Tunnels::new(editor.hosts().clone(), context),
             images,
@@ -201,6 +206,10 @@ impl Reconciler {
 
     pub(crate) fn volumes(&self) -> &Volumes {
         &self.services.volumes
+    }
+
+    pub(crate) fn usage(&self) -> &NodeUsage {
+        &self.services.usage
     }
 
     pub(crate) fn node_name(&self) -> &str {
@@ -269,6 +278,7 @@ async fn run_reconciler(
     let template_builder = TemplateBuilder::new(Arc::clone(&services), plans.clone());
     spawn_version_reporter(&services, host.node.clone(), plans.clone(), &context);
     let mut tasks = spawn_background_tasks(&services, host, (sweeper, template_builder));
+    tasks.spawn(record_usage(Arc::clone(&services), context.clone()));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
     tasks.spawn(async move {
         let work = futures::future::join(reconciler.run_schedules(), reconciler.run_protection_checks());
@@ -293,6 +303,16 @@ async fn run_reconciler(
     lease.shutdown().await;
     // Hand the guests over to the next process.
     drop(turn);
+}
+
+async fn record_usage(services: Arc<NodeServices>, context: Context) {
+    let deps = UsageDeps {
+        guest: &|id| services.guests.get(id),
+        editor: &services.editor,
+        peers: &Peers::new(&context),
+        notice: &context.health.notice("usage"),
+    };
+    services.usage.run(deps, &services.shutdown).await;
 }
 
 /// Spawns a task that reports the store version that this node has applied.

@@ -19,7 +19,8 @@ use plasmavmc_proto::{
         interfaces_server::InterfacesServer, key_pairs_server::KeyPairsServer,
         machines_server::MachinesServer, operations_server::OperationsServer,
         projects_server::ProjectsServer, replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
-        templates_server::TemplatesServer, transfers_server::TransfersServer, volumes_server::VolumesServer,
+        templates_server::TemplatesServer, transfers_server::TransfersServer,
+        usage_peers_server::UsagePeersServer, usage_server::UsageServer, volumes_server::VolumesServer,
     },
 };
 
@@ -97,6 +98,7 @@ impl Service for PlasmaVmc {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.data_dir);
         let port = match &config.ec2 {
             Some(ec2) => Some(bind_ec2_port(ec2, &context).await?),
             None => None,
@@ -204,6 +206,8 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(BackupsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TransfersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(UsageServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(UsagePeersServer::from_arc(Arc::clone(&api)))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(DiskArchivesServer::from_arc(Arc::clone(&api)))
         .internal(ReplicasServer::from_arc(Arc::clone(&api)))

@@ -164,7 +164,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 48, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 50, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -177,6 +177,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
             | "GetLoadBalancerStats"
+            | "GetLoadBalancerUsage"
             | "GetAccessLog"
             | "GetMemberStats"
             | "GetListener"
@@ -202,7 +203,7 @@ async fn resources_of_other_projects_are_hidden() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
-            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "SetBudgets" => {
+            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "ReadHistory" | "SetBudgets" => {
                 Code::PermissionDenied
             }
             // These are not scoped to a project.

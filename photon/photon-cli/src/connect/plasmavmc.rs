@@ -8,7 +8,8 @@ use plasmavmc_proto::v1::{
     images_client::ImagesClient, imports_client::ImportsClient, instances_client::InstancesClient,
     interfaces_client::InterfacesClient, key_pairs_client::KeyPairsClient, machines_client::MachinesClient,
     operations_client::OperationsClient, projects_client::ProjectsClient, snapshots_client::SnapshotsClient,
-    templates_client::TemplatesClient, transfers_client::TransfersClient, volumes_client::VolumesClient,
+    templates_client::TemplatesClient, transfers_client::TransfersClient, usage_client::UsageClient,
+    volumes_client::VolumesClient,
 };
 use tonic::Request;
 
@@ -41,6 +42,10 @@ impl PlasmaVmc {
 
     pub(crate) fn instances(&self) -> InstancesClient<AuthChannel> {
         InstancesClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    pub(crate) fn usage(&self) -> UsageClient<AuthChannel> {
+        UsageClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns the client for long-running instance operations.

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{
     Session, check_response, migration, name_or_id,
     parse::{GIB, MIB, format_size},
-    volume,
+    usage, volume,
 };
 use crate::outcome::report;
 
@@ -22,6 +22,15 @@ pub(crate) enum NodeCommand {
     List,
     /// List the storage pools of all nodes, with their space and state.
     Pools,
+    /// Show the current CPU, memory, disk and network usage of the nodes, busiest first.
+    Top(usage::Top),
+    /// Show a node's usage over the last hour, day, week or month.
+    Usage {
+        /// Node name.
+        node: String,
+        #[command(flatten)]
+        options: usage::HistoryOptions,
+    },
     /// Stop scheduling new instances on a node. Existing instances stay.
     Cordon {
         /// Node name, as shown by `photon vm node list`.
@@ -198,6 +207,8 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             let rows: Vec<_> = nodes.into_iter().flat_map(pool_rows).collect();
             Ok(session.output.rows(&rows)?)
         }
+        NodeCommand::Top(options) => usage::top_nodes(&options, session).await,
+        NodeCommand::Usage { node, options } => usage::node_history(&node, &options, session).await,
         NodeCommand::Cordon { node } => cordon(node, false, session).await,
         NodeCommand::Drain { node } => {
             cordon(node.clone(), false, session).await?;

@@ -58,6 +58,13 @@ impl Peers {
         Self { tls: context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default() }
     }
 
+    /// Connects lazily to the node at the URL `api`, with this process's own certificate.
+    pub(crate) fn own_channel(&self, api: &str) -> Result<Channel, Status> {
+        let endpoint =
+            self.tls.endpoint(api).map_err(|error| Status::unavailable(chain(&error).to_string()))?;
+        Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy())
+    }
+
     /// Connects lazily to the node at the URL `api`.
     pub(super) fn connect(&self, node: &str, api: &str, caller: PeerCredentials) -> Result<Peer, Status> {
         // Forward at most once, to prevent loops.

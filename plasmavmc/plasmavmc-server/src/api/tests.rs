@@ -9,6 +9,7 @@ mod instances;
 mod interfaces;
 mod metrics;
 mod operations;
+mod usage;
 
 use std::{sync::Arc, time::Duration};
 
@@ -56,7 +57,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 78, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 85, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -67,7 +68,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
             "{path}"
         );
         let expected = match rpc.method.as_str() {
-            "ListMachines" | "ListOrphanVolumes" => Code::PermissionDenied,
+            "ListMachines" | "ListOrphanVolumes" | "ListNodeUsage" | "GetNodeUsage" => Code::PermissionDenied,
             "GetProject" => Code::Ok,
             // There is no object storage.
             "ListBackups" => Code::FailedPrecondition,
@@ -93,7 +94,8 @@ async fn other_projects_resources_are_not_found() {
             | "ListOrphanVolumes" | "ResolvePorts" | "AdoptVolume" | "DiscardVolume" | "OpenCopy"
             | "OpenReplica" | "ConfirmReplica" | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget"
             | "DeleteBackupTarget" | "CloseCopy" | "DescribeGuest" | "ReadDisks" | "FindDisks"
-            | "CheckRestore" | "RestoreDisks" => Code::PermissionDenied,
+            | "CheckRestore" | "RestoreDisks" | "ListNodeUsage" | "GetNodeUsage" | "ReadSamples"
+            | "ReadHistory" | "MergeHistory" => Code::PermissionDenied,
             "ListBackupTargets" => Code::Ok,
             // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,

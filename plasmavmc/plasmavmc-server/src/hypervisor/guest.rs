@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::{
     console::Console,
+    counters::GuestProcess,
     error::HypervisorError,
     guest_dir::{GuestDir, INTERNAL_ERROR},
     guest_spec::GuestSpec,
@@ -141,6 +142,10 @@ impl Guest {
 
     pub(super) fn dir(&self) -> &GuestDir {
         &self.0.dir
+    }
+
+    pub(crate) fn process(&self) -> GuestProcess {
+        GuestProcess(Arc::clone(&self.0.dir))
     }
 
     pub(super) fn monitor(&self) -> &Monitor {

@@ -41,6 +41,7 @@ use crate::{
     plan::Instance,
     replicas::{Copies, Tunnels},
     reports::Reports,
+    usage::NodeUsage,
     volumes::Volumes,
 };
 
@@ -75,6 +76,7 @@ pub(super) struct NodeServices {
     pub(super) backups: Targets,
     pub(super) claims: Claims,
     pub(super) transfers: TransferSlots,
+    pub(super) usage: NodeUsage,
 }
 
 /// The context in which a step executes.

@@ -30,6 +30,7 @@ use crate::{
     reconciler::metrics::InstanceMetrics,
     reports::Reports,
     server,
+    usage::NodeUsage,
     volumes::Volumes,
 };
 
@@ -58,6 +59,8 @@ impl Service for WithMembers {
             images: api.images.clone(),
         };
         drop(metrics.register(&context.metrics));
+        let usage = NodeUsage::example(&config.data_dir);
+        context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(usage)));
         let pool = PoolConfig { path: config.data_dir.join("unmounted"), ..PoolConfig::default() };
         let volumes =
             Volumes::new(&config.data_dir)?.with_pools(NODE_NAME, &[("fast".to_owned(), pool)].into())?;
