@@ -4,6 +4,7 @@ export const MIB = 2 ** 20;
 export const GIB = 2 ** 30;
 
 const NUMBER = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const SMALL_NUMBER = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
 
 /** @type {(value: number | string) => string} */
@@ -14,6 +15,15 @@ export function bytes(value) {
   const power = Math.floor(Math.log2(Math.max(1, Number(value))) / 10);
   return `${count(Number(value) / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
 }
+
+/** @type {(value: number) => string} */
+export const percent = (value) => `${count(value)}%`;
+
+/**
+ * Unlike `count`, it does not round rare events to zero.
+ * @type {(value: number) => string}
+ */
+export const rate = (value) => (value < 1 ? SMALL_NUMBER.format(value) : count(value));
 
 /** @type {(microseconds: number) => string} */
 export const milliseconds = (microseconds) => `${count(microseconds / 1000)} ms`;

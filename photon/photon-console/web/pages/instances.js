@@ -13,6 +13,7 @@ import { interfaces } from "./instances/interfaces.js";
 import { launch, listImages } from "./instances/launch.js";
 import { deleteInstance, move, power, togglePower } from "./instances/lifecycle.js";
 import { changeCd, editInstance, limitIo, resize } from "./instances/settings.js";
+import { CurrentUsage, instanceCharts } from "./instances/usage.js";
 import { snapshots, volumes } from "./instances/volumes.js";
 
 /** @type {Record<string, Tone>} */
@@ -103,6 +104,7 @@ const Instance = ({ id }) =>
       ),
       tabs({
         Summary: () => [html`<${Configuration} instance=${instance} />`, volumes(instance)],
+        Usage: () => instanceCharts(instance.id),
         Console: () => html`<${Display} instance=${instance} />`,
         Screen: () => html`<${Display} instance=${instance} isScreen />`,
         Interfaces: () => interfaces(instance),
@@ -118,6 +120,7 @@ export const instances = {
   icon: "monitor",
   tabs: {
     list: ["Instances", Instances],
+    usage: ["Usage", CurrentUsage],
     images: ["Images", Images],
     volumes: ["Volumes", () => volumes()],
     backups: ["Backups", () => backups()],

@@ -2,13 +2,15 @@
 
 import { cloud, storage, UNSCOPED, vm } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { bytes, count, MIB, sum } from "../lib/format.js";
+import { bytes, count, MIB, percent, sum } from "../lib/format.js";
 import { ALL_PROJECTS } from "../lib/state.js";
-import { chart, record } from "../ui/chart.js";
+import { chart, LINES_MAX, record } from "../ui/chart.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
-import { badge, card, link, meter, mono, secrets, time } from "../ui/widgets.js";
+import { historyCharts, plot } from "../ui/usage.js";
+import { badge, card, heading, link, meter, mono, secrets, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
+import { nodeCharts } from "./instances/usage.js";
 
 const INSPECTED_NODES_MAX = 16;
 const INSPECTION_TIMEOUT_MS = 4000;
@@ -20,8 +22,8 @@ const INSPECTION_TIMEOUT_MS = 4000;
 
 /** @type {Map<string, Cloud.Inspection>} */
 const lastReports = new Map();
-/** @param {number} value */
-const percent = (value) => `${Math.round(value)}%`;
+/** The nodes that PlasmaVMC listed last. */
+let computeNodes = /** @type {string[]} */ ([]);
 const diagnose = () => cloud.call("Nodes/Diagnose", {});
 
 /** @type {(node: NodeRow) => Promise<NodeRow>} */
@@ -42,13 +44,49 @@ async function loadNodes() {
   const listed = await cloud.list("Nodes/ListNodes");
   /** @type {NodeRow[]} */
   const all = listed.length ? listed : [{ name: "this node", voter: true }];
-  const nodes = await Promise.all(all.map((node, index) => (index < INSPECTED_NODES_MAX ? inspect(node) : node)));
+  const signal = AbortSignal.timeout(INSPECTION_TIMEOUT_MS);
+  const [nodes, hosts] = await Promise.all([
+    Promise.all(all.map((node, index) => (index < INSPECTED_NODES_MAX ? inspect(node) : node))),
+    vm.call("Machines/ListMachines", UNSCOPED, { signal }).catch(() => undefined),
+  ]);
+  computeNodes = hosts?.machines.map(({ name }) => name) ?? computeNodes;
+  // Only compute nodes keep a history. The figures of the others are collected in this tab.
+  const others = nodes.filter((node) => (node.address ? !computeNodes.includes(node.name) : computeNodes.length === 0));
   /** @param {"cpu" | "memory"} metric */
   function history(metric) {
-    const samples = nodes.map((node) => /** @type {const} */ ([node.name, node[metric] ?? NaN]));
+    const samples = others.map((node) => /** @type {const} */ ([node.name, node[metric] ?? NaN]));
     return record(metric, Object.fromEntries(samples.filter(([, value]) => value >= 0)));
   }
-  return { nodes, cpu: history("cpu"), memory: history("memory") };
+  return { nodes, recent: others.length > 0 && { cpu: history("cpu"), memory: history("memory") } };
+}
+
+/** @param {string[]} names */
+function computeNodeCharts(names) {
+  const shown = names.slice(0, LINES_MAX);
+  /** @type {(histories: Vm.UsageHistory[], statistic: "mean" | "peak") => Content} */
+  function show(histories, statistic) {
+    /** @type {(title: string, value: (figures: Vm.UsageFigures) => number | undefined) => Content} */
+    const comparison = (title, value) =>
+      chart(
+        title,
+        plot(
+          histories.map((history, index) => ({ name: shown[index], history, value })),
+          statistic,
+        ),
+        percent,
+        100,
+      );
+    return [
+      comparison("CPU usage", (figures) => figures.cpu_percent),
+      comparison("Memory usage", ({ memory_bytes = NaN, memory_total_bytes = NaN }) => (100 * memory_bytes) / memory_total_bytes),
+    ];
+  }
+  return historyCharts(
+    shown.join(),
+    (range) => Promise.all(shown.map((node) => vm.call("Usage/GetNodeUsage", { ...UNSCOPED, node, range }))),
+    show,
+    names.length > shown.length && `The first ${shown.length} of ${names.length} nodes. Each node has its own page.`,
+  );
 }
 
 /** @type {(label: string, total: Int64, free: Int64) => Content} */
@@ -83,7 +121,10 @@ const nodeTable = (nodes) =>
     heading: "Nodes",
     actions: [nodes[0].address && addNode],
     columns: {
-      Name: (node) => node.name,
+      Name({ name, address }) {
+        const id = address ? computeNodes.find((other) => other === name) : computeNodes[0];
+        return id ? link(name, "overview/node", { id }) : name;
+      },
       State: (node) => (node.isDown ? badge("no answer", "bad") : node.report && badge("up", "good")),
       Address: (node) => mono(node.address),
       Role: (node) => (node.voter ? "voter" : "worker"),
@@ -152,8 +193,9 @@ const Summary = () => html`
   ${live(() => cloud.list("Problems/ListProblems"), problemTable)}
   ${live(
     loadNodes,
-    ({ nodes, cpu, memory }) => html`
-    <div class="columns">${chart("CPU usage", cpu, percent, 100)}${chart("Memory usage", memory, percent, 100)}</div>
+    ({ nodes, recent }) => html`
+    ${computeNodes.length > 0 && computeNodeCharts(computeNodes)}
+    ${recent && html`<div class="columns">${chart("Recent CPU usage", recent.cpu, percent, 100)}${chart("Recent memory usage", recent.memory, percent, 100)}</div>`}
     ${nodeTable(nodes)}`,
   )}`;
 
@@ -197,4 +239,5 @@ export const overview = {
   audience: "admin",
   isGlobal: true,
   tabs: { summary: ["Summary", Summary], services: ["Services", Services] },
+  details: { node: ({ id }) => [heading(id), nodeCharts(id)] },
 };

@@ -1,55 +1,62 @@
-// Live line charts. Samples are kept in the tab, so a chart starts when its page is first opened.
+// Line charts over time. The legend shows the latest values, or those under the pointer.
 
-import { html, useEffect, useRef } from "../vendor/preact.js";
+import { bytes, date } from "../lib/format.js";
+import { html, useEffect, useRef, useState } from "../vendor/preact.js";
 import uPlot from "../vendor/uplot.js";
 import { card } from "./widgets.js";
 
-const WINDOW_S = 15 * 60;
+const RECENT_S = 15 * 60;
+const DAY_S = 86_400;
 const HEIGHT = 130;
 const COLORS = ["#6474f0", "#14a38b", "#d9820b", "#d6549b", "#3a9fd8", "#8f6bd6"];
-
-/** @typedef {{at: number, values: Record<string, number>}[]} Series */
-
-/** @type {Map<string, Series>} */
-const histories = new Map();
+const BYTE_TICKS = Array.from({ length: 60 }, (_, power) => 2 ** power);
+export const LINES_MAX = COLORS.length;
 
 /**
- * Adds a sample to the history of this name, and returns the history.
- * @type {(name: string, values: Record<string, number>) => Series}
+ * Lines with one value per time, in seconds. `null` is a gap.
+ * @typedef {{times: number[], lines: [name: string, values: (number | null)[]][]}} Plot
  */
-export function record(name, values) {
+
+/** @type {Map<string, {at: number, values: Record<string, number>}[]>} */
+const recentSamples = new Map();
+
+/**
+ * Adds a sample to a series that is kept only in this tab, and returns the series.
+ * @type {(key: string, values: Record<string, number>) => Plot}
+ */
+export function record(key, values) {
   const at = Date.now() / 1000;
-  const series = [...(histories.get(name) ?? []).filter((sample) => sample.at > at - WINDOW_S), { at, values }];
-  histories.set(name, series);
-  return series;
+  const samples = [...(recentSamples.get(key) ?? []).filter((sample) => sample.at > at - RECENT_S), { at, values }];
+  recentSamples.set(key, samples);
+  return {
+    times: samples.map((sample) => sample.at),
+    lines: Object.keys(values).map((name) => [name, samples.map((sample) => sample.values[name] ?? null)]),
+  };
 }
 
 /**
- * How fast counters rise per second, averaged over `windowS`.
- * @type {(counters: Series, windowS: number) => Series}
+ * A value between two gaps is part of no line, so it is drawn as a dot.
+ * @type {(chart: uPlot, series: number) => number[]}
  */
-export const rates = (counters, windowS) =>
-  counters.slice(1).map(({ at, values }) => {
-    const base = counters.findLast((sample) => sample.at <= at - windowS) ?? counters[0];
-    const entries = Object.entries(values).map(([name, value]) => [
-      name,
-      Math.max(0, value - (base.values[name] ?? value)) / (at - base.at),
-    ]);
-    return { at, values: Object.fromEntries(entries) };
-  });
+const isolatedPoints = ({ data }, series) =>
+  Array.from(data[series]).flatMap((value, index, values) =>
+    value !== null && (values[index - 1] ?? null) === null && (values[index + 1] ?? null) === null ? index : [],
+  );
 
-/** @type {(firstSample: number | null) => [number, number]} */
-function timeRange(firstSample) {
-  const now = Date.now() / 1000;
-  return [Math.min(firstSample ?? now, now - 60), now];
+/** @type {(chart: uPlot, ticks: number[]) => string[]} */
+function timeLabels(_, ticks) {
+  const isDaily = ticks[1] - ticks[0] > DAY_S - 3600 - 1;
+  /** @type {Intl.DateTimeFormatOptions} */
+  const options = isDaily ? { month: "short", day: "numeric" } : { timeStyle: "short", hourCycle: "h23" };
+  return ticks.map((tick) => new Date(tick * 1000).toLocaleString(undefined, options));
 }
 
-/** @type {(props: {series: Series, format: (value: number) => string, max: number}) => Content} */
-function Chart({ series, format, max }) {
+/** @type {(props: {title: string, plot: Plot, format: (value: number) => string, max: number}) => Content} */
+function Chart({ title, plot: { times, lines: allLines }, format, max }) {
   const host = useRef(/** @type {HTMLElement | null} */ (null));
-  const plot = useRef(/** @type {uPlot | null} */ (null));
-  const latest = series.at(-1)?.values ?? {};
-  const names = Object.keys(latest).slice(0, COLORS.length);
+  const instance = useRef(/** @type {uPlot | null} */ (null));
+  const [pointed, setPointed] = useState(/** @type {number | null} */ (null));
+  const lines = allLines.slice(0, LINES_MAX);
   useEffect(() => {
     if (!host.current) return;
     const axis = { stroke: "#7c8599", grid: { stroke: "#7c859926", width: 1 }, ticks: { show: false } };
@@ -57,17 +64,32 @@ function Chart({ series, format, max }) {
       {
         width: host.current.clientWidth,
         height: HEIGHT,
-        padding: [8, 32, 0, 0],
+        padding: [8, 24, 0, 0],
         legend: { show: false },
-        cursor: { show: false },
-        scales: { x: { range: (_, from) => timeRange(from) }, y: { range: (_, __, top) => [0, Math.max(top, max)] } },
+        cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
+        hooks: { setCursor: [({ cursor }) => setPointed(cursor.idx ?? null)] },
+        scales: {
+          x: { range: (_, from, to) => [Math.min(from, to - 120), to + (to - from) / 100] },
+          y: { range: (_, __, top) => [0, Math.max(top ?? 0, max)] },
+        },
         axes: [
-          { ...axis, size: 28, gap: 12, space: 90, values: "{HH}:{mm}:{ss}" },
-          { ...axis, size: 72, values: (_, ticks) => ticks.map(format) },
+          { ...axis, size: 28, gap: 12, space: 60, values: timeLabels },
+          {
+            ...axis,
+            size: 72,
+            space: 22,
+            ...(format === bytes && { incrs: BYTE_TICKS }),
+            values: (_, ticks) => ticks.map(format),
+          },
         ],
         series: [
           {},
-          ...names.map((_, index) => ({ stroke: COLORS[index], fill: `${COLORS[index]}22`, width: 2, points: { show: false } })),
+          ...lines.map((_, index) => ({
+            stroke: COLORS[index],
+            fill: `${COLORS[index]}22`,
+            width: 1.5,
+            points: { show: false, size: 5, fill: COLORS[index], filter: isolatedPoints },
+          })),
         ],
       },
       undefined,
@@ -75,24 +97,27 @@ function Chart({ series, format, max }) {
     );
     const resizing = new ResizeObserver(([entry]) => created.setSize({ width: entry.contentRect.width, height: HEIGHT }));
     resizing.observe(host.current);
-    plot.current = created;
+    instance.current = created;
     return () => {
       resizing.disconnect();
       created.destroy();
     };
-  }, [names.join()]);
-  useEffect(() => {
-    if (series.length > 1)
-      plot.current?.setData([
-        series.map(({ at }) => at),
-        ...names.map((name) => series.map(({ values }) => values[name] ?? null)),
-      ]);
-  }, [series]);
-  const legend = names.map(
-    (name, index) => html`<span><i style=${{ background: COLORS[index] }} />${name} <b>${format(latest[name])}</b></span>`,
-  );
-  return html`<div class="chart" ref=${host} /><div class="legend">${names.length ? legend : "Collecting samples…"}</div>`;
+  }, [lines.length, max]);
+  useEffect(() => instance.current?.setData([times, ...lines.map(([, values]) => values)]), [times, lines.length, max]);
+
+  const latest = times.findLastIndex((_, index) => lines.some(([, values]) => values[index] !== null));
+  const shown = pointed !== null && pointed < times.length ? pointed : latest;
+  const legend = lines.map(([name, values], index) => {
+    const value = values[shown] ?? null;
+    return html`<span><i style=${{ background: COLORS[index] }} />${name} <b>${value === null ? "–" : format(value)}</b></span>`;
+  });
+  return html`<div class="chart" role="img" aria-label="Chart: ${title}" ref=${host} />
+    <div class="legend">${latest < 0 ? "No samples in this range." : [legend, html`<span>${date(times[shown] * 1000)}</span>`]}</div>`;
 }
 
-/** @type {(title: string, series: Series, format: (value: number) => string, max: number) => Content} */
-export const chart = (title, series, format, max) => card(title, html`<${Chart} series=${series} format=${format} max=${max} />`);
+/**
+ * The vertical axis reaches at least `max`.
+ * @type {(title: string, plot: Plot, format: (value: number) => string, max: number) => Content}
+ */
+export const chart = (title, plot, format, max) =>
+  card(title, html`<${Chart} title=${title} plot=${plot} format=${format} max=${max} />`);

@@ -1,15 +1,14 @@
 // What the nodes report about a load balancer: health, rates and the access log.
 
 import { lb } from "../../lib/api.js";
-import { bytes, count, milliseconds, sum } from "../../lib/format.js";
-import { chart, rates, record } from "../../ui/chart.js";
+import { bytes, milliseconds, rate } from "../../lib/format.js";
 import { live } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
+import { usageCharts } from "../../ui/usage.js";
 import { amount, badge, mono, size, warningBanners } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
 
-/** Nodes report their counters every ten seconds. */
-const RATE_WINDOW_S = 20;
+/** @template F @typedef {import("../../ui/usage.js").UsageChart<F>} UsageChart */
 
 /** @param {Lb.Finding[]} findings */
 export const health = (findings) =>
@@ -18,28 +17,21 @@ export const health = (findings) =>
       html`<div>${badge(gets_traffic ? "serving" : "not serving", gets_traffic ? "good" : "bad", findings.length > 1 ? `${machines.join(", ")}: ${message}` : message)}</div>`,
   );
 
+/** @type {UsageChart<Lb.UsageFigures>[]} */
+const CHARTS = [
+  {
+    title: "Requests per second",
+    format: rate,
+    max: 1,
+    lines: { requests: "requests_per_s", "5xx": "server_errors_per_s", failed: "errors_per_s" },
+  },
+  { title: "Connections", format: rate, max: 1, lines: { open: "active_connections", "new per second": "connections_per_s" } },
+  { title: "Traffic per second", format: bytes, max: 1024, lines: { in: "received_bytes_per_s", out: "sent_bytes_per_s" } },
+];
+
 /** @param {string} load_balancer */
-export function trafficCharts(load_balancer) {
-  async function load() {
-    const listeners = await lb.list("LoadBalancers/GetLoadBalancerStats", { load_balancer });
-    /** @param {"total_requests" | "total_connections" | "request_errors" | "bytes_in" | "bytes_out"} field */
-    const total = (field) => sum(listeners, (listener) => listener[field]);
-    return [
-      record(`${load_balancer} requests`, {
-        requests: total("total_requests"),
-        connections: total("total_connections"),
-        errors: total("request_errors"),
-      }),
-      record(`${load_balancer} bytes`, { in: total("bytes_in"), out: total("bytes_out") }),
-    ].map((counters) => rates(counters, RATE_WINDOW_S));
-  }
-  return live(
-    load,
-    ([requests, volume]) => html`<div class="columns">
-    ${chart("Requests per second", requests, count, 1)}${chart("Traffic per second", volume, bytes, 1000)}
-  </div>`,
-  );
-}
+export const trafficCharts = (load_balancer) =>
+  usageCharts((range) => lb.call("Usage/GetLoadBalancerUsage", { load_balancer, range }), CHARTS);
 
 /** @param {string} load_balancer */
 export const accessLog = (load_balancer) =>
