@@ -11,7 +11,10 @@ use photon_runtime::{
     errors::chain,
     pki::{is_proof, sha256_hex},
 };
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -25,6 +28,9 @@ use crate::{
 /// Maximum clock skew between nodes. With more, one node's certificates would not be valid on another.
 const CLOCK_SKEW_MS_MAX: u64 = 5 * 60 * 1_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a join waits for the cloud's first start. It is below the server's request timeout.
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(8);
+const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Handles join and refresh requests from other nodes.
 #[derive(Debug)]
@@ -48,6 +54,7 @@ impl Joining for Admission {
             .parse()
             .map_err(|_detail| Status::invalid_argument("the address is not an IP address"))?;
         let new_node = JoiningNode { name, address, keys: hash_keys(&keys)? };
+        self.wait_for_shared_files().await;
         // Prepare the credentials first, so that a node is never admitted without them.
         let prepare_files = || {
             let certificates =
@@ -115,6 +122,16 @@ impl Joining for Admission {
 }
 
 impl Admission {
+    /// A new cloud issues join tokens some seconds before `photon up` has written the last shared file.
+    async fn wait_for_shared_files(&self) {
+        let written = async {
+            while self.credential_store.shared_files().is_err() {
+                sleep(FIRST_START_POLL_INTERVAL).await;
+            }
+        };
+        timeout(FIRST_START_TIMEOUT, written).await.ok();
+    }
+
     /// Renews the certificates that are due, for keys registered in the node's record. Adds the voter files
     /// if the node is a voter.
     fn renew_credentials(&self, node: &Machine, keys: &[Key]) -> Result<Vec<File>, CredentialError> {

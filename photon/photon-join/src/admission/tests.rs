@@ -43,20 +43,25 @@ fn key(service: &str, private_key: &str) -> Key {
     }
 }
 
-/// Joins a node and returns its private key.
-async fn join(admission: &Admission, number: u8, voter: bool) -> String {
-    let private_key = pki::create_key().unwrap();
+/// Creates a join token, and returns a request that uses it.
+async fn join_request(admission: &Admission, number: u8, voter: bool, private_key: &str) -> JoinRequest {
     let secret = vec![number];
     let ticket = JoinTokenSpec { uses: 1, lifetime: HOUR, voter };
     admission.records.editor.create_join_token(&sha256_hex(&secret), ticket).await.unwrap();
-    let request = JoinRequest {
+    JoinRequest {
         is_listening: false,
         secret: secret.into(),
         name: format!("m{number}"),
         address: format!("10.0.0.{number}"),
         unix_ms: unix_ms(),
-        keys: vec![key("photon-join", &private_key)],
-    };
+        keys: vec![key("photon-join", private_key)],
+    }
+}
+
+/// Joins a node and returns its private key.
+async fn join(admission: &Admission, number: u8, voter: bool) -> String {
+    let private_key = pki::create_key().unwrap();
+    let request = join_request(admission, number, voter, &private_key).await;
     admission.join(Request::new(request)).await.unwrap();
     private_key
 }
@@ -68,6 +73,19 @@ async fn refresh(admission: &Admission, keys: Vec<Key>, signer: &str) -> Result<
     let response = admission.refresh(Request::new(RefreshRequest { keys, unix_ms: now_ms, signature })).await;
     let files = response.map_err(|status| status.code())?.into_inner().files;
     Ok(files.into_iter().map(|file| file.name).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn join_waits_for_the_first_start() {
+    let (dir, admission) = test_admission().await;
+    let images_key = dir.path().join("images-key.json");
+    std::fs::remove_file(&images_key).unwrap();
+    let request = join_request(&admission, 1, false, &pki::create_key().unwrap()).await;
+    let mut joining = admission.join(Request::new(request));
+    assert!(futures::poll!(&mut joining).is_pending());
+    std::fs::write(&images_key, "key").unwrap();
+    let files = joining.await.unwrap().into_inner().files;
+    assert!(files.iter().any(|file| file.name == "images-key.json"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
