@@ -170,6 +170,10 @@ async fn query_disk(
     let ids: Vec<_> = shards.iter().map(|(.., id)| *id).collect();
     let presence = match with_timeout(disks.find(disk, &ids)).await {
         Ok(presence) => presence,
+        Err(DiskError::Missing) => {
+            response.error = Some("its process runs without it".to_owned());
+            return (disk, response);
+        }
         Err(error) => {
             response.error = Some(error.to_string());
             return (disk, response);

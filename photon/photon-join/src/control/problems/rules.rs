@@ -29,6 +29,8 @@ const VOTES: &str = "votes";
 /// The kinds of notices that are errors. All others are warnings.
 const ERROR_NOTICES: &[&str] =
     &["disk-failed", "disk-missing", "dnssec", "host-access", "objects-lost", "overlay"];
+/// The kinds of notices about one of LightningSTOR's disks.
+const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.
 const SERVICE_NOTICES: &[&str] = &[
     "budgets",
@@ -179,11 +181,14 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
                 findings.add(&row.id(), [process_problem(row, is_error, kind, &notice.problem, &notice.fix)]);
             }
         }
+        let has_disk_notice = row.warnings.iter().any(|notice| DISK_NOTICES.contains(&notice.check.as_str()));
         for (name, note) in row.notes.iter().filter(|_| row.is_ready()) {
             let message = format!("{name}: {note}");
             let (kind, fix) = match name.as_str() {
                 // The gossip note only counts the other nodes.
                 "gossip" => continue,
+                // The notice reports the same disk, with the right fix.
+                "placement" | "disks" if has_disk_notice => continue,
                 "damage" => ("disk", "check its disk, then delete those files".to_owned()),
                 "disks" => ("disk", "photon storage disk list; photon storage doctor".to_owned()),
                 // Without quorum, every service notes that its records are stale.

@@ -135,3 +135,13 @@ fn notice_about_a_whole_service_is_listed_once() {
     }
     assert_eq!(cloud.summary(), "warning capacity/flaredb, warning new/flaredb/a, warning new/flaredb/b");
 }
+
+#[test]
+fn missing_disk_is_one_problem() {
+    let mut cloud = Cloud::healthy();
+    let mut row = process("lightningstor", "a");
+    row.notes = ["placement", "disks"].map(|name| (name.to_owned(), "a disk is missing".to_owned())).into();
+    row.warnings = vec![Warning { check: "disk-missing".into(), problem: "p".into(), fix: "f".into() }];
+    cloud.processes.push(row);
+    assert_eq!(cloud.summary(), "error disk-missing/lightningstor/a");
+}
