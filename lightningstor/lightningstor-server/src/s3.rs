@@ -8,6 +8,7 @@
 
 mod access;
 mod access_log;
+mod audit;
 mod codec;
 mod failure;
 mod form;
@@ -29,6 +30,7 @@ use http::{
     request::Parts,
 };
 use lightningstor_sigv4::{AuthType, Caller, Endpoint, authenticate, authenticate_form, hex};
+use photon_projects::Projects;
 use s3s::{
     S3Error, S3ErrorCode,
     config::StaticConfigProvider,
@@ -71,6 +73,8 @@ pub(crate) struct S3(Arc<Inner>);
 
 struct Inner {
     catalog: Catalog,
+    /// Knows the sessions of users. `None` only in tests.
+    projects: Option<Projects>,
     endpoint: Endpoint,
     domains: Domains,
     /// The value of `x-amz-bucket-region`.
@@ -89,7 +93,7 @@ impl fmt::Debug for S3 {
 }
 
 impl S3 {
-    pub(crate) fn new(objects: Objects, config: &S3Config) -> Self {
+    pub(crate) fn new(objects: Objects, projects: Option<Projects>, config: &S3Config) -> Self {
         let S3Config { region, domains, .. } = config;
         let catalog = objects.catalog.clone();
         let mut limits = s3s::config::S3Config::default();
@@ -101,6 +105,7 @@ impl S3 {
         codec.set_config(Arc::new(StaticConfigProvider::new(Arc::new(limits))));
         Self(Arc::new(Inner {
             catalog,
+            projects,
             endpoint: Endpoint::s3(region),
             domains: Domains::new(domains),
             region: HeaderValue::from_str(region).ok(),
@@ -316,7 +321,14 @@ impl S3 {
         session_token: Option<&str>,
     ) -> Result<Arc<AccessKey>, S3Error> {
         if let Some(token) = session_token {
-            let key = self.0.catalog.open_session(id, token).ok_or(S3ErrorCode::InvalidToken)?;
+            let claims = self.0.catalog.open_session(id, token).ok_or(S3ErrorCode::InvalidToken)?;
+            if let Some(projects) = &self.0.projects
+                && !claims.is_backed_by(projects).map_err(|_unread| S3ErrorCode::ServiceUnavailable)?
+            {
+                let message = "the user's session or role has ended";
+                return Err(S3Error::with_message(S3ErrorCode::InvalidToken, message));
+            }
+            let key = claims.into_key();
             if key.scope.as_ref().is_none_or(|scope| scope.is_expired(clock::unix_ms())) {
                 return Err(S3Error::new(S3ErrorCode::ExpiredToken));
             }

@@ -90,6 +90,7 @@ impl Service for LightningStor {
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
+        context.audit.open(&config.data_dir);
         let sealing = SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         let (port, endpoint) = open_port(&config.s3, &context).await?;
         let (local_disks, open_errors) = open_disks(&config).await?;
@@ -161,7 +162,7 @@ impl Service for LightningStor {
             peers,
             config.server.message_size_max(),
         );
-        let s3 = s3_server(objects, &config.s3, &context);
+        let s3 = s3_server(objects, projects.clone(), &config.s3, &context);
         Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
 }
@@ -380,13 +381,9 @@ fn grpc_server(
 }
 
 /// Builds the server for the S3 API, with request metrics.
-fn s3_server(objects: Objects, config: &S3Config, context: &Context) -> GrpcServer {
+fn s3_server(objects: Objects, projects: Projects, config: &S3Config, context: &Context) -> GrpcServer {
     let requests = RequestMetrics::default();
     context.metrics.register(|registry| requests.register(registry));
-    GrpcServer::new().lasting_http(Metered::new(
-        S3::new(objects, config),
-        requests,
-        config,
-        context.health.clone(),
-    ))
+    let s3 = S3::new(objects, Some(projects), config);
+    GrpcServer::new().lasting_http(Metered::new(s3, requests, config, context))
 }

@@ -2,7 +2,7 @@
 
 use lightningstor_proto::v1::{CreateSessionRequest, Session, sessions_server::Sessions};
 use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::Action;
+use photon_runtime::{Action, Token};
 use tonic::{Request, Response, Status};
 
 use super::{Api, key_action, new_key_id, new_secret, visibility::Caller};
@@ -13,8 +13,14 @@ use crate::{
     metadata::records::{Account, Owner},
 };
 
-/// A session outlives the revocation of its creator's token by at most this time.
+/// A session outlives the revocation of its creator's token by at most this time. A user's ends with the login.
 const LIFETIME_S_MAX: u32 = 900;
+
+fn token_sha256<T>(request: &Request<T>) -> Option<String> {
+    let (_scheme, credential) = request.metadata().get("authorization")?.to_str().ok()?.split_once(' ')?;
+    let (secret, _scope) = photon_runtime::token::split_scope(credential);
+    Some(secret.parse::<Token>().ok()?.sha256_hex())
+}
 
 #[tonic::async_trait]
 impl Sessions for Api {
@@ -24,6 +30,7 @@ impl Sessions for Api {
     ) -> Result<Response<Session>, Status> {
         let action = key_action(request.get_ref().is_read_only);
         let caller = Caller::admit(&request, action)?;
+        let user_session = token_sha256(&request).filter(|sha256| self.projects.session(sha256).is_some());
         let CreateSessionRequest { project, is_read_only, lifetime_s } = request.into_inner();
         if lifetime_s > LIFETIME_S_MAX {
             let message = format!("lifetime_s: {lifetime_s}, expected at most {LIFETIME_S_MAX}");
@@ -38,6 +45,8 @@ impl Sessions for Api {
                 Owner { project: project.id, account: Account(project.account) }
             };
         caller.allow(action, &owner.project)?;
+        // The console creates a read-only session for every page that it shows.
+        photon_runtime::audit::current().set_is_change(!is_read_only);
         if self.is_endpoint_shared && !self.objects.budgets.gate.is_open() {
             return Err(Status::unimplemented("sessions need all nodes to be upgraded; use an access key"));
         }
@@ -50,6 +59,7 @@ impl Sessions for Api {
             is_read_only,
             is_operator: caller.is_operator(),
             expires_unix_ms: clock::unix_ms() + u64::from(lifetime_s) * 1_000,
+            user_session,
         };
         let token = self.objects.catalog.seal_session(&access_key, &claims);
         Ok(Response::new(Session {

@@ -1,6 +1,6 @@
 //! Temporary S3 credentials. The session token is the encrypted credential, so nothing is stored.
 
-use photon_runtime::{BoxError, Secret};
+use photon_runtime::{Action, BoxError, Resource, Secret, TokenSource, TokensUnread, authorize};
 use serde::{Deserialize, Serialize};
 
 use super::{AccessKey, Catalog};
@@ -16,6 +16,28 @@ pub(crate) struct SessionClaims {
     pub(crate) is_read_only: bool,
     pub(crate) is_operator: bool,
     pub(crate) expires_unix_ms: u64,
+    /// The hash of the user's session that requested the credentials. They end with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) user_session: Option<String>,
+}
+
+impl SessionClaims {
+    /// Whether the user who requested the credentials, if any, could still request them.
+    pub(crate) fn is_backed_by(&self, sessions: &dyn TokenSource) -> Result<bool, TokensUnread> {
+        let Some(sha256_hex) = &self.user_session else { return Ok(true) };
+        let Some(user) = sessions.scoped_owner(sha256_hex, &self.project)? else { return Ok(false) };
+        let action = if self.is_read_only { Action::Read } else { Action::Write };
+        let has_role = authorize(&user, action, &Resource::Storage(&self.project)).is_ok();
+        Ok(has_role && (user.project().is_none() || !self.is_operator))
+    }
+
+    pub(crate) fn into_key(self) -> AccessKey {
+        let owner = Owner { project: self.project, account: self.account };
+        let scope = KeyScope { expires_unix_ms: Some(self.expires_unix_ms), ..KeyScope::default() };
+        let mut key = AccessKey::new(owner, self.is_read_only, Some(scope), Secret::new(self.secret));
+        key.is_operator = self.is_operator;
+        key
+    }
 }
 
 impl Catalog {
@@ -24,15 +46,10 @@ impl Catalog {
         Ok(self.sealing().seal(&purpose(id), &serde_json::to_string(claims)?)?)
     }
 
-    /// Returns the key in an authentic token. The caller checks its expiry.
-    pub(crate) fn open_session(&self, id: &str, token: &str) -> Option<AccessKey> {
+    /// Returns the claims of an authentic token. The caller checks whether they still hold.
+    pub(crate) fn open_session(&self, id: &str, token: &str) -> Option<SessionClaims> {
         let json = self.sealing().open(&purpose(id), token).ok()?;
-        let claims: SessionClaims = serde_json::from_str(json.expose()).ok()?;
-        let owner = Owner { project: claims.project, account: claims.account };
-        let scope = KeyScope { expires_unix_ms: Some(claims.expires_unix_ms), ..KeyScope::default() };
-        let mut key = AccessKey::new(owner, claims.is_read_only, Some(scope), Secret::new(claims.secret));
-        key.is_operator = claims.is_operator;
-        Some(key)
+        serde_json::from_str(json.expose()).ok()
     }
 }
 

@@ -52,7 +52,7 @@ impl Owner {
         let cluster = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = cluster.objects();
         objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
-        Self { s3: S3::new(objects.clone(), &S3Config::default()), objects, cluster }
+        Self { s3: S3::new(objects.clone(), None, &S3Config::default()), objects, cluster }
     }
 
     /// Sends a request to the bucket as its owner. `suffix` is the part of the URI after the bucket name.
@@ -180,7 +180,7 @@ async fn too_many_buckets_error_names_the_limit() {
     let objects = cluster.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
     objects.quota_usage.set_limits(DEFAULT_PROJECT, Some(1), None).await.unwrap();
-    let owner = Owner { s3: S3::new(objects.clone(), &S3Config::default()), objects, cluster };
+    let owner = Owner { s3: S3::new(objects.clone(), None, &S3Config::default()), objects, cluster };
     let response = owner.send_as(owner_identity(), "PUT", "/more", (&[], "")).await;
     assert_eq!(response.status, 400, "{}", response.text);
     let is_expected_error =
