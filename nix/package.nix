@@ -12,7 +12,6 @@ let
   services = map (lib.removeSuffix ".json") (lib.attrNames (builtins.readDir ./settings));
   # The compiler reads none of these.
   unused = map toString [
-    ../docs
     ../flake.lock
     ../flake.nix
     ./.
