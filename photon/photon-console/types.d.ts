@@ -9,7 +9,7 @@ type Content = import("preact").ComponentChildren;
 type Page = (parameters: Record<string, string>) => Content;
 type Tone = "good" | "warn" | "bad" | "neutral";
 type Choice = string | [value: string, label: string];
-/** `admin`: a token for all projects. `operator`: one from the nodes' `tokens.toml`. */
+/** `admin`: a token for all projects. `operator`: one from the nodes' `tokens.toml`, or a user with that role. */
 type Audience = "admin" | "operator";
 
 interface Section {
@@ -101,6 +101,8 @@ interface Table<Row> {
   actions?: Actions;
   rowActions?: (row: Row) => Actions;
 }
+
+declare module "oidc-provider";
 
 declare module "@novnc/novnc" {
   export default class RFB extends EventTarget {

@@ -15,9 +15,13 @@ const STORED_MESSAGES: [&str; 6] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
+    // The last file names the OpenAPI document.
     let files = [
         "photon/join/v1/join.proto",
+        "photon/login/v1/login.proto",
         "photon/cloud/v1/cloud.proto",
+        "photon/cloud/v1/users.proto",
+        "photon/cloud/v1/audit.proto",
         "photon/cloud/v1/backups.proto",
         "photon/cloud/v1/notifications.proto",
         "photon/cloud/v1/problems.proto",

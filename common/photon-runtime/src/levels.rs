@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = DISASTER_RECOVERY;
+pub const CURRENT: u32 = USERS;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -13,3 +13,6 @@ pub const INSTANCE_PROTECTION: u32 = 3;
 
 /// The level that adds the control component, backups of all data, recorded maintenance and agreed time.
 pub const DISASTER_RECOVERY: u32 = 4;
+
+/// The level that adds users, their sessions, expiring tokens and the audit log.
+pub const USERS: u32 = 5;

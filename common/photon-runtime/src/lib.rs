@@ -22,6 +22,7 @@
 //! [`operator`] and [`output`] hold the command-line code shared by the servers and `photon`.
 
 mod admin;
+pub mod audit;
 pub mod auth;
 mod authorize;
 mod budget;
@@ -82,7 +83,7 @@ pub use health::{Condition, Health};
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use open_port::{OpenPort, OpenTls, Origin, TlsVersion, common_name};
-pub use principal::{MemberRole, Principal, Role, principal};
+pub use principal::{MemberRole, Principal, Role, UserRef, principal};
 pub use process::{Process, StopError};
 pub use run::{ServeArgs, run, run_with};
 pub use sealing::{SealingError, SealingKeys, add_sealing_key};

@@ -8,8 +8,8 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
-    outcome::report, output::Output, pki, project, restore, status, storage, token, vm,
+    audit, backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
+    outcome::report, output::Output, pki, project, restore, status, storage, token, user, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -115,7 +115,7 @@ const PROJECT_EXAMPLES: &str = "Examples:
 const TOKEN_EXAMPLES: &str = "Examples:
   photon token create ci --project shop --role editor > ci.token
   photon token create ada --role admin > ada.token
-  photon token create bob --role editor --login
+  photon token create bob --role editor --expires-in 90d --login
   photon token create --join --voter
   photon token list
   photon token revoke ci";
@@ -178,8 +178,13 @@ enum Command {
     Logs(photon_up::logs::Logs),
     /// Stop this node and remove the systemd units of `photon up --install`. Keeps data and configuration.
     Uninstall,
-    /// Log in to a cloud: paste the command printed by `photon token create --login`.
+    /// Log in to a cloud with a password, its OIDC provider or a token.
+    #[command(after_help = login::EXAMPLES)]
     Login(login::Login),
+    /// End the session of the current context.
+    Logout,
+    /// Show the current context's user, roles and project.
+    Whoami,
     /// Print a one-time login link for the web console.
     Console,
     /// Check quorum, processes, clocks, disks, certificates, the overlay and backups, and suggest fixes.
@@ -221,13 +226,28 @@ enum Command {
     /// Send a webhook or mail when a problem begins and ends.
     #[command(subcommand, after_help = notify::EXAMPLES)]
     Notify(notify::Command),
+    /// Show or export the log of changes and refused changes.
+    #[command(after_help = audit::EXAMPLES)]
+    Audit(Box<audit::Audit>),
     /// Back up the cloud, now or on a schedule.
     #[command(after_help = backup::EXAMPLES)]
     Backup(Box<backup::Backup>),
     /// Restore the cloud from a backup, or rebuild it on a new host.
     #[command(after_help = restore::EXAMPLES)]
     Restore(Box<restore::Restore>),
-    /// Manage user tokens and node join tokens.
+    /// Manage users and their passwords.
+    #[command(subcommand, after_help = user::EXAMPLES)]
+    User(user::Command),
+    /// Manage the roles of users and OIDC groups.
+    #[command(subcommand, after_help = user::role::EXAMPLES)]
+    Role(user::role::Command),
+    /// List and end the sessions of users.
+    #[command(subcommand, after_help = user::session::EXAMPLES)]
+    Session(user::session::Command),
+    /// Let users log in through an OpenID Connect provider.
+    #[command(subcommand, after_help = user::oidc::EXAMPLES)]
+    Oidc(user::oidc::Command),
+    /// Manage API tokens and node join tokens.
     #[command(subcommand, after_help = TOKEN_EXAMPLES)]
     Token(token::TokenCommand),
     /// Migrate service records from ChainFire to FlareDB online.
@@ -269,6 +289,11 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
             | Command::Image(_)
             | Command::Node(_)
             | Command::Notify(_)
+            | Command::Audit(_)
+            | Command::User(_)
+            | Command::Role(_)
+            | Command::Session(_)
+            | Command::Oidc(_)
     ) {
         // Best effort: if the refresh fails, the cached node list is used.
         block_on(login::refresh(cli.context.as_deref())).ok();
@@ -279,6 +304,20 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Logs(logs) => logs.run(),
         Command::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
         Command::Login(args) => block_on(login::run(args, cli.context.as_deref(), cli.timeout_s)),
+        Command::Logout => block_on(user::session::log_out(cli.context.as_deref(), cli.timeout_s)),
+        Command::Whoami => block_on(user::session::whoami(cli.context.as_deref(), cli.output, cli.timeout_s)),
+        Command::User(command) => {
+            block_on(user::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Role(command) => {
+            block_on(user::role::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Session(command) => {
+            block_on(user::session::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Oidc(command) => {
+            block_on(user::oidc::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
         Command::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Status { wait_s } => {
@@ -308,6 +347,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
         Command::Node(node::Command::Online(command)) => {
             block_on(node::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
+        Command::Audit(args) => {
+            block_on(audit::run(*args, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Command::Notify(command) => {
             block_on(notify::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))

@@ -93,7 +93,8 @@ impl Credentials {
             identity: context.cert.clone().zip(context.key.clone()),
             token: Some(context.token_file.clone()),
         };
-        Ok(Self(ClientTls::read(&files).map_err(context_error)?))
+        let credentials = ClientTls::read(&files).map_err(context_error)?;
+        Ok(Self(crate::login::session::with_selected_project(credentials)))
     }
 
     /// Creates a ChainFire client.

@@ -99,6 +99,10 @@ fn exit_for_edit_error(error: &EditError) -> Option<Exit> {
 fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
     let status = find_cause::<Status>(error)?;
     Some(match status.code() {
+        Code::Unauthenticated if crate::login::session::is_in_use() => {
+            "your session has ended; log in again: photon login --user NAME, or photon login --oidc"
+        }
+        Code::PermissionDenied if crate::login::session::is_in_use() => "see your roles: photon whoami",
         Code::Unauthenticated => "check the token of your context: photon context show",
         Code::PermissionDenied => {
             "ask an operator with the admin role, or use another context: photon context use NAME"

@@ -7,6 +7,7 @@
 //! [`cli`] defines the top-level commands, and each service has its own module.
 
 mod aliases;
+mod audit;
 mod backup;
 mod cli;
 mod cluster;
@@ -33,6 +34,7 @@ mod service;
 mod status;
 mod storage;
 mod token;
+mod user;
 mod vm;
 
 use std::process::ExitCode;
@@ -46,7 +48,7 @@ pub use photon_up::Servers;
 pub fn main(servers: Servers) -> ExitCode {
     let command = aliases::add(cli::Cli::command());
     let args = dns::escape_dash_values(std::env::args_os());
-    let matches = command.try_get_matches_from(args);
+    let matches = command.try_get_matches_from(args).inspect(login::session::note_project);
     let cli = match matches.and_then(|matches| cli::Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return failure::usage(&error),

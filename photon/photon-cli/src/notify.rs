@@ -169,7 +169,7 @@ async fn list(client: &mut NotificationsClient<AuthChannel>, timeout: Duration) 
 }
 
 /// Reads an option's file. Errors omit the path, in case the user passed the secret itself.
-fn read_option(option: &str, file: Option<&Path>) -> Result<String> {
+pub(crate) fn read_option(option: &str, file: Option<&Path>) -> Result<String> {
     let Some(file) = file else {
         return Ok(String::new());
     };

@@ -2,6 +2,7 @@
 
 mod delete;
 mod limits;
+mod remote;
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,7 +37,7 @@ pub(crate) enum ProjectCommand {
     },
     /// Set a project's quotas and budgets; see `photon project show`. Existing resources over quota are kept.
     Limit(Box<limits::Limit>),
-    /// Delete a project with its tokens and domain grants. It must have no buckets, access keys, load
+    /// Delete a project with its tokens, roles and domain grants. It must have no buckets, access keys, load
     /// balancers, networks, routers, floating IPs, instances, volumes, images, instance backups or DNS zones.
     Delete {
         /// Project name or ID.
@@ -84,6 +85,18 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     let context = context::load(context)?;
+    if crate::login::session::read(&context).is_some() {
+        return remote::run(command, context, output, timeout_s).await;
+    }
+    run_directly(command, context, output, timeout_s).await
+}
+
+async fn run_directly(
+    command: ProjectCommand,
+    context: Context,
+    output: Output,
+    timeout_s: u64,
+) -> Result<()> {
     match command {
         ProjectCommand::Create { name } => {
             let project = open_or_create(&context, timeout_s).await?.create_project(&name).await?;
@@ -137,7 +150,7 @@ pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
     let endpoints = failover::with_node_endpoints(context.flaredb_endpoints.clone(), voters);
     if endpoints.is_empty() && crate::login::is_login(context) {
         return Err(Misuse(
-            "this requires an operator; to log in as one, run on a voter: photon login --print".to_owned(),
+            "this requires an operator's token from tokens.toml; to get one, run on a voter: photon login --print".to_owned(),
         )
         .into());
     }

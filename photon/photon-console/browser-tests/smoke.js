@@ -26,6 +26,15 @@ test("a login link works once, and its session can store an object", async () =>
   await user.act("Upload", { Files: file(name, "hello") });
   assert.equal(`${await user.download(() => user.follow(name))}`, "hello");
 
+  const opening = user.page.waitForEvent("popup");
+  await user.page.getByRole("link", { name: "Manual" }).click();
+  const manual = await opening;
+  await manual.getByRole("heading", { level: 1, name: /LightningSTOR|storage/i }).waitFor();
+  await manual.close();
+
+  await user.go("Audit log");
+  assert.match(await user.row("bucket=smoke").innerText(), /admin[^]*CreateBucket[^]*ok/);
+
   const authorization = `Bearer ${await user.sessionId()}`;
   await user.button("Log out").click();
   await user.sees("Log in");

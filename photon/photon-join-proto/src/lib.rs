@@ -14,5 +14,11 @@ pub mod cloud {
     tonic::include_proto!("photon.cloud.v1");
 }
 
+/// Logins, which need no credentials.
+#[allow(missing_docs, clippy::all, reason = "generated; documented in the protobuf files")]
+pub mod login {
+    tonic::include_proto!("photon.login.v1");
+}
+
 /// The encoded `FileDescriptorSet` of the API, for gRPC reflection and for tests that list every RPC.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

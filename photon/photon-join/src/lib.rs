@@ -26,6 +26,7 @@
 
 mod admission;
 mod api;
+mod audit;
 pub mod backends;
 mod client;
 mod config;
@@ -55,7 +56,7 @@ pub use self::{
     token::{JoinToken, JoinTokenError},
 };
 pub use photon_join_proto::v1::{File, JoinRequest, JoinResponse, Key};
-pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud};
+pub use photon_join_proto::{FILE_DESCRIPTOR_SET, cloud, login};
 
 /// The probes and rules behind the list of problems, which the CLI also runs.
 pub mod problems {

@@ -13,6 +13,7 @@ use photon_runtime::{
 use crate::{
     admission::Admission,
     api::Api,
+    audit::Audit,
     backends::MigrationWatcher,
     config::Config,
     control::{Control, problems::crashes},
@@ -68,6 +69,7 @@ impl Service for PhotonJoin {
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let credential_store = CredentialStore::new(&config.join.credentials);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
+        let audit = Audit::start(&config.join, Arc::clone(&projects), &context);
         let console = start_console(&config, Arc::clone(&projects), &context).await;
         let registry = config.metadata.registry.clone();
         let watcher = MigrationWatcher::new(config.join.clone(), registry, credentials(&context));
@@ -75,8 +77,9 @@ impl Service for PhotonJoin {
         let histories = config.join.credentials.with_file_name("ends");
         spawn_until_shutdown(&context, "crashes", crashes::report(histories, context.health.notice("crash")));
         let serve = |records, control| {
-            let api = Api::new(records, control, &config.join, context.authenticator.clone(), console);
-            Started::new(api.server(REQUEST_BYTES_MAX)).tokens(projects)
+            let api = Api::new(records, control, &config.join, Projects::clone(&projects), console, &context);
+            let logins = api.logins();
+            (Started::new(audit.add_services(api.server(REQUEST_BYTES_MAX))).tokens(projects), logins)
         };
         let removals = Publisher::service(credential_store.clone());
         let join_server = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(removals);
@@ -86,12 +89,13 @@ impl Service for PhotonJoin {
             spawn_until_shutdown(&context, "roster", refresh_loop);
             let port =
                 OpenPort::bind_with_ca_certificate("join.listen", config.join.listen, &context).await?;
-            return Ok(serve(None, None).open(port, join_server));
+            let (started, _logins) = serve(None, None);
+            return Ok(started.open(port, join_server));
         }
         let store = LazyStore::default();
         let records = Records::new(Editor::new(Arc::new(store.clone())));
-        let control = Control::start(&config, &context)?;
-        let started = serve(Some(records.clone()), Some(control));
+        let control = Control::start(records.editor.clone(), &config, &context)?;
+        let (started, logins) = serve(Some(records.clone()), Some(control));
         let join = config.join.clone();
         voter::start(config, store, records.clone(), &context)?;
         if join.name.is_empty() {
@@ -101,7 +105,7 @@ impl Service for PhotonJoin {
         let admission =
             Admission { records, credential_store, lifetime: join.lifetime(), config_dir: join.config_dir };
         let service = JoiningServer::new(admission).max_decoding_message_size(REQUEST_BYTES_MAX);
-        Ok(started.open(port, join_server.internal(service)))
+        Ok(started.open(port, join_server.internal(service).service(logins)))
     }
 }
 

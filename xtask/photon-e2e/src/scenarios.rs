@@ -1,5 +1,6 @@
 //! End-to-end scenarios. Each starts its own cloud, and its name states the property that it checks.
 
+mod audit;
 mod backends;
 mod backups;
 mod balancing;
@@ -58,6 +59,8 @@ mod systems;
 mod test_vm;
 mod total_loss;
 mod up;
+mod usage;
+mod users;
 mod versions;
 mod writers;
 mod zone_files;

@@ -134,13 +134,18 @@ impl Writer {
                 result => result.ok(),
             };
             let mut waiters = Vec::new();
-            for (entry, waiter) in first.into_iter().chain(receiver.try_iter().take(QUEUE_ENTRIES_MAX)) {
-                self.encode(entry);
+            let mut entries = Vec::new();
+            for (mut entry, waiter) in first.into_iter().chain(receiver.try_iter().take(QUEUE_ENTRIES_MAX)) {
+                self.encode(&mut entry);
+                entries.push(entry);
                 waiters.extend(waiter);
             }
             if ticked_at.elapsed() >= TICK {
                 ticked_at = Instant::now();
-                refusals.take_summaries(self.shared.service).into_iter().for_each(|entry| self.encode(entry));
+                refusals
+                    .take_summaries(self.shared.service)
+                    .into_iter()
+                    .for_each(|mut entry| self.encode(&mut entry));
             }
             match self.flush() {
                 Ok(()) => self.shared.recover(),
@@ -148,13 +153,13 @@ impl Writer {
             }
             // Dropping the senders wakes the responses.
             drop(waiters);
+            entries.iter().filter(|entry| !entry.code.is_empty()).for_each(log);
         }
     }
 
-    fn encode(&mut self, mut entry: Entry) {
+    fn encode(&mut self, entry: &mut Entry) {
         entry.sanitize();
-        if self.backlog.len() < BACKLOG_BYTES_MAX && serde_json::to_writer(&mut self.backlog, &entry).is_ok()
-        {
+        if self.backlog.len() < BACKLOG_BYTES_MAX && serde_json::to_writer(&mut self.backlog, entry).is_ok() {
             self.backlog.push(b'\n');
         } else {
             self.shared.lost.fetch_add(1, Relaxed);
@@ -165,7 +170,7 @@ impl Writer {
         self.write_backlog()?;
         let lost = self.shared.lost.swap(0, Relaxed);
         if lost > 0 {
-            self.encode(Entry {
+            self.encode(&mut Entry {
                 action: "EntriesLost".to_owned(),
                 resource: format!("count={lost}"),
                 outcome: Outcome::Failed,
@@ -195,6 +200,13 @@ impl Writer {
         drop(mem::take(&mut self.backlog));
         Ok(())
     }
+}
+
+/// Repeats a finished entry in the process's log, from where it can be shipped off the node.
+fn log(entry: &Entry) {
+    let Entry { user, address, api, action, project, resource, outcome, code, .. } = entry;
+    let outcome = outcome.name();
+    tracing::info!(target: "audit", user, address, api, action, project, resource, outcome, code, "change");
 }
 
 /// Deletes the oldest segments to stay within the limit, and creates the next one.

@@ -22,13 +22,16 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 6] = [
+const INTERNAL_SERVICES: [&str; 9] = [
+    "photon.cloud.v1.AuditPeers",
     "photon.join.v1.Joining",
     "photon.lightningstor.v1.Peers",
     "photon.plasmavmc.v1.Copies",
     "photon.plasmavmc.v1.DiskArchives",
     "photon.plasmavmc.v1.Replicas",
     "photon.plasmavmc.v1.Guests",
+    "photon.plasmavmc.v1.UsagePeers",
+    "photon.fiberlb.v1.UsagePeers",
 ];
 
 fn render(descriptors: &[u8]) -> String {

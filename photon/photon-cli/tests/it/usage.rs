@@ -248,7 +248,9 @@ fn help_shows_examples() {
           logs         Show the logs of this node's services
           uninstall    Stop this node and remove the systemd units of `photon up --install`. Keeps data and
                        configuration
-          login        Log in to a cloud: paste the command printed by `photon token create --login`
+          login        Log in to a cloud with a password, its OIDC provider or a token
+          logout       End the session of the current context
+          whoami       Show the current context's user, roles and project
           console      Print a one-time login link for the web console
           doctor       Check quorum, processes, clocks, disks, certificates, the overlay and backups, and
                        suggest fixes
@@ -263,9 +265,14 @@ fn help_shows_examples() {
           project      Manage projects, each with its own buckets, load balancers, networks and instances
           node         List, drain, remove and promote nodes
           notify       Send a webhook or mail when a problem begins and ends
+          audit        Show or export the log of changes and refused changes
           backup       Back up the cloud, now or on a schedule
           restore      Restore the cloud from a backup, or rebuild it on a new host
-          token        Manage user tokens and node join tokens
+          user         Manage users and their passwords
+          role         Manage the roles of users and OIDC groups
+          session      List and end the sessions of users
+          oidc         Let users log in through an OpenID Connect provider
+          token        Manage API tokens and node join tokens
           migrate      Migrate service records from ChainFire to FlareDB online
           context      Manage contexts: saved endpoints and credentials
           pki          Issue certificates and tokens with the cloud's own certificate authority

@@ -69,7 +69,7 @@ export function readValues(form, fields) {
     if (field.type === "checkbox") values[field.name] = control.checked;
     else if (field.type === "number") values[field.name] = control.valueAsNumber;
     else if (control.files) values[field.name] = field.type === "file" ? control.files[0] : [...control.files];
-    else values[field.name] = field.type === "textarea" || field.options ? control.value : control.value.trim();
+    else values[field.name] = /textarea|password/.test(field.type ?? "") || field.options ? control.value : control.value.trim();
   }
   return values;
 }

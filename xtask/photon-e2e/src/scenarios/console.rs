@@ -32,7 +32,15 @@ pub(super) async fn console_works_through_outages_and_on_two_nodes(run: Run) -> 
     run_browser_tests(run, "console/faults.sh").await
 }
 
-async fn run_browser_tests(run: Run, path: &'static str) -> Result<()> {
+pub(super) async fn console_filters_and_exports_the_audit_log(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/audit.sh").await
+}
+
+pub(super) async fn console_logs_users_in_through_an_oidc_provider(run: Run) -> Result<()> {
+    run_browser_tests(run, "console/users.sh").await
+}
+
+pub(super) async fn run_browser_tests(run: Run, path: &'static str) -> Result<()> {
     xtask::web::stage(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), &run.dir.join("console"))?;
     script(run, path).await
 }

@@ -24,6 +24,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   120 systems::opentofu_applies_plans_and_destroys_the_example "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy ssh",
     Full Flaredb   900 systems::debian_boots_by_bios_and_uefi_and_as_a_clone "root ip jq nft qemu-system-x86_64 qemu-img ssh mcopy mmdebstrap sfdisk mkfs.ext4 swtpm /usr/share/OVMF" exclusive,
     Full Flaredb   900 kvm_host::package_runs_guests_under_kvm_on_debian_13 "root ip jq nft socat qemu-system-x86_64 qemu-img busybox syslinux mcopy mmdebstrap mkfs.ext4" exclusive,
+    Full Flaredb   300 usage::usage_shows_what_a_guest_and_its_balancer_do "root ip chromium node npm curl jq nft python3 dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy" exclusive,
+    Full Flaredb   240 usage::usage_history_survives_moves_and_failed_nodes "root ip curl jq nft python3 qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb   200 replicas::failed_replica_delays_writes_briefly_and_catches_up "root ip jq nft python3 qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb   200 replicas::replica_is_copied_in_full_only_without_a_trusted_bitmap "root ip jq nft python3 qemu-system-x86_64 qemu-img qemu-io" exclusive,
     Full Flaredb    46 instances::cold_migration_keeps_volume_data "root ip qemu-system-x86_64 busybox qemu-img",
