@@ -28,7 +28,7 @@ as shop lb create web --listen 8080 --member 192.168.1.20:80 --check none
 as shop lb delete web --cascade --yes
 kill -KILL "$(pid_of fiberlb)" "$collector"
 eventually has_entry DeleteLoadBalancer '.user == "shop" and .address == "192.168.1.20" and .outcome == "ok"'
-prints DeleteLoadBalancer as shop audit
+eventually prints DeleteLoadBalancer as shop audit
 refused 'no project' as shop audit --project default
 as shop -o json audit --all | jq -e 'all(.project == "shop" and .node == "")'
 
