@@ -232,11 +232,13 @@ fn context_is_partially_updated_and_deleted() {
     assert_eq!(home.photon(&["context", "delete", "work"]).code, 64);
 }
 
+/// Returns a help page without the spaces with which clap pads empty lines.
+fn help(args: &[&str]) -> String {
+    Home::new().run_ok(args).lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+}
+
 #[test]
 fn help_shows_examples() {
-    let home = Home::new();
-    // clap pads empty lines with trailing spaces.
-    let help = |args: &[&str]| home.run_ok(args).lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
     expect![[r#"
         PhotonCloud's command line
 
@@ -315,6 +317,10 @@ fn help_shows_examples() {
           photon dns record create example.org www A 192.0.2.1
           photon --output json dns record list example.org"#]]
     .assert_eq(&help(&["--help"]));
+}
+
+#[test]
+fn help_of_a_command_group_shows_examples() {
     expect![[r#"
         Issue certificates and tokens with the cloud's own certificate authority
 

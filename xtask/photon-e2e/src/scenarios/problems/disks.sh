@@ -39,6 +39,12 @@ damage_disk() {
     mv d3/extents/id id
     echo damaged > d3/extents/id
 }
+# These take a process and a directory in its data directory. The restart closes the files that it has open.
+make_read_only() {
+    mount --bind -o ro "n1/$1/$2" "n1/$1/$2"
+    restart "$1"
+}
+make_writable() { umount --lazy "n1/$1/$2"; }
 add_absent_pool() { configure plasmavmc node.pools.fast "path = \"$PWD/pool\"\nrequire_mount = false"; }
 
 truncate -s 3G disk
@@ -85,3 +91,4 @@ signal photon-join CONT
 round full
 photon status --wait-s 90
 round storage
+round files
