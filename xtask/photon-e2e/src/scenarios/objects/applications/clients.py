@@ -135,9 +135,13 @@ def behind_a_proxy(key: Key) -> None:
 
 
 def logged(text: str) -> str:
-    log = Path("cloud/logs/lightningstor.log")
-    wait_for(f"{text} in the access log", lambda: text in log.read_text())
-    return next(line for line in log.read_text().splitlines() if text in line)
+    """Returns the first line of the access log that contains the text. Audit entries are in the same file."""
+    def matches() -> list[str]:
+        lines = Path("cloud/logs/lightningstor.log").read_text().splitlines()
+        return [line for line in lines if '"message":"S3 request"' in line and text in line]
+
+    wait_for(f"{text} in the access log", matches)
+    return matches()[0]
 
 
 def connection_reuse(key: Key) -> None:
