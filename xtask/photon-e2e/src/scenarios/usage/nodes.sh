@@ -52,9 +52,10 @@ warns 'node n2 does not answer, so its figures are missing' vm top
 kill -CONT "${frozen[@]}"
 
 # A new process copies the histories to the replicas' nodes at once, instead of within five minutes.
+touch restarted
 kill -TERM "$(pid_of n2 plasmavmc)"
 eventually holds "any(.unix_ms == $survivor_start)" vm usage survivor
-eventually has_file n3 survivor
+eventually test "n3/plasmavmc/usage/$(of survivor .id).v1" -nt restarted
 eventually eval 'photon -o json vm volume list | jq -e "any(.copies == [\"n3\"])"'
 
 # A node that dies.
