@@ -1,5 +1,6 @@
 #!/bin/bash
-# Sessions work on every node and across restarts. A restore in place undoes no change to users, and a rebuild brings them back.
+# Sessions work on every node and across restarts.
+# A restore in place undoes no change to users, and a rebuild brings them back.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 
