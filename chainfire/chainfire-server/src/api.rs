@@ -18,7 +18,10 @@ use chainfire_store::{
 use prost::Message as _;
 use tonic::{Status, transport::Channel};
 
-pub(crate) use self::{callers::StreamCaller, leader::LeaderRequirement};
+pub(crate) use self::{
+    callers::StreamCaller,
+    leader::{LEADER_REQUEST_TIMEOUT, LeaderRequirement, RETRY_DELAY},
+};
 use crate::{
     commands::{command, frees_space},
     node::Node,

@@ -19,8 +19,8 @@ const REQUIRE_LEADER: &str = "hasleader";
 const NO_LEADER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Total timeout for a leader-only request. Matches etcd.
-const LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
-const RETRY_DELAY: Duration = Duration::from_millis(50);
+pub(crate) const LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 impl Api {
     /// Runs an idempotent request on the leader. `send` receives `None` if this node is the leader. A paused

@@ -15,12 +15,13 @@ use chainfire_store::{
     refusal::{self, Code, Refusal},
 };
 use flaredb_node::{PromoteError, config::is_dialable, promote};
-use flaredb_raft::{ChangeError, MemberStatus, Role};
-use tokio::time::timeout;
+use flaredb_raft::{ChangeError, MemberStatus};
+use photon_dial::was_not_sent;
+use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status, transport::Channel};
 
 use crate::{
-    api::{Api, refusal},
+    api::{Api, LEADER_REQUEST_TIMEOUT, Origin, RETRY_DELAY, refusal},
     status,
 };
 
@@ -36,10 +37,6 @@ const UNHEALTHY: Refusal = refusal(Code::Unavailable, "etcdserver: unhealthy clu
 
 /// How long an explicit promotion waits for the learner to catch up.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a deposed leader waits to learn who the new leader is.
-const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of attempts when leadership changes during a request.
-const ATTEMPTS_MAX: usize = 3;
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -105,8 +102,8 @@ impl Cluster for Api {
 }
 
 impl Api {
-    /// Applies a change locally if this node is the leader, or forwards it. Retries only if the change was
-    /// definitely not made.
+    /// Applies a change locally if this node is the leader, or forwards it. Waits for an election if the
+    /// leader is unknown or unreachable. Retries only if the change was definitely not made.
     async fn apply_or_forward<T, Pass, Here>(
         &self,
         forward: impl Fn(Channel) -> Pass,
@@ -116,25 +113,26 @@ impl Api {
         Pass: Future<Output = Result<Response<T>, Status>>,
         Here: Future<Output = Result<T, ChangeFailed>>,
     {
-        for _ in 0..ATTEMPTS_MAX {
-            if let Some(leader) = self.leader()? {
-                return forward(leader).await.map(Response::into_inner);
-            }
-            match apply_locally().await {
-                Err(ChangeFailed::NotLeader) => self.wait_for_new_leader().await?,
+        let deadline = Instant::now() + LEADER_REQUEST_TIMEOUT;
+        loop {
+            let result = match self.leader() {
+                Ok(Some(leader)) => {
+                    forward(leader).await.map(Response::into_inner).map_err(ChangeFailed::from_forwarding)
+                }
+                Ok(None) => apply_locally().await,
+                Err(_) => Err(ChangeFailed::NotLeader),
+            };
+            match result {
+                Err(ChangeFailed::NotLeader) => {}
                 Err(ChangeFailed::Other(status)) => return Err(status),
                 Ok(response) => return Ok(response),
             }
+            // Only the node that the client called retries.
+            if self.origin == Origin::Peers || Instant::now() + RETRY_DELAY >= deadline {
+                return Err(status::refused(refusal::NO_LEADER));
+            }
+            sleep(RETRY_DELAY).await;
         }
-        Err(status::refused(refusal::NO_LEADER))
-    }
-
-    /// Waits until another node is known as the leader, after this one was deposed.
-    async fn wait_for_new_leader(&self) -> Result<(), Status> {
-        let mut leadership = self.leadership.clone();
-        let new_leader = leadership.wait_for(|state| state.role != Role::Leader && state.leader.is_some());
-        let result = timeout(SUCCESSOR_TIMEOUT, new_leader).await;
-        result.map(drop).map_err(|_elapsed| status::refused(refusal::NO_LEADER))
     }
 
     async fn add(&self, request: &MemberAddRequest) -> Result<MemberAddResponse, ChangeFailed> {
@@ -230,12 +228,21 @@ fn new_id(raft_members: &[MemberStatus]) -> u64 {
     }
 }
 
-/// Why a local membership change failed.
+/// Why a membership change failed.
 enum ChangeFailed {
-    /// This node lost leadership. The change was not made.
+    /// The request reached no leader. The change was not made.
     NotLeader,
     /// An error to return to the client.
     Other(Status),
+}
+
+impl ChangeFailed {
+    fn from_forwarding(status: Status) -> Self {
+        match was_not_sent(&status) || status.message() == refusal::NO_LEADER.message {
+            true => Self::NotLeader,
+            false => Self::Other(status),
+        }
+    }
 }
 
 impl From<Status> for ChangeFailed {

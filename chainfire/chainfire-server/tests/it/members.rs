@@ -86,6 +86,28 @@ async fn promotion_survives_a_restart_of_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn member_change_waits_for_an_election() {
+    let cloud = Cloud::new();
+    let mut configs = Vec::new();
+    for node in cloud.three().await.into_iter().rev() {
+        configs.push(node.config.clone());
+        node.stop().await;
+    }
+    // The follower remembers a leader that stays down.
+    let first = cloud.start(configs.remove(0)).await.unwrap();
+    let mut cluster = first.cluster();
+
+    let (added, second) = tokio::join!(
+        cluster.member_add(add(format!("https://{}", free_address()), true)),
+        cloud.start(configs.remove(0)),
+    );
+
+    assert_eq!(added.unwrap().into_inner().members.len(), 4);
+    second.unwrap().stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn leader_can_remove_itself() {
     let cloud = Cloud::new();
     let mut nodes = cloud.three().await;
