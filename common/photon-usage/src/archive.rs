@@ -34,8 +34,12 @@ pub const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 const MISSING_SWEEPS_MAX: u64 = 144;
 /// Bounds the space that a project can take by creating and deleting resources.
 const MISSING_SUBJECTS_MAX: usize = 10_000;
-/// A killed process loses the samples of at most this time.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
+/// One history is written at this interval, so that a failing disk is noticed soon.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// All histories are written at every fourth check. A killed process loses the samples of at most that time.
+const CHECKS_PER_FLUSH: u64 = 4;
+/// A disk counts as hung after this time.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bounds the delay that a hung disk adds to a shutdown or takeover.
 const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// While the disk fails, each subject keeps this many slots in memory: more than an hour.
@@ -76,10 +80,14 @@ impl Archive {
     /// through `notice`.
     pub async fn run_flusher(&self, notice: &Condition, stop: &CancellationToken) {
         let periodic = async {
-            loop {
-                sleep(FLUSH_INTERVAL).await;
-                let flushed = timeout(FLUSH_INTERVAL, self.flush()).await;
-                match flushed.unwrap_or_else(|_elapsed| Err(ErrorKind::TimedOut.into())) {
+            let mut is_failing = false;
+            for check in 1.. {
+                sleep(CHECK_INTERVAL).await;
+                let subjects_max = if is_failing || check % CHECKS_PER_FLUSH == 0 { usize::MAX } else { 1 };
+                let flushed = timeout(FLUSH_TIMEOUT, self.flush_first(subjects_max)).await;
+                let result = flushed.unwrap_or_else(|_elapsed| Err(ErrorKind::TimedOut.into()));
+                is_failing = result.is_err();
+                match result {
                     Ok(()) => notice.ok(),
                     Err(error) => notice.warn(
                         format!("usage history cannot be saved in {}: {error}", self.state.dir.display()),
@@ -96,8 +104,12 @@ impl Archive {
 
     /// Writes all samples to their files, without syncing. Those that cannot be written stay in memory.
     pub async fn flush(&self) -> io::Result<()> {
-        self.with_disk(|state| {
-            let subjects: Vec<Uuid> = state.pending.lock().keys().copied().collect();
+        self.flush_first(usize::MAX).await
+    }
+
+    async fn flush_first(&self, subjects_max: usize) -> io::Result<()> {
+        self.with_disk(move |state| {
+            let subjects: Vec<Uuid> = state.pending.lock().keys().copied().take(subjects_max).collect();
             let mut result = Ok(());
             for subject in subjects {
                 // One failing file must not keep the others from being written.
