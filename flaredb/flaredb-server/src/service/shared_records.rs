@@ -95,15 +95,17 @@ impl<'a> Change<'a> {
             "projects" => call.set_project(self.name),
             "project-names" => call.add_resource("project", self.name),
             "token-names" => call.add_resource("token", self.name),
-            "tokens" => {
+            "tokens" if self.value.is_some() => {
+                let project = self.field("project");
                 call.add_resource("role", &self.field("role"));
-                call.add_resource("project_id", &self.field("project"));
+                call.add_resource("project_id", &project);
+                call.set_project(&project);
             }
             "machines" => {
                 call.add_resource("node_id", self.name);
                 call.add_resource("node", &self.field("name"));
             }
-            "accounts" | "counts" | "domains" | "join-tokens" => {}
+            "accounts" | "counts" | "domains" | "join-tokens" | "tokens" => {}
             other => call.add_resource("records", other),
         }
     }

@@ -18,7 +18,7 @@ fails photon token revoke "$token"
 photon token revoke colleague
 photon project rename team crew
 prints project=team photon audit --action CreateProject --user admin
-prints role=editor photon audit token=colleague --action CreateToken
+prints role=editor photon audit token=colleague --action CreateToken --project crew
 prints token=colleague photon audit --action RevokeToken --outcome ok
 prints project=crew photon audit --action RenameProject
 prints bucket=photos photon audit --action CreateBucket --user admin --project default
