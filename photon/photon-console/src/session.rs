@@ -140,8 +140,13 @@ pub(crate) async fn describe(session: Session) -> Result {
         | Principal::Member { name, .. }
         | Principal::Service { service: name, .. } => (name, "viewer"),
     };
-    let id = session.sessions.authenticator.user(session.caller.token.expose()).map(|user| user.id);
+    let authenticator = &session.sessions.authenticator;
+    let token = session.caller.token.expose();
+    let id = authenticator.user(token).map(|user| user.id);
+    let project = session.principal.project();
+    let is_in_tokens_file = authenticator.clone().with(None).identify(token).is_ok();
+    let is_operator = is_in_tokens_file || (id.is_some() && project.is_none());
     Ok(json_response(
-        &json!({ "id": id, "name": name, "role": role, "project": session.principal.project() }),
+        &json!({ "id": id, "name": name, "role": role, "project": project, "isOperator": is_operator }),
     ))
 }

@@ -83,7 +83,7 @@ function ProjectPicker() {
   </select>`;
   const input = html`<input id="project" key=${state.project} defaultValue=${state.project} onChange=${change}
     title="A project's name, or * for all" />`;
-  const hasNoList = !data && (error || state.user?.isOperator === false);
+  const hasNoList = !data && (error || !state.user?.isOperator);
   return html`<label for="project">Project</label>${hasNoList ? input : select}`;
 }
 

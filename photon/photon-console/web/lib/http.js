@@ -110,8 +110,7 @@ export function upload(method, url, body, task, progress) {
  */
 async function fetchIdentity() {
   const identity = await (await fetchOrThrow("/session", { method: "GET" })).json();
-  if (!identity.id) return identity;
-  if (!identity.project) return { ...identity, isOperator: true };
+  if (!identity.id || identity.isOperator) return identity;
   /** @type {Cloud.User} */
   const { roles } = await (await fetchOrThrow("/api/photon.cloud.v1.UserSessions/GetCurrentUser", { body: "{}" })).json();
   const memberships = new Map();

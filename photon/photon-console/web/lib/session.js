@@ -14,12 +14,7 @@ export async function loadOwnProject() {
 
 /** Only operators may list projects. Returns the names. */
 export async function loadProjects() {
-  const { user } = state;
-  if (user && user.isOperator === undefined) {
-    user.isOperator = (await cloud.call("Nodes/ListNodes", {})).is_operator;
-    update();
-  }
-  if (!user?.isOperator) return undefined;
+  if (!state.user?.isOperator) return undefined;
   const projects = await cloud.list("Projects/ListProjects", {});
   const projectNames = new Map(projects.map(({ id, name }) => [id, name]));
   if (`${[...projectNames]}` !== `${[...state.projectNames]}`) update({ projectNames });

@@ -12,7 +12,7 @@ export const NO_PROJECT = "0".repeat(32);
  * @property {string} name
  * @property {string} role In the selected project.
  * @property {string | null} project The ID of a member's project.
- * @property {boolean} [isOperator]
+ * @property {boolean} isOperator
  * @property {Membership[]} [memberships] Of a user who is not an operator.
  */
 
