@@ -4,13 +4,18 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { shell, User, writeBootDisk } from "./driver.js";
+import { eventually, shell, User, writeBootDisk } from "./driver.js";
 import { shownCommands, Twins } from "./twin.js";
 
 const NO_TRACE = { leavesNoTrace: true };
 
 /** Commands of the pages that no form of this test shows, with the reason. */
-const EXEMPT = { "net why": "not a form", "migrate run": "not a form", "storage disk remove": "needs a third disk" };
+const EXEMPT = {
+  "backup of ": "not a command",
+  "net why": "not a form",
+  "migrate run": "not a form",
+  "storage disk remove": "needs a third disk",
+};
 
 /** @type {(name: string, body: (user: User, twins: Twins) => Promise<void>) => void} */
 function compare(name, body) {
@@ -164,11 +169,14 @@ compare("instances", async (user, twins) => {
   await twins.act("Delete", {}, "before");
   await user.follow("Backups");
   await twins.act("Back up now");
+  // The form cannot choose a node.
+  twins.setUp("photon vm node cordon n2");
   await twins.act("Restore", { Name: "copy", Network: "office" });
+  twins.setUp("photon vm node uncordon n2");
   await twins.act("Delete", {}, "manual");
   await user.follow("Summary");
-  await twins.act("Start");
   await twins.act("Move", { Node: "n2", Mode: "restart" });
+  await twins.act("Start");
   await user.go("Instances", "Volumes");
   await twins.act("Create volume", { Name: "data", "Size (GiB)": 1 });
   await twins.act("Grow", { "Size (GiB)": 2 }, "data");
@@ -177,6 +185,7 @@ compare("instances", async (user, twins) => {
   await twins.act("Delete", {}, "data");
   await user.go("Instances", "plain", "Backups");
   await twins.act("Set schedule", { "Interval (hours)": 12, "Backups to keep": 3 });
+  await eventually(() => twins.setUp("photon vm backup list | grep plain"));
   await twins.act("Set schedule", { "Interval (hours)": "" });
   await user.go("Instances");
   await twins.act("Delete", {}, "copy");
@@ -293,11 +302,9 @@ compare("storage", async (user, twins) => {
   const { access_key, secret_key } = JSON.parse(key);
   writeFileSync("secret.txt", secret_key);
   const target = { Endpoint: "https://192.168.1.10:9000", "Target bucket": "replica", "Target prefix": "copy" };
-  const credentials = {
-    "Access key": access_key,
-    "Secret key": secret_key,
-    "CA certificate (PEM)": shell("cp n1/pki/ca.crt ca.pem; cat ca.pem"),
-  };
+  const ca = shell("cat n1/pki/ca.crt");
+  writeFileSync("ca.pem", ca);
+  const credentials = { "Access key": access_key, "Secret key": secret_key, "CA certificate (PEM)": ca };
   await user.go("Storage", "files", "Settings");
   await twins.act("Set replication", { ...target, ...credentials });
   await twins.act("Stop replication");
@@ -341,8 +348,10 @@ compare("backups, disks and nodes", async (user, twins) => {
   await twins.act("Unschedule");
   await twins.act("Remove");
   await user.go("Storage", "Disks");
-  await twins.act("Drain", {}, "192.168.1.11");
+  await twins.act("Drain", { "Accept fewer copies": true }, "192.168.1.11");
   await twins.act("Use again");
+  // Without this, one of two nodes cannot be drained.
+  await twins.act("Drain", { "Accept fewer copies": true }, "192.168.1.11");
   await user.go("Overview");
   await twins.act("Add node", {}, undefined, NO_TRACE);
   for (const label of ["Maintenance", "Drain"]) {

@@ -137,8 +137,9 @@ function diskActions({ id, state: diskState }) {
       label: cancel ? "Use again" : "Drain",
       subject: id,
       isGlobal: true,
-      command: () => photon("storage disk drain", [id], { cancel }),
-      run: () => storage.call("Disks/DrainDisk", { id, is_cancelled: cancel }),
+      fields: cancel ? [] : [{ name: "reduces", label: "Accept fewer copies if too few disks remain", type: "checkbox" }],
+      command: ({ reduces }) => photon("storage disk drain", [id], { cancel, "no-wait": !cancel, "reduce-redundancy": reduces }),
+      run: ({ reduces }) => storage.call("Disks/DrainDisk", { id, is_cancelled: cancel, reduces_redundancy: reduces }),
     },
     deletion(id, photon("storage disk remove", [id]), () => storage.call("Disks/RemoveDisk", { id }), {
       label: "Remove",

@@ -62,7 +62,7 @@ function schedule(instance) {
     run: ({ hours, keep, target }) =>
       vm.call("Backups/ScheduleBackups", {
         instance: instance.id,
-        schedule: hours ? { interval_s: hours * 3600, keep, target } : undefined,
+        schedule: hours ? { interval_s: hours * 3600, keep, target: target || "local" } : undefined,
       }),
   };
 }
