@@ -2,6 +2,7 @@
 
 import { nameOf, UNSCOPED, vm } from "../../lib/api.js";
 import { bytes, percent, rate } from "../../lib/format.js";
+import { requestProject } from "../../lib/state.js";
 import { live } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
 import { usageCharts } from "../../ui/usage.js";
@@ -47,7 +48,7 @@ const figure =
 
 export const CurrentUsage = () =>
   live(
-    () => vm.call("Usage/ListInstanceUsage", {}),
+    () => vm.call("Usage/ListInstanceUsage", { project: requestProject() }),
     ({ instances, warnings }) => [
       warningBanners(warnings),
       table(instances, {
