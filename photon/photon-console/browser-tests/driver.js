@@ -87,15 +87,16 @@ export const pidOf = (service) =>
   );
 
 /**
- * Without a context, a command that parses fails for that reason alone.
+ * Without a context or a data directory, a command that parses fails for that reason alone.
  * @param {string} command
  */
 function assertParses(command) {
   if (command.startsWith("aws ")) return;
-  const { stderr } = spawnSync("bash", ["-c", command.replace(/^photon /gm, 'PHOTON_CONFIG=absent.toml "$PHOTON" ')], {
-    encoding: "utf8",
-  });
-  assert.match(stderr, /no context is set|no cloud/, `${command}\n${stderr}`);
+  const script = command
+    .replace(/^photon backup /gm, "$&--data absent ")
+    .replace(/^photon /gm, 'PHOTON_CONFIG=absent.toml "$PHOTON" ');
+  const { stderr } = spawnSync("bash", ["-c", script], { encoding: "utf8" });
+  assert.match(stderr, /no context is set|no cloud|absent is not the data directory/, `${command}\n${stderr}`);
 }
 
 /** One user's browser. */
@@ -176,6 +177,11 @@ export class User {
   async expectLoaded(name = "") {
     await this.page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
     assert.deepEqual(await this.page.locator("main .banner[role=alert]").allInnerTexts(), [], name);
+  }
+
+  /** The titles of the sections that the menu offers. */
+  sections() {
+    return this.page.getByLabel("Sections").locator("a[href^='#']").allInnerTexts();
   }
 
   /** @param {string} section */

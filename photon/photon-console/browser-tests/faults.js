@@ -18,7 +18,8 @@ test("the services page follows a migration", async (context) => {
   context.after(() => migrator.kill());
   await user.row(/flashdns.*moved.*[1-9]\d* records in FlareDB/).waitFor();
   photon("migrate complete flashdns --yes");
-  await user.row(/flashdns.*completed/).waitFor();
+  // The node then changes the service's configuration.
+  await user.row(/^flashdns\s*flaredb/).waitFor();
 });
 
 test("uploads are streamed, and half an upload creates nothing", async () => {

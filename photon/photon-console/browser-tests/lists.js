@@ -36,7 +36,8 @@ test("each tab keeps its project, and a deletion names it", async () => {
   await second.selectProject("production");
   await second.go("Instances", "db");
   await first.page.reload();
-  for (const url of await first.page.locator("a").evaluateAll((links) => links.map((link) => link.getAttribute("href")))) {
+  const links = first.page.locator("a:not([href^='/manual/'])");
+  for (const url of await links.evaluateAll((found) => found.map((link) => link.getAttribute("href")))) {
     assert.match(`${url}`, /[?&]project=staging(&|$)/);
   }
   await first.open("Delete", {}, "db");
@@ -72,7 +73,7 @@ test("the view of all projects changes each row in its own project", async () =>
   assert.match(user.page.url(), /project=staging/);
 
   await user.selectProject("All projects");
-  for (const section of await user.page.getByLabel("Sections").getByRole("link").allInnerTexts()) await user.visitTabs(section);
+  for (const section of await user.sections()) await user.visitTabs(section);
   await user.page.getByLabel("Find a resource").fill("CACH");
   await user.page.keyboard.press("Enter");
   await expectColumn(user, "Kind", ["instance"]);
@@ -176,7 +177,7 @@ test("the record editor shows the server's notes", async () => {
 
 test("an admin who is no operator is offered nothing that is refused", async () => {
   const user = await User.withToken(photon("token create ada --role admin"));
-  const sections = await user.page.getByLabel("Sections").getByRole("link").allInnerTexts();
+  const sections = await user.sections();
   for (const section of sections) await user.visitTabs(section);
   await user.go("Overview");
   await user.row("n1").waitFor();

@@ -159,7 +159,7 @@ test("a load balancer logs, rewrites, splits and drains", async () => {
 test("every page passes axe in both themes and fits a phone", async () => {
   await (await User.visit(origin)).audit("login");
   const user = await User.admin();
-  const sections = await user.page.getByLabel("Sections").getByRole("link").allInnerTexts();
+  const sections = await user.sections();
   const details = [
     ["Instances", "web-2"],
     ["Networks", "Security groups", "default"],

@@ -30,6 +30,7 @@ test("a login link works once, and its session can store an object", async () =>
   await user.page.getByRole("link", { name: "Manual" }).click();
   const manual = await opening;
   await manual.getByRole("heading", { level: 1, name: /LightningSTOR|storage/i }).waitFor();
+  await new User(manual).audit("manual");
   await manual.close();
 
   await user.go("Audit log");

@@ -123,7 +123,7 @@ test("a user of the provider works in two projects in two tabs, until disabled",
     assert.deepEqual(names(`dns zone list --project ${project}`), [`${project}.test.`]);
   }
 
-  const sections = await blog.page.getByLabel("Sections").getByRole("link").allInnerTexts();
+  const sections = await blog.sections();
   assert.ok(!sections.includes("Users"));
   for (const section of sections.filter((name) => name !== "Manual")) await blog.visitTabs(section);
   assert.deepEqual(await blog.page.locator("#project option").allInnerTexts(), ["blog", "default", "shop"]);
