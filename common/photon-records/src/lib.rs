@@ -22,6 +22,7 @@
 //! usage, [`Annotations`] and [`BackupHold`]s. Callers must authorize a request first.
 
 mod annotations;
+mod audit;
 mod backups;
 mod checkpoint;
 mod clock;
@@ -43,6 +44,7 @@ mod transaction;
 pub mod validation;
 
 pub use annotations::Annotations;
+pub use audit::audit_name;
 pub use backups::{BackupHold, BackupHolds};
 pub use checkpoint::store_guard;
 pub use clock::{is_due, unix_ms};

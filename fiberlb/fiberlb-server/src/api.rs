@@ -21,7 +21,7 @@ mod wire;
 
 use metadata_store::{Entity, Record, StoreError, Version};
 use photon_projects::{Projects, tenancy};
-use photon_records::{Listed, validation};
+use photon_records::{Listed, audit_name, validation};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -58,14 +58,17 @@ impl Api {
         kind: Kind,
         name_or_id: &str,
     ) -> Result<ResourceRef, Status> {
-        let resolved_project = self.projects.resolve(caller, project).await?;
+        let mut resolved_project = self.projects.resolve(caller, project).await?;
         let id = self.editor.resolve_id(kind, &resolved_project, name_or_id).await?;
-        if caller.spans_projects(project)
-            && name_or_id.parse::<Uuid>().is_ok()
-            && let Some(project) = self.editor.find_project(kind, id).await.map_err(EditError::from)?
-        {
-            photon_runtime::audit::current().set_project(&project);
-            return Ok(ResourceRef { project, id });
+        if name_or_id.parse::<Uuid>().is_ok() {
+            if caller.spans_projects(project)
+                && let Some(owner) = self.editor.find_project(kind, id).await.map_err(EditError::from)?
+            {
+                photon_runtime::audit::current().set_project(&owner);
+                resolved_project = owner;
+            }
+            let key = keys::object(kind, &resolved_project, id);
+            audit_name(self.editor.store(), kind.display_name(), &key).await.map_err(EditError::from)?;
         }
         Ok(ResourceRef { project: resolved_project, id })
     }

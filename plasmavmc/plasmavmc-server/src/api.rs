@@ -30,7 +30,7 @@ mod wire;
 
 use metadata_store::{Entity, Record, StoreError};
 use photon_projects::{Projects, tenancy};
-use photon_records::Listed;
+use photon_records::{Listed, audit_name};
 use photon_runtime::feature_level::FeatureGate;
 use tonic::Status;
 use uuid::Uuid;
@@ -86,14 +86,17 @@ impl Api {
         kind: Kind,
         id_or_name: &str,
     ) -> Result<ResourceRef, Status> {
-        let resolved_project = self.projects.resolve(caller, project).await?;
+        let mut resolved_project = self.projects.resolve(caller, project).await?;
         let id = self.editor.resolve_id(kind, &resolved_project, id_or_name).await?;
-        if caller.spans_projects(project)
-            && id_or_name.parse::<Uuid>().is_ok()
-            && let Some(project) = self.editor.owning_project(id).await.map_err(EditError::from)?
-        {
-            photon_runtime::audit::current().set_project(&project);
-            return Ok(ResourceRef { project, id });
+        if id_or_name.parse::<Uuid>().is_ok() {
+            if caller.spans_projects(project)
+                && let Some(owner) = self.editor.owning_project(id).await.map_err(EditError::from)?
+            {
+                photon_runtime::audit::current().set_project(&owner);
+                resolved_project = owner;
+            }
+            let key = keys::object(kind, &resolved_project, id);
+            audit_name(self.editor.store(), kind.display_name(), &key).await.map_err(EditError::from)?;
         }
         Ok(ResourceRef { project: resolved_project, id })
     }

@@ -68,6 +68,11 @@ impl Call {
         self.0.is_some()
     }
 
+    /// Whether the call is recorded whatever its outcome.
+    pub fn is_change(&self) -> bool {
+        self.0.as_ref().is_some_and(|state| state.lock().policy == Policy::Always)
+    }
+
     /// Runs `future` with this call as the [`current`] one.
     pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), future)
