@@ -1,10 +1,18 @@
 //! The web console in headless Chromium. The tests themselves are in `photon/photon-console/browser-tests`.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::Result;
 
-use super::{Run, one_cloud::build_image, scripts::script};
+use super::{
+    Run,
+    one_cloud::build_image,
+    print_note,
+    scripts::{measured_time, script},
+};
+use crate::budget;
+
+const RESPONSE_TIME_MAX: Duration = Duration::from_millis(100);
 
 pub(super) async fn console_logs_in_and_stores_an_object(run: Run) -> Result<()> {
     run_browser_tests(run, "console/smoke.sh").await
@@ -38,6 +46,18 @@ pub(super) async fn console_filters_and_exports_the_audit_log(run: Run) -> Resul
 
 pub(super) async fn console_logs_users_in_through_an_oidc_provider(run: Run) -> Result<()> {
     run_browser_tests(run, "console/users.sh").await
+}
+
+/// A list or search of 1,000 instances takes at most 100 ms.
+pub(super) async fn console_is_fast_with_many_instances(run: Run) -> Result<()> {
+    let dir = run.dir.clone();
+    run_browser_tests(run, "console/speed.sh").await?;
+    for action in ["list", "search", "sort", "find"] {
+        let time = measured_time(&dir, action)?;
+        print_note(&format!("{action}: {time:?}"));
+        budget::time(&format!("the console's {action}"), time, RESPONSE_TIME_MAX)?;
+    }
+    Ok(())
 }
 
 pub(super) async fn run_browser_tests(run: Run, path: &'static str) -> Result<()> {

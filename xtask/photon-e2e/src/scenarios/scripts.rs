@@ -1,8 +1,8 @@
 //! Runs shell-script scenarios, each in private namespaces.
 
-use std::{fs, process::Command};
+use std::{fs, path::Path, process::Command, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use super::{
     Run,
@@ -27,4 +27,12 @@ pub(super) async fn script(run: Run, path: &'static str) -> Result<()> {
         Ok(())
     };
     Isolated::start(work).outcome().await
+}
+
+/// Reads a time from the file `figures` in `dir`, in which a script has written lines of a name and
+/// microseconds.
+pub(super) fn measured_time(dir: &Path, name: &str) -> Result<Duration> {
+    let figures = fs::read_to_string(dir.join("figures"))?;
+    let microseconds = figures.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    microseconds.map(Duration::from_micros).with_context(|| format!("no figure for {name}"))
 }

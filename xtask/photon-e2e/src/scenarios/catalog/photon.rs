@@ -63,6 +63,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    71 joining::bootstrap_node_is_replaced_with_two_commands "root ip dig" timed exclusive,
     Full Flaredb   120 joining::cloud_survives_loss_of_any_of_five_nodes "root ip dig" timed exclusive,
     Full Flaredb   120 joining::certificates_renew_under_load_and_after_downtime "root ip dig" exclusive,
+    Gate Flaredb    15 audit::audit_log_names_what_was_deleted_by_id "root ip curl jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   240 audit::audit_log_has_every_changing_call "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   180 audit::audit_log_survives_kills_restores_and_lost_nodes "root ip curl jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    60 audit::audit_log_is_fast "root ip python3 nft iptables qemu-system-x86_64 qemu-img" timed exclusive,
@@ -78,5 +79,6 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   120 console::console_enforces_access_and_submits_its_forms "root ip chromium node npm dig",
     Full Flaredb    90 console::console_keeps_projects_apart_in_lists_and_tabs "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   420 console::console_forms_have_the_effect_of_their_commands "root ip chromium node npm jq nft iptables openssl ssh qemu-system-x86_64 qemu-img",
+    Full Flaredb    75 console::console_is_fast_with_many_instances "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img" timed exclusive,
     Full Flaredb   120 console::console_works_through_outages_and_on_two_nodes "root ip chromium node npm dig curl jq nft openssl ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
 };
