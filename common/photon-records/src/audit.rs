@@ -1,6 +1,6 @@
 //! Adds resources' names to the audit log, so that a change by ID can be found by name.
 
-use metadata_store::{LazyStore, StoreError, Version};
+use metadata_store::{LazyStore, MetadataStore as _, StoreError, Version};
 use photon_runtime::audit;
 use serde::Deserialize;
 
