@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = USERS;
+pub const CURRENT: u32 = APPLICATIONS;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -16,3 +16,7 @@ pub const DISASTER_RECOVERY: u32 = 4;
 
 /// The level that adds users, their sessions, expiring tokens and the audit log.
 pub const USERS: u32 = 5;
+
+/// The level that adds maintained delegations, imported DNSSEC keys, access control on routes, more ACME
+/// challenges, S3 event notifications and append-only keys.
+pub const APPLICATIONS: u32 = 6;
