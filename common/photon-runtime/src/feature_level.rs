@@ -25,7 +25,9 @@ use tokio::time::timeout;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 pub use self::gate::FeatureGate;
-pub use crate::levels::{CURRENT, DISASTER_RECOVERY, INSTANCE_PROTECTION, PROJECT_ISOLATION, USERS};
+pub use crate::levels::{
+    APPLICATIONS, CURRENT, DISASTER_RECOVERY, INSTANCE_PROTECTION, PROJECT_ISOLATION, USERS,
+};
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 
 /// In a cloud without a roster, this file beside the CA certificate lists the URL of each process, one per
