@@ -27,6 +27,12 @@ impl Token {
         Token { revision, start: [key.as_bytes(), b"\0"].concat() }
     }
 
+    /// Creates a token that starts a scan at `start`, which must be within its range, and reads it at
+    /// `revision`. With the revision of another page, both show the same state of the store.
+    pub fn at(revision: Version, start: Vec<u8>) -> Token {
+        Token { revision, start }
+    }
+
     /// The inclusive lower bound of the next page. If the token's revision has been compacted, start a new
     /// scan here.
     pub fn start(&self) -> &[u8] {

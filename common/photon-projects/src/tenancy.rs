@@ -133,6 +133,15 @@ impl<D: Domain> Caller<D> {
         Ok(Self(Principal::Member { name, project: project.to_owned(), role }, PhantomData))
     }
 
+    /// Authorizes a caller with write access to LightningSTOR's records, which then acts as a viewer of
+    /// `project`.
+    pub fn admit_storage<T>(request: &Request<T>, project: &str) -> Result<Self, Status> {
+        Self::admit_to(request, Action::Write, &Resource::Namespace(Storage::SERVICE))?;
+        let name = format!("service {}", Storage::SERVICE);
+        let role = MemberRole::Viewer;
+        Ok(Self(Principal::Member { name, project: project.to_owned(), role }, PhantomData))
+    }
+
     /// Checks one more permission.
     pub fn require(&self, action: Action, resource: &Resource<'_>) -> Result<(), Status> {
         Ok(authorize(&self.0, action, resource)?)

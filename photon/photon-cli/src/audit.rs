@@ -190,7 +190,7 @@ async fn export(
 }
 
 /// Returns milliseconds since the Unix epoch.
-fn parse_time(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_time(text: &str) -> Result<u64, &'static str> {
     parse_time_at(text, OffsetDateTime::now_utc())
         .ok_or("expected an age such as 30m, 24h or 7d, a date such as 2026-01-31, or 2026-01-31T09:00:00Z")
 }

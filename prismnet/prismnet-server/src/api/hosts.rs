@@ -140,10 +140,15 @@ impl Hosts for Api {
         &self,
         request: Request<v1::ResolveMembersRequest>,
     ) -> Result<Response<v1::ResolveMembersResponse>, Status> {
-        let caller = Caller::admit_balancer(&request, &request.get_ref().project, MemberRole::Editor)?;
-        Ok(Response::new(v1::ResolveMembersResponse {
-            members: self.resolve_all(&caller, &request.get_ref().members).await?,
-        }))
+        let v1::ResolveMembersRequest { project, members } = request.get_ref();
+        // LightningSTOR checks the addresses of webhooks. Other queries can attach the nodes to a network.
+        let is_bare_address =
+            |query: &v1::MemberQuery| query.port.is_empty() && query.subnet.is_empty() && query.protocol == 0;
+        let caller = match Caller::admit_storage(&request, project) {
+            Ok(caller) if members.iter().all(is_bare_address) => caller,
+            _ => Caller::admit_balancer(&request, project, MemberRole::Editor)?,
+        };
+        Ok(Response::new(v1::ResolveMembersResponse { members: self.resolve_all(&caller, members).await? }))
     }
 
     async fn create_vip(&self, request: Request<v1::CreateVipRequest>) -> Result<Response<v1::Vip>, Status> {
