@@ -9,8 +9,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/lightningstor/v1/lightningstor.proto",
         "photon/lightningstor/v1/isolation.proto",
         "photon/lightningstor/v1/peers.proto",
+        "photon/lightningstor/v1/protection.proto",
         "photon/lightningstor/v1/recovery.proto",
         "photon/lightningstor/v1/replication.proto",
+        "photon/lightningstor/v1/webhooks.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");

@@ -1,4 +1,4 @@
-//! The control API for access keys, buckets and disks.
+//! The control API for access keys, buckets, webhooks and disks.
 //!
 //! A project's resources are available to its members and to operators ([`visibility`]). Everything else is
 //! for operators only ([`authorize_operator()`]), except the signing keys that other services request
@@ -8,13 +8,16 @@ mod buckets;
 mod budgets;
 mod disks;
 mod doctor;
+mod key_imports;
 mod projects;
+mod protection;
 mod recovery;
 mod replication;
 mod sessions;
 mod signing_keys;
 mod system;
 mod visibility;
+mod webhooks;
 
 use lightningstor_proto::v1::{
     self, AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
@@ -29,6 +32,7 @@ use tonic::{Request, Response, Status};
 use self::visibility::Caller;
 pub(crate) use self::{
     buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, recovery::RecoveryApi, system::SystemApi,
+    webhooks::WebhooksApi,
 };
 use crate::{
     S3Config,
@@ -50,6 +54,7 @@ const PAGE_MAX: u32 = 1_000;
 /// IDs and secrets have the same lengths as AWS's, because some clients validate them.
 const ID_CHARS: usize = 20;
 const SECRET_CHARS: usize = 40;
+const ID_ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// The state shared by the RPC handlers.
 #[derive(Debug)]
@@ -68,13 +73,8 @@ impl Api {
         Self { objects, projects, endpoint, is_endpoint_shared, region: config.region.clone() }
     }
 
-    /// Finds a project visible to the caller by ID or name. An empty string selects the caller's project.
     async fn project(&self, caller: &Caller, id_or_name: &str) -> Result<Project, Status> {
-        let reference = if id_or_name.is_empty() { caller.project() } else { id_or_name };
-        let project = self.projects.find(reference).await.map_err(|error| store_status(&error))?;
-        project.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
-            Status::not_found(format!("there is no project {reference:?}; see: photon project list"))
-        })
+        find_project(&self.projects, caller, id_or_name).await
     }
 
     async fn create_key(
@@ -83,37 +83,11 @@ impl Api {
         request: CreateAccessKeyRequest,
         scope: Option<KeyScope>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        let CreateAccessKeyRequest { project, comment, is_read_only } = request;
-        let project = self.project(caller, &project).await?;
-        caller.allow(key_action(is_read_only), &project.id)?;
-        if comment.len() > COMMENT_BYTES_MAX {
-            let message = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
-            return Err(Status::invalid_argument(message));
-        }
         let id = new_key_id("PK");
         let secret = new_secret();
-        let sealed = self.objects.catalog.seal(&id, scope.is_some(), &secret);
-        let kind = match caller.allow(Action::Write, &project.id) {
-            Ok(()) => Kind::AccessKey,
-            Err(_) => Kind::ViewersKey,
-        };
-        let record = AccessKeyRecord {
-            project: project.id,
-            account: Account(project.account),
-            sealed_secret: sealed.map_err(|error| Status::internal(error.to_string()))?,
-            comment,
-            created_unix_ms: clock::unix_ms(),
-            reader: is_read_only.then(|| caller.principal().to_string()),
-            scope,
-            is_viewers: kind == Kind::ViewersKey,
-        };
-        let key = keys::access_key(&id);
-        let value = metadata_store::encode(&record).map_err(|error| store_status(&error))?;
-        let change = Change {
-            compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
-            writes: vec![Write::Put { key, value }],
-            ..Change::default()
-        };
+        let record = self.new_key_record(caller, request, scope, &id, &secret).await?;
+        let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
+        let change = key_creation(&id, &record)?;
         let result = self.objects.quota_usage.commit_create(&record.project, kind, &change).await;
         result.map_err(|error| commit_status(&error))?;
         Ok(Response::new(CreateAccessKeyResponse {
@@ -122,6 +96,54 @@ impl Api {
             endpoint: self.endpoint.clone(),
             region: self.region.clone(),
         }))
+    }
+
+    /// Authorizes and validates a new access key, and returns its record.
+    async fn new_key_record(
+        &self,
+        caller: &Caller,
+        request: CreateAccessKeyRequest,
+        scope: Option<KeyScope>,
+        id: &str,
+        secret: &str,
+    ) -> Result<AccessKeyRecord, Status> {
+        let CreateAccessKeyRequest { project, comment, is_read_only } = request;
+        let project = self.project(caller, &project).await?;
+        caller.allow(key_action(is_read_only), &project.id)?;
+        if comment.len() > COMMENT_BYTES_MAX {
+            let message = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
+            return Err(Status::invalid_argument(message));
+        }
+        let sealed = self.objects.catalog.seal(id, scope.as_ref(), secret);
+        Ok(AccessKeyRecord {
+            is_viewers: caller.allow(Action::Write, &project.id).is_err(),
+            project: project.id,
+            account: Account(project.account),
+            sealed_secret: sealed.map_err(|error| Status::internal(error.to_string()))?,
+            comment,
+            created_unix_ms: clock::unix_ms(),
+            reader: is_read_only.then(|| caller.principal().to_string()),
+            scope,
+        })
+    }
+
+    /// Checks the bucket of a scope. An append-only key needs one that keeps versions, and upgraded nodes.
+    async fn check_scope(&self, caller: &Caller, scope: &KeyScope) -> Result<(), Status> {
+        let Some(name) = &scope.bucket else {
+            return match scope.is_append_only {
+                true => Err(Status::invalid_argument("bucket: required for an append-only key")),
+                false => Ok(()),
+            };
+        };
+        let bucket = buckets::find(&self.objects, name).await?;
+        if !scope.is_append_only {
+            return Ok(());
+        }
+        // Another project's settings stay hidden. Each request checks them anyway.
+        if caller.sees(&bucket.record.project) {
+            bucket.record.ensure_keeps_versions().map_err(|error| buckets::object_status(&error))?;
+        }
+        self.objects.applications_gate.require("an append-only key").await
     }
 
     fn key_to_proto(&self, id: &str, record: AccessKeyRecord) -> AccessKey {
@@ -137,6 +159,7 @@ impl Api {
                 bucket: scope.bucket.unwrap_or_default(),
                 prefix: scope.prefix,
                 expires_unix_ms: scope.expires_unix_ms.unwrap_or_default(),
+                is_append_only: scope.is_append_only,
             }),
         }
     }
@@ -147,31 +170,60 @@ fn key_action(is_read_only: bool) -> Action {
     if is_read_only { Action::Read } else { Action::Write }
 }
 
-fn key_scope(request: &CreateScopedAccessKeyRequest) -> Result<KeyScope, &'static str> {
-    let CreateScopedAccessKeyRequest { bucket, prefix, lifetime_s, is_read_only, .. } = request;
-    if bucket.is_empty() && !prefix.is_empty() {
-        return Err("prefix: requires a bucket");
-    }
-    if prefix.len() > PREFIX_BYTES_MAX || prefix.ends_with('*') {
-        return Err(
-            "prefix: expected the literal start of object keys, at most 1024 bytes, without a wildcard",
-        );
-    }
-    if *lifetime_s > LIFETIME_S_MAX {
-        return Err("lifetime_s: expected at most 100 years");
-    }
-    if bucket.is_empty() && *lifetime_s == 0 && !is_read_only {
-        return Err("at least one of is_read_only, bucket and lifetime_s is required");
-    }
-    Ok(KeyScope {
-        bucket: Some(bucket.clone()).filter(|bucket| !bucket.is_empty()),
-        prefix: prefix.clone(),
-        expires_unix_ms: (*lifetime_s > 0).then(|| clock::unix_ms() + lifetime_s * 1_000),
+/// Finds a project visible to the caller by ID or name. An empty string selects the caller's project.
+async fn find_project(projects: &Projects, caller: &Caller, id_or_name: &str) -> Result<Project, Status> {
+    let reference = if id_or_name.is_empty() { caller.project() } else { id_or_name };
+    let project = projects.find(reference).await.map_err(|error| store_status(&error))?;
+    project.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
+        Status::not_found(format!("there is no project {reference:?}; see: photon project list"))
     })
 }
 
+/// The change that stores an access key, unless its ID is in use.
+fn key_creation(id: &str, record: &AccessKeyRecord) -> Result<Change, Status> {
+    let key = keys::access_key(id);
+    let value = metadata_store::encode(record).map_err(|error| store_status(&error))?;
+    Ok(Change {
+        compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
+        writes: vec![Write::Put { key, value }],
+        ..Change::default()
+    })
+}
+
+fn key_scope(bucket: &str, prefix: &str, lifetime_s: u64) -> Result<KeyScope, Status> {
+    if bucket.is_empty() && !prefix.is_empty() {
+        return Err(Status::invalid_argument("prefix: requires a bucket"));
+    }
+    if prefix.len() > PREFIX_BYTES_MAX || prefix.ends_with('*') {
+        return Err(Status::invalid_argument(
+            "prefix: expected the literal start of object keys, at most 1024 bytes, without a wildcard",
+        ));
+    }
+    if lifetime_s > LIFETIME_S_MAX {
+        return Err(Status::invalid_argument("lifetime_s: expected at most 100 years"));
+    }
+    Ok(KeyScope {
+        bucket: Some(bucket.to_owned()).filter(|bucket| !bucket.is_empty()),
+        prefix: prefix.to_owned(),
+        expires_unix_ms: (lifetime_s > 0).then(|| clock::unix_ms() + lifetime_s * 1_000),
+        is_append_only: false,
+    })
+}
+
+/// Fails if a required field is empty.
+fn require_field(field: &str, value: &str) -> Result<(), Status> {
+    if value.is_empty() { Err(Status::invalid_argument(format!("{field}: required"))) } else { Ok(()) }
+}
+
 fn new_key_id(prefix: &str) -> String {
-    format!("{prefix}{}", random_string(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - prefix.len()))
+    format!("{prefix}{}", random_string(ID_ALPHABET, ID_CHARS - prefix.len()))
+}
+
+/// Whether an ID has the format of this service's access keys or sessions.
+pub(crate) fn is_generated_key_id(id: &str) -> bool {
+    let random = id.strip_prefix("PK").or_else(|| id.strip_prefix("PS"));
+    id.len() == ID_CHARS
+        && random.is_some_and(|random| random.bytes().all(|byte| ID_ALPHABET.contains(&byte)))
 }
 
 fn new_secret() -> String {
@@ -216,7 +268,10 @@ fn commit_status(error: &CommitError) -> Status {
         CommitError::OverBudget(error) => Status::resource_exhausted(error.to_string()),
         CommitError::Full(full) => Status::resource_exhausted(full.to_string()),
         CommitError::ProjectLimit(
-            error @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. }),
+            error @ (QuotaError::TooMany { .. }
+            | QuotaError::TooManyForViewers { .. }
+            | QuotaError::TooManyWebhooks
+            | QuotaError::TooManyImports(_)),
         ) => Status::resource_exhausted(error.to_string()),
         CommitError::ProjectLimit(error) => Status::failed_precondition(error.to_string()),
         CommitError::Store(error) => store_status(error),
@@ -238,11 +293,15 @@ impl AccessKeys for Api {
         request: Request<CreateScopedAccessKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
         let caller = Caller::admit(&request, key_action(request.get_ref().is_read_only))?;
-        let scope = key_scope(request.get_ref()).map_err(Status::invalid_argument)?;
-        if let Some(name) = &scope.bucket {
-            buckets::find(&self.objects, name).await?;
+        let CreateScopedAccessKeyRequest { project, comment, is_read_only, bucket, prefix, lifetime_s } =
+            request.into_inner();
+        let scope = key_scope(&bucket, &prefix, lifetime_s)?;
+        if bucket.is_empty() && lifetime_s == 0 && !is_read_only {
+            return Err(Status::invalid_argument(
+                "at least one of is_read_only, bucket and lifetime_s is required",
+            ));
         }
-        let CreateScopedAccessKeyRequest { project, comment, is_read_only, .. } = request.into_inner();
+        self.check_scope(&caller, &scope).await?;
         self.create_key(&caller, CreateAccessKeyRequest { project, comment, is_read_only }, Some(scope)).await
     }
 

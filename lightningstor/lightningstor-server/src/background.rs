@@ -1,4 +1,5 @@
-//! Work outside the request path: garbage collection, repair, replication, expiry and integrity checks.
+//! Work outside the request path: garbage collection, repair, replication, event delivery, expiry and
+//! integrity checks.
 
 pub(crate) mod access_keys;
 pub(crate) mod doctor;
@@ -9,3 +10,4 @@ pub(crate) mod replication;
 pub(crate) mod sweep;
 pub(crate) mod system;
 pub(crate) mod throttle;
+pub(crate) mod webhooks;

@@ -23,8 +23,9 @@ use crate::{
     commits::Change,
     metadata::{
         ServiceStore, keys,
-        records::{AccessKeyRecord, BucketRecord, Owner},
+        records::{AccessKeyRecord, BucketRecord, KeyScope, Owner},
     },
+    objects::Actor,
 };
 
 /// Changes arrive within milliseconds unless the store is unavailable.
@@ -52,6 +53,8 @@ pub(crate) struct Bucket {
     pub(crate) version: Version,
     /// The record's policy, parsed.
     pub(crate) policy: Option<Arc<Policy>>,
+    /// The caller that was authorized to use the bucket through this handle.
+    pub(crate) actor: Actor,
 }
 
 /// An error while looking up an access key.
@@ -120,7 +123,13 @@ impl Catalog {
             let policy = policy.map_err(|error| StoreError::corrupt(&entry.key, error))?;
             let record = Arc::new(record);
             let policy = policy.map(Arc::new);
-            Ok(Bucket { name: name.to_owned(), record, version: entry.version, policy })
+            Ok(Bucket {
+                name: name.to_owned(),
+                record,
+                version: entry.version,
+                policy,
+                actor: Actor::default(),
+            })
         })
     }
 
@@ -147,7 +156,7 @@ impl Catalog {
         secret: &str,
     ) -> Result<bool, SealingError> {
         let stored =
-            self.0.sealing.open(&sealing_purpose(id, record.scope.is_some()), &record.sealed_secret)?;
+            self.0.sealing.open(&sealing_purpose(id, record.scope.as_ref()), &record.sealed_secret)?;
         let hash = |text: &str| digest(&SHA256, text.as_bytes());
         Ok(hash(stored.expose()).as_ref() == hash(secret).as_ref())
     }
@@ -170,7 +179,7 @@ impl Catalog {
         self.0.decoded_keys.get_or_decode(entry, || {
             let record: AccessKeyRecord = entry.decode()?;
             let secret =
-                self.0.sealing.open(&sealing_purpose(id, record.scope.is_some()), &record.sealed_secret);
+                self.0.sealing.open(&sealing_purpose(id, record.scope.as_ref()), &record.sealed_secret);
             let secret = secret.map_err(|source| KeyError::Decryption { id: id.to_owned(), source })?;
             let owner = Owner { project: record.project, account: record.account };
             Ok(Arc::new(AccessKey::new(owner, record.reader.is_some(), record.scope, secret)))
@@ -183,15 +192,25 @@ impl Catalog {
     }
 
     /// Seals the secret of an access key.
-    pub(crate) fn seal(&self, id: &str, is_scoped: bool, secret: &str) -> Result<String, SealingError> {
-        self.0.sealing.seal(&sealing_purpose(id, is_scoped), secret)
+    pub(crate) fn seal(
+        &self,
+        id: &str,
+        scope: Option<&KeyScope>,
+        secret: &str,
+    ) -> Result<String, SealingError> {
+        self.0.sealing.seal(&sealing_purpose(id, scope), secret)
     }
 }
 
-/// Releases without scoped keys ignore the scope in a record. They cannot decrypt a secret that is sealed for
-/// another purpose, and so reject the key instead of giving it full access.
-fn sealing_purpose(id: &str, is_scoped: bool) -> String {
-    keys::access_key(id) + if is_scoped { " (scoped)" } else { "" }
+/// Earlier releases ignore the restrictions that they do not know. They cannot decrypt a secret that is sealed
+/// for another purpose, and so reject the key instead of giving it more access.
+fn sealing_purpose(id: &str, scope: Option<&KeyScope>) -> String {
+    let suffix = match scope {
+        None => "",
+        Some(scope) if scope.is_append_only => " (append-only)",
+        Some(_) => " (scoped)",
+    };
+    keys::access_key(id) + suffix
 }
 
 #[cfg(test)]
@@ -221,7 +240,7 @@ mod tests {
         let record = AccessKeyRecord {
             project: photon_projects::DEFAULT_PROJECT.to_owned(),
             account: Account::default(),
-            sealed_secret: catalog.seal(id, false, secret).unwrap(),
+            sealed_secret: catalog.seal(id, None, secret).unwrap(),
             comment: String::new(),
             created_unix_ms: 0,
             reader: None,
@@ -274,8 +293,20 @@ mod tests {
         let dir = TempDir::new().unwrap();
         let catalog = open(&dir, CacheLimits::default()).await;
         for is_scoped in [false, true] {
-            let sealed = catalog.seal("PK1", is_scoped, "secret").unwrap();
+            let sealed = catalog.seal("PK1", is_scoped.then(KeyScope::default).as_ref(), "secret").unwrap();
             assert_eq!(catalog.sealing().open("/lightningstor/access-keys/PK1", &sealed).is_err(), is_scoped);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn release_without_append_only_keys_cannot_decrypt_their_secrets() {
+        let dir = TempDir::new().unwrap();
+        let catalog = open(&dir, CacheLimits::default()).await;
+        for is_append_only in [false, true] {
+            let scope = KeyScope { is_append_only, ..KeyScope::default() };
+            let sealed = catalog.seal("PK1", Some(&scope), "secret").unwrap();
+            let result = catalog.sealing().open("/lightningstor/access-keys/PK1 (scoped)", &sealed);
+            assert_eq!(result.is_err(), is_append_only);
         }
     }
 

@@ -53,7 +53,7 @@ pub struct S3Config {
     pub tls: Option<OpenTls>,
     /// An additional TLS-only address, for remote clients when `listen` is plaintext on loopback.
     pub tls_listen: Option<SocketAddr>,
-    /// The region that requests are signed for.
+    /// The region that the service reports. Requests may be signed for any.
     pub region: String,
     /// The DNS names of the S3 endpoint. Buckets can be addressed as subdomains of each.
     pub domains: Vec<String>,

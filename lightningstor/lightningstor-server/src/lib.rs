@@ -6,8 +6,8 @@
 //! commit of metadata) and `storage` (streaming to and from disks). `metadata` defines the keys and records.
 //!
 //! `rules` evaluates bucket and object settings, and `accounting` enforces quotas and budgets. `background`
-//! collects garbage, repairs disks and replicates buckets. `api` is the gRPC control API. All processes are
-//! peers.
+//! collects garbage, repairs disks, replicates buckets and delivers events. `api` is the gRPC control API. All
+//! processes are peers.
 //!
 //! To extend the S3 API, start in `s3::codec`. A rule that another protocol would also need belongs in
 //! `objects`.

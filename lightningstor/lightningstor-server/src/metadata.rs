@@ -6,6 +6,7 @@ pub(crate) mod backends;
 pub(crate) mod head;
 pub(crate) mod keys;
 pub(crate) mod records;
+pub(crate) mod webhooks;
 
 use bytes::Bytes;
 use metadata_store::{Entity, LazyStore, MetadataStore as _, Namespace, StoreError, Version};

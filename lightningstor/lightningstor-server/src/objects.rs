@@ -4,7 +4,10 @@
 //! the new data and queues the old data for garbage collection. An upload therefore becomes visible
 //! atomically.
 
+mod actor;
 mod buckets;
+pub(crate) mod events;
+mod expiry;
 mod listing;
 pub(crate) mod outbox;
 pub(crate) mod quota_usage;
@@ -12,13 +15,17 @@ mod quotas;
 mod recovery;
 mod replace;
 mod restore;
+mod rollback;
 mod sealing;
 mod settings;
 mod sharing;
+mod snapshot;
 mod upload_listing;
 mod uploads;
+mod version_deletion;
 mod version_listing;
 mod versions;
+mod webhooks;
 
 use std::{ops::Range, sync::Arc};
 
@@ -26,11 +33,14 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future::Either, stream};
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_projects::SYSTEM_PROJECT;
-use photon_runtime::SealingError;
+use photon_runtime::{SealingError, feature_level::FeatureGate};
 
 pub(crate) use self::{
+    actor::{Actor, Cause},
+    expiry::Evidence,
     listing::{Listing, ListingPage, Start, common_prefix},
     restore::{Restored, Saved},
+    rollback::{Rollback, RollbackPosition},
     sealing::Encryption,
     upload_listing::UploadQuery,
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
@@ -47,7 +57,7 @@ use crate::{
         head::{ChecksumKind, Details, Head, HeadSummary},
         keys,
     },
-    rules::locks::Lock,
+    rules::{locks::Lock, notifications::SubscriptionError, tags::Tags},
     storage::{
         blocks::BlockError,
         data::{DataStore, ReceiveError, ReceivedData},
@@ -68,6 +78,8 @@ pub(crate) struct Objects {
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) commits: Commits,
     pub(crate) data: DataStore,
+    /// Open once all nodes support webhooks, append-only keys and blocking SSE-C.
+    pub(crate) applications_gate: FeatureGate,
 }
 
 /// A precondition on the object that a write replaces.
@@ -85,6 +97,8 @@ pub(crate) enum Condition {
     NotEtag(String),
     /// The object must be this exact version, not a later one with the same data.
     Unchanged(HeadSummary),
+    /// The object must have these tags, and `and` must hold too.
+    Tagged { tags: Tags, and: Box<Condition> },
     /// The object must be absent or have this size and modification time. `and` must hold too.
     Attributes { bytes: Option<i64>, modified_unix_s: Option<i64>, and: Box<Condition> },
 }
@@ -135,6 +149,23 @@ pub(crate) enum ObjectError {
     NotSealed,
     #[error("this is not the key that the object was encrypted with")]
     WrongKey,
+    #[error("Access Denied: this bucket blocks uploads with customer-provided keys (SSE-C)")]
+    CustomerKeysBlocked,
+    #[error(
+        "an append-only key needs a bucket that keeps versions: enable versioning, and give each lifecycle rule for \
+         noncurrent versions a number of days"
+    )]
+    VersionsNotKept,
+    #[error("a rollback needs versioning to be enabled on the bucket")]
+    RollbackNeedsVersioning,
+    #[error("too many events are pending for a webhook of this bucket; see: photon storage webhook list")]
+    EventQueueFull,
+    #[error(transparent)]
+    Subscription(#[from] SubscriptionError),
+    #[error("bucket {0} still sends events to the webhook; see: photon storage event list")]
+    WebhookInUse(String),
+    #[error("the webhook has pending events; wait for their delivery, or discard them with --force")]
+    EventsPending,
     #[error("the object does not meet the precondition")]
     PreconditionFailed,
     #[error("quota exceeded in bucket {0}: {1}")]
@@ -290,6 +321,7 @@ fn lock_for_new_version(bucket: &Bucket, requested: Option<Lock>) -> Result<Opti
 impl ObjectError {
     fn in_bucket(bucket: &Bucket, error: CommitError) -> Self {
         match error {
+            CommitError::Full(full) if bucket.record.sends_events_to(full.bucket) => Self::EventQueueFull,
             CommitError::Full(full) => Self::QuotaExceeded(bucket.name.clone(), full),
             error => error.into(),
         }

@@ -4,4 +4,5 @@ pub(crate) mod acl;
 pub(crate) mod cors;
 pub(crate) mod lifecycle;
 pub(crate) mod locks;
+pub(crate) mod notifications;
 pub(crate) mod tags;

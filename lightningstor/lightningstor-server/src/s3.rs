@@ -21,6 +21,7 @@ mod normalize;
 mod opaque_headers;
 mod payload;
 mod proxies;
+mod unsupported;
 
 use std::{fmt, ops::RangeInclusive, sync::Arc};
 
@@ -29,7 +30,7 @@ use http::{
     header::{CONNECTION, CONTENT_RANGE, HOST, VARY},
     request::Parts,
 };
-use lightningstor_sigv4::{AuthType, Caller, Endpoint, authenticate, authenticate_form, hex};
+use lightningstor_sigv4::{AuthType, Caller, Endpoint, authenticate, authenticate_form};
 use photon_projects::Projects;
 use s3s::{
     S3Error, S3ErrorCode,
@@ -39,31 +40,29 @@ use s3s::{
 use time::OffsetDateTime;
 use tonic::body::Body;
 
-pub(crate) use self::metering::Metered;
 use self::{
     access::{Access, NoSignatures},
     codec::{Codec, Document, RequestDocument},
     form::Form,
     hosts::Domains,
-    identity::{Identity, Signature},
+    identity::Signature,
     keep_alive::KeepAlive,
     metering::MeteredAccess,
     payload::{Outcome, Payload},
 };
+pub(crate) use self::{identity::Identity, metering::Metered};
 use crate::{
     background::replication::via,
     catalog::{AccessKey, Catalog},
     clock,
     config::S3Config,
-    objects::Objects,
+    objects::{Objects, events},
     rules::cors::{self, CorsRequest},
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 /// No bucket can have this name.
 const HEALTH_PATH: &str = "/_health";
-/// The region that clients sign for until they learn the real one.
-const DEFAULT_REGION: &str = "us-east-1";
 /// The size limit of an XML request. The largest is a list of 1,000 keys to delete.
 const XML_BYTES_MAX: usize = 4 << 20;
 
@@ -86,6 +85,10 @@ struct Inner {
 #[derive(Debug, Clone)]
 struct OriginalUri(Uri);
 
+/// Marks an upload that was converted from a POST form.
+#[derive(Debug, Clone, Copy)]
+struct FormUpload;
+
 impl fmt::Debug for S3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("S3").field("endpoint", &self.0.endpoint).finish_non_exhaustive()
@@ -106,7 +109,7 @@ impl S3 {
         Self(Arc::new(Inner {
             catalog,
             projects,
-            endpoint: Endpoint::s3(region),
+            endpoint: Endpoint::s3_in_any_region(),
             domains: Domains::new(domains),
             region: HeaderValue::from_str(region).ok(),
             codec: codec.build(),
@@ -119,24 +122,17 @@ impl S3 {
             && !self.0.domains.is_virtual_hosted(request.headers())
     }
 
-    /// Whether a request is `GetBucketLocation` or `ListBuckets`, which clients send before they know the
-    /// region.
-    fn is_region_independent(&self, request: &Parts) -> bool {
-        let path = request.uri.path().trim_matches('/');
-        let bucket = self.0.domains.bucket_of(&request.uri, &request.headers);
-        let is_location = matches!(request.uri.query(), Some("location" | "location="))
-            && (path.is_empty() || path == bucket);
-        request.method == Method::GET && (is_location || bucket.is_empty())
-    }
-
     async fn handle(&self, mut request: Request<Body>) -> Response<s3s::Body> {
-        let request_id = hex(&rand::random::<[u8; 8]>()).to_ascii_uppercase();
+        let request_number: u64 = rand::random();
+        let request_id = format!("{request_number:016X}");
         let keep_alive = KeepAlive::track(&mut request);
         let cors_target = CorsRequest::from_http(request.method(), request.headers())
             .map(|cors_request| (cors_request, self.0.domains.bucket_of(request.uri(), request.headers())));
         let (cors_headers, result) = match self.check_cors(cors_target) {
             Ok((cors_headers, true)) => (cors_headers, Ok(Response::default())),
-            Ok((cors_headers, false)) => (cors_headers, self.dispatch(request).await),
+            Ok((cors_headers, false)) => {
+                (cors_headers, events::REQUEST_ID.scope(request_number, self.dispatch(request)).await)
+            }
             Err(error) => (HeaderMap::new(), Err(error)),
         };
         // Serializing an error's code and message cannot fail.
@@ -148,7 +144,7 @@ impl S3 {
         if let Ok(id) = HeaderValue::try_from(request_id) {
             response.headers_mut().insert(REQUEST_ID, id);
         }
-        // Clients with a missing or wrong region learn the right one from the error response.
+        // Clients without a region learn it from the error response.
         if let Some(region) = self.0.region.clone().filter(|_| response.status().is_client_error()) {
             response.headers_mut().insert("x-amz-bucket-region", region);
         }
@@ -220,6 +216,7 @@ impl S3 {
         let (size_range, identity) = self.authenticate_form_upload(&parts, &form).await?;
         let (mut upload, reply) = form.into_upload(parts, size_range)?;
         upload.extensions_mut().insert(identity);
+        upload.extensions_mut().insert(FormUpload);
         reply.into_response(self.call_codec(upload, outcome).await?)
     }
 
@@ -252,13 +249,7 @@ impl S3 {
             query: uri.query().unwrap_or_default(),
             headers: &headers,
         };
-        let now = OffsetDateTime::now_utc();
-        let caller = match authenticate(&sigv4_request, &self.0.endpoint, now) {
-            Err(error) if self.is_region_independent(request) => {
-                authenticate(&sigv4_request, &Endpoint::s3(DEFAULT_REGION), now).or(Err(error))
-            }
-            caller => caller,
-        };
+        let caller = authenticate(&sigv4_request, &self.0.endpoint, OffsetDateTime::now_utc());
         let claim = match caller.map_err(failure::from_auth_error)? {
             Caller::Signed(claim) => claim,
             Caller::Anonymous(payload, body) => {

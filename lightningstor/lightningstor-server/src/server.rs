@@ -8,10 +8,11 @@ use lightningstor_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
         access_keys_server::AccessKeysServer, buckets_server::BucketsServer, budgets_server::BudgetsServer,
-        disks_server::DisksServer, doctor_server::DoctorServer, peers_server::PeersServer,
-        projects_server::ProjectsServer, recovery_server::RecoveryServer,
-        replications_server::ReplicationsServer, sessions_server::SessionsServer,
-        system_storage_server::SystemStorageServer,
+        disks_server::DisksServer, doctor_server::DoctorServer, key_imports_server::KeyImportsServer,
+        peers_server::PeersServer, projects_server::ProjectsServer, protection_server::ProtectionServer,
+        recovery_server::RecoveryServer, replications_server::ReplicationsServer,
+        sessions_server::SessionsServer, system_storage_server::SystemStorageServer,
+        webhooks_server::WebhooksServer,
     },
 };
 use metadata_store::StoreGuard;
@@ -23,8 +24,7 @@ use photon_runtime::{
     TlsVersion,
     config::{check_address, check_writable_dir},
     errors::chain,
-    feature_level::DISASTER_RECOVERY,
-    feature_level::PROJECT_ISOLATION,
+    feature_level::{APPLICATIONS, DISASTER_RECOVERY, PROJECT_ISOLATION},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -33,7 +33,7 @@ use tokio::{
 
 use crate::{
     accounting::budgets::{Budgets, Defaults},
-    api::{Api, BucketsApi, DisksApi, DoctorApi, RecoveryApi, SystemApi},
+    api::{Api, BucketsApi, DisksApi, DoctorApi, RecoveryApi, SystemApi, WebhooksApi},
     background::{
         access_keys,
         doctor::Doctor,
@@ -43,6 +43,7 @@ use crate::{
         replication::Supervisor,
         sweep::{Retention, Sweeper},
         throttle::Throttle,
+        webhooks::{self, Destinations},
     },
     catalog::Catalog,
     commits::Commits,
@@ -133,9 +134,11 @@ impl Service for LightningStor {
             quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
             data: DataStore::new(blocks.clone(), commits.clone(), Hashing::start()?),
             commits,
+            applications_gate: context.feature_gate(APPLICATIONS),
         };
         Arc::clone(&objects.budgets).start_activation(&context);
         start_replication(objects.clone(), is_acting.clone(), &context);
+        let webhooks = start_webhooks(&config, &objects, &projects, is_acting.clone(), &context);
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
         context.tasks.spawn_critical("key expiry", expiry);
         let doctor = start_doctor(store, &blocks, is_acting.clone(), &context);
@@ -162,8 +165,10 @@ impl Service for LightningStor {
             peers,
             config.server.message_size_max(),
         );
+        let webhooks =
+            WebhooksServer::new(webhooks).max_decoding_message_size(config.server.message_size_max());
         let s3 = s3_server(objects, projects.clone(), &config.s3, &context);
-        Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
+        Ok(Started::new(grpc.service(webhooks)).open(port, s3).tokens(Arc::new(projects)))
     }
 }
 
@@ -317,6 +322,29 @@ fn start_replication(objects: Objects, acting: watch::Receiver<bool>, context: &
     context.tasks.spawn_critical("replication", supervisor.run(acting, context.tasks.shutdown()));
 }
 
+/// Starts the delivery of events, and returns the API for webhooks.
+fn start_webhooks(
+    config: &Config,
+    objects: &Objects,
+    projects: &Projects,
+    acting: watch::Receiver<bool>,
+    context: &Context,
+) -> WebhooksApi {
+    let cloud = context.tls.as_ref().map(|tls| tls.client()).zip(config.tls.ca.clone());
+    let destinations = Destinations { disks: objects.data.disks().clone(), cloud };
+    let region = config.s3.region.clone();
+    let supervisor = webhooks::Supervisor::new(
+        objects.clone(),
+        projects.clone(),
+        destinations.clone(),
+        region.clone(),
+        &context.health,
+    );
+    context.metrics.register(|registry| supervisor.register(registry));
+    context.tasks.spawn_critical("webhooks", supervisor.run(acting, context.tasks.shutdown()));
+    WebhooksApi { objects: objects.clone(), projects: projects.clone(), destinations, region }
+}
+
 /// Starts the task that reports lost objects.
 fn start_doctor(
     store: ServiceStore,
@@ -361,6 +389,8 @@ fn grpc_server(
         .service(AccessKeysServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(BudgetsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SessionsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(KeyImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(ProtectionServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
         .service(
             BucketsServer::from_arc(Arc::clone(&system.buckets)).max_decoding_message_size(message_bytes_max),

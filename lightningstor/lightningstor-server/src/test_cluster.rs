@@ -152,8 +152,8 @@ impl TestCluster {
         let catalog = Catalog::new(store.clone(), sealing);
         let quota_usage = QuotaUsage::new(store.clone(), commits.clone());
         let data = DataStore::new(self.blocks.clone(), commits.clone(), Hashing::start().unwrap());
-        let budgets = Arc::new(Budgets::new(store.clone(), Defaults::from(&Config::default()), gate));
-        Objects { store, catalog, quota_usage, budgets, commits, data }
+        let budgets = Arc::new(Budgets::new(store.clone(), Defaults::from(&Config::default()), gate.clone()));
+        Objects { store, catalog, quota_usage, budgets, commits, data, applications_gate: gate }
     }
 
     pub(crate) fn disks(&self) -> &[LocalDisk] {

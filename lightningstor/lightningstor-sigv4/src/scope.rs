@@ -12,6 +12,11 @@ const TERMINATOR: &str = "aws4_request";
 /// The maximum length of an access key ID (AWS IAM, `AccessKey`).
 const ACCESS_KEY_BYTES_MAX: usize = 128;
 
+/// The region of an [`Endpoint`] that accepts all. No real region has this name.
+const ANY_REGION: &str = "*";
+/// The maximum length of a region's name.
+const REGION_BYTES_MAX: usize = 128;
+
 /// The region and service of a server. Signatures for others are rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
@@ -25,6 +30,11 @@ impl Endpoint {
     /// S3 in a region.
     pub fn s3(region: &str) -> Self {
         Self { region: region.to_owned(), service: "s3".to_owned() }
+    }
+
+    /// S3 in whichever region a request is signed for. It is only for verifying.
+    pub fn s3_in_any_region() -> Self {
+        Self::s3(ANY_REGION)
     }
 }
 
@@ -77,13 +87,17 @@ pub(crate) fn parse_credential(
     if !is_printable || access_key.len() > ACCESS_KEY_BYTES_MAX {
         return Err(malformed());
     }
-    let scope = Scope::new(endpoint, signed_at);
-    if service != scope.service {
-        return Err(Fault::Service { found: service.to_owned(), expected: scope.service });
+    if service != endpoint.service {
+        return Err(Fault::Service { found: service.to_owned(), expected: endpoint.service.clone() });
     }
-    if region != scope.region {
-        return Err(Fault::Region { found: region.to_owned(), expected: scope.region });
+    if endpoint.region != ANY_REGION && region != endpoint.region {
+        return Err(Fault::Region { found: region.to_owned(), expected: endpoint.region.clone() });
     }
+    if region.len() > REGION_BYTES_MAX {
+        return Err(malformed());
+    }
+    let signing_date = timestamp::print_date(signed_at);
+    let scope = Scope { date: signing_date, region: region.to_owned(), service: service.to_owned() };
     if date != scope.date {
         return Err(Fault::Date { found: date.to_owned(), expected: scope.date });
     }

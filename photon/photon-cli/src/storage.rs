@@ -5,6 +5,7 @@ mod bucket;
 mod clear;
 pub(crate) mod disk;
 mod doctor;
+mod event;
 mod field_case;
 mod import;
 mod key;
@@ -16,14 +17,18 @@ mod profile;
 mod progress;
 mod quota;
 mod replication;
+mod rollback;
 mod size;
 pub(crate) mod upload;
 mod usage;
+mod webhook;
+
+use std::path::Path;
 
 use anyhow::Result;
 use clap::Subcommand;
 use lightningstor_client::{Account, S3, S3Error, Trusted};
-use photon_runtime::{operator::Misuse, output::Output};
+use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, service::ProjectScope};
 
@@ -32,6 +37,7 @@ pub(crate) use self::{import::secrets, progress::Progress, size::parse_size};
 const BUCKET_EXAMPLES: &str = "Examples:
   photon storage bucket create backups
   photon storage bucket list
+  photon storage bucket rollback backups --to 2h --dry-run
   photon storage bucket delete backups --recursive";
 
 const OBJECT_EXAMPLES: &str = "Examples:
@@ -98,6 +104,12 @@ pub(crate) enum StorageCommand {
     /// Replicate buckets continuously to another S3 service.
     #[command(subcommand, after_help = replication::EXAMPLES)]
     Replication(replication::ReplicationCommand),
+    /// Manage the HTTP receivers of bucket events.
+    #[command(subcommand, after_help = webhook::EXAMPLES)]
+    Webhook(webhook::WebhookCommand),
+    /// Choose which events of a bucket are sent to a webhook.
+    #[command(subcommand, after_help = event::EXAMPLES)]
+    Event(event::EventCommand),
     /// Show each bucket's usage and quota.
     Usage {
         /// Show the system project's buckets instead, which hold images and instance backups. Operators only.
@@ -135,6 +147,8 @@ pub(crate) async fn run(
         StorageCommand::Quota(command) => quota::run(command, &client).await,
         StorageCommand::Orphan(command) => orphan::run(command, &client, output).await,
         StorageCommand::Replication(command) => replication::run(command, &client, output).await,
+        StorageCommand::Webhook(command) => webhook::run(command, &client, output).await,
+        StorageCommand::Event(command) => event::run(command, &client, output).await,
         StorageCommand::Usage { system } => usage::run(&client, system, output).await,
         StorageCommand::Doctor(command) => doctor::run(&command, &client, output, timeout_s).await,
     }
@@ -143,6 +157,16 @@ pub(crate) async fn run(
 /// Returns a project's name, or its ID for servers that predate projects and return no name.
 fn project_label(id: &str, name: String) -> String {
     if name.is_empty() { id.to_owned() } else { name }
+}
+
+/// Reads a secret from the file of `option`. The error omits the path, in case the user passed the secret itself.
+fn read_secret(option: &str, file: &Path) -> Result<String, Misuse> {
+    let text =
+        read_text(file).map_err(|error| Misuse(format!("the file of {option} cannot be read: {error}")))?;
+    match text.trim() {
+        "" => Err(Misuse(format!("the file of {option} is empty"))),
+        secret => Ok(secret.to_owned()),
+    }
 }
 
 /// Creates an S3 client whose certificate errors include a hint on configuring the CA.

@@ -26,7 +26,7 @@ use crate::{
     accounting::quotas::{BucketUsage, Quota},
     clock,
     commits::CommitError,
-    metadata::{ServiceStore, encode_replacement, keys, records::BucketRecord},
+    metadata::{ServiceStore, encode_replacement, keys, records::BucketRecord, webhooks::WebhookRecord},
     rules::locks::Lock,
 };
 
@@ -226,9 +226,13 @@ impl Budgets {
         self.reload(id).await
     }
 
-    /// Sums the metadata of a project's buckets and their contents.
+    /// Sums the metadata of a project's buckets, their contents and its pending events.
     pub(crate) async fn measure(&self, id: &str) -> Result<Footprint, StoreError> {
         let mut used = Footprint::default();
+        for record in self.store.scan(&keys::webhooks(id), 0, None).await?.records {
+            let webhook: WebhookRecord = record.decode()?;
+            used += BucketUsage::read(&self.store, webhook.id).await?.footprint();
+        }
         let mut token = None;
         loop {
             let page = self.store.scan(keys::BUCKETS, BUCKETS_PER_PAGE, token.as_ref()).await?;

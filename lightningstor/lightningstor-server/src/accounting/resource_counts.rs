@@ -10,6 +10,11 @@ use serde::{Deserialize, Serialize};
 const DEFAULT_LIMIT: u64 = 1_000;
 /// Viewers may use a tenth of a project's access keys, which leaves the rest for editors.
 const VIEWER_SHARE_DIVISOR: u64 = 10;
+/// Each webhook can add a write to every change of an object, and has a task on the leader.
+const WEBHOOKS_MAX: u64 = 20;
+/// A project may reserve this many imported IDs for each access key of its limit, or of the default if that
+/// is larger.
+const RESERVED_IDS_FACTOR: u64 = 2;
 
 /// A counted resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +42,11 @@ pub(crate) struct ProjectUsage {
     /// The number of access keys created by viewers, or `None` if not counted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) viewers_keys: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) webhooks: Option<u64>,
+    /// The number of access key IDs that imports have reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reserved_ids: Option<u64>,
     /// The project is being deleted, or is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_closed: bool,
@@ -60,10 +70,16 @@ pub(crate) enum QuotaError {
          list"
     )]
     TooManyForViewers { limit: u64, count: u64 },
+    #[error("quota exceeded: a project may have {WEBHOOKS_MAX} webhooks; see: photon storage webhook list")]
+    TooManyWebhooks,
+    #[error(
+        "quota exceeded: the project may import {0} different access key IDs; reuse one, or create a key"
+    )]
+    TooManyImports(u64),
     #[error("the project is being deleted, and accepts no new resources")]
     Closed,
     #[error("{0} must be deleted first; to see them: photon storage usage, photon storage key list")]
-    InUse(ProjectUsage),
+    InUse(Box<ProjectUsage>),
 }
 
 impl Kind {
@@ -122,10 +138,37 @@ impl ProjectUsage {
         }
     }
 
+    pub(crate) fn add_webhook(&mut self) -> Result<(), QuotaError> {
+        if self.is_closed {
+            return Err(QuotaError::Closed);
+        }
+        let count = self.webhooks.unwrap_or_default();
+        if count >= WEBHOOKS_MAX {
+            return Err(QuotaError::TooManyWebhooks);
+        }
+        self.webhooks = Some(count + 1);
+        Ok(())
+    }
+
+    pub(crate) fn remove_webhook(&mut self) {
+        self.webhooks = self.webhooks.map(|count| count.saturating_sub(1));
+    }
+
+    /// Counts the ID of an imported key. Such IDs are never released.
+    pub(crate) fn reserve_id(&mut self) -> Result<(), QuotaError> {
+        let limit = self.access_keys.limit().max(DEFAULT_LIMIT).saturating_mul(RESERVED_IDS_FACTOR);
+        let count = self.reserved_ids.unwrap_or_default();
+        if count >= limit {
+            return Err(QuotaError::TooManyImports(limit));
+        }
+        self.reserved_ids = Some(count + 1);
+        Ok(())
+    }
+
     /// Closes the project if it is empty.
     pub(crate) fn close(&mut self) -> Result<(), QuotaError> {
         if self.buckets.count + self.access_keys.count > 0 {
-            return Err(QuotaError::InUse(*self));
+            return Err(QuotaError::InUse(Box::new(*self)));
         }
         self.is_closed = true;
         Ok(())

@@ -20,7 +20,7 @@ use crate::{
     catalog,
     metadata::{keys, records::BucketRecord},
     objects::{ObjectError, Objects},
-    rules::acl::Ownership,
+    rules::{acl::Ownership, notifications::SubscriptionError},
     storage::disks::Disks,
 };
 
@@ -40,6 +40,21 @@ pub(super) async fn find(objects: &Objects, name: &str) -> Result<catalog::Bucke
     bucket.ok_or_else(|| object_status(&ObjectError::NoBucket(name.to_owned())))
 }
 
+/// Finds a bucket that the caller may change. Other projects' buckets are not found.
+pub(super) async fn find_editable(
+    objects: &Objects,
+    caller: &Caller,
+    name: &str,
+) -> Result<catalog::Bucket, Status> {
+    let bucket = find(objects, name).await?;
+    if !is_listed(caller, &bucket.record.project) {
+        return Err(object_status(&ObjectError::NoBucket(name.to_owned())));
+    }
+    caller.allow(Action::Write, &bucket.record.project)?;
+    photon_runtime::audit::current().set_project(&bucket.record.project);
+    Ok(bucket)
+}
+
 fn acl_mode(bucket: &BucketRecord) -> &'static str {
     match (bucket.ownership, bucket.public_access.ignores_acls()) {
         (None, _) => "off",
@@ -54,6 +69,20 @@ pub(super) fn object_status(error: &ObjectError) -> Status {
         ObjectError::Commit(error) => super::commit_status(error),
         ObjectError::NoBucket(_) => Status::not_found(format!("{error}; see: photon storage usage")),
         ObjectError::Contended => Status::aborted("too many concurrent changes to the bucket; try again"),
+        ObjectError::Subscription(SubscriptionError::NoWebhook(_) | SubscriptionError::NoSubscription(_)) => {
+            Status::not_found(error.to_string())
+        }
+        ObjectError::Subscription(SubscriptionError::DuplicateId(_)) => {
+            Status::already_exists(error.to_string())
+        }
+        ObjectError::Subscription(_) => Status::invalid_argument(error.to_string()),
+        ObjectError::QuotaExceeded(..) | ObjectError::EventQueueFull => {
+            Status::resource_exhausted(error.to_string())
+        }
+        ObjectError::VersionsNotKept
+        | ObjectError::RollbackNeedsVersioning
+        | ObjectError::WebhookInUse(_)
+        | ObjectError::EventsPending => Status::failed_precondition(error.to_string()),
         error => Status::internal(chain(error).to_string()),
     }
 }
@@ -126,12 +155,7 @@ impl Buckets for BucketsApi {
             "public" => (true, false),
             _ => return Err(Status::invalid_argument("acls: expected off, private or public")),
         };
-        let bucket = find(&self.objects, &name).await?;
-        if !is_listed(&caller, &bucket.record.project) {
-            return Err(object_status(&ObjectError::NoBucket(name)));
-        }
-        caller.allow(Action::Write, &bucket.record.project)?;
-        photon_runtime::audit::current().set_project(&bucket.record.project);
+        let bucket = find_editable(&self.objects, &caller, &name).await?;
         let change = |record: &mut BucketRecord| {
             let block = record.public_access.0.get_or_insert_default();
             block.blocks_acls = is_blocked;

@@ -4,13 +4,14 @@ use lightningstor_proto::v1::{
     self, CloseProjectRequest, CloseProjectResponse, GetProjectRequest, GetProjectResponse,
     LimitProjectRequest, LimitProjectResponse, projects_server::Projects,
 };
+use metadata_store::MetadataStore as _;
 use photon_projects::{Project, SYSTEM_PROJECT};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, commit_status, store_status, visibility::Caller};
-use crate::{accounting::quotas::Quota, commits::CommitError};
+use super::{Api, buckets::object_status, commit_status, store_status, visibility::Caller};
+use crate::{accounting::quotas::Quota, commits::CommitError, metadata::keys};
 
 impl Api {
     /// Returns a project's current usage and quotas.
@@ -99,6 +100,13 @@ impl Projects for Api {
             false => quota_usage.close(&id).await.map(drop),
         };
         result.map_err(|error| commit_status(&error))?;
+        if !is_trial {
+            // A closed project has no buckets, so its webhooks have no subscriptions.
+            let webhooks = self.objects.store.scan(&keys::webhooks(&id), 0, None).await;
+            for webhook in webhooks.map_err(|error| store_status(&error))?.records {
+                self.objects.delete_webhook(&webhook, true).await.map_err(|error| object_status(&error))?;
+            }
+        }
         Ok(Response::new(CloseProjectResponse {}))
     }
 }

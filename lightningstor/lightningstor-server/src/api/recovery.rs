@@ -109,7 +109,7 @@ fn parse_head(version: &SavedVersion) -> Result<Head, Status> {
 }
 
 /// Returns the record of a new bucket with the saved settings. Its replication is not restored, because the
-/// target may hold newer objects.
+/// target may hold newer objects. Neither are its subscriptions, whose webhooks may be gone.
 fn new_bucket_record(request: &RestoreBucketRequest) -> Result<BucketRecord, Status> {
     let RestoreBucketRequest { bucket, saved_name, .. } = request;
     let mut record: BucketRecord = metadata_store::decode("record", &request.record)
@@ -126,7 +126,7 @@ fn new_bucket_record(request: &RestoreBucketRequest) -> Result<BucketRecord, Sta
             Status::failed_precondition(format!("the bucket's policy does not fit the new name: {error}"))
         })?;
     }
-    Ok(BucketRecord { id: Uuid::now_v7(), replication: None, ..record })
+    Ok(BucketRecord { id: Uuid::now_v7(), replication: None, subscriptions: Vec::new(), ..record })
 }
 
 fn block_status(error: &BlockError) -> Status {

@@ -171,7 +171,7 @@ async fn rpcs_require_authentication_and_viewers_only_read() {
         let unknown_token = photon_runtime::Token::generate();
         assert_eq!(node.code(&path, Some(&unknown_token)).await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
-            "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" => Code::Ok,
+            "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" | "ListWebhooks" => Code::Ok,
             // Viewers may delete their own read-only keys, so the key is looked up first.
             "DeleteAccessKey" => Code::NotFound,
             _ => Code::PermissionDenied,

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     catalog::Bucket,
     metadata::{head::HeadSummary, records::UploadRecord},
-    objects::{Condition, ObjectError, Objects, VersionQuery},
+    objects::{Evidence, ObjectError, Objects, VersionQuery},
     rules::lifecycle::{EvaluationTime, Rule, Verdict, VersionInfo},
 };
 
@@ -189,29 +189,32 @@ impl Runner {
 
     async fn process_versions(&self, bucket: &Bucket, versions: Vec<Candidate>) -> Result<(), ObjectError> {
         for (item, summary) in &versions {
-            if let Some(verdict) = self.verdict(bucket, summary, item).await? {
-                self.apply_verdict(bucket, &item.key, summary, verdict).await?;
+            if let Some((verdict, evidence)) = self.verdict(bucket, summary, item).await? {
+                self.apply_verdict(bucket, &item.key, summary, verdict, &evidence).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the verdict of the first rule that applies to a version.
+    /// Returns the verdict of the first rule that applies to a version, and what it rests on.
     async fn verdict(
         &self,
         bucket: &Bucket,
         summary: &HeadSummary,
         item: &VersionInfo,
-    ) -> Result<Option<Verdict>, ObjectError> {
+    ) -> Result<Option<(Verdict, Evidence)>, ObjectError> {
         let now = self.now();
         let evaluate = |rule: &Rule| rule.evaluate(item, now);
         for rule in &bucket.record.lifecycle {
             let Some(verdict) = evaluate(rule) else { continue };
+            let kept_versions = item.noncurrent.and(rule.noncurrent).map_or(0, |action| action.kept);
             if rule.filter.tags.is_empty() {
-                return Ok(Some(verdict));
+                return Ok(Some((verdict, Evidence { tags: None, kept_versions })));
             }
             match self.objects.version(bucket, &item.key, Some(summary.version())).await {
-                Ok(head) if rule.filter.has_tags(&head.tags()) => return Ok(Some(verdict)),
+                Ok(head) if rule.filter.has_tags(&head.tags()) => {
+                    return Ok(Some((verdict, Evidence { tags: Some(head.tags()), kept_versions })));
+                }
                 // The tags do not match, or the version has been deleted.
                 Ok(_) | Err(ObjectError::NoVersion | ObjectError::DeleteMarker) => {}
                 Err(error) => return Err(error),
@@ -226,20 +229,18 @@ impl Runner {
         key: &str,
         summary: &HeadSummary,
         verdict: Verdict,
+        evidence: &Evidence,
     ) -> Result<(), ObjectError> {
         if !self.has_same_rules(bucket).await? {
             return Ok(());
         }
         tracing::debug!(bucket = bucket.name, key, version = %summary.version(), ?verdict, "applying a lifecycle rule");
         let result = match verdict {
-            Verdict::Remove => self.objects.delete_expired_version(bucket, key, summary).await,
-            Verdict::Expire => {
-                let unchanged = Condition::Unchanged(summary.clone());
-                self.objects.delete(bucket.clone(), key, &unchanged).await.map(drop)
-            }
+            Verdict::Remove => self.objects.delete_expired_version(bucket, key, summary, evidence).await,
+            Verdict::Expire => self.objects.expire_object(bucket, key, summary, evidence).await,
         };
         match result {
-            // The version was replaced, deleted or locked concurrently.
+            // The version was replaced, deleted or locked concurrently, or the rules have changed.
             Err(ObjectError::PreconditionFailed | ObjectError::NoObject | ObjectError::Locked) => Ok(()),
             result => result,
         }

@@ -109,10 +109,9 @@ pub(crate) async fn list(store: &ServiceStore) -> Result<Vec<ReplicationRecord>,
 }
 
 /// Starts replicating a bucket from its first object. Pending deletions are kept if the destination stays the
-/// same.
+/// same. Fails with a conflict if the bucket has changed since it was read, and `target` may be outdated.
 pub(crate) async fn start(objects: &Objects, bucket: &Bucket, target: Target) -> Result<(), ObjectError> {
     let store = &objects.store;
-    let bucket = objects.reload_bucket(bucket).await?;
     let previous = match bucket.record.replication {
         Some(id) => load(store, id).await?,
         None => None,

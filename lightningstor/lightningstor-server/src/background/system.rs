@@ -148,7 +148,7 @@ impl Transfer {
         let record = AccessKeyRecord {
             project,
             account,
-            sealed_secret: objects.catalog.seal(id, false, &request.secret_key)?,
+            sealed_secret: objects.catalog.seal(id, None, &request.secret_key)?,
             comment: KEY_COMMENT.to_owned(),
             created_unix_ms: clock::unix_ms(),
             reader: None,

@@ -32,6 +32,8 @@ pub(crate) const TAGS: &str = "x-amz-tagging";
 
 /// Stored with the headers of an object whose class is not `STANDARD`.
 pub(crate) const STORAGE_CLASS: &str = "x-amz-storage-class";
+/// Stored with the headers of an object, and not inherited by its copies.
+pub(crate) const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
 /// A prefix of this length always contains a head's summary.
 pub(crate) const SUMMARY_BYTES_MAX: usize = 128;
 
@@ -309,14 +311,20 @@ impl Head {
 
     /// The tags of the object.
     pub(crate) fn tags(&self) -> Tags {
-        let tags = self.details.headers.iter().find(|field| field.name == TAGS);
-        // The tags were validated before they were stored.
-        tags.and_then(|field| tags::parse(&field.value).ok()).unwrap_or_default()
+        self.details.tags()
     }
 
     /// Parts on disks, with their ids.
     pub(crate) fn stored(&self) -> impl Iterator<Item = (DataId, &StoredData)> {
         self.details.stored.iter().filter_map(|stored| Some((data_id(stored)?, stored)))
+    }
+}
+
+impl Details {
+    pub(crate) fn tags(&self) -> Tags {
+        let tags = self.headers.iter().find(|field| field.name == TAGS);
+        // The tags were validated before they were stored.
+        tags.and_then(|field| tags::parse(&field.value).ok()).unwrap_or_default()
     }
 }
 

@@ -4,11 +4,13 @@
 //! /lightningstor/cluster/disks/<id>          a disk of the cluster
 //! /lightningstor/cluster/placement           the map from placement groups to disks
 //! /lightningstor/access-keys/<id>            an access key
+//! /lightningstor/imported-keys/<id>          the project for which an imported key's ID is reserved
 //! /lightningstor/buckets/<name>              a bucket; names are unique in the cloud
 //! /lightningstor/projects/<id>               a project's counts and limits of access keys and buckets
 //! /lightningstor/objects/<bucket id>/<key>   heads of current objects only
 //! /lightningstor/versions/<bucket id>/<key>… noncurrent versions and delete markers
 //! /lightningstor/null-versions/<bucket id>/<key> a pointer to the `null` version among those
+//! /lightningstor/version-gaps/<bucket id>/<key> the key has versions, but not the one numbered 1
 //! /lightningstor/uploads/<bucket id>/<key>…  multipart uploads in progress
 //! /lightningstor/parts/<upload id>/<number>  their parts, each with a head like an object's
 //! /lightningstor/ended-uploads/<upload id>   uploads whose parts are to be cleaned up
@@ -27,6 +29,10 @@
 //! /lightningstor/replications/<id>           the target and progress of a bucket's replication
 //! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
 //! /lightningstor/replication-retained/<id>/<key> a deleted object whose last copy is at the target
+//! /lightningstor/notifications/webhooks/<project>/<name> a webhook
+//! /lightningstor/notifications/events/<webhook id>/<id>  an event that its receiver has not acknowledged
+//! /lightningstor/webhook-failures/<webhook id>           why deliveries fail
+//! /lightningstor/usage/<webhook id>/…                    the length and limit of a webhook's queue
 //! ```
 //! Object keys are any text of up to 1,024 bytes. They are never split or normalized.
 
@@ -52,6 +58,9 @@ pub(crate) const REPLICATIONS: &str = "/lightningstor/replications/";
 pub(crate) const BUDGETS_ACTIVE: &str = "/lightningstor/budgets-active";
 pub(crate) const ORPHANS: &str = "/lightningstor/orphans";
 pub(crate) const ENDED_UPLOADS: &str = "/lightningstor/ended-uploads/";
+pub(crate) const NOTIFICATIONS: &str = "/lightningstor/notifications/";
+pub(crate) const WEBHOOKS: &str = "/lightningstor/notifications/webhooks/";
+pub(crate) const EVENTS: &str = "/lightningstor/notifications/events/";
 
 pub(crate) fn disk(id: DiskId) -> String {
     format!("{DISKS}{id}")
@@ -69,6 +78,10 @@ pub(crate) fn parse_disk(text: &str) -> Result<DiskId, StoreError> {
 
 pub(crate) fn access_key(id: &str) -> String {
     [ACCESS_KEYS, id].concat()
+}
+
+pub(crate) fn imported_key(id: &str) -> String {
+    format!("{PREFIX}imported-keys/{id}")
 }
 
 pub(crate) fn bucket(name: &str) -> String {
@@ -122,6 +135,11 @@ pub(crate) fn key_of_version(path: &str) -> String {
 /// The record that points to a key's `null` version.
 pub(crate) fn null_version(bucket: Uuid, key: &str) -> String {
     format!("{PREFIX}null-versions/{}/{key}", bucket.simple())
+}
+
+/// The record that stands in for a key's deleted first version.
+pub(crate) fn version_gap(bucket: Uuid, key: &str) -> String {
+    format!("{PREFIX}version-gaps/{}/{key}", bucket.simple())
 }
 
 /// The prefix of a bucket's multipart uploads in progress.
@@ -206,4 +224,27 @@ pub(crate) fn replication_retained(id: Uuid) -> String {
 
 pub(crate) fn replication_queue(id: Uuid) -> String {
     format!("{PREFIX}replication-queues/{}/", id.simple())
+}
+
+/// The prefix of a project's webhooks.
+pub(crate) fn webhooks(project: &str) -> String {
+    format!("{WEBHOOKS}{project}/")
+}
+
+pub(crate) fn webhook(project: &str, name: &str) -> String {
+    webhooks(project) + name
+}
+
+pub(crate) fn webhook_failure(webhook: Uuid) -> String {
+    format!("{PREFIX}webhook-failures/{}", webhook.simple())
+}
+
+/// The prefix of a webhook's pending events.
+pub(crate) fn events(webhook: Uuid) -> String {
+    format!("{EVENTS}{}/", webhook.simple())
+}
+
+/// Extracts the webhook's ID from an event's record key.
+pub(crate) fn webhook_of_event(key: &str) -> Option<Uuid> {
+    key.strip_prefix(EVENTS)?.split('/').next()?.parse().ok()
 }

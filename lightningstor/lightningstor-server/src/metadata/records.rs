@@ -12,6 +12,7 @@ use crate::{
         cors::CorsRule,
         lifecycle::Rule,
         locks::{BucketLock, Lock},
+        notifications::Subscription,
         tags::Tags,
     },
     storage::encryption::EncryptionInfo,
@@ -138,6 +139,15 @@ pub(crate) struct BucketRecord {
     /// Whether new objects are encrypted by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) encrypts: bool,
+    /// `BucketKeyEnabled`. It affects only SSE-KMS, so it is stored for clients to read back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_bucket_key: bool,
+    /// Whether uploads with SSE-C are rejected. `None`: never configured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) blocks_customer_keys: Option<bool>,
+    /// The events that are sent to webhooks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) subscriptions: Vec<Subscription>,
     /// `None`: `BucketOwnerEnforced`, which disables ACLs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ownership: Option<Ownership>,
@@ -235,6 +245,15 @@ impl Entity for NullVersionRecord {
     const SCHEMA: u32 = 1;
 }
 
+/// Exists while a key has versions, but its first is deleted.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct VersionGapRecord {}
+
+impl Entity for VersionGapRecord {
+    const KIND: &'static str = "VersionGap";
+    const SCHEMA: u32 = 1;
+}
+
 impl Entity for BucketRecord {
     const KIND: &'static str = "Bucket";
     const SCHEMA: u32 = 1;
@@ -266,6 +285,9 @@ pub(crate) struct KeyScope {
     pub(crate) bucket: Option<String>,
     pub(crate) prefix: String,
     pub(crate) expires_unix_ms: Option<u64>,
+    /// The key never destroys a version. Such a key always has a `bucket`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_append_only: bool,
 }
 
 impl KeyScope {
@@ -276,6 +298,18 @@ impl KeyScope {
 
 impl Entity for AccessKeyRecord {
     const KIND: &'static str = "AccessKey";
+    const SCHEMA: u32 = 1;
+}
+
+/// Reserves the ID of an imported access key. It outlives the key, so that no other project can attract the
+/// key's former clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ImportedKeyRecord {
+    pub(crate) project: String,
+}
+
+impl Entity for ImportedKeyRecord {
+    const KIND: &'static str = "ImportedKey";
     const SCHEMA: u32 = 1;
 }
 

@@ -161,9 +161,7 @@ impl Objects {
 
     /// Reloads a bucket from the store. Fails if it was deleted, even if its name has been reused.
     pub(crate) async fn reload_bucket(&self, bucket: &Bucket) -> Result<Bucket, ObjectError> {
-        let current = self.catalog.fetch_bucket(&bucket.name).await?;
-        let same = current.filter(|current| current.record.id == bucket.record.id);
-        same.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))
+        bucket.continue_with(self.catalog.fetch_bucket(&bucket.name).await?)
     }
 
     /// Updates a bucket's configuration.
@@ -185,6 +183,17 @@ impl Objects {
         bucket: &Bucket,
         change: impl Fn(&mut BucketRecord) -> Result<(), ObjectError> + Send + Sync,
     ) -> Result<(), ObjectError> {
+        self.try_configure_with(bucket, change, &Change::default()).await
+    }
+
+    /// Like [`Self::try_configure`], in one commit with `extra_change`. Fails with
+    /// [`ObjectError::ClaimLost`] if one of its compares does.
+    pub(super) async fn try_configure_with(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&mut BucketRecord) -> Result<(), ObjectError> + Send + Sync,
+        extra_change: &Change,
+    ) -> Result<(), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
             let current = self.reload_bucket(bucket).await?;
             if current.record.project != bucket.record.project {
@@ -205,16 +214,21 @@ impl Objects {
                 true => self.budgets.reserve_unchecked(&record.project, growth),
                 false => self.budgets.reserve(&record.project, growth).await?,
             };
-            let change = Change {
-                compares: vec![Compare { key: key.clone(), version: bucket.version }],
-                writes: vec![Write::Put { key, value }],
-                ..Change::default()
+            let mut change = extra_change.clone();
+            change.compares.push(Compare { key: key.clone(), version: bucket.version });
+            change.writes.push(Write::Put { key: key.clone(), value });
+            let conflict = match self.commits.commit(change).await {
+                Ok(version) => {
+                    self.catalog.wait_for_bucket_version(version).await;
+                    return Ok(());
+                }
+                Err(CommitError::Conflict(conflict)) => conflict,
+                Err(error) => return Err(error.into()),
             };
-            if let Some(version) = self.commits.try_commit(change).await? {
-                self.catalog.wait_for_bucket_version(version).await;
-                return Ok(());
-            }
             reservation.cancel();
+            if conflict.found.iter().any(|mismatch| mismatch.key != key) {
+                return Err(ObjectError::ClaimLost);
+            }
         }
         Err(ObjectError::Contended)
     }

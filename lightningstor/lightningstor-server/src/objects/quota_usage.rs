@@ -97,7 +97,7 @@ impl QuotaUsage {
     }
 
     /// Commits a change atomically with an `update` of the project's record.
-    async fn commit(
+    pub(crate) async fn commit(
         &self,
         project: &str,
         change: &Change,

@@ -1,13 +1,24 @@
 //! Replaces or deletes an object in one commit that compares every record it has read.
 //!
 //! In a versioned bucket, the previous head becomes a noncurrent version. A key's versions have consecutive
-//! sequence numbers, and each writer checks that the next number is still unused.
+//! sequence numbers, but deletions leave gaps, so an unused next number does not prove that nothing was
+//! added. Instead, adding a version always changes a record that concurrent writers compare:
+//!
+//! | the latest version | the record |
+//! | --- | --- |
+//! | an object | its head |
+//! | a delete marker | the marker, which is rewritten |
+//! | none | version 1, or the gap record that its deletion leaves |
+//! | none, while versioning is suspended | the pointer to the `null` version |
 
 use bytes::Bytes;
-use metadata_store::{Compare, Found, MetadataStore as _, Record, Scan, StoreError, Version, Write};
+use metadata_store::{Compare, Found, MetadataStore as _, Record, StoreError, Version, Write};
 use uuid::Uuid;
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_for_new_version, outbox};
+use super::{
+    ATTEMPTS_MAX, Condition, ObjectError, Objects, events::Event, lock_for_new_version, outbox,
+    snapshot::Snapshot,
+};
 use crate::{
     background::system::is_system_object,
     catalog::Bucket,
@@ -49,8 +60,10 @@ pub(super) type HeadRecord = (Version, Head);
 /// The state of a key's versions in a versioned bucket.
 #[derive(Debug, Default)]
 struct VersionState {
-    /// The highest sequence number in use.
-    sequence: u64,
+    /// The latest version and its record key, if there is no current object.
+    marker: Option<(String, HeadRecord)>,
+    /// The store version of the gap record. Only a node of an earlier release leaves one for an empty key.
+    gap: Version,
     /// The `null` version, unless it is the current object.
     null: Option<(Version, HeadRecord)>,
 }
@@ -85,12 +98,14 @@ impl Objects {
         let assumes_absent = new.is_some()
             && bucket.record.versioning.is_none()
             && !matches!(condition, Condition::Present | Condition::Etag(_) | Condition::Unchanged(_));
+        let mut gap = Version::ABSENT;
         let mut current = if assumes_absent { None } else { self.load_head(&path).await? };
         for _ in 0..ATTEMPTS_MAX {
             if bucket.record.rejects_system_objects && new.is_some() && is_system_object(key) {
                 return Err(ObjectError::ReservedKey);
             }
-            condition.check(current.as_ref().map(|(_, head)| &head.summary))?;
+            bucket.check_actor()?;
+            condition.check(current.as_ref().map(|(_, head)| head))?;
             let (change, new_version) = match bucket.record.versioning {
                 None if new.is_none() && current.is_none() => return Ok(None),
                 None => {
@@ -102,7 +117,10 @@ impl Objects {
                     if let Some(new) = new.filter(|new| !new.is_prechecked) {
                         self.budgets.check_new_lock(&bucket.record, new.head.details.lock).await?;
                     }
-                    let state = self.version_state(bucket, key, current.as_ref(), versioning).await?;
+                    let Some(state) = self.version_state(bucket, key, current.as_ref(), gap).await? else {
+                        current = self.load_head(&path).await?;
+                        continue;
+                    };
                     let (change, summary) =
                         next_version(bucket, key, versioning, current.as_ref(), &state, new)?;
                     (change, Some(summary))
@@ -110,6 +128,13 @@ impl Objects {
             };
             let mut change = change;
             outbox::track(bucket, key, &mut change)?;
+            let cause = bucket.actor.cause;
+            let event = match (&new_version, new) {
+                (Some(summary), Some(new)) => Some(Event::created(cause, summary, new.head)),
+                (Some(summary), None) => Some(Event::marker_created(cause, summary)),
+                (None, _) => current.as_ref().map(|(_, head)| Event::deleted(cause, &head.summary)),
+            };
+            event.map_or(Ok(()), |event| event.enqueue(bucket, key, &mut change))?;
             if let (None, Some((_, head))) = (new, &current) {
                 self.retain_last_copy(bucket, key, head, &mut change).await?;
             }
@@ -140,12 +165,13 @@ impl Objects {
                     current = self.head_from_conflict(mismatch, &path).await?;
                 } else if mismatch.key == keys::bucket(&bucket.name) {
                     let reloaded = self.catalog.fetch_bucket(&bucket.name).await?;
-                    let reloaded = reloaded.filter(|reloaded| reloaded.record.id == bucket.record.id);
                     // A tenant's upload must not follow its bucket into the system project.
                     let reloaded = reloaded.filter(|reloaded| {
                         reloaded.record.project == bucket.record.project || is_system_object(key)
                     });
-                    *bucket = reloaded.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))?;
+                    *bucket = bucket.continue_with(reloaded)?;
+                } else if mismatch.key == keys::version_gap(bucket.record.id, key) {
+                    gap = mismatch.actual.as_ref().map_or(Version::ABSENT, |actual| actual.version);
                 }
             }
         }
@@ -170,42 +196,38 @@ impl Objects {
         }
     }
 
+    /// Reads what a new version depends on. Returns `None` if that shows `current` to be stale.
     async fn version_state(
         &self,
         bucket: &Bucket,
         key: &str,
         current: Option<&HeadRecord>,
-        versioning: Versioning,
-    ) -> Result<VersionState, ObjectError> {
-        let sequence = match current {
-            Some((_, head)) => head.summary.sequence,
-            None => self
-                .newest_versions(bucket, key, 1)
-                .await?
-                .first()
-                .map_or(0, |(_, (_, head))| head.summary.sequence),
-        };
-        let replaces_null = versioning == Versioning::Suspended;
+        gap: Version,
+    ) -> Result<Option<VersionState>, ObjectError> {
+        let id = bucket.record.id;
+        let mut marker = None;
+        if current.is_none() {
+            let mut snapshot = Snapshot::new(&self.store);
+            marker = snapshot.noncurrent(id, key, 1).await?.pop();
+            if marker.is_some() && Box::pin(snapshot.get(&keys::object(id, key))).await?.is_some() {
+                return Ok(None);
+            }
+        }
+        let replaces_null = bucket.record.versioning == Some(Versioning::Suspended);
         let null = if replaces_null { self.null_version(bucket, key).await? } else { None };
-        Ok(VersionState { sequence, null })
-    }
-
-    /// Returns a key's newest versions other than the current object, with their record keys.
-    pub(super) async fn newest_versions(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        limit: usize,
-    ) -> Result<Vec<(String, HeadRecord)>, ObjectError> {
-        let store_prefix = keys::versions(bucket.record.id);
-        let begins = keys::versions_of(bucket.record.id, key)[store_prefix.len()..].to_owned();
-        let page = self.store.page(&Scan { begins, limit, ..Scan::under(store_prefix) }, None).await?;
-        page.records.iter().map(|record| Ok((record.key.clone(), decode_head(record)?))).collect()
+        // The commit must not write a record twice, even if its compares are going to fail.
+        let latest = current.or_else(|| marker.as_ref().map(|(_, marker)| marker));
+        let latest_sequence = latest.map_or(0, |(_, head)| head.summary.sequence);
+        let is_stale = null.as_ref().is_some_and(|(_, (_, null))| {
+            let sequence = null.summary.sequence;
+            sequence == latest_sequence + 1 || (sequence == latest_sequence && current.is_some())
+        });
+        Ok((!is_stale).then_some(VersionState { marker, gap, null }))
     }
 
     /// Returns the `null` version, unless it is the current object, with the store version of its pointer
-    /// record.
-    pub(super) async fn null_version(
+    /// record. The commit must compare both records.
+    async fn null_version(
         &self,
         bucket: &Bucket,
         key: &str,
@@ -220,7 +242,7 @@ impl Objects {
     }
 }
 
-fn decode_head(record: &Record) -> Result<HeadRecord, ObjectError> {
+pub(super) fn decode_head(record: &Record) -> Result<HeadRecord, ObjectError> {
     let head = Head::decode(&record.value).map_err(|error: HeadDecodeError| StoreError::from(error))?;
     Ok((record.version, head))
 }
@@ -254,7 +276,8 @@ fn next_version(
 ) -> Result<(Change, HeadSummary), ObjectError> {
     let id = bucket.record.id;
     let path = keys::object(id, key);
-    let sequence = state.sequence + 1;
+    let latest = current.or_else(|| state.marker.as_ref().map(|(_, marker)| marker));
+    let sequence = latest.map_or(0, |(_, head)| head.summary.sequence) + 1;
     // The sequence number must still be unused.
     let version_path = keys::version(id, key, sequence);
     let mut change = Change {
@@ -264,6 +287,9 @@ fn next_version(
         ],
         ..Change::default()
     };
+    if current.is_none() {
+        state.guard_latest(id, key, versioning, &mut change);
+    }
     let mut head = new.map_or_else(|| delete_marker().with_charge(key), |new| new.head.clone());
     head.details.lock = new.map_or(Ok(None), |new| new.resolve_lock(bucket))?;
     head.summary.sequence = sequence;
@@ -320,6 +346,27 @@ fn next_version(
     Ok((change, head.summary))
 }
 
+impl VersionState {
+    /// Makes `change` conflict with every concurrent addition to a key that has no current object.
+    fn guard_latest(&self, bucket: Uuid, key: &str, versioning: Versioning, change: &mut Change) {
+        let Some((path, (version, marker))) = &self.marker else {
+            change.compares.push(match versioning {
+                Versioning::Enabled => Compare { key: keys::version_gap(bucket, key), version: self.gap },
+                Versioning::Suspended => {
+                    Compare { key: keys::null_version(bucket, key), version: Version::ABSENT }
+                }
+            });
+            return;
+        };
+        change.compares.push(Compare { key: path.clone(), version: *version });
+        let is_replaced =
+            self.null.as_ref().is_some_and(|(_, (_, null))| null.summary.sequence == marker.summary.sequence);
+        if !is_replaced {
+            change.writes.push(Write::Put { key: path.clone(), value: marker.encode() });
+        }
+    }
+}
+
 fn delete_marker() -> Head {
     let summary =
         HeadSummary { modified_unix_ms: clock::latest_unix_ms(), is_marker: true, ..HeadSummary::default() };
@@ -343,7 +390,8 @@ fn merge_change(change: &mut Change, extra_change: &Change) {
 
 impl Condition {
     /// Checks the precondition against the current object.
-    pub(super) fn check(&self, current: Option<&HeadSummary>) -> Result<(), ObjectError> {
+    pub(super) fn check(&self, head: Option<&Head>) -> Result<(), ObjectError> {
+        let current = head.map(|head| &head.summary);
         let holds = match (self, current) {
             (Self::None | Self::NotEtag(_), None)
             | (Self::None | Self::Present, Some(_))
@@ -354,8 +402,12 @@ impl Condition {
             // S3 reports a missing key here, not a failed precondition.
             (Self::Etag(_) | Self::Present | Self::Unchanged(_), None) => return Err(ObjectError::NoObject),
             (Self::Absent, Some(_)) => false,
+            (Self::Tagged { tags, and }, _) => {
+                and.check(head)?;
+                head.is_some_and(|head| head.tags() == *tags)
+            }
             (Self::Attributes { bytes, modified_unix_s, and }, _) => {
-                and.check(current)?;
+                and.check(head)?;
                 current.is_none_or(|summary| {
                     bytes.is_none_or(|bytes| bytes == summary.bytes.cast_signed())
                         && modified_unix_s.is_none_or(|expected_s| {

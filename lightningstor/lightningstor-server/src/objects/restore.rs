@@ -4,7 +4,7 @@
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 
-use super::{ATTEMPTS_MAX, ObjectError, Objects, outbox};
+use super::{ATTEMPTS_MAX, ObjectError, Objects, outbox, snapshot::Snapshot, version_deletion::put_gap};
 use crate::{
     background::system::is_system_object,
     catalog::Bucket,
@@ -123,11 +123,12 @@ impl Objects {
         let sequence = head.summary.sequence;
         let current_path = keys::object(id, key);
         let own_path = keys::version(id, key, sequence);
-        let latest = match self.load_head(&current_path).await? {
+        let mut snapshot = Snapshot::new(&self.store);
+        let latest = match snapshot.head(&current_path).await? {
             Some(record) => Some((current_path.clone(), record)),
             None => {
                 change.compares.push(absent(current_path.clone()));
-                self.newest_versions(bucket, key, 1).await?.pop()
+                snapshot.noncurrent(id, key, 1).await?.pop()
             }
         };
         let latest_sequence = latest.as_ref().map_or(0, |(_, (_, latest))| latest.summary.sequence);
@@ -146,6 +147,9 @@ impl Objects {
             change.compares.push(absent(keys::version(id, key, latest_sequence + 1)));
         }
         let is_latest = latest.is_none() || sequence > latest_sequence;
+        if latest.is_none() && sequence != 1 && bucket.record.versioning.is_some() {
+            change.writes.push(put_gap(id, key)?);
+        }
         if let Some((path, (version, latest))) = latest {
             if sequence == latest_sequence || is_latest && !may_cover(&head.summary, &latest.summary) {
                 return Ok(Restored::Superseded);

@@ -43,6 +43,9 @@ impl Objects {
                 let key = self.catalog.sealing().seal(PURPOSE, &secret)?;
                 Ok(Some(EncryptionInfo { key, ..EncryptionInfo::default() }))
             }
+            Encryption::Customer(_) if bucket.record.blocks_customer_keys == Some(true) => {
+                Err(ObjectError::CustomerKeysBlocked)
+            }
             Encryption::Customer(key) => {
                 Ok(Some(EncryptionInfo { proof: key.proof(), ..EncryptionInfo::default() }))
             }

@@ -5,35 +5,43 @@
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 
-use super::{ATTEMPTS_MAX, Condition, NewHead, ObjectError, Objects, versions::VersionRecord};
+use super::{ATTEMPTS_MAX, Cause, Condition, NewHead, ObjectError, Objects, versions::VersionRecord};
 use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
     metadata::{
-        head::{Details, Head, HeadSummary, VersionId},
+        head::{Details, Head, HeadSummary},
         keys,
         records::ShareRecord,
     },
 };
 
 impl Objects {
-    /// Copies an object by sharing its data, with the headers, lock and ACL in `metadata`. Returns `None` if
-    /// the copy would replace its source or needs different encryption.
+    /// Copies the version `expected` by sharing its data, with the headers, lock and ACL in `metadata`.
+    /// Returns `None` if that version is gone, or if the copy would replace it or needs different encryption.
     pub(crate) async fn share(
         &self,
-        (from, key, version): (&Bucket, &str, VersionId),
+        (from, key, expected): (&Bucket, &str, &HeadSummary),
         to: &Bucket,
         target_key: &str,
         metadata: &Details,
         condition: &Condition,
     ) -> Result<Option<Head>, ObjectError> {
-        if from.record.id == to.record.id && key == target_key {
+        let is_same_key = from.record.id == to.record.id && key == target_key;
+        if is_same_key && to.actor.cause != Cause::Rollback {
             return Ok(None);
         }
         for _ in 0..ATTEMPTS_MAX {
-            let source_version =
-                self.find_version(from, key, version).await?.ok_or(ObjectError::NoVersion)?;
+            // The `null` version may be another object by now.
+            let source_version = self.find_version(from, key, expected.version()).await?;
+            let Some(source_version) = source_version.filter(|source| source.record.1.summary == *expected)
+            else {
+                return Ok(None);
+            };
+            if is_same_key && source_version.is_current {
+                return Ok(None);
+            }
             let source = &source_version.record.1;
             let has_data = !source.details.stored.is_empty();
             let details = Details {

@@ -1,6 +1,8 @@
 //! Object tests, including a check of versioning against an in-memory model.
 
+mod concurrency;
 mod restore;
+mod rollback;
 mod safety;
 
 use std::collections::BTreeMap;
@@ -11,7 +13,7 @@ use metadata_store::{MetadataStore as _, Write};
 use photon_projects::DEFAULT_PROJECT;
 use proptest::prelude::*;
 
-use super::{Condition, ObjectError, Objects, RequestedObject, RequestedPart, VersionQuery};
+use super::{Condition, Evidence, ObjectError, Objects, RequestedObject, RequestedPart, VersionQuery};
 use crate::{
     accounting::{
         quotas::Quota,
@@ -428,17 +430,17 @@ async fn lifecycle_deletes_only_the_evaluated_version() {
     objects.delete(test_bucket.clone(), "a", &Condition::None).await.unwrap();
     let marker = objects.find_delete_marker(&test_bucket, "a", None).await.unwrap().unwrap();
     put(&objects, "a", 2).await;
-    objects.delete_expired_version(&test_bucket, "a", &marker).await.unwrap();
+    objects.delete_expired_version(&test_bucket, "a", &marker, &Evidence::default()).await.unwrap();
     assert_eq!(objects.head(&test_bucket, "a").await.unwrap().inline[0], 2);
 
     set_versioning(&objects, Versioning::Enabled).await;
     let noncurrent = try_put(&objects, "b", 1).await.unwrap();
     let newest = put(&objects, "b", 2).await;
     objects.delete_version(&test_bucket, "b", newest, false, &Condition::None).await.unwrap();
-    objects.delete_expired_version(&test_bucket, "b", &noncurrent).await.unwrap();
+    objects.delete_expired_version(&test_bucket, "b", &noncurrent, &Evidence::default()).await.unwrap();
     assert_eq!(objects.head(&test_bucket, "b").await.unwrap().inline[0], 1);
     put(&objects, "b", 3).await;
-    objects.delete_expired_version(&test_bucket, "b", &noncurrent).await.unwrap();
+    objects.delete_expired_version(&test_bucket, "b", &noncurrent, &Evidence::default()).await.unwrap();
     assert!(objects.find_version(&test_bucket, "b", noncurrent.version()).await.unwrap().is_none());
 
     // The marker is noncurrent when it is evaluated, and then becomes the latest version again.
@@ -447,7 +449,7 @@ async fn lifecycle_deletes_only_the_evaluated_version() {
     let marker = objects.find_delete_marker(&test_bucket, "c", None).await.unwrap().unwrap();
     let newest = put(&objects, "c", 2).await;
     objects.delete_version(&test_bucket, "c", newest, false, &Condition::None).await.unwrap();
-    objects.delete_expired_version(&test_bucket, "c", &marker).await.unwrap();
+    objects.delete_expired_version(&test_bucket, "c", &marker, &Evidence::default()).await.unwrap();
     assert!(matches!(objects.head(&test_bucket, "c").await, Err(ObjectError::NoObject)));
 }
 

@@ -1,14 +1,14 @@
 //! Lists the versions of a bucket's objects.
 //!
 //! Current objects and noncurrent versions occupy two key ranges in the store. The listing merges them by
-//! key, newest version first.
+//! key, newest version first. A page reads both at one revision.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use metadata_store::{MetadataStore as _, Scan, StoreError, prefix_end};
+use metadata_store::{Scan, StoreError, prefix_end};
 
-use super::{ObjectError, Objects, common_prefix};
+use super::{ObjectError, Objects, common_prefix, snapshot::Snapshot};
 use crate::{
     catalog::Bucket,
     metadata::{
@@ -42,8 +42,7 @@ pub(crate) struct VersionPage {
 }
 
 /// A cursor over one of the two key ranges.
-struct RangeCursor<'a> {
-    objects: &'a Objects,
+struct RangeCursor {
     /// The range's prefix in the store, including the bucket ID.
     store_prefix: String,
     parse_key: fn(&str) -> String,
@@ -52,11 +51,14 @@ struct RangeCursor<'a> {
     is_at_end: bool,
 }
 
-impl RangeCursor<'_> {
+impl RangeCursor {
     /// Returns the next version without consuming it.
-    async fn peek(&mut self) -> Result<Option<&(String, HeadSummary)>, ObjectError> {
+    async fn peek(
+        &mut self,
+        snapshot: &mut Snapshot<'_>,
+    ) -> Result<Option<&(String, HeadSummary)>, ObjectError> {
         while self.buffer.is_empty() && !self.is_at_end {
-            let page = self.objects.store.page(&self.scan, None).await?;
+            let page = snapshot.page(&self.scan).await?;
             for record in &page.records {
                 let key = (self.parse_key)(record.key.get(self.store_prefix.len()..).unwrap_or_default());
                 self.buffer
@@ -94,6 +96,8 @@ impl Objects {
         let id = bucket.record.id;
         let current_prefix = keys::objects(id);
         let noncurrent_prefix = keys::versions(id);
+        let snapshot = &mut Snapshot::new(&self.store);
+        let mut marker_sequence = None;
         let (current_start, noncurrent_start) = match &query.start_after {
             None => (Vec::new(), Vec::new()),
             Some((key, None)) => match common_prefix(key, &query.prefix, query.delimiter.as_deref()) {
@@ -107,19 +111,16 @@ impl Objects {
                 }
             },
             Some((key, Some(version))) => {
-                let marker_sequence = match version {
+                marker_sequence = match version {
                     VersionId::Numbered { sequence, .. } => Some(*sequence),
                     VersionId::Imported(_) => return Err(ObjectError::InvalidVersion),
-                    VersionId::Null => {
-                        self.null_version(bucket, key).await?.map(|(_, (_, head))| head.summary.sequence)
-                    }
+                    VersionId::Null => snapshot.null_sequence(id, key).await?,
                 };
-                // The current object is listed before all of its noncurrent versions.
                 let start = marker_sequence.map_or_else(
                     || keys::versions_of(id, key),
                     |sequence| keys::version(id, key, sequence) + "\0",
                 );
-                (format!("{current_prefix}{key}\0").into(), start.into())
+                (format!("{current_prefix}{key}").into(), start.into())
             }
         };
         let cursor = |store_prefix: &str, begins: String, from: Vec<u8>, parse_key| {
@@ -131,7 +132,6 @@ impl Objects {
                 ..Scan::under(store_prefix)
             };
             RangeCursor {
-                objects: self,
                 store_prefix: store_prefix.to_owned(),
                 parse_key,
                 scan,
@@ -146,8 +146,19 @@ impl Objects {
         // A version that follows another of the same key is not the latest.
         let mut previous_key =
             query.start_after.as_ref().filter(|(_, version)| version.is_some()).map(|(key, _)| key.clone());
+        // The key's current object is pending only if the listed versions above it have been deleted.
+        if let Some((key, Some(version))) = &query.start_after
+            && let Some((_, summary)) = current.peek(snapshot).await?.filter(|(first, _)| first == key)
+        {
+            let is_older = marker_sequence.is_none_or(|sequence| summary.sequence < sequence);
+            if is_older && summary.version() != *version {
+                previous_key = None;
+            } else {
+                current.buffer.pop_front();
+            }
+        }
         while page.versions.len() + page.prefixes.len() < query.limit {
-            let is_current = match (current.peek().await?, noncurrent.peek().await?) {
+            let is_current = match (current.peek(snapshot).await?, noncurrent.peek(snapshot).await?) {
                 (None, None) => break,
                 (Some((current_key, _)), Some((noncurrent_key, _))) => current_key <= noncurrent_key,
                 (current_key, _) => current_key.is_some(),
@@ -166,7 +177,7 @@ impl Objects {
             previous_key = Some(key.clone());
             page.versions.push((key, summary, is_newest));
         }
-        if current.peek().await?.is_none() && noncurrent.peek().await?.is_none() {
+        if current.peek(snapshot).await?.is_none() && noncurrent.peek(snapshot).await?.is_none() {
             page.last = None;
         }
         Ok(page)

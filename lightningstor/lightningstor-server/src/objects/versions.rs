@@ -1,8 +1,14 @@
-//! Reads, updates and permanently deletes individual object versions.
+//! Reads and updates individual object versions.
 
-use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Write};
+use metadata_store::{Compare, Scan, StoreError, Write};
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, outbox, replace::HeadRecord};
+use super::{
+    ATTEMPTS_MAX, ObjectError, Objects,
+    events::Event,
+    outbox,
+    replace::HeadRecord,
+    snapshot::{Snapshot, noncurrent_scan},
+};
 use crate::{
     accounting::budgets::Footprint,
     catalog::Bucket,
@@ -15,9 +21,9 @@ use crate::{
     rules::{
         acl::Acl,
         locks::Lock,
+        notifications,
         tags::{self, Tags},
     },
-    storage::data::release_data,
 };
 
 /// How many noncurrent versions of a key are searched for an imported version ID.
@@ -53,84 +59,86 @@ impl Objects {
     ) -> Result<Option<HeadSummary>, ObjectError> {
         let head = match version {
             Some(version) => self.find_version(bucket, key, version).await?.map(|target| target.record.1),
-            None => self.newest_versions(bucket, key, 1).await?.pop().map(|(_, (_, head))| head),
+            None => {
+                let mut newest = Snapshot::new(&self.store).noncurrent(bucket.record.id, key, 1).await?;
+                newest.pop().map(|(_, (_, head))| head)
+            }
         };
         Ok(head.map(|head| head.summary).filter(|summary| summary.is_marker))
     }
 
+    /// Finds a version or delete marker. `None` means that it did not exist at one moment during the call.
     pub(super) async fn find_version(
         &self,
         bucket: &Bucket,
         key: &str,
         version: VersionId,
     ) -> Result<Option<VersionRecord>, ObjectError> {
-        let path = keys::object(bucket.record.id, key);
-        let matches = |summary: &HeadSummary| {
-            summary.version() == version || VersionId::Imported(summary.nonce) == version
+        let id = bucket.record.id;
+        let select = |path: String, record: Option<HeadRecord>, is_current| {
+            let record = record.filter(|(_, Head { summary, .. })| {
+                summary.version() == version || VersionId::Imported(summary.nonce) == version
+            });
+            record.map(|record| VersionRecord { path, record, is_current })
         };
-        if let Some(record) = self.load_head(&path).await?
-            && matches(&record.1.summary)
-        {
-            return Ok(Some(VersionRecord { path, record, is_current: true }));
+        // Point reads are cheaper, but only a hit is conclusive: the version can move between them.
+        let current_path = keys::object(id, key);
+        let current = self.load_head(&current_path).await?;
+        if let Some(target) = select(current_path.clone(), current, true) {
+            return Ok(Some(target));
+        }
+        if let VersionId::Numbered { sequence, .. } = version {
+            let path = keys::version(id, key, sequence);
+            let record = self.load_head(&path).await?;
+            if let Some(target) = select(path, record, false) {
+                return Ok(Some(target));
+            }
+        }
+        let mut snapshot = Snapshot::new(&self.store);
+        let current = snapshot.head(&current_path).await?;
+        if let Some(target) = select(current_path, current, true) {
+            return Ok(Some(target));
         }
         let sequence = match version {
             VersionId::Numbered { sequence, .. } => Some(sequence),
-            VersionId::Imported(nonce) => Some(self.find_imported_sequence(bucket, key, nonce).await?),
-            VersionId::Null => {
-                self.null_version(bucket, key).await?.map(|(_, (_, head))| head.summary.sequence)
+            VersionId::Null => snapshot.null_sequence(id, key).await?,
+            VersionId::Imported(nonce) => {
+                let scan = noncurrent_scan(id, key, IMPORTED_VERSIONS_MAX);
+                Some(find_imported_sequence(&mut snapshot, scan, nonce).await?)
             }
         };
         let Some(sequence) = sequence else { return Ok(None) };
-        let path = keys::version(bucket.record.id, key, sequence);
-        let record = self.load_head(&path).await?.filter(|(_, head)| matches(&head.summary));
-        Ok(record.map(|record| VersionRecord { path, record, is_current: false }))
+        let path = keys::version(id, key, sequence);
+        let record = snapshot.head(&path).await?;
+        Ok(select(path, record, false))
     }
 
-    async fn find_imported_sequence(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        nonce: u64,
-    ) -> Result<u64, ObjectError> {
-        let store_prefix = keys::versions(bucket.record.id);
-        let begins = keys::versions_of(bucket.record.id, key)[store_prefix.len()..].to_owned();
-        let scan = Scan {
-            begins,
-            limit: IMPORTED_VERSIONS_MAX,
-            value_bytes_max: Some(SUMMARY_BYTES_MAX),
-            ..Scan::under(store_prefix)
-        };
-        for record in self.store.page(&scan, None).await?.records {
-            let summary = HeadSummary::decode_from(&record.value).map_err(StoreError::from)?;
-            if summary.nonce == nonce {
-                return Ok(summary.sequence);
-            }
-        }
-        Err(ObjectError::InvalidVersion)
-    }
-
-    /// Commits a change to one version. On a conflict, reloads the bucket and returns false.
-    async fn try_change(
+    /// Commits a change to one version. On a conflict, reloads the bucket and returns false. An exempt change
+    /// may exceed the metadata budget.
+    pub(super) async fn try_change(
         &self,
         bucket: &mut Bucket,
         key: &str,
         mut change: Change,
+        is_exempt: bool,
     ) -> Result<bool, ObjectError> {
         let current = keys::object(bucket.record.id, key);
         if change.writes.iter().any(|write| write.key() == current) {
             outbox::track(bucket, key, &mut change)?;
+        } else {
+            change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
         }
-        match self.commit_in(bucket, change).await {
+        match self.commit_charged(bucket, change, is_exempt).await {
             Ok(()) => Ok(true),
             Err(CommitError::Conflict(_)) => {
                 *bucket = self.reload_bucket(bucket).await?;
                 Ok(false)
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(ObjectError::in_bucket(bucket, error)),
         }
     }
 
-    /// Replaces the ACL of the version `authorized`, unless it has changed since authorization.
+    /// Replaces the ACL of the version `authorized`, unless its ACL or tags have changed since authorization.
     pub(crate) async fn set_acl(
         &self,
         bucket: &Bucket,
@@ -139,13 +147,14 @@ impl Objects {
         acl: Option<Acl>,
     ) -> Result<HeadSummary, ObjectError> {
         let change = |details: &mut Details| {
-            if details.acl != authorized.details.acl {
+            if details.acl != authorized.details.acl || details.tags() != authorized.tags() {
                 return Err(ObjectError::Contended);
             }
             details.acl.clone_from(&acl);
             Ok(())
         };
-        self.update_details(bucket, key, Some(authorized.summary.version()), change).await
+        let version = Some(authorized.summary.version());
+        self.update_details(bucket, key, version, Some(notifications::PUT_ACL), change).await
     }
 
     /// Updates the details of a version or the current object, and returns its summary.
@@ -154,15 +163,21 @@ impl Objects {
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
+        event_name: Option<&'static str>,
         change: impl Fn(&mut Details) -> Result<(), ObjectError> + Send + Sync,
     ) -> Result<HeadSummary, ObjectError> {
         let bucket = &mut bucket.clone();
         for _ in 0..ATTEMPTS_MAX {
-            let version = match version {
-                Some(version) => version,
-                None => self.head(bucket, key).await?.summary.version(),
+            let target = match version {
+                Some(version) => {
+                    self.find_version(bucket, key, version).await?.ok_or(ObjectError::NoVersion)?
+                }
+                None => {
+                    let path = keys::object(bucket.record.id, key);
+                    let record = self.load_head(&path).await?.ok_or(ObjectError::NoObject)?;
+                    VersionRecord { path, record, is_current: true }
+                }
             };
-            let target = self.find_version(bucket, key, version).await?.ok_or(ObjectError::NoVersion)?;
             let (version, mut head) = target.record;
             if head.summary.is_marker {
                 return Err(ObjectError::DeleteMarker);
@@ -181,29 +196,36 @@ impl Objects {
                 ..Change::default()
             };
             change.charge(bucket.record.id, head.footprint() + -Footprint::from_charge(old_charge));
-            if self.try_change(bucket, key, change).await? {
+            event_name.map_or(Ok(()), |name| Event::on(name, &head).enqueue(bucket, key, &mut change))?;
+            if self.try_change(bucket, key, change, false).await? {
                 return Ok(head.summary);
             }
         }
         Err(ObjectError::Contended)
     }
 
-    /// Replaces the tags of an object.
+    /// Replaces the tags of an object, or deletes them for `None`. If the authorization depended on its tags,
+    /// they must still be `authorized`.
     pub(crate) async fn set_tags(
         &self,
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
-        tags: &Tags,
+        tags: Option<&Tags>,
+        authorized: Option<&Tags>,
     ) -> Result<HeadSummary, ObjectError> {
         let change = |details: &mut Details| {
+            if authorized.is_some_and(|authorized| *authorized != details.tags()) {
+                return Err(ObjectError::Contended);
+            }
             details.headers.retain(|field| field.name != TAGS);
-            if !tags.is_empty() {
+            if let Some(tags) = tags.filter(|tags| !tags.is_empty()) {
                 details.headers.push(HeaderField { name: TAGS.to_owned(), value: tags::format(tags) });
             }
             Ok(())
         };
-        self.update_details(bucket, key, version, change).await
+        let event_name = if tags.is_some() { notifications::PUT_TAGS } else { notifications::DELETE_TAGS };
+        self.update_details(bucket, key, version, Some(event_name), change).await
     }
 
     /// Sets or removes a version's retention.
@@ -230,7 +252,7 @@ impl Objects {
             details.lock = Some(Lock { is_held: lock.is_held, ..requested });
             Ok(())
         };
-        self.update_details(bucket, key, version, change).await.map(drop)
+        self.update_details(bucket, key, version, Some(notifications::PUT_RETENTION), change).await.map(drop)
     }
 
     /// If the bucket has the version that `saved` describes, adds the saved lock to it and returns true.
@@ -250,7 +272,7 @@ impl Objects {
             details.lock = Some(details.lock.unwrap_or_default().strengthened(lock, clock::unix_ms()));
             Ok(())
         };
-        self.update_details(bucket, key, Some(version), change).await.map(|_summary| true)
+        self.update_details(bucket, key, Some(version), None, change).await.map(|_summary| true)
     }
 
     /// Sets or removes a version's legal hold.
@@ -265,128 +287,21 @@ impl Objects {
             details.lock = Some(Lock { is_held, ..details.lock.unwrap_or_default() });
             Ok(())
         };
-        self.update_details(bucket, key, version, change).await.map(drop)
+        self.update_details(bucket, key, version, None, change).await.map(drop)
     }
+}
 
-    /// Permanently deletes a version and returns its summary. If it was the latest, the previous version
-    /// becomes the latest. `bypasses` overrides governance retention.
-    pub(crate) async fn delete_version(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        version: VersionId,
-        bypasses: bool,
-        condition: &Condition,
-    ) -> Result<Option<HeadSummary>, ObjectError> {
-        let meets_condition = |target: &VersionRecord, _change: &Change| {
-            condition.check(Some(&target.record.1.summary)).map(|()| true)
-        };
-        self.delete_if(bucket, key, (version, bypasses), meets_condition).await
-    }
-
-    /// Permanently deletes a noncurrent version or delete marker for a lifecycle rule. Does nothing if the
-    /// version has since been rewritten or become current, or if deleting it would restore a deleted object.
-    pub(crate) async fn delete_expired_version(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        expected: &HeadSummary,
-    ) -> Result<(), ObjectError> {
-        let current_path = keys::object(bucket.record.id, key);
-        let is_unchanged = |target: &VersionRecord, change: &Change| {
-            let restores_object = change.writes.iter().any(|write| write.key() == current_path);
-            Ok(!target.is_current && target.record.1.summary == *expected && !restores_object)
-        };
-        self.delete_if(bucket, key, (expected.version(), false), is_unchanged).await.map(drop)
-    }
-
-    async fn delete_if(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        (version, bypasses): (VersionId, bool),
-        should_delete: impl Fn(&VersionRecord, &Change) -> Result<bool, ObjectError> + Send + Sync,
-    ) -> Result<Option<HeadSummary>, ObjectError> {
-        let bucket = &mut bucket.clone();
-        for _ in 0..ATTEMPTS_MAX {
-            let Some(target) = self.find_version(bucket, key, version).await? else { return Ok(None) };
-            let (_, head) = &target.record;
-            // Use the slowest clock, so that a fast one ends no retention early.
-            let now = self.data.earliest_unix_ms();
-            if head.details.lock.is_some_and(|lock| lock.forbids_deletion(now, bypasses)) {
-                return Err(ObjectError::Locked);
-            }
-            let mut change = self.version_deletion(bucket, key, &target).await?;
-            if target.is_current {
-                self.retain_last_copy(bucket, key, head, &mut change).await?;
-            }
-            if !should_delete(&target, &change)? {
-                return Ok(None);
-            }
-            if self.try_change(bucket, key, change).await? {
-                return Ok(Some(target.record.1.summary));
-            }
+async fn find_imported_sequence(
+    snapshot: &mut Snapshot<'_>,
+    scan: Scan,
+    nonce: u64,
+) -> Result<u64, ObjectError> {
+    let scan = Scan { value_bytes_max: Some(SUMMARY_BYTES_MAX), ..scan };
+    for record in snapshot.page(&scan).await?.records {
+        let summary = HeadSummary::decode_from(&record.value).map_err(StoreError::from)?;
+        if summary.nonce == nonce {
+            return Ok(summary.sequence);
         }
-        Err(ObjectError::Contended)
     }
-
-    /// Builds the change that deletes a version.
-    async fn version_deletion(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        target: &VersionRecord,
-    ) -> Result<Change, ObjectError> {
-        let id = bucket.record.id;
-        let (version, head) = &target.record;
-        let mut change = Change {
-            compares: vec![Compare { key: target.path.clone(), version: *version }],
-            writes: vec![Write::Delete { key: target.path.clone() }],
-            ..Change::default()
-        };
-        change.remove_version_usage(id, head);
-        release_data(head, &mut change);
-        let mut is_null = head.summary.version() == VersionId::Null && !target.is_current;
-        let current_path = keys::object(id, key);
-        let is_newest = target.is_current || {
-            let newest = match self.load_head(&current_path).await? {
-                Some((version, _)) => Some(Compare { key: current_path.clone(), version }),
-                None => {
-                    let newest = self.newest_versions(bucket, key, 1).await?;
-                    newest.into_iter().next().map(|(path, (version, _))| Compare { key: path, version })
-                }
-            };
-            let newer = newest.filter(|newest| newest.key != target.path);
-            let is_newest = newer.is_none();
-            // If the newer version is deleted concurrently, this marker is the latest, and deleting it must
-            // restore the object.
-            change.compares.extend(newer.filter(|_| head.summary.is_marker));
-            is_newest
-        };
-        if is_newest {
-            if !target.is_current {
-                change.compares.push(Compare { key: current_path.clone(), version: Version::ABSENT });
-            }
-            // Conflict with a concurrent writer that takes the next sequence number.
-            let next = keys::version(id, key, head.summary.sequence + 1);
-            change.compares.push(Compare { key: next, version: Version::ABSENT });
-            let previous = self.newest_versions(bucket, key, 2).await?;
-            let previous = previous.into_iter().find(|(path, _)| *path != target.path);
-            if let Some((path, (version, previous))) = previous {
-                // Compare a delete marker too, because it may be deleted concurrently.
-                change.compares.push(Compare { key: path.clone(), version });
-                if !previous.summary.is_marker {
-                    change.writes.push(Write::Delete { key: path });
-                    change.writes.retain(|write| write.key() != current_path);
-                    change.writes.push(Write::Put { key: current_path, value: previous.encode() });
-                    is_null |= previous.summary.version() == VersionId::Null;
-                }
-            }
-        }
-        // The pointer record exists only while the `null` version is in the versions range.
-        if is_null {
-            change.writes.push(Write::Delete { key: keys::null_version(id, key) });
-        }
-        Ok(change)
-    }
+    Err(ObjectError::InvalidVersion)
 }

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use http::{Extensions, header::CONTENT_LENGTH};
 use lightningstor_policy::{Decision, Request};
 use photon_projects::SYSTEM_PROJECT;
+use photon_runtime::Origin;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Result,
     access::S3AccessContext,
@@ -31,12 +32,12 @@ use crate::{
         head::{Head, VersionId},
         records::Owner,
     },
-    objects::{ObjectError, Objects},
+    objects::{Actor, Cause, ObjectError, Objects},
     rules::{
         acl::{self, Acl},
         tags::Tags,
     },
-    s3::{Identity, XML_BYTES_MAX},
+    s3::{FormUpload, Identity, XML_BYTES_MAX, unsupported},
 };
 
 /// Authorizes S3 requests.
@@ -77,7 +78,8 @@ impl Access {
     pub(super) async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result {
         let extensions = request.extensions_mut();
         let identity = extensions.get::<Identity>().cloned();
-        let origin = extensions.get().copied();
+        let origin: Option<Origin> = extensions.get().copied();
+        let is_form = extensions.get::<FormUpload>().is_some();
         let request_info = RequestInfo {
             identity: identity.unwrap_or_default(),
             origin,
@@ -85,6 +87,7 @@ impl Access {
             headers: request.headers(),
             tags: None,
             lock: None,
+            existing_tags: None,
         };
         let operation = request.s3_op().name();
         let length =
@@ -93,13 +96,22 @@ impl Access {
             return Err(S3Error::new(S3ErrorCode::MaxMessageLengthExceeded));
         }
         let authorized = self.authorize_operation(&request_info, operation, request.s3_path()).await?;
-        if let Some(bucket) = authorized {
+        unsupported::check_headers(operation, request.headers())?;
+        if let Some(mut bucket) = authorized {
             if bucket.record.replication.is_some_and(|id| via::current().contains(&id)) {
                 let code = S3ErrorCode::Custom("ReplicationLoop".into());
                 let mut error = S3Error::with_message(code, "this change was replicated from this bucket");
                 error.set_status_code(via::RETURNED);
                 return Err(error);
             }
+            let cause = match operation {
+                "CopyObject" => Cause::Copy,
+                "CompleteMultipartUpload" => Cause::Multipart,
+                _ if is_form => Cause::Form,
+                _ => Cause::Request,
+            };
+            let address = origin.map(|origin| origin.address);
+            bucket.actor = Actor { cause, identity: request_info.identity, address };
             request.extensions_mut().insert(AuthorizedBucket(bucket));
         }
         Ok(())
@@ -133,7 +145,7 @@ impl Access {
     }
 
     /// Authorizes an operation again for the head that it uses. The object may have been replaced since its
-    /// ACL was checked.
+    /// ACL or tags were checked.
     pub(super) async fn reauthorize<T>(
         &self,
         request: &S3Request<T>,
@@ -141,13 +153,15 @@ impl Access {
         (operation, key, version): (&str, &str, Option<&str>),
         head: &Head,
     ) -> S3Result {
-        if bucket.record.ownership.is_none() {
+        let reads_tags = policy_reads_tags(bucket);
+        if bucket.record.ownership.is_none() && !reads_tags {
             return Ok(());
         }
         let Requirement::Actions(action) = actions::requirement(operation, version.is_some()) else {
             return Err(denied());
         };
-        let request_info = RequestInfo::from_request(request);
+        let request_info =
+            RequestInfo::from_request(request).with_existing_tags(reads_tags.then(|| head.tags()));
         let decision =
             Box::pin(self.decide(&request_info, bucket, AccessRequest { action, key: Some(key), version }))
                 .await?;
@@ -230,10 +244,13 @@ impl Access {
             .key
             .filter(|_| policy.reads_tags() && actions::supports_existing_tags(access.action))
         {
-            Some(key) => Box::pin(self.head(bucket, key, access.version))
-                .await?
-                .map(|head| head.tags())
-                .unwrap_or_default(),
+            Some(key) => match &request_info.existing_tags {
+                Some(tags) => tags.clone(),
+                None => {
+                    let head = Box::pin(self.head(bucket, key, access.version)).await?;
+                    head.map(|head| head.tags()).unwrap_or_default()
+                }
+            },
             None => Tags::new(),
         };
         let context = request_info.context(access, &bucket.record.account, &tags);
@@ -249,6 +266,23 @@ impl Access {
             Decision::Deny => Some(false),
             Decision::Silent => is_own.then_some(true),
         })
+    }
+
+    /// Authorizes a change of an object's tags. Returns the present tags if the decision depends on them.
+    pub(super) async fn authorize_tagging(
+        &self,
+        request_info: RequestInfo<'_>,
+        bucket: &Bucket,
+        access: AccessRequest<'_>,
+    ) -> S3Result<Option<Tags>> {
+        let mut existing_tags = None;
+        if let Some(key) = access.key.filter(|_| policy_reads_tags(bucket)) {
+            let head = self.head(bucket, key, access.version).await?;
+            existing_tags = Some(head.map(|head| head.tags()).unwrap_or_default());
+        }
+        let request_info = request_info.with_existing_tags(existing_tags);
+        self.authorize_action(&request_info, bucket, access).await?;
+        Ok(request_info.existing_tags)
     }
 
     async fn head(&self, bucket: &Bucket, key: &str, version: Option<&str>) -> S3Result<Option<Head>> {
@@ -306,6 +340,9 @@ impl Access {
         }
         let bucket = self.find_bucket(request_info, name).await?;
         request_info.check_expected_owner("x-amz-expected-bucket-owner", &bucket.record.account)?;
+        if request_info.identity.is_append_only() {
+            scope::check_append_only(&bucket, operation)?;
+        }
         let is_own = request_info.identity.project() == Some(&bucket.record.project);
         let version = request_info.parameter("versionId");
         match actions::requirement(operation, version.is_some()) {
@@ -345,6 +382,10 @@ impl Access {
         }
         Ok(Some(bucket))
     }
+}
+
+fn policy_reads_tags(bucket: &Bucket) -> bool {
+    bucket.policy.as_ref().is_some_and(|policy| policy.reads_tags())
 }
 
 /// Whether an ACL gives the caller a permission, under the bucket's current settings.

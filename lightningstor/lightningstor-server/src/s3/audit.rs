@@ -8,6 +8,7 @@ use photon_runtime::{
 use s3s::{access::S3AccessContext, path::S3Path};
 
 use super::Identity;
+use crate::api::is_generated_key_id;
 
 /// Operations that are addressed to a bucket, but change objects.
 const OBJECT_OPERATIONS: [&str; 3] = ["DeleteObjects", "PostObject", "PutObject"];
@@ -26,7 +27,9 @@ pub(super) fn begin(log: &AuditLog, request: &mut S3AccessContext<'_>, identity:
         log.begin("s3", &operation, request.extensions_mut().get::<Origin>().map(|origin| origin.address));
     call.add_resource("bucket", &bucket);
     if let Some(signature) = identity.signature() {
-        let name = signature.access_key.clone();
+        // An imported ID could be a user's name.
+        let id = &signature.access_key;
+        let name = if is_generated_key_id(id) { id.clone() } else { format!("key {id}") };
         let project = signature.owner.project.clone();
         call.set_project(&project);
         let principal = match signature.is_operator {

@@ -16,6 +16,7 @@ mod incoming;
 mod lifecycle;
 mod lists;
 mod locks;
+mod notifications;
 mod policies;
 mod reads;
 mod request_body;
@@ -180,6 +181,12 @@ impl S3 for Codec {
             put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput;
             put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput;
         }
+        notifications {
+            get_bucket_notification_configuration(GetBucketNotificationConfigurationInput)
+                -> GetBucketNotificationConfigurationOutput;
+            put_bucket_notification_configuration(PutBucketNotificationConfigurationInput)
+                -> PutBucketNotificationConfigurationOutput;
+        }
         policies {
             delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
             delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
@@ -203,9 +210,8 @@ impl S3 for Codec {
             put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;
         }
         unconfigured {
+            delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput;
             put_bucket_logging(PutBucketLoggingInput) -> PutBucketLoggingOutput;
-            put_bucket_notification_configuration(PutBucketNotificationConfigurationInput)
-                -> PutBucketNotificationConfigurationOutput;
             put_bucket_request_payment(PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput;
         }
         uploads {
@@ -229,14 +235,10 @@ impl S3 for Codec {
     }
 
     unset! {
-        delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput:
-            Ok(Default::default());
         delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput: Ok(Default::default());
         get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput)
             -> GetBucketAccelerateConfigurationOutput: Ok(Default::default());
         get_bucket_logging(GetBucketLoggingInput) -> GetBucketLoggingOutput: Ok(Default::default());
-        get_bucket_notification_configuration(GetBucketNotificationConfigurationInput)
-            -> GetBucketNotificationConfigurationOutput: Ok(Default::default());
         get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput:
             not_configured(S3ErrorCode::ReplicationConfigurationNotFoundError);
         get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput:

@@ -96,6 +96,8 @@ impl From<ObjectError> for S3Error {
             ObjectError::BucketNameTaken(_) => S3ErrorCode::BucketAlreadyExists,
             ObjectError::Locked
             | ObjectError::ReservedKey
+            | ObjectError::CustomerKeysBlocked
+            | ObjectError::VersionsNotKept
             | ObjectError::PublicPolicy
             | ObjectError::PublicAcl
             | ObjectError::WrongKey => S3ErrorCode::AccessDenied,
@@ -105,11 +107,13 @@ impl From<ObjectError> for S3Error {
             | ObjectError::WrongSize { .. } => S3ErrorCode::InvalidRequest,
             ObjectError::WrongChecksum(_) => S3ErrorCode::BadDigest,
             ObjectError::Sealing(error) => return internal(error),
-            ObjectError::ObjectLockEnabled | ObjectError::VersioningRequired => {
-                S3ErrorCode::InvalidBucketState
-            }
+            ObjectError::ObjectLockEnabled
+            | ObjectError::VersioningRequired
+            | ObjectError::RollbackNeedsVersioning
+            | ObjectError::WebhookInUse(_)
+            | ObjectError::EventsPending => S3ErrorCode::InvalidBucketState,
             ObjectError::NotEmpty(_) => S3ErrorCode::BucketNotEmpty,
-            ObjectError::InvalidVersion => S3ErrorCode::InvalidArgument,
+            ObjectError::InvalidVersion | ObjectError::Subscription(_) => S3ErrorCode::InvalidArgument,
             ObjectError::HasAcl => {
                 return bad_request("InvalidBucketAclWithObjectOwnership", error.to_string());
             }
@@ -120,9 +124,9 @@ impl From<ObjectError> for S3Error {
             ObjectError::NoVersion => S3ErrorCode::NoSuchVersion,
             ObjectError::DeleteMarker => S3ErrorCode::MethodNotAllowed,
             ObjectError::PreconditionFailed => S3ErrorCode::PreconditionFailed,
-            ObjectError::Contended | ObjectError::Commit(CommitError::OverBudget(BudgetError::Requests)) => {
-                S3ErrorCode::SlowDown
-            }
+            ObjectError::Contended
+            | ObjectError::EventQueueFull
+            | ObjectError::Commit(CommitError::OverBudget(BudgetError::Requests)) => S3ErrorCode::SlowDown,
             ObjectError::ClaimLost => S3ErrorCode::RequestTimeout,
             ObjectError::NoUpload => S3ErrorCode::NoSuchUpload,
             ObjectError::WrongPart(_) => S3ErrorCode::InvalidPart,

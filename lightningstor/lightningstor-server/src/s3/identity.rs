@@ -41,14 +41,26 @@ impl Identity {
         Self::with_key(project, false)
     }
 
+    /// An identity with an append-only key of the default project.
+    #[cfg(test)]
+    pub(crate) fn append_only(bucket: &str) -> Self {
+        let scope = KeyScope { bucket: Some(bucket.to_owned()), is_append_only: true, ..KeyScope::default() };
+        Self::with_scope(photon_projects::DEFAULT_PROJECT, false, Some(scope))
+    }
+
     /// An identity with an access key of `project`, optionally read-only.
     #[cfg(test)]
     pub(crate) fn with_key(project: &str, is_read_only: bool) -> Self {
+        Self::with_scope(project, is_read_only, None)
+    }
+
+    #[cfg(test)]
+    fn with_scope(project: &str, is_read_only: bool, scope: Option<KeyScope>) -> Self {
         let signature = Signature {
             owner: Arc::new(project.into()),
             is_read_only,
             is_operator: false,
-            scope: None,
+            scope: scope.map(Arc::new),
             access_key: "PK1".to_owned(),
             auth_type: AuthType::Header,
             signed_at: OffsetDateTime::now_utc(),
@@ -64,6 +76,12 @@ impl Identity {
     /// Whether the access key is read-only.
     pub(crate) fn is_read_only(&self) -> bool {
         self.signature().is_some_and(|signature| signature.is_read_only)
+    }
+
+    /// Whether the access key must never destroy a version.
+    pub(crate) fn is_append_only(&self) -> bool {
+        let scope = self.signature().and_then(|signature| signature.scope.as_ref());
+        scope.is_some_and(|scope| scope.is_append_only)
     }
 
     /// The bucket and the prefix that the access key is limited to.

@@ -14,6 +14,8 @@ use lightningstor_sigv4::{Algorithm, decode_value};
 use s3s::{S3Error, S3ErrorCode, dto::Range};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 
+use crate::storage::digests::compute;
+
 /// Signature and transport headers, which later stages do not use.
 static STRIPPED_HEADERS: [HeaderName; 7] = [
     AUTHORIZATION,
@@ -48,8 +50,8 @@ pub(super) fn strip(request: &mut Parts, bytes: Option<u64>) -> Result<(), S3Err
     request.uri = uri;
     let headers = &mut request.headers;
     for (name, value) in query_headers {
-        // A presigned URL may carry headers in its query. Sending both forms is ambiguous.
-        if headers.insert(&name, value).is_some() {
+        // A presigned URL may carry headers in its query. Different values in both are ambiguous.
+        if headers.insert(&name, value.clone()).is_some_and(|header| header != value) {
             return Err(invalid_request(format!("{name} is in the query and in a header")));
         }
     }
@@ -112,7 +114,7 @@ fn without_signature(uri: &Uri) -> Result<(Uri, QueryHeaders), S3Error> {
         }
         // A URL may be presigned before its data exists, and clients then include the checksum of an empty
         // body. AWS ignores it too.
-        if SIGNATURE_PARAMETERS.contains(&lower.as_str()) || Algorithm::of_header(&lower).is_some() {
+        if SIGNATURE_PARAMETERS.contains(&lower.as_str()) || is_empty_checksum(&lower, &value) {
             continue;
         }
         if lower.starts_with("x-amz-") {
@@ -127,6 +129,12 @@ fn without_signature(uri: &Uri) -> Result<(Uri, QueryHeaders), S3Error> {
     let path = format!("{}{separator}{}", uri.path(), retained.join("&"));
     let uri = path.parse().map_err(|_invalid| S3Error::new(S3ErrorCode::InvalidURI))?;
     Ok((uri, headers))
+}
+
+/// Whether a parameter is the checksum of an empty body.
+fn is_empty_checksum(name: &str, value: &str) -> bool {
+    let checksum = Algorithm::of_header(name).and_then(|algorithm| algorithm.parse(value));
+    checksum.is_some_and(|checksum| compute(checksum.algorithm, &[]) == Some(checksum.value))
 }
 
 /// Percent-decodes a path or path segment once. Unlike in a query, `+` is not a space.

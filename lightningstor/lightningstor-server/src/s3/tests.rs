@@ -13,6 +13,7 @@ use crate::{storage::placement::ErasureCode, test_cluster::TestCluster};
 mod budgets;
 mod copies;
 mod documents;
+mod events;
 mod lifecycle;
 mod lists;
 mod locks;

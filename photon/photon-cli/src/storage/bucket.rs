@@ -1,4 +1,4 @@
-//! `photon storage bucket`: lists, creates and deletes buckets, and sets their versioning.
+//! `photon storage bucket`: lists, creates and deletes buckets, sets their versioning, and rolls them back.
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
@@ -14,6 +14,7 @@ use super::{
     field_case::DualCaseFields,
     format_timestamp,
     local_cloud::{Cloud, with_s3},
+    rollback,
 };
 use crate::{connect::LightningStor, outcome::report};
 
@@ -35,6 +36,11 @@ pub(crate) enum BucketCommand {
         #[arg(value_parser = ["on", "off"])]
         state: String,
     },
+    /// Return a versioned bucket's objects to their state at an earlier time.
+    ///
+    /// Deleted and overwritten objects come back as new versions, and newer objects get delete markers. No
+    /// version is removed, so a rollback to the time before this one undoes it.
+    Rollback(rollback::Rollback),
     /// Delete a bucket, which must be empty.
     Delete {
         /// Bucket name.
@@ -101,6 +107,7 @@ pub(super) async fn run(
             .await?;
             Ok(report(&format!("versioning of {bucket}: {state}"))?)
         }
+        BucketCommand::Rollback(args) => rollback::run(args, client, output).await,
         BucketCommand::Delete { bucket, recursive, bypass_locks, yes } => {
             if recursive {
                 let warning =

@@ -1,12 +1,16 @@
 //! `photon storage key`: manages the access keys with which S3 clients sign requests.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use lightningstor_proto::v1::{
-    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateScopedAccessKeyRequest,
-    DeleteAccessKeyRequest, KeyScope, ListAccessKeysRequest,
+    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, CreateAppendOnlyKeyRequest,
+    CreateScopedAccessKeyRequest, DeleteAccessKeyRequest, ImportAccessKeyRequest, KeyScope,
+    ListAccessKeysRequest, key_imports_client::KeyImportsClient, protection_client::ProtectionClient,
 };
 use photon_runtime::{
     operator::Misuse,
@@ -14,7 +18,7 @@ use photon_runtime::{
 };
 use serde::Serialize;
 
-use super::{profile, project_label};
+use super::{profile, project_label, read_secret};
 use crate::{
     backup::format_time, connect::LightningStor, outcome::report, service::duration::parse_duration,
 };
@@ -24,11 +28,13 @@ use crate::{
 pub(crate) enum KeyCommand {
     /// Create an access key and print the settings for ~/.aws/config. The secret is shown only once.
     Create(Create),
+    /// Adopt a key of another S3 service, such as MinIO, so that its clients keep their credentials.
+    Import(Import),
     /// List access keys, without their secrets.
     List,
     /// Delete an access key. Takes effect within seconds.
     Delete {
-        /// Access key ID, starting with PK.
+        /// Access key ID.
         id: String,
     },
 }
@@ -36,6 +42,28 @@ pub(crate) enum KeyCommand {
 /// Specification of an access key.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
+    #[command(flatten)]
+    options: KeyOptions,
+    /// Name of the printed profile. Default: photon, or photon-2 and so on if that is taken.
+    #[arg(long, value_name = "NAME", value_parser = profile::parse)]
+    profile: Option<String>,
+}
+
+/// An existing access key.
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    /// Access key ID, such as minioadmin.
+    id: String,
+    /// File with the secret key. /dev/stdin reads it from a pipe.
+    #[arg(long, value_name = "FILE")]
+    secret_key_file: PathBuf,
+    #[command(flatten)]
+    options: KeyOptions,
+}
+
+/// The comment and restrictions of a key.
+#[derive(Debug, Args)]
+struct KeyOptions {
     /// Comment shown in the key list.
     #[arg(long, default_value = "")]
     comment: String,
@@ -43,6 +71,9 @@ pub(crate) struct Create {
     /// use EC2.
     #[arg(long)]
     read_only: bool,
+    /// Never let the key destroy a version, for backup clients. The bucket must have versioning on.
+    #[arg(long, requires = "bucket", conflicts_with = "read_only")]
+    append_only: bool,
     /// Allow only the objects of this bucket.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     bucket: Option<String>,
@@ -52,9 +83,6 @@ pub(crate) struct Create {
     /// Lifetime of the key, e.g. 12h or 30d.
     #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
     expires_in: Option<Duration>,
-    /// Name of the printed profile. Default: photon, or photon-2 and so on if that is taken.
-    #[arg(long, value_name = "NAME", value_parser = profile::parse)]
-    profile: Option<String>,
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, &'static str> {
@@ -111,6 +139,7 @@ struct KeyRow {
     created_unix_ms: i64,
     arn: String,
     is_read_only: bool,
+    is_append_only: bool,
     is_scoped: bool,
     bucket: String,
     prefix: String,
@@ -121,7 +150,7 @@ impl From<AccessKey> for KeyRow {
     fn from(key: AccessKey) -> Self {
         let AccessKey { id, project, comment, created_unix_ms, arn, project_name, is_read_only, scope } = key;
         let is_scoped = scope.is_some();
-        let KeyScope { bucket, prefix, expires_unix_ms } = scope.unwrap_or_default();
+        let KeyScope { bucket, prefix, expires_unix_ms, is_append_only } = scope.unwrap_or_default();
         let expires_unix_ms = Some(expires_unix_ms).filter(|expiry| *expiry > 0);
         let project_name = project_label(&project, project_name);
         Self {
@@ -132,6 +161,7 @@ impl From<AccessKey> for KeyRow {
             created_unix_ms,
             arn,
             is_read_only,
+            is_append_only,
             is_scoped,
             bucket,
             prefix,
@@ -145,7 +175,11 @@ impl Row for KeyRow {
         &["ACCESS KEY", "PROJECT", "ACCESS", "SCOPE", "EXPIRES", "COMMENT"];
 
     fn cells(&self) -> Vec<String> {
-        let access = if self.is_read_only { "read" } else { "read, write" };
+        let access = match (self.is_read_only, self.is_append_only) {
+            (true, _) => "read",
+            (false, true) => "read, append",
+            (false, false) => "read, write",
+        };
         let scope = match (self.is_scoped, self.bucket.as_str()) {
             (false, _) => "project".to_owned(),
             (true, "") => "all buckets".to_owned(),
@@ -171,6 +205,7 @@ impl Row for KeyRow {
 pub(super) async fn run(command: KeyCommand, client: &LightningStor, output: Output) -> Result<()> {
     match command {
         KeyCommand::Create(args) => create(client, args, output).await,
+        KeyCommand::Import(args) => import(client, args).await,
         KeyCommand::List => Ok(output.rows(&list(client).await?)?),
         KeyCommand::Delete { id } => {
             let request = client.request(DeleteAccessKeyRequest { id: id.clone() });
@@ -196,7 +231,9 @@ impl CreatedKey {
 }
 
 async fn create(client: &LightningStor, create: Create, output: Output) -> Result<()> {
-    let Create { mut comment, read_only: is_read_only, bucket, prefix, expires_in, profile } = create;
+    let Create { options, profile } = create;
+    let KeyOptions { mut comment, read_only: is_read_only, append_only, bucket, prefix, expires_in } =
+        options;
     let name = match output {
         Output::Table => Some(profile_name(client, profile).await?),
         Output::Json => None,
@@ -205,7 +242,17 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
         comment = format!("profile {name}");
     }
     let project = client.project.clone();
-    let key = if is_read_only || bucket.is_some() || expires_in.is_some() {
+    let key = if append_only {
+        let request = client.request(CreateAppendOnlyKeyRequest {
+            project,
+            comment,
+            bucket: bucket.unwrap_or_default(),
+            prefix: prefix.unwrap_or_default(),
+            lifetime_s: expires_in.unwrap_or_default().as_secs(),
+        });
+        let response = ProtectionClient::new(client.channel()).create_append_only_key(request).await;
+        CreatedKey::new(client, response.context("could not create an append-only key")?.into_inner())
+    } else if is_read_only || bucket.is_some() || expires_in.is_some() {
         let request = client.request(CreateScopedAccessKeyRequest {
             project,
             comment,
@@ -223,6 +270,24 @@ async fn create(client: &LightningStor, create: Create, output: Output) -> Resul
         Some(name) => Ok(line(&key.section(&name, &client.ca))?),
         None => Ok(output.row(&key)?),
     }
+}
+
+async fn import(client: &LightningStor, Import { id, secret_key_file, options }: Import) -> Result<()> {
+    let request = client.request(ImportAccessKeyRequest {
+        project: client.project.clone(),
+        id: id.clone(),
+        secret_key: read_secret("--secret-key-file", &secret_key_file)?,
+        comment: options.comment,
+        is_read_only: options.read_only,
+        is_append_only: options.append_only,
+        bucket: options.bucket.unwrap_or_default(),
+        prefix: options.prefix.unwrap_or_default(),
+        lifetime_s: options.expires_in.unwrap_or_default().as_secs(),
+    });
+    let response = KeyImportsClient::new(client.channel()).import_access_key(request).await;
+    let endpoint =
+        response.with_context(|| format!("access key {id} was not imported"))?.into_inner().endpoint;
+    Ok(report(&format!("imported {id}; it works at {}", client.reachable_s3_endpoint(endpoint)))?)
 }
 
 /// Chooses the profile name. Output to a terminal or pipe could end up in any file, so in that case the

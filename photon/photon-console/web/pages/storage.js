@@ -1,4 +1,4 @@
-// Buckets, access keys and disks.
+// Buckets, access keys, webhooks and disks.
 
 import { nameOf, storage } from "../lib/api.js";
 import { photon, unit } from "../lib/command.js";
@@ -14,6 +14,7 @@ import { amount, badge, facts, heading, link, meter, mono, secrets, size, tabs, 
 import { html } from "../vendor/preact.js";
 import { ObjectBrowser } from "./storage/objects.js";
 import { bucketSettings, replicationState } from "./storage/settings.js";
+import { bucketEvents, Webhooks } from "./storage/webhooks.js";
 
 /**
  * These lists have no project filter, so operators get all projects' rows.
@@ -82,43 +83,86 @@ const BucketPage = ({ id, prefix = "" }) => [
   heading(id),
   tabs({
     Objects: () => html`<${ObjectBrowser} key=${prefix} name=${id} prefix=${prefix} />`,
+    Events: () => bucketEvents(id),
     Settings: () => live(listBuckets, (rows) => rows.filter(({ name }) => name === id).map(bucketSettings)),
   }),
 ];
 
+/** @type {Field[]} */
+const KEY_FIELDS = [
+  { name: "comment", label: "Comment" },
+  { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", errors: /lifetime/ },
+  { name: "bucket", label: "Bucket", blank: "All", options: async () => (await listBuckets()).map(nameOf) },
+  { name: "prefix", label: "Key prefix", when: ({ bucket }) => bucket },
+  { name: "is_read_only", label: "Read-only", type: "checkbox" },
+  {
+    name: "is_append_only",
+    label: "Append-only",
+    type: "checkbox",
+    hint: "For backup clients: the key can never destroy a version. The bucket needs versioning.",
+    when: ({ bucket, is_read_only }) => bucket && !is_read_only,
+  },
+];
+
+/** @param {Values} input */
+const keyFlags = ({ comment, bucket, prefix, days, is_read_only, is_append_only }) => ({
+  comment,
+  bucket,
+  prefix,
+  "read-only": is_read_only,
+  "append-only": is_append_only,
+  "expires-in": unit(days || undefined, "d"),
+});
+
+/** @param {Values} input */
+const keyRequest = ({ comment, bucket, prefix, days }) => ({
+  project: requestProject(),
+  comment,
+  bucket,
+  prefix,
+  lifetime_s: days ? days * 86_400 : undefined,
+});
+
 /** @type {Action} */
 const createKey = {
   label: "Create access key",
-  fields: [
-    { name: "comment", label: "Comment" },
-    { name: "days", label: "Expires in (days)", type: "number", hint: "Empty: never.", errors: /lifetime/ },
-    { name: "bucket", label: "Bucket", blank: "All", options: async () => (await listBuckets()).map(nameOf) },
-    { name: "prefix", label: "Key prefix", when: ({ bucket }) => bucket },
-    { name: "is_read_only", label: "Read-only", type: "checkbox" },
-  ],
-  command: ({ days, is_read_only, ...flags }) =>
-    photon("storage key create", [], { ...flags, "read-only": is_read_only, "expires-in": unit(days || undefined, "d") }),
-  run: ({ days, ...input }) =>
-    storage.call(days || input.bucket || input.is_read_only ? "AccessKeys/CreateScopedAccessKey" : "AccessKeys/CreateAccessKey", {
-      project: requestProject(),
-      lifetime_s: days ? days * 86_400 : undefined,
-      ...input,
-    }),
+  fields: KEY_FIELDS,
+  command: (input) => photon("storage key create", [], keyFlags(input)),
+  run({ is_read_only, is_append_only, ...input }) {
+    const request = keyRequest(input);
+    if (is_append_only) return storage.call("Protection/CreateAppendOnlyKey", request);
+    if (input.days || input.bucket || is_read_only) return storage.call("AccessKeys/CreateScopedAccessKey", { ...request, is_read_only });
+    return storage.call("AccessKeys/CreateAccessKey", { project: request.project, comment: request.comment });
+  },
   result: ({ key, secret_key, endpoint, region }) => [
     secrets({ "Access key": key.id, "Secret key": secret_key }),
     facts({ Endpoint: endpoint, Region: region }),
   ],
 };
 
+/** @type {Action} */
+const importKey = {
+  label: "Import access key",
+  text: "The clients of another S3 service, such as MinIO, then keep their credentials.",
+  fields: [
+    { name: "id", label: "Access key", required: true },
+    { name: "secret_key", label: "Secret key", type: "password", required: true },
+    ...KEY_FIELDS,
+  ],
+  command: (input) => photon("storage key import", [input.id], { "secret-key-file": "secret.txt", ...keyFlags(input) }),
+  run: ({ id, secret_key, is_read_only, is_append_only, ...input }) =>
+    storage.call("KeyImports/ImportAccessKey", { ...keyRequest(input), id, secret_key, is_read_only, is_append_only }),
+};
+
 const AccessKeys = () =>
   liveTable(listKeys, {
     noun: "access keys",
     empty: "Create a key for each application that uses S3.",
-    actions: [createKey],
+    actions: [createKey, importKey],
     columns: {
       "Access key": ({ id }) => id,
       Comment: ({ comment }) => mono(comment),
-      Rights: (row) => (row.is_read_only ? "read" : "read, write"),
+      Rights: (row) => (row.is_read_only ? "read" : `read, ${row.scope?.is_append_only ? "append" : "write"}`),
       Scope: ({ scope }) => (scope?.bucket ? mono(`${scope.bucket}/${scope.prefix}`) : "all buckets"),
       Expires: ({ scope }) => time(scope?.expires_unix_ms) || "never",
     },
@@ -174,6 +218,6 @@ const Disks = () =>
 export const objectStorage = {
   title: "Storage",
   icon: "database",
-  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], disks: ["Disks", Disks, "admin"] },
+  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], webhooks: ["Webhooks", Webhooks], disks: ["Disks", Disks, "admin"] },
   details: { bucket: BucketPage },
 };

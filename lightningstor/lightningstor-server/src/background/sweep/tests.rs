@@ -10,7 +10,7 @@ use super::*;
 use crate::{
     clock,
     metadata::{
-        head::{Details, Head, HeadSummary, StoredData, VersionId},
+        head::{Details, Head, HeadSummary, StoredData},
         records::{DiskRecord, DiskState, ShareRecord},
     },
     objects::Condition,
@@ -159,9 +159,10 @@ async fn shared_data_is_deleted_with_last_reference() {
     let data = stream::iter([Ok::<_, std::io::Error>(content.clone())]);
     let received = objects.receive(data, None, Digests::new(None, None), None).await.unwrap();
     let details = Details::default();
-    objects.put(bucket.clone(), "a", received, details.clone(), &Condition::None).await.unwrap();
+    let summary =
+        objects.put(bucket.clone(), "a", received, details.clone(), &Condition::None).await.unwrap();
     for copy in ["b", "c"] {
-        let source = (&bucket, "a", VersionId::Null);
+        let source = (&bucket, "a", &summary);
         assert!(objects.share(source, &bucket, copy, &details, &Condition::None).await.unwrap().is_some());
     }
     let sweeper = sweeper(&cluster, cluster.blocks.disks().clone(), 0);

@@ -94,7 +94,7 @@ pub(super) async fn move_objects(objects: &Objects, name: &str, target: &Bucket)
         if let Some(id) = replication
             && let Some((_, record)) = replication::load(&objects.store, id).await?
         {
-            replication::start(objects, target, record.target).await?;
+            replication::start(objects, &objects.reload_bucket(target).await?, record.target).await?;
         }
     }
     let finish = |record: &mut BucketRecord| {
@@ -117,10 +117,10 @@ async fn move_object(
     };
     let version = head.summary.version();
     let details = Details { headers: head.details.headers, ..Details::default() };
-    match objects.share((source, key, version), target, key, &details, &Condition::Absent).await {
+    match objects.share((source, key, &head.summary), target, key, &details, &Condition::Absent).await {
         Ok(Some(_)) | Err(ObjectError::PreconditionFailed) => {}
         // Another process has moved it.
-        Ok(None) | Err(ObjectError::NoVersion) => return Ok(()),
+        Ok(None) => return Ok(()),
         Err(error) => return Err(error),
     }
     match objects.delete_version(source, key, version, false, &Condition::None).await {

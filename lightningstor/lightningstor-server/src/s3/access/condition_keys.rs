@@ -57,6 +57,8 @@ pub(in crate::s3) struct RequestInfo<'a> {
     pub(super) tags: Option<Tags>,
     /// Lock settings from the request body. If `None`, they are read from the headers.
     pub(super) lock: Option<RequestedLock>,
+    /// The tags of the version that the operation uses. If `None`, they are read when a policy needs them.
+    pub(super) existing_tags: Option<Tags>,
 }
 
 impl<'a> RequestInfo<'a> {
@@ -68,12 +70,18 @@ impl<'a> RequestInfo<'a> {
             headers: &request.headers,
             tags: None,
             lock: None,
+            existing_tags: None,
         }
     }
 
     /// Sets tags that do not come from the headers.
     pub(in crate::s3) fn with_tags(self, tags: &Tags) -> Self {
         Self { tags: Some(tags.clone()), ..self }
+    }
+
+    /// Sets the tags of the version that the operation uses.
+    pub(in crate::s3) fn with_existing_tags(self, existing_tags: Option<Tags>) -> Self {
+        Self { existing_tags, ..self }
     }
 
     /// Sets the lock settings from the request body.

@@ -4,6 +4,7 @@
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::{RequestInfo, actions};
+use crate::catalog::Bucket;
 
 /// Checks a bucket, and an object if one is named.
 pub(super) fn check_resource(request_info: &RequestInfo<'_>, bucket: &str, key: Option<&str>) -> S3Result {
@@ -29,8 +30,33 @@ pub(super) fn check_bucket_operation(request_info: &RequestInfo<'_>, operation: 
     })
 }
 
+/// Limits an append-only key to the operations that destroy nothing. Tags and ACLs have no history, and tags
+/// select lifecycle rules. A retention can only be extended, because the key cannot bypass it.
+pub(super) fn check_append_only(bucket: &Bucket, operation: &str) -> S3Result {
+    match operation {
+        "PutObject"
+        | "CopyObject"
+        | "CreateMultipartUpload"
+        | "UploadPart"
+        | "UploadPartCopy"
+        | "CompleteMultipartUpload"
+        | "DeleteObject"
+        | "DeleteObjects" => Ok(bucket.record.ensure_keeps_versions()?),
+        "AbortMultipartUpload" | "CreateBucket" | "PutObjectRetention" | "PutObjectLegalHold" => Ok(()),
+        _ if actions::is_read_only(operation) => Ok(()),
+        _ => Err(append_only_error()),
+    }
+}
+
+fn append_only_error() -> S3Error {
+    S3Error::with_message(S3ErrorCode::AccessDenied, "Access Denied: this access key is append-only")
+}
+
 /// Denies actions that lift Object Lock protection, so that a stolen scoped key cannot delete locked data.
 pub(super) fn check_action(request_info: &RequestInfo<'_>, action: &str) -> S3Result {
+    if action == "s3:DeleteObjectVersion" && request_info.identity.is_append_only() {
+        return Err(append_only_error());
+    }
     let lifts_hold = action == "s3:PutObjectLegalHold"
         && request_info.lock.as_ref().is_some_and(|lock| lock.legal_hold.as_deref() == Some("OFF"));
     if (lifts_hold || action == "s3:BypassGovernanceRetention")

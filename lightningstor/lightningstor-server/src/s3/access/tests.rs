@@ -34,6 +34,7 @@ async fn is_authorized(access: &Access, identity: &Identity, operation: &str, ke
         headers: &HeaderMap::new(),
         tags: None,
         lock: None,
+        existing_tags: None,
     };
     access.authorize_operation(&request_info, operation, &path).await.is_ok()
 }
@@ -168,6 +169,7 @@ async fn tag_conditions_use_tags_in_request_body() {
             headers: &HeaderMap::from_iter([(TAGS, HeaderValue::from_static("team=c"))]),
             tags: Some(vec![("team".to_owned(), team.to_owned())]),
             lock: None,
+            existing_tags: None,
         };
         let request = AccessRequest { action: "s3:PutObjectTagging", key: Some("a"), version: None };
         assert_eq!(

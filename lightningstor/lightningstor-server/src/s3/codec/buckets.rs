@@ -52,11 +52,6 @@ pub(super) async fn create_bucket(
 ) -> OperationResult<CreateBucketOutput> {
     refuse_parameters(&request)?;
     let input = &request.input;
-    let location =
-        input.create_bucket_configuration.as_ref().and_then(|config| config.location_constraint.as_ref());
-    if location.is_some_and(|location| location.as_str() != codec.region && !location.as_str().is_empty()) {
-        return Err(S3Error::new(S3ErrorCode::IllegalLocationConstraintException));
-    }
     let owner = owner(&request)?;
     let settings =
         acls::new_bucket_settings(&request.headers, input.object_ownership.as_ref(), &owner.project)?;
@@ -77,8 +72,13 @@ pub(super) async fn create_bucket(
             .objects
             .create_bucket_with(owner.clone(), &input.bucket, is_locked, BucketRecord { tags, ..settings })
             .await?;
-    if !is_new && codec.region != OLDEST_REGION {
-        return Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou));
+    if !is_new {
+        // Success would tell the client that the existing bucket has Object Lock.
+        let existing = codec.objects.catalog.bucket(&input.bucket).await.map_err(ObjectError::from)?;
+        let lacks_lock = is_locked && existing.is_some_and(|bucket| bucket.record.lock.is_none());
+        if lacks_lock || codec.region != OLDEST_REGION {
+            return Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou));
+        }
     }
 
     let location = Some(format!("/{}", input.bucket));

@@ -1,9 +1,13 @@
 //! Object checksums in S3 responses.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use s3s::dto::{
-    Checksum, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadOutput, CopyObjectResult,
-    CopyPartResult, GetObjectOutput, HeadObjectOutput, ObjectPart, Part, PutObjectOutput, UploadPartOutput,
+use s3s::{
+    S3Error, S3ErrorCode, S3Result,
+    dto::{
+        Checksum, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadOutput, CopyObjectResult,
+        CopyPartResult, GetObjectOutput, HeadObjectOutput, ObjectPart, Part, PutObjectOutput,
+        UploadPartOutput,
+    },
 };
 
 use crate::metadata::head::{ChecksumKind, Head, HeadSummary};
@@ -81,4 +85,12 @@ pub(super) fn checksum_algorithm_and_type(
         if summary.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
     let algorithms = kind.map(|kind| vec![ChecksumAlgorithm::from_static(kind.name())]);
     (algorithms, kind.map(|_| ChecksumType::from_static(checksum_type)))
+}
+
+/// Parses the checksum algorithm that a request selects for a new object.
+pub(super) fn parse_algorithm(algorithm: Option<&ChecksumAlgorithm>) -> S3Result<Option<ChecksumKind>> {
+    let Some(name) = algorithm.map(ChecksumAlgorithm::as_str) else { return Ok(None) };
+    let message = || format!("{name} is not implemented");
+    let kind = ChecksumKind::from_name(name);
+    kind.map(Some).ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, message()))
 }

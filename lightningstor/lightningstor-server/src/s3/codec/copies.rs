@@ -17,13 +17,18 @@ use s3s::{
 };
 
 use super::{
-    Codec, OperationResult, authorized_bucket, checksums::Checksums, condition, conditions::Conditions,
-    encryption, headers, invalid, reads, refuse_subresource, times::timestamp, uploads::parse_part_number,
+    Codec, OperationResult, authorized_bucket,
+    checksums::{Checksums, parse_algorithm},
+    condition,
+    conditions::Conditions,
+    encryption, headers, invalid, reads, refuse_subresource,
+    times::timestamp,
+    uploads::parse_part_number,
     versions,
 };
 use crate::{
     catalog::Bucket,
-    metadata::head::{ChecksumKind, Details, Head, HeaderField, STORAGE_CLASS, TAGS},
+    metadata::head::{ChecksumKind, Details, Head, HeaderField, STORAGE_CLASS, TAGS, WEBSITE_REDIRECT},
     objects::{Condition, Objects},
     rules::tags::Tags,
     s3::{
@@ -139,6 +144,7 @@ fn changes_attributes(input: &CopyObjectInput, to: &Bucket) -> bool {
     replaces_headers(input)
         || replaces_tags(input)
         || input.storage_class.is_some()
+        || input.website_redirect_location.is_some()
         || input.server_side_encryption.is_some()
         || input.sse_customer_key.is_some()
         || to.record.encrypts
@@ -153,7 +159,8 @@ fn check_directives(input: &CopyObjectInput) -> S3Result {
     are_known.then_some(()).ok_or_else(|| invalid("a metadata or tagging directive must be COPY or REPLACE"))
 }
 
-/// The headers of a copy, each from the request or from the source. The storage class is never inherited.
+/// The headers of a copy, each from the request or from the source. The storage class and the redirect
+/// location are never inherited.
 fn destination_headers(
     input: &CopyObjectInput,
     request_fields: &[HeaderField],
@@ -161,7 +168,7 @@ fn destination_headers(
 ) -> Vec<HeaderField> {
     let is_replaced = |field: &&HeaderField| match field.name.as_str() {
         TAGS => replaces_tags(input),
-        STORAGE_CLASS => true,
+        STORAGE_CLASS | WEBSITE_REDIRECT => true,
         _ => replaces_headers(input),
     };
     let inherited = source.details.headers.iter().filter(|field| !is_replaced(field));
@@ -227,10 +234,7 @@ pub(super) async fn copy_object(
     new_details.headers = destination_headers(input, &new_details.headers, &head);
     let record = Arc::clone(&to.record);
     let tags = if replaces_tags(input) { headers::tags(&request.headers) } else { head.tags() };
-    let requested_checksum = input
-        .checksum_algorithm
-        .as_ref()
-        .and_then(|requested_checksum| ChecksumKind::from_name(requested_checksum.as_str()));
+    let requested_checksum = parse_algorithm(input.checksum_algorithm.as_ref())?;
     let source_version = versions::response_id(from, &head.summary);
     let checksum = requested_checksum.unwrap_or_else(|| head.summary.checksum());
     let whole = 0..head.summary.bytes;
@@ -239,10 +243,10 @@ pub(super) async fn copy_object(
     // If the checksum algorithm and encryption are unchanged, the data can be shared without being read.
     let is_same_format = checksum == head.summary.checksum()
         && EncryptionInfo::is_compatible(&sealed, &head.details.encryption);
-    // Sharing reads the source again, which by then could be an object with another ACL.
+    // Sharing reads the source again, which by then could have another ACL.
     let may_share =
         from.record.ownership.is_none() || context.identity.project() == Some(&from.record.project);
-    let source = (from, key, head.summary.version());
+    let source = (from, key, &head.summary);
     let shared = if is_same_format && may_share {
         objects.share(source, &to, &input.key, &new_details, &condition).await?
     } else {

@@ -27,6 +27,22 @@ impl Document {
     }
 }
 
+/// Builds a response whose root element `name` has the elements from `write_content`, in place of `output`.
+pub(super) fn custom_response<T>(
+    name: &str,
+    output: T,
+    write_content: impl FnOnce(&T, &mut Writer<'_>) -> SerResult,
+) -> OperationResult<T> {
+    let mut text = Vec::new();
+    let mut writer = Serializer::new(&mut text);
+    let content = |writer: &mut Writer<'_>| write_content(&output, writer);
+    let result = writer.decl().and_then(|()| writer.element_with_ns(name, NAMESPACE, content));
+    result.map_err(S3Error::internal_error)?;
+    let mut response = S3Response::new(output);
+    response.extensions.insert(Document(text));
+    Ok(response)
+}
+
 /// Builds a response with the root element `name`, which contains the serialized `output` followed by the
 /// elements from `write_extra`.
 pub(super) fn xml_response<T: SerializeContent>(
@@ -34,15 +50,8 @@ pub(super) fn xml_response<T: SerializeContent>(
     output: T,
     write_extra: impl FnOnce(&mut Writer<'_>) -> SerResult,
 ) -> OperationResult<T> {
-    let mut text = Vec::new();
-    let mut writer = Serializer::new(&mut text);
-    let content = |writer: &mut Writer<'_>| {
+    custom_response(name, output, |output, writer| {
         output.serialize_content(writer)?;
         write_extra(writer)
-    };
-    let result = writer.decl().and_then(|()| writer.element_with_ns(name, NAMESPACE, content));
-    result.map_err(S3Error::internal_error)?;
-    let mut response = S3Response::new(output);
-    response.extensions.insert(Document(text));
-    Ok(response)
+    })
 }

@@ -8,11 +8,18 @@ use s3s::{
     dto::{
         DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, GetBucketEncryptionInput,
         GetBucketEncryptionOutput, PutBucketEncryptionInput, PutBucketEncryptionOutput, ServerSideEncryption,
-        ServerSideEncryptionByDefault, ServerSideEncryptionConfiguration, ServerSideEncryptionRule,
+        ServerSideEncryptionByDefault, ServerSideEncryptionRule,
     },
+    xml::{DeError, Deserializer, SerializeContent as _},
 };
 
-use super::{Codec, OperationResult, authorized_bucket, not_configured, unsupported_feature};
+use super::{
+    Codec, OperationResult, RequestDocument, authorized_bucket,
+    documents::{Writer, custom_response},
+    invalid, not_configured,
+    request_body::{BLOCKED_TYPES, find_blocked_types},
+    unsupported_feature,
+};
 use crate::{
     metadata::records::BucketRecord,
     objects::Encryption,
@@ -22,6 +29,9 @@ use crate::{
 
 const SSE_HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 const AES: HeaderValue = HeaderValue::from_static("AES256");
+/// The values of `EncryptionType`.
+const NO_TYPE: &str = "NONE";
+const CUSTOMER_KEYS: &str = "SSE-C";
 
 /// The names of the headers that carry an SSE-C key.
 struct CustomerKeyHeaders {
@@ -118,7 +128,8 @@ pub(super) async fn get_bucket_encryption(
     _codec: &Codec,
     request: S3Request<GetBucketEncryptionInput>,
 ) -> OperationResult<GetBucketEncryptionOutput> {
-    if !authorized_bucket(&request)?.record.encrypts {
+    let record = authorized_bucket(&request)?.record;
+    if !record.encrypts && record.blocks_customer_keys.is_none() {
         return not_configured(S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError);
     }
     let by_default = ServerSideEncryptionByDefault {
@@ -126,11 +137,39 @@ pub(super) async fn get_bucket_encryption(
         sse_algorithm: ServerSideEncryption::from_static(ServerSideEncryption::AES256),
     };
     let rule = ServerSideEncryptionRule {
-        apply_server_side_encryption_by_default: Some(by_default),
-        bucket_key_enabled: Some(false),
+        apply_server_side_encryption_by_default: record.encrypts.then_some(by_default),
+        bucket_key_enabled: Some(record.has_bucket_key),
     };
-    let configuration = Some(ServerSideEncryptionConfiguration { rules: vec![rule] });
-    Ok(S3Response::new(GetBucketEncryptionOutput { server_side_encryption_configuration: configuration }))
+    let write_rule = |writer: &mut Writer<'_>| {
+        rule.serialize_content(writer)?;
+        let Some(blocks) = record.blocks_customer_keys else { return Ok(()) };
+        let blocked_type = if blocks { CUSTOMER_KEYS } else { NO_TYPE };
+        writer.element(BLOCKED_TYPES, |writer| writer.content("EncryptionType", blocked_type))
+    };
+    let output = GetBucketEncryptionOutput::default();
+    custom_response("ServerSideEncryptionConfiguration", output, |_, writer| {
+        writer.element("Rule", write_rule)
+    })
+}
+
+/// Whether a configuration blocks SSE-C, or `None` if it has no `BlockedEncryptionTypes`.
+fn parse_blocked_types(body: &RequestDocument) -> S3Result<Option<bool>> {
+    let Some(element) = find_blocked_types(body.text()).and_then(|range| body.text().get(range)) else {
+        return Ok(None);
+    };
+    let mut types: Vec<String> = Vec::new();
+    let result = Deserializer::new(element).named_element(BLOCKED_TYPES, |reader| {
+        reader.for_each_element(|reader, name| match name {
+            b"EncryptionType" => reader.content().map(|name| types.push(name)),
+            _ => Err(DeError::UnexpectedTagName),
+        })
+    });
+    result.map_err(|_malformed| S3Error::new(S3ErrorCode::MalformedXML))?;
+    match &types[..] {
+        [] => Ok(Some(false)),
+        [name] if name == NO_TYPE || name == CUSTOMER_KEYS => Ok(Some(name == CUSTOMER_KEYS)),
+        _ => Err(invalid("BlockedEncryptionTypes: expected either NONE or SSE-C")),
+    }
 }
 
 pub(super) async fn put_bucket_encryption(
@@ -140,11 +179,28 @@ pub(super) async fn put_bucket_encryption(
     let [rule] = &request.input.server_side_encryption_configuration.rules[..] else {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     };
+    let blocks_customer_keys = request.extensions.get().map(parse_blocked_types).transpose()?.flatten();
     let by_default = rule.apply_server_side_encryption_by_default.as_ref();
-    let by_default = by_default.ok_or_else(|| S3Error::new(S3ErrorCode::MalformedXML))?;
-    let is_sse_s3 = by_default.sse_algorithm.as_str() == ServerSideEncryption::AES256;
-    unsupported_feature(&[("SSE-KMS", !is_sse_s3)])?;
-    set_default_encryption(codec, &request, true).await?;
+    if let Some(by_default) = by_default {
+        let has_kms_key = by_default.kms_master_key_id.as_ref().is_some_and(|id| !id.is_empty());
+        let is_sse_s3 = by_default.sse_algorithm.as_str() == ServerSideEncryption::AES256;
+        unsupported_feature(&[("SSE-KMS", !is_sse_s3 || has_kms_key)])?;
+    } else if blocks_customer_keys.is_none() {
+        return Err(S3Error::new(S3ErrorCode::MalformedXML));
+    }
+    if blocks_customer_keys == Some(true) {
+        let result = codec.objects.applications_gate.require("blocking SSE-C").await;
+        result.map_err(|status| {
+            S3Error::with_message(S3ErrorCode::NotImplemented, status.message().to_owned())
+        })?;
+    }
+    // A rule that leaves out a part does not switch that protection off.
+    let change = |record: &mut BucketRecord| {
+        record.encrypts |= by_default.is_some();
+        record.has_bucket_key = rule.bucket_key_enabled == Some(true);
+        record.blocks_customer_keys = blocks_customer_keys.or(record.blocks_customer_keys);
+    };
+    codec.objects.configure(&authorized_bucket(&request)?, change).await?;
     Ok(S3Response::new(PutBucketEncryptionOutput {}))
 }
 
@@ -152,11 +208,11 @@ pub(super) async fn delete_bucket_encryption(
     codec: &Codec,
     request: S3Request<DeleteBucketEncryptionInput>,
 ) -> OperationResult<DeleteBucketEncryptionOutput> {
-    set_default_encryption(codec, &request, false).await?;
+    let change = |record: &mut BucketRecord| {
+        record.encrypts = false;
+        record.has_bucket_key = false;
+        record.blocks_customer_keys = None;
+    };
+    codec.objects.configure(&authorized_bucket(&request)?, change).await?;
     Ok(S3Response::new(DeleteBucketEncryptionOutput {}))
-}
-
-async fn set_default_encryption<T>(codec: &Codec, request: &S3Request<T>, encrypts: bool) -> S3Result {
-    let change = |record: &mut BucketRecord| record.encrypts = encrypts;
-    Ok(codec.objects.configure(&authorized_bucket(request)?, change).await?)
 }

@@ -16,9 +16,12 @@ use super::{acls, invalid, locks, unsupported_feature};
 use crate::{
     catalog::Bucket,
     clock,
-    metadata::head::{Details, HeaderField, STORAGE_CLASS, TAGS, VersionId},
+    metadata::head::{Details, HeaderField, STORAGE_CLASS, TAGS, VersionId, WEBSITE_REDIRECT},
     rules::tags::{self, Tags},
-    s3::access::{RequestInfo, denied},
+    s3::{
+        access::{RequestInfo, denied},
+        failure::bad_request,
+    },
 };
 
 /// Standard headers that are stored and returned unchanged.
@@ -36,15 +39,27 @@ pub(in crate::s3) fn is_stored_header(name: &HeaderName) -> bool {
 /// Builds an object's details from the headers of an upload to `bucket`.
 pub(super) fn object_details<T>(request: &S3Request<T>, bucket: &Bucket) -> S3Result<Details> {
     let context = RequestInfo::from_request(request);
-    let redirect = context.headers.get("x-amz-website-redirect-location");
-    let has_redirect = redirect.is_some_and(|location| !location.is_empty());
-    unsupported_feature(&[("x-amz-website-redirect-location", has_redirect)])?;
     let mut headers = stored_fields(context.headers)?;
+    headers.extend(website_redirect(context.headers)?);
     let lock = locks::from_headers(context.headers)?;
     lock.map_or(Ok(()), |_| locks::require_object_lock(bucket))?;
     headers.extend(storage_class(context.headers)?);
     headers.extend(import_fields(&context, bucket)?);
     Ok(Details { headers, lock, acl: acls::for_upload(&context, &bucket.record)?, ..Details::default() })
+}
+
+/// As on AWS, the S3 endpoint returns the location with the object. Only a website endpoint would redirect.
+fn website_redirect(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {
+    let Some(value) = headers.get(WEBSITE_REDIRECT).filter(|value| !value.is_empty()) else {
+        return Ok(None);
+    };
+    let location = String::from_utf8_lossy(value.as_bytes());
+    let is_valid = ["/", "http://", "https://"].iter().any(|start| location.starts_with(start));
+    if !is_valid || location.len() > USER_METADATA_BYTES_MAX {
+        let message = "the redirect location must start with /, http:// or https://, and have at most 2 KiB";
+        return Err(bad_request("InvalidRedirectLocation", message));
+    }
+    Ok(Some(HeaderField { name: WEBSITE_REDIRECT.to_owned(), value: location.into_owned() }))
 }
 
 fn storage_class(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {

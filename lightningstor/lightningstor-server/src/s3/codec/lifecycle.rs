@@ -15,7 +15,8 @@ use s3s::{
 use uuid::Uuid;
 
 use super::{
-    Codec, OperationResult, authorized_bucket, not_configured, tags, times::timestamp, unsupported_feature,
+    Codec, OperationResult, authorized_bucket, invalid, not_configured, tags, times::timestamp,
+    unsupported_feature,
 };
 use crate::{
     clock::DAY_MS,
@@ -127,18 +128,18 @@ fn parse_rule(rule: LifecycleRule) -> S3Result<Rule> {
     }
 }
 
-/// Parses the filter that selects a rule's objects. It must be given in exactly one place: with none, the
-/// rule would match every object, and with two, one would be ignored.
+/// Parses the filter that selects a rule's objects. A rule without one matches every object, as in MinIO.
+/// Two are rejected, because one would be ignored.
 fn parse_filter(legacy_prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Result<Filter> {
     let malformed = || {
         let message =
-            "a rule must have either a Filter or a Prefix; And must be the only element of its Filter";
+            "a rule cannot have both a Filter and a Prefix; And must be the only element of its Filter";
         S3Error::with_message(S3ErrorCode::MalformedXML, message)
     };
     let filter = match (legacy_prefix, filter) {
         (None, Some(filter)) => filter,
-        (prefix @ Some(_), None) => LifecycleRuleFilter { prefix, ..LifecycleRuleFilter::default() },
-        _ => return Err(malformed()),
+        (prefix, None) => LifecycleRuleFilter { prefix, ..LifecycleRuleFilter::default() },
+        (Some(_), Some(_)) => return Err(malformed()),
     };
     let LifecycleRuleFilter { and, prefix, tag, object_size_greater_than, object_size_less_than } = filter;
     let tags = tag.map(|tag| vec![tag]);
@@ -260,10 +261,12 @@ pub(super) async fn put_bucket_lifecycle_configuration(
 ) -> OperationResult<PutBucketLifecycleConfigurationOutput> {
     let bucket = authorized_bucket(&request)?;
     let rules = parse_configuration(request.input.lifecycle_configuration)?;
-    let varies_by_class = request
-        .input
-        .transition_default_minimum_object_size
-        .is_some_and(|size| size.as_str() == TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS);
+    let minimum_size = request.input.transition_default_minimum_object_size.as_ref();
+    let varies_by_class = match minimum_size.map(TransitionDefaultMinimumObjectSize::as_str) {
+        None | Some(TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K) => false,
+        Some(TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS) => true,
+        Some(_) => return Err(invalid("x-amz-transition-default-minimum-object-size has an unknown value")),
+    };
     let change = |record: &mut BucketRecord| {
         record.lifecycle = rules.clone();
         record.varies_by_class = varies_by_class;

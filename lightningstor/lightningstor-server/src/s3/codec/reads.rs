@@ -34,6 +34,7 @@ use crate::{
     metadata::head::{Head, HeadSummary, TAGS},
     rules::{
         lifecycle::{self, Rule, VersionInfo},
+        notifications,
         tags::Tags,
     },
     s3::access::{AccessRequest, RequestInfo},
@@ -275,6 +276,9 @@ pub(super) async fn get_object(
     // Read the first chunk now: once the status is sent, a read error can only be reported by closing the
     // connection.
     let first = data.try_next().await.map_err(failure::unreadable)?;
+    if !bucket.record.subscriptions.is_empty() {
+        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::GET, &head)).await?;
+    }
     let body = stream::iter(first.map(Ok)).chain(data).map_err(failure::log_stream_error);
     output.body = Some(StreamingBlob::wrap(body));
     let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
@@ -315,6 +319,9 @@ pub(super) async fn head_object(
         checksum.set_on_head(&mut output);
     }
     codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
+    if !bucket.record.subscriptions.is_empty() {
+        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::HEAD, &head)).await?;
+    }
     let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
     response.headers.extend(encryption::response_headers(head.details.encryption.as_ref(), &request.headers));
     Ok(response)

@@ -7,6 +7,7 @@
 
 use std::{
     mem,
+    ops::Range,
     sync::{Arc, OnceLock},
 };
 
@@ -14,12 +15,13 @@ use bytes::Bytes;
 use futures::stream;
 use http::{Method, Request, Uri};
 use lightningstor_sigv4::{Algorithm, Checksum, decode_value};
+use quick_xml::{Reader, events::Event};
 use s3s::{S3Error, S3ErrorCode, S3Result, dto::StreamingBlob};
 use sync_wrapper::SyncStream;
 
 use super::incoming::parse_checksum;
 use crate::{
-    s3::{XML_BYTES_MAX, normalize::decode_path, payload::Outcome},
+    s3::{XML_BYTES_MAX, normalize::decode_path, payload::Outcome, unsupported},
     storage::digests::compute,
 };
 
@@ -29,6 +31,9 @@ const OBJECT_SUBRESOURCES: [&str; 4] = ["acl", "legal-hold", "retention", "taggi
 /// A request's document, available once `s3s` has read it. Carried in the request's extensions.
 #[derive(Debug, Clone, Default)]
 pub(in crate::s3) struct RequestDocument(Arc<OnceLock<Result<Bytes, DocumentError>>>);
+
+/// An element of a bucket's encryption rule that `s3s` rejects. The handler reads it from the document.
+pub(super) const BLOCKED_TYPES: &str = "BlockedEncryptionTypes";
 
 /// The reason why a document was rejected.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -42,6 +47,8 @@ pub(in crate::s3) enum DocumentError {
     UnsupportedChecksum(Algorithm),
     #[error("CDATA is not supported; use escaped text")]
     Cdata,
+    #[error("the element {0} is not implemented")]
+    UnsupportedElement(String),
 }
 
 impl RequestDocument {
@@ -55,6 +62,7 @@ impl RequestDocument {
         }
         let document = Self::default();
         let declared = declared_checksums(request)?;
+        let is_encryption = has_parameter(request.uri(), &["encryption"]);
         let body = mem::take(request.body_mut());
         let slot = document.clone();
         let outcome = outcome.clone();
@@ -62,14 +70,14 @@ impl RequestDocument {
             let result = read_and_verify(body, &declared, &outcome).await;
             // The body is read only once, so the slot is still empty.
             drop(slot.0.set(result.clone()));
-            result
+            result.map(|document| if is_encryption { without_blocked_types(document) } else { document })
         };
         *request.body_mut() = StreamingBlob::wrap(SyncStream::new(stream::once(read))).into();
         request.extensions_mut().insert(document.clone());
         Ok(Some(document))
     }
 
-    /// The document as passed to `s3s`, or an empty slice if it has not been read successfully.
+    /// The normalized document, or an empty slice if it has not been read successfully.
     pub(super) fn text(&self) -> &[u8] {
         match self.0.get() {
             Some(Ok(text)) => text,
@@ -83,7 +91,9 @@ impl RequestDocument {
         let code = match error {
             DocumentError::Unreadable => S3ErrorCode::MaxMessageLengthExceeded,
             DocumentError::ChecksumMismatch(_) => S3ErrorCode::BadDigest,
-            DocumentError::UnsupportedChecksum(_) => S3ErrorCode::NotImplemented,
+            DocumentError::UnsupportedChecksum(_) | DocumentError::UnsupportedElement(_) => {
+                S3ErrorCode::NotImplemented
+            }
             DocumentError::Cdata => S3ErrorCode::MalformedXML,
         };
         Some(S3Error::with_message(code, error.to_string()))
@@ -93,18 +103,43 @@ impl RequestDocument {
 /// Whether the body is a document, decoding the URI as `s3s` does. Any other PUT to an object is an upload or
 /// a copy.
 fn has_document(request: &Request<s3s::Body>) -> bool {
-    let is_subresource = |pair: &str| {
-        let name = decode_value(pair.split('=').next().unwrap_or_default());
-        name.is_some_and(|name| OBJECT_SUBRESOURCES.contains(&&*name))
-    };
     match *request.method() {
         Method::POST => true,
-        Method::PUT => {
-            targets_bucket(request.uri())
-                || request.uri().query().unwrap_or_default().split('&').any(is_subresource)
-        }
+        Method::PUT => targets_bucket(request.uri()) || has_parameter(request.uri(), &OBJECT_SUBRESOURCES),
         _ => false,
     }
+}
+
+fn has_parameter(uri: &Uri, names: &[&str]) -> bool {
+    uri.query().unwrap_or_default().split('&').any(|pair| {
+        let name = decode_value(pair.split('=').next().unwrap_or_default());
+        name.is_some_and(|name| names.contains(&&*name))
+    })
+}
+
+/// The position of the first [`BLOCKED_TYPES`] element in a document.
+pub(super) fn find_blocked_types(document: &[u8]) -> Option<Range<usize>> {
+    let mut reader = Reader::from_reader(document);
+    loop {
+        let start = reader.buffer_position();
+        match reader.read_event().ok()? {
+            Event::Empty(element) if element.name().as_ref() == BLOCKED_TYPES.as_bytes() => {}
+            Event::Start(element) if element.name().as_ref() == BLOCKED_TYPES.as_bytes() => {
+                reader.read_to_end(element.name()).ok()?;
+            }
+            Event::Eof => return None,
+            _ => continue,
+        }
+        return Some(usize::try_from(start).ok()?..usize::try_from(reader.buffer_position()).ok()?);
+    }
+}
+
+/// Overwrites [`BLOCKED_TYPES`] with spaces, which keeps the document's length.
+fn without_blocked_types(document: Bytes) -> Bytes {
+    let Some(range) = find_blocked_types(&document) else { return document };
+    let mut blanked = document.to_vec();
+    blanked.get_mut(range).unwrap_or_default().fill(b' ');
+    blanked.into()
 }
 
 fn targets_bucket(uri: &Uri) -> bool {
@@ -159,6 +194,9 @@ pub(in crate::s3) fn normalize_document(document: Bytes) -> Result<Bytes, Docume
     // `s3s` skips CDATA, so `<Key>logs/<![CDATA[a]]></Key>` would delete the wrong object.
     if text.contains("<![CDATA[") {
         return Err(DocumentError::Cdata);
+    }
+    if let Some(name) = unsupported::find_element(text) {
+        return Err(DocumentError::UnsupportedElement(name));
     }
     if !text.contains("&#") {
         return Ok(document);

@@ -19,6 +19,8 @@ const SUBRESOURCE_PARAMETERS: [&str; 5] =
     ["id", "key-marker", "max-uploads", "upload-id-marker", "version-id-marker"];
 /// Readable bucket subresources that `s3s` does not recognize.
 const UNKNOWN_SUBRESOURCES: [&str; 2] = ["abac", "metadataConfiguration"];
+/// Readable object subresources that `s3s` does not recognize.
+const UNKNOWN_OBJECT_SUBRESOURCES: [&str; 2] = ["annotation", "part"];
 
 /// The query's names and values. Names are percent-decoded as in `s3s`: `upload%49d` is `uploadId`.
 fn parameters<T>(request: &S3Request<T>) -> impl Iterator<Item = (String, &str)> {
@@ -39,7 +41,9 @@ fn unexpected_parameter(name: &str) -> S3Error {
 pub(super) fn refuse_subresource<T>(request: &S3Request<T>, allowed: &[&str]) -> S3Result {
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
     for (name, value) in parameters(request).filter(|(name, _)| !allowed.contains(&name.as_str())) {
-        if ROUTING_PARAMETERS.contains(&name.as_str()) {
+        let is_unknown_read =
+            is_read && value.is_empty() && UNKNOWN_OBJECT_SUBRESOURCES.contains(&name.as_str());
+        if is_unknown_read || ROUTING_PARAMETERS.contains(&name.as_str()) {
             return Err(unexpected_parameter(&name));
         }
         unsupported_feature(&[(name.as_str(), value.is_empty() && !is_read)])?;
@@ -62,10 +66,10 @@ pub(super) fn refuse_misrouted_list<T>(request: &S3Request<T>) -> S3Result {
         if SUBRESOURCE_PARAMETERS.contains(&name.as_str()) {
             return Err(unexpected_parameter(&name));
         }
-        unsupported_feature(&[(
-            name.as_str(),
-            value.is_empty() && UNKNOWN_SUBRESOURCES.contains(&name.as_str()),
-        )])?;
+        unsupported_feature(&[
+            (name.as_str(), value.is_empty() && UNKNOWN_SUBRESOURCES.contains(&name.as_str())),
+            ("listening for events, as with mc watch,", name == "events"),
+        ])?;
     }
     Ok(())
 }

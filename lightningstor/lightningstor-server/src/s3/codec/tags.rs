@@ -50,6 +50,7 @@ pub(super) async fn get_object_tagging(
     let key = &request.input.key;
     let version = request.input.version_id.as_deref();
     let head = versions::head(&codec.objects, &bucket, key, version).await?;
+    codec.access.reauthorize(&request, &bucket, ("GetObjectTagging", key, version), &head).await?;
     let tag_set = to_dto(head.tags());
     let version_id = versions::response_id(&bucket, &head.summary);
     Ok(S3Response::new(GetObjectTaggingOutput { tag_set, version_id }))
@@ -65,11 +66,10 @@ pub(super) async fn put_object_tagging(
     let tags = from_dto(request.input.tagging.tag_set.clone(), tags::OBJECT_TAGS_MAX)?;
     let action = if version.is_some() { "s3:PutObjectVersionTagging" } else { "s3:PutObjectTagging" };
     let context = RequestInfo::from_request(&request).with_tags(&tags);
-    codec
-        .access
-        .authorize_action(&context, &bucket, AccessRequest { action, key: Some(key), version })
-        .await?;
-    let summary = codec.objects.set_tags(&bucket, key, versions::parse_id(version)?, &tags).await?;
+    let access = AccessRequest { action, key: Some(key), version };
+    let authorized = codec.access.authorize_tagging(context, &bucket, access).await?;
+    let version = versions::parse_id(version)?;
+    let summary = codec.objects.set_tags(&bucket, key, version, Some(&tags), authorized.as_ref()).await?;
     Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::response_id(&bucket, &summary) }))
 }
 
@@ -78,8 +78,14 @@ pub(super) async fn delete_object_tagging(
     request: S3Request<DeleteObjectTaggingInput>,
 ) -> OperationResult<DeleteObjectTaggingOutput> {
     let bucket = authorized_bucket(&request)?;
-    let version = versions::parse_id(request.input.version_id.as_deref())?;
-    let summary = codec.objects.set_tags(&bucket, &request.input.key, version, &Tags::new()).await?;
+    let key = &*request.input.key;
+    let version = request.input.version_id.as_deref();
+    let action = if version.is_some() { "s3:DeleteObjectVersionTagging" } else { "s3:DeleteObjectTagging" };
+    let access = AccessRequest { action, key: Some(key), version };
+    let authorized =
+        codec.access.authorize_tagging(RequestInfo::from_request(&request), &bucket, access).await?;
+    let version = versions::parse_id(version)?;
+    let summary = codec.objects.set_tags(&bucket, key, version, None, authorized.as_ref()).await?;
     Ok(S3Response::new(DeleteObjectTaggingOutput { version_id: versions::response_id(&bucket, &summary) }))
 }
 

@@ -6,13 +6,12 @@ use http::StatusCode;
 use s3s::{
     S3Error, S3ErrorCode, S3Request, S3Response,
     dto::{
-        NotificationConfiguration, Payer, PutBucketLoggingInput, PutBucketLoggingOutput,
-        PutBucketNotificationConfigurationInput, PutBucketNotificationConfigurationOutput,
-        PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
+        DeleteBucketReplicationInput, DeleteBucketReplicationOutput, Payer, PutBucketLoggingInput,
+        PutBucketLoggingOutput, PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
     },
 };
 
-use super::{Codec, OperationResult, unsupported_feature};
+use super::{Codec, OperationResult, authorized_bucket, unsupported_feature};
 
 /// Defines methods of the `s3s` trait that return a fixed result for every bucket. The signatures match the
 /// expansion of `async_trait`.
@@ -53,13 +52,17 @@ pub(super) async fn put_bucket_logging(
     Ok(S3Response::new(PutBucketLoggingOutput {}))
 }
 
-pub(super) async fn put_bucket_notification_configuration(
+/// Replication is an operator's setting, which S3 clients cannot see or change.
+pub(super) async fn delete_bucket_replication(
     _codec: &Codec,
-    request: S3Request<PutBucketNotificationConfigurationInput>,
-) -> OperationResult<PutBucketNotificationConfigurationOutput> {
-    let has_notifications = request.input.notification_configuration != NotificationConfiguration::default();
-    unsupported_feature(&[("event notification", has_notifications)])?;
-    Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
+    request: S3Request<DeleteBucketReplicationInput>,
+) -> OperationResult<DeleteBucketReplicationOutput> {
+    if authorized_bucket(&request)?.record.replication.is_some() {
+        let message =
+            "Access Denied: an operator replicates this bucket; see: photon storage replication remove";
+        return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
+    }
+    Ok(S3Response::new(DeleteBucketReplicationOutput::default()))
 }
 
 pub(super) async fn put_bucket_request_payment(

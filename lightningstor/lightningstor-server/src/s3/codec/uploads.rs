@@ -15,7 +15,7 @@ use s3s::{
 
 use super::{
     Codec, OperationResult, PAGE_MAX, acls, authorized_bucket,
-    checksums::Checksums,
+    checksums::{Checksums, parse_algorithm},
     condition, encryption, headers,
     incoming::{Incoming, declared_object_checksum, declared_part_checksum},
     invalid,
@@ -50,12 +50,7 @@ pub(super) async fn create_multipart_upload(
     let bucket = authorized_bucket(&request)?;
     let input = &request.input;
     let details = headers::object_details(&request, &bucket)?;
-    let parsed_kind = input.checksum_algorithm.as_ref().map(|algorithm| {
-        let message = format!("{} is not implemented", algorithm.as_str());
-        let kind = ChecksumKind::from_name(algorithm.as_str());
-        kind.ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, message))
-    });
-    let kind = parsed_kind.transpose()?;
+    let kind = parse_algorithm(input.checksum_algorithm.as_ref())?;
     let requested_type = input.checksum_type.as_ref().map(ChecksumType::as_str);
     // As in AWS, only CRCs can be combined into a full-object checksum, and CRC64NVME always is.
     let is_composite = match (kind, requested_type) {
@@ -174,6 +169,15 @@ pub(super) async fn complete_multipart_upload(
     let input = request.input;
     let condition = condition(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let checksum = declared_object_checksum(&input)?;
+    // A retried completion finds no upload.
+    if let Some(declared_type) = &input.checksum_type
+        && let Ok(upload) = codec.objects.upload(&bucket, &input.key, &input.upload_id).await
+        && upload.requested_checksum().is_some()
+        && *declared_type != checksum_type_to_dto(upload.record.is_composite)
+    {
+        let message = "the checksum type differs from the one with which the upload was created";
+        return Err(S3Error::with_message(S3ErrorCode::BadDigest, message));
+    }
     let bytes = input.mpu_object_size.map(|bytes| u64::try_from(bytes).unwrap_or_default());
     let parts = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
     if parts.len() > usize::from(PART_NUMBER_MAX) {

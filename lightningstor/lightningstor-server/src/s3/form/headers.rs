@@ -17,7 +17,7 @@ use crate::{metadata::head::TAGS, rules::tags, s3::codec::normalize_document};
 /// Fields that become headers of the same name. Other fields do not describe the object or belong to the
 /// signature. This is an allowlist so that a header cannot turn the upload into another operation, such as a
 /// copy.
-const NAMES: [&str; 9] = [
+const NAMES: [&str; 12] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -25,11 +25,19 @@ const NAMES: [&str; 9] = [
     "content-md5",
     "content-type",
     "expires",
+    "x-amz-acl",
+    "x-amz-expected-bucket-owner",
     "x-amz-storage-class",
+    TAGS,
     "x-amz-website-redirect-location",
 ];
-const PREFIXES: [&str; 4] =
-    [USER_METADATA_PREFIX, "x-amz-checksum-", "x-amz-object-lock-", "x-amz-server-side-encryption"];
+const PREFIXES: [&str; 5] = [
+    USER_METADATA_PREFIX,
+    "x-amz-checksum-",
+    "x-amz-grant-",
+    "x-amz-object-lock-",
+    "x-amz-server-side-encryption",
+];
 const USER_METADATA_PREFIX: &str = "x-amz-meta-";
 
 /// Builds the upload's headers. Of `request_headers`, only a few that bucket policies can refer to are

@@ -120,7 +120,7 @@ async fn create_bucket_applies_tags() {
     let owner = Owner::new().await;
     let tags = |key: &str| {
         format!(
-            "<CreateBucketConfiguration><Location><Name>a</Name></Location>\
+            "<CreateBucketConfiguration><LocationConstraint>a</LocationConstraint>\
              <Tags><Tag><Key>{key}</Key><Value>a</Value></Tag></Tags></CreateBucketConfiguration>"
         )
     };

@@ -22,6 +22,12 @@ pub(super) async fn copy(route: &Route, from: &S3, to: &S3, progress: &Progress)
     {
         progress.print_line(&format!("{bucket}: its default encryption is not copied"));
     }
+    let has_events = async |s3: &S3, bucket: &str| matches!(s3.setting(bucket, "notification").await, Ok(Some(document)) if document.contains("<Event>"));
+    if has_events(from, &route.source).await && !has_events(to, bucket).await {
+        progress.print_line(&format!(
+            "{bucket}: its event notifications are not copied; see: photon storage event"
+        ));
+    }
     let mut outcome = Ok(());
     for (setting, name) in SETTINGS {
         let report_error =

@@ -1,9 +1,9 @@
-// A bucket's versioning, quota, ACLs and replication.
+// A bucket's versioning and rollback, quota, ACLs and replication.
 
 import { storage } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
 import { bytes, count, GIB } from "../../lib/format.js";
-import { xmlText } from "../../lib/http.js";
+import { ApiError, xmlText } from "../../lib/http.js";
 import { Bucket } from "../../lib/s3.js";
 import { deletion } from "../../ui/dialog.js";
 import { live } from "../../ui/live.js";
@@ -23,6 +23,36 @@ const toggleVersioning = (name, isOn) => ({
       { versioning: "" },
       { body: `<VersioningConfiguration><Status>${isOn ? "Suspended" : "Enabled"}</Status></VersioningConfiguration>` },
     ),
+});
+
+/** @type {(name: string) => Action} */
+const rollBack = (name) => ({
+  label: "Roll back",
+  subject: name,
+  text: "Deleted and overwritten objects come back, and newer ones get delete markers. No version is removed.",
+  fields: [
+    { name: "to", label: "Time (UTC)", required: true, hint: "Such as 2026-01-31T09:00:00Z.", errors: /unix_ms/ },
+    { name: "prefix", label: "Key prefix", hint: "Empty: all objects." },
+    { name: "keeps_newer", label: "Keep objects that did not exist then", type: "checkbox" },
+  ],
+  command: ({ to, prefix, keeps_newer }) => photon("storage bucket rollback", [name], { to, prefix, "keep-newer": keeps_newer }),
+  async run({ to, prefix, keeps_newer }, task) {
+    // The browser would read a time without a zone as local.
+    const match = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:[\d.]+(Z|[+-]\d\d:\d\d)?)?)?$/.exec(to);
+    const unixMs = match ? Date.parse(match[1] && !match[3] ? `${to}Z` : to) : NaN;
+    if (!(unixMs > 0)) throw new ApiError({ field: "to", message: "Expected a time such as 2026-01-31T09:00:00Z." });
+    const total = { restored: 0, deleted: 0 };
+    let page_token = "";
+    do {
+      const page = await storage.call("Protection/RollBackBucket", { bucket: name, unix_ms: `${unixMs}`, prefix, keeps_newer, page_token });
+      total.restored += page.restored.length;
+      total.deleted += page.deleted.length;
+      task.report(`${total.restored} objects restored, ${total.deleted} deleted`);
+      page_token = page.next_page_token;
+    } while (page_token);
+    return total;
+  },
+  result: ({ restored, deleted }) => facts({ Restored: count(restored), Deleted: count(deleted) }),
 });
 
 /** @type {Record<string, string>} */
@@ -130,7 +160,7 @@ export function bucketSettings(bucket) {
   return [
     live(
       async () => xmlText(await new Bucket(name).request("GET", "", { versioning: "" }), "Status") || "Off",
-      (versioning) => card("Versioning", versioning, [toggleVersioning(name, versioning === "Enabled")]),
+      (versioning) => card("Versioning", versioning, [toggleVersioning(name, versioning === "Enabled"), versioning === "Enabled" && rollBack(name)]),
     ),
     card(
       "Quota",

@@ -50,3 +50,27 @@ pub(in crate::scenarios) async fn replication_protects_the_target(run: Run) -> R
     symlink(install_peer_stores()?, run.dir.join("stores"))?;
     script(run, "objects/applications/replication_safety.sh").await
 }
+
+pub(in crate::scenarios) async fn clients_of_minio_work_unchanged(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    script(run, "objects/applications/from_minio.sh").await
+}
+
+pub(in crate::scenarios) async fn no_event_is_lost_when_the_receiver_or_the_server_is_killed(
+    run: Run,
+) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    fs::write(run.dir.join("seed"), run.seed.to_string())?;
+    script(run, "objects/applications/events.sh").await
+}
+
+pub(in crate::scenarios) async fn webhooks_stay_within_the_network_limits_of_their_project(
+    run: Run,
+) -> Result<()> {
+    script(run, "objects/webhook_limits.sh").await
+}
+
+pub(in crate::scenarios) async fn restic_repository_survives_its_append_only_key(run: Run) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    script(run, "objects/applications/append_only.sh").await
+}

@@ -119,7 +119,7 @@ def docker_registry(s3: Any) -> None:
 
 def behind_a_proxy(key: Key) -> None:
     assert b"eu-home-1" in send("GET", f"{S3}/web?location", key=key).body
-    equal(send("GET", f"{S3}/web/a?location", key=key).status, 400)
+    equal(send("HEAD", f"{S3}/web", key=key).headers["x-amz-bucket-region"], "eu-home-1")
     equal(send("GET", f"{S3}/_health").status, 200)
     key = key | {"region": "eu-home-1"}
     deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::web/*"}

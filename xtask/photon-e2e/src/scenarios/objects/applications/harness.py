@@ -86,8 +86,9 @@ def start_minio() -> subprocess.Popen[bytes]:
     return process
 
 
-def photon(command: str, fails_with: str | None = None) -> str:
-    done = subprocess.run([os.environ["PHOTON"], "--timeout-s", "60", *command.split()], capture_output=True, text=True, check=False)
+def photon(command: str, fails_with: str | None = None, **env: str) -> str:
+    arguments = [os.environ["PHOTON"], "--timeout-s", "60", *command.split()]
+    done = subprocess.run(arguments, env=os.environ | env, capture_output=True, text=True, check=False)
     assert (done.returncode == 0) == (fails_with is None) and (fails_with or "") in done.stderr, done
     return done.stdout
 
@@ -144,3 +145,20 @@ def multipart(s3: Any, bucket: str, key: str, bodies: list[bytes], **options: ob
     upload["MultipartUpload"] = {"Parts": parts}
     s3.complete_multipart_upload(**upload)
     return upload
+
+
+def member(project: str) -> Callable[..., str]:
+    """Creates a project, and returns `photon` for one of its editors."""
+    photon(f"project create {project}")
+    token = Path(f"{project}.token")
+    token.touch(0o600)
+    token.write_text(photon(f"token create {project} --project {project} --role editor"))
+    config = os.path.abspath(f"{project}.toml")
+
+    def run(command: str, fails_with: str | None = None) -> str:
+        return photon(command, fails_with, PHOTON_CONFIG=config)
+
+    run(f"context set {project} --lightningstor-endpoint https://127.0.0.1:7202 --ca cloud/pki/ca.crt --token-file {token}")
+    usage = [os.environ["PHOTON"], "storage", "usage"]
+    wait_for("the token", lambda: subprocess.run(usage, env=os.environ | {"PHOTON_CONFIG": config}, capture_output=True).returncode == 0)
+    return run
