@@ -77,6 +77,12 @@ impl<T> Pool<T> {
         self.position(id).map(|position| &self.slots[position].member)
     }
 
+    /// Whether any member gets new requests. False if all are drained or disabled, or down in a pool that
+    /// fails closed.
+    pub fn has_eligible_members(&self) -> bool {
+        self.eligible.load().wheels.iter().any(|wheel| wheel.len() > 0)
+    }
+
     pub(crate) fn position(&self, id: u128) -> Option<usize> {
         self.slots.binary_search_by_key(&id, |slot| slot.member.id).ok()
     }

@@ -1,25 +1,24 @@
 //! Automatic certificate issuance and renewal with ACME (RFC 8555).
 //!
-//! The user chooses the host names. All other state is in the certificate's record (`metadata::acme`). Every
-//! process that is configured with a CA scans these records whenever one changes or an order is due.
+//! The user chooses the host names. All other state is in the certificate's record (`metadata::acme`). While
+//! a CA is chosen, every process scans these records whenever one changes or an order is due.
 //! `schedule` decides which orders to start, `order` runs one of them, `ca` manages the accounts, and `http`
 //! is the transport. `error` defines the failures, and `metrics` reports certificates that are failing or
 //! overdue.
 //!
-//! The CA validates a host by connecting to port 443 (TLS-ALPN-01, RFC 8737). It may reach any node, so the
-//! challenge responses are stored in the record too, and validation only starts once all nodes have applied
-//! it. The `tls` module serves them.
-//!
-//! Orders with a wildcard are validated through FlashDNS instead (`dns`).
+//! `challenges` chooses how the CA validates the hosts. For TLS-ALPN-01 (RFC 8737) and HTTP-01 it may reach
+//! any node, so the responses are stored in the record too, and validation only starts once all nodes have
+//! applied it. The `tls` and `handling` modules serve them. DNS-01 records are published in FlashDNS (`dns`).
 //!
 //! # Invariants
 //! - Only listeners of the certificate's own project serve its challenges, and each project has its own
 //!   account at the CA. Otherwise one project could obtain certificates for another's hosts.
 //! - Only one process at a time orders a certificate. It holds an expiring claim in the record.
 //! - The current certificate is served until a usable replacement exists.
-//! - A failed order is never retried immediately, and the CA's `Retry-After` is honored.
+//! - A challenge type that failed is never retried immediately, and the CA's `Retry-After` is honored.
 
 mod ca;
+mod challenges;
 mod config;
 mod dns;
 mod error;
@@ -35,7 +34,7 @@ use std::{
 };
 
 use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, Record, Version};
-use photon_records::unix_ms;
+use photon_records::{read, unix_ms};
 use photon_runtime::{Budget, Context, StartError, errors::chain};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -43,17 +42,21 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use tonic::Code;
 use uuid::Uuid;
 
 pub use self::config::AcmeConfig;
-pub(crate) use self::schedule::{Failure, NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus};
 use self::{
-    ca::Ca,
+    ca::CurrentCa,
     dns::DnsChallenges,
     error::OrderError,
     metrics::OrderMetrics,
     order::OrderTask,
     schedule::{DueOrder, OrderSpec, Schedule, SuspectTimes, build_schedule, nominal_renewal_unix_ms},
+};
+pub(crate) use self::{
+    challenges::Responders,
+    schedule::{Failure, NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus},
 };
 use crate::{
     certificates::CertificateInfo,
@@ -76,11 +79,12 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// Starts the orders that are due.
 struct OrderProcessor {
-    ca: Ca,
+    ca: CurrentCa,
+    /// Watches for the stored choice of a CA.
+    settings: Cache,
     editor: Editor,
     nodes: NodeCache,
     certificates: Arc<Cache>,
-    listeners: Cache,
     stopping: CancellationToken,
 }
 
@@ -106,19 +110,15 @@ impl Entity for AcmeCertificate {
     const SCHEMA: u32 = CertificateRecord::SCHEMA;
 }
 
-/// Starts ordering certificates if a CA is configured, and returns an editor that then accepts ACME
-/// certificates. Without a CA, it only reports certificates that no process renews.
+/// Starts ordering certificates whenever a CA is chosen, and returns an editor that knows whether `config`
+/// does so. Without a CA, it only reports certificates that no process renews.
 pub(crate) fn start(
     config: Option<AcmeConfig>,
     editor: Editor,
     nodes: &NodeCache,
     context: &Context,
 ) -> Result<Editor, StartError> {
-    let watch_kind = |kind| {
-        let store: Arc<dyn MetadataStore> = Arc::new(editor.store().clone());
-        Cache::start(store, keys::all(kind, None), CacheLimits::default())
-    };
-    let certificates = Arc::new(watch_kind(Kind::Certificate));
+    let certificates = Arc::new(watch(&editor, keys::all(Kind::Certificate, None)));
     let metrics = OrderMetrics::default();
     context.metrics.register(|registry| metrics.register(registry));
     let stopping = context.tasks.shutdown();
@@ -126,39 +126,61 @@ pub(crate) fn start(
     context.tasks.spawn("ACME orders", async move {
         stopping.run_until_cancelled(metrics.watch(cache)).await;
     });
-    let Some(config) = config else { return Ok(editor) };
+    let is_configured = config.is_some();
     let processor = OrderProcessor {
-        ca: Ca::new(config)?,
+        ca: CurrentCa::new(config)?,
         certificates,
-        listeners: watch_kind(Kind::Listener),
+        settings: watch(&editor, keys::ACME_SETTINGS.to_owned()),
         editor: editor.clone(),
         nodes: nodes.clone(),
         stopping: context.tasks.shutdown(),
     };
     context.tasks.spawn("acme", Arc::new(processor).run());
-    Ok(editor.with_acme())
+    Ok(if is_configured { editor.with_acme() } else { editor })
+}
+
+fn watch(editor: &Editor, prefix: String) -> Cache {
+    let store: Arc<dyn MetadataStore> = Arc::new(editor.store().clone());
+    Cache::start(store, prefix, CacheLimits::default())
 }
 
 impl OrderProcessor {
+    fn is_enabled(&self) -> bool {
+        self.ca.is_configured() || self.settings.snapshot().get(keys::ACME_CA).is_some()
+    }
+
     async fn run(self: Arc<Self>) {
+        let mut settings = self.settings.versions();
+        while !self.stopping.is_cancelled() {
+            settings.mark_unchanged();
+            if self.is_enabled() {
+                self.run_while_enabled().await;
+            } else {
+                self.stopping.run_until_cancelled(settings.changed()).await;
+            }
+        }
+    }
+
+    async fn run_while_enabled(self: &Arc<Self>) {
+        let listener_cache = watch(&self.editor, keys::all(Kind::Listener, None));
         let mut certificates = self.certificates.versions();
-        let mut listeners = self.listeners.versions();
+        let mut listeners = listener_cache.versions();
         let mut tasks = JoinSet::new();
         let mut in_flight = BTreeMap::<Uuid, AbortHandle>::new();
         let mut state = ScanState::default();
         let slots = Budget::default();
-        while !self.stopping.is_cancelled() {
+        while !self.stopping.is_cancelled() && self.is_enabled() {
             certificates.mark_unchanged();
             listeners.mark_unchanged();
             in_flight.retain(|_, task| !task.is_finished());
             let now_unix_ms = unix_ms();
             let Schedule { due, next_unix_ms } =
-                self.schedule(&in_flight.keys().copied().collect(), &mut state, now_unix_ms);
+                self.schedule(&listener_cache, &in_flight.keys().copied().collect(), &mut state, now_unix_ms);
             for due in due {
                 let Some(slot) = slots.try_acquire_share(due.project.clone(), CONCURRENT_ORDERS_MAX) else {
                     continue;
                 };
-                let processor = Arc::clone(&self);
+                let processor = Arc::clone(self);
                 let certificate = due.certificate;
                 let handle = tasks.spawn(async move {
                     processor.process(&due).await;
@@ -183,11 +205,22 @@ impl OrderProcessor {
         while tasks.join_next().await.is_some() {}
     }
 
-    fn schedule(&self, in_flight: &BTreeSet<Uuid>, state: &mut ScanState, now_unix_ms: u64) -> Schedule {
+    fn schedule(
+        &self,
+        listener_cache: &Cache,
+        in_flight: &BTreeSet<Uuid>,
+        state: &mut ScanState,
+        now_unix_ms: u64,
+    ) -> Schedule {
         let certificates = self.certificates.snapshot();
-        let listeners = self.listeners.snapshot();
+        let listeners = listener_cache.snapshot();
         let all_certificates = keys::all(Kind::Certificate, None);
         let all_listeners = keys::all(Kind::Listener, None);
+        let mut responders = BTreeMap::<String, Responders>::new();
+        let listeners = listeners.under(&all_listeners);
+        for listener in listeners.filter_map(|stored| Stored::<ListenerRecord>::read(stored).ok()) {
+            responders.entry(listener.project).or_default().add(listener.id, &listener.record);
+        }
         let mut renewal_times = BTreeMap::new();
         // Records that only a newer release can decode are left to the processes that run it.
         let to_spec = |stored: &Record| {
@@ -208,15 +241,13 @@ impl OrderProcessor {
             };
             let renewal_unix_ms = cached.unwrap_or_else(compute);
             renewal_times.insert(id, (version, renewal_unix_ms));
-            Some(OrderSpec { project, id, acme, nominal_renewal_unix_ms: renewal_unix_ms })
+            let has_challenge =
+                !responders.entry(project.clone()).or_default().attempts(&acme, false).is_empty();
+            Some(OrderSpec { project, id, acme, nominal_renewal_unix_ms: renewal_unix_ms, has_challenge })
         };
         let specs: Vec<OrderSpec> = certificates.under(&all_certificates).filter_map(to_spec).collect();
         state.renewal_times = renewal_times;
-        let listeners = listeners.under(&all_listeners);
-        let listeners = listeners.filter_map(|stored| Stored::<ListenerRecord>::read(stored).ok());
-        let serving_projects = listeners.filter(|listener| listener.record.serves_acme_challenges());
-        let serving_projects = serving_projects.map(|listener| listener.project).collect();
-        build_schedule(&specs, &serving_projects, in_flight, &mut state.doubts, now_unix_ms)
+        build_schedule(&specs, in_flight, &mut state.doubts, now_unix_ms)
     }
 
     /// Orders a certificate, then waits until the local cache reflects the outcome.
@@ -234,24 +265,51 @@ impl OrderProcessor {
         }
     }
 
+    /// Whether a certificate without a chosen challenge type can fall back to DNS-01.
+    async fn has_zones(
+        &self,
+        project: &str,
+        acme: &AcmeRecord,
+        responders: &Responders,
+    ) -> Result<bool, EditError> {
+        if acme.challenge.is_some() || acme.uses_dns() {
+            return Ok(false);
+        }
+        match self.editor.authorize_dns01(project, acme).await {
+            Ok(()) => Ok(true),
+            // Ask again later, instead of waiting for a listener.
+            Err(status)
+                if status.code() == Code::Unavailable && responders.attempts(acme, false).is_empty() =>
+            {
+                Err(status.into())
+            }
+            Err(_) => Ok(false),
+        }
+    }
+
     /// Orders a certificate unless another process has claimed it. Returns the version of the last change.
     async fn order(&self, due: &DueOrder) -> Result<Version, EditError> {
         let DueOrder { project, certificate, recorded_unix_ms } = due;
         let certificate = *certificate;
         let observed_due_unix_ms = *recorded_unix_ms;
-        let listeners = self.editor.challenge_listeners(project).await?;
+        let ca = &self.ca.get(&self.editor).await?;
+        let responders = &self.editor.challenge_listeners(project).await?;
+        let key = keys::object(Kind::Certificate, project, certificate);
+        let stored = read::<AcmeCertificate>(self.editor.store(), &key).await?;
+        let unclaimed = stored.and_then(|(_, record)| record.acme).unwrap_or_default();
+        let has_zones = Box::pin(self.has_zones(project, &unclaimed, responders)).await?;
         let claim = Uuid::now_v7();
-        let is_answered = !listeners.is_empty();
+        let is_answered = !responders.attempts(&unclaimed, has_zones).is_empty();
         let request =
             ClaimOrder { certificate, claim, observed_due_unix_ms, can_serve_challenge: is_answered };
         let (claimed, version) = self.editor.edit_order(project, &request).await?;
         let Some(acme) = claimed.and_then(|record| record.acme) else { return Ok(version) };
-        let ca = &self.ca;
+        let challenges = responders.attempts(&acme, has_zones);
         let editor = &self.editor;
         let nodes = &self.nodes;
         let dns = DnsChallenges::new(&editor.cloud, &acme);
-        let task = OrderTask { dns: &dns, ca, editor, nodes, project, certificate, claim };
-        let attempt = timeout(ORDER_TIMEOUT, task.run(&acme, listeners));
+        let task = OrderTask { dns: &dns, ca, editor, nodes, responders, project, certificate, claim };
+        let attempt = timeout(ORDER_TIMEOUT, task.run(&acme, &challenges));
         let outcome = self.stopping.run_until_cancelled(attempt).await;
         // The process that resumes an interrupted order still needs its DNS records.
         if outcome.is_some() {
@@ -266,7 +324,7 @@ impl OrderProcessor {
                 }
                 Err(OrderError::ClaimLost) => return Ok(version),
                 Err(order_error) => {
-                    self.ca.forget(project).await;
+                    ca.forget(project).await;
                     let failure = order_error.failure();
                     tracing::warn!(%certificate, why = failure.reason, "ACME order failed");
                     OrderStep::Failed(failure)

@@ -1,6 +1,8 @@
 //! The control API: thin handlers over [`crate::editor`] and [`crate::status`]. A handler authorizes the
 //! request, resolves the names in it and executes it. No business rules are implemented here.
 
+mod access_rules;
+pub(crate) mod acme;
 mod addresses;
 mod balancers;
 mod certificates;

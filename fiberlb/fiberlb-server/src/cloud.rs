@@ -119,7 +119,7 @@ impl Cloud {
         let channel = self
             .zones
             .clone()
-            .ok_or_else(|| Status::failed_precondition("wildcard certificates need the setting dns_api"))?;
+            .ok_or_else(|| Status::failed_precondition("DNS-01 challenges need the setting dns_api"))?;
         let request = SetAcmeChallengeRequest {
             owner: "fiberlb".to_owned(),
             domain: domain.trim_start_matches("*.").to_owned(),

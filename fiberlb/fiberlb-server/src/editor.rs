@@ -3,6 +3,7 @@
 //! A [`Change`] reads the records that it depends on and stages writes. Committing, and retrying after a
 //! conflict, works the same in all services: see [`TransactionRunner`].
 
+mod access_rules;
 mod addresses;
 mod balancers;
 mod batches;
@@ -43,6 +44,7 @@ use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
+    access_rules::{DeleteAccessRule, PutAccessRule},
     addresses::AddressError,
     balancers::{CreateBalancer, CreatedBalancer, DeleteBalancer, UpdateBalancer},
     batches::{CreateDefaultPool, DetachPool, ReplaceMembers},
@@ -112,7 +114,7 @@ pub(crate) enum EditError {
         "too many listeners, pools and members in one request; create a few hundred and add the rest afterwards"
     )]
     TooLarge,
-    #[error("ACME is not enabled; add an [acme] section to FiberLB's configuration")]
+    #[error("ACME is not enabled; an operator can enable it with `photon lb acme enable`")]
     AcmeDisabled,
     #[error(transparent)]
     Vault(#[from] VaultError),
@@ -235,12 +237,14 @@ pub(crate) struct Editor {
     /// Whether resources of one kind may have the same name.
     allows_duplicate_names: bool,
     vault: Arc<Vault>,
-    /// Whether certificates may be ordered from an ACME CA.
+    /// Whether the configuration file names an ACME CA.
     is_acme_enabled: bool,
     pub(crate) cloud: Cloud,
     /// The source of domain grants.
     projects: Option<Projects>,
     gate: FeatureGate,
+    /// Opens when all nodes understand access rules, body limits and the choice of ACME challenges.
+    pub(crate) applications_gate: FeatureGate,
     pub(crate) metadata: MetadataBudget,
 }
 
@@ -255,6 +259,7 @@ impl Editor {
             cloud: Cloud::default(),
             projects: None,
             gate: FeatureGate::open(),
+            applications_gate: FeatureGate::open(),
             metadata: MetadataBudget::new(
                 keys::PREFIX,
                 &["balancers", "listeners", "pools", "members", "certificates"],
@@ -282,6 +287,10 @@ impl Editor {
     pub(crate) fn with_isolation(self, projects: Projects, gate: FeatureGate) -> Self {
         let metadata = self.metadata.with_gate(gate.clone());
         Self { projects: Some(projects), gate, metadata, ..self }
+    }
+
+    pub(crate) fn with_applications_gate(self, applications_gate: FeatureGate) -> Self {
+        Self { applications_gate, ..self }
     }
 
     /// Commits a change in a project. Returns its output and the version of the commit.

@@ -3,8 +3,10 @@
 //! Features that a listener does not configure are skipped, and cost nothing per request.
 
 mod access_control;
+mod access_rules;
 mod forwarding;
 mod head;
+mod http_challenges;
 mod identity;
 mod local_response;
 mod normalize;
@@ -15,12 +17,14 @@ mod view;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use fiberlb_http::{Forwarded, Scheme};
+use fiberlb_http::{Forwarded, Request, Scheme};
 use uuid::Uuid;
 
 pub(crate) use self::{
     access_control::{AccessControl, ClientPermit},
+    access_rules::{AccessRules, AuthResponse, Credentials, ForwardAuth, Grant, Login, is_canonical_path},
     head::HeadEdits,
+    http_challenges::{CHALLENGE_PATH, HttpChallenges},
     identity::{ANONYMOUS, Identity},
     local_response::LocalResponse,
     policies::{Policies, PolicyDecision},
@@ -45,7 +49,12 @@ pub(crate) struct Handling {
     pub(crate) access: Option<Arc<AccessControl>>,
     /// `None`: all requests go to the default pool.
     pub(crate) policies: Option<Arc<Policies>>,
-    /// The pools that the policies route to.
+    pub(crate) access_rules: Option<Arc<AccessRules>>,
+    /// The limit on a request's body. 0 means unlimited.
+    pub(crate) body_bytes_max: u64,
+    /// The pending HTTP-01 challenges, which bypass all rules and policies.
+    pub(crate) challenges: Option<Arc<HttpChallenges>>,
+    /// The pools that the policies route to and that the access rules ask.
     pub(crate) pools: Vec<Arc<Pool>>,
     pub(crate) rewrite: Option<Arc<RewriteRecord>>,
     pub(crate) access_log: bool,
@@ -65,8 +74,9 @@ impl Handling {
     ) -> Self {
         let access = previous.and_then(|previous| previous.access.as_ref());
         let policies = previous.and_then(|previous| previous.policies.as_ref());
+        let access_rules = previous.and_then(|previous| previous.access_rules.as_ref());
         let is_pool_enabled = |pool: Uuid| pools.get(&pool).is_some_and(|pool| pool.is_enabled());
-        let mut pool_ids: Vec<Uuid> = record.policies.iter().flat_map(|policy| policy.pools()).collect();
+        let mut pool_ids: Vec<Uuid> = record.pools().collect();
         pool_ids.sort_unstable();
         pool_ids.dedup();
         Self {
@@ -78,6 +88,9 @@ impl Handling {
             access_log: record.access_log,
             abort_on_close: record.abort_on_close,
             access: AccessControl::from_record(access, record),
+            access_rules: AccessRules::from_record(access_rules, record),
+            body_bytes_max: record.body_bytes_max,
+            challenges: None,
             policies: Policies::from_records(
                 policies,
                 &rewrite::merge_into_policies(record),
@@ -99,14 +112,30 @@ impl Handling {
 
     /// True if connections from this address are allowed.
     pub(crate) fn allows(&self, client: IpAddr) -> bool {
-        self.access.as_ref().is_none_or(|access| access.allows(client) || self.is_trusted(client))
+        self.access.as_ref().is_none_or(|access| access.allows(client) || self.defers_check(client))
+    }
+
+    /// Whether only the requests of this peer are checked, and not its connection: a trusted proxy has many
+    /// clients, and a CA validates from anywhere.
+    fn defers_check(&self, peer: IpAddr) -> bool {
+        let is_excluded = || self.access.as_ref().is_some_and(|access| !access.allows(peer));
+        self.is_trusted(peer) || (self.challenges.is_some() && is_excluded())
+    }
+
+    /// The response to a CA that validates a pending HTTP-01 challenge.
+    pub(crate) fn challenge_response(&self, request: &Request<'_>) -> Option<LocalResponse> {
+        self.challenges.as_ref()?.respond(request)
+    }
+
+    /// Whether the access rules keep a client's header with this name from the members.
+    fn is_reserved(&self, name: &[u8]) -> bool {
+        self.access_rules.as_ref().is_some_and(|rules| rules.is_reserved(name))
     }
 
     /// Admits a new connection, or returns `None` to reject it.
     pub(crate) fn admit(&self, client: IpAddr) -> Option<ClientPermit> {
         match &self.access {
-            // A trusted proxy's clients are checked with each request.
-            Some(access) if !self.is_trusted(client) => access.admit(client),
+            Some(access) if !self.defers_check(client) => access.admit(client),
             _ => Some(ClientPermit::default()),
         }
     }

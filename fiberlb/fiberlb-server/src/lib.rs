@@ -12,7 +12,8 @@
 //! Other modules:
 //! - `certificates` parses certificates and seals their keys, `tls` serves them, and `acme` orders and renews
 //!   them.
-//! - `handling` routes requests and controls access. `persistence` implements session persistence.
+//! - `handling` routes requests and controls access, and `passwords` verifies basic auth. `persistence`
+//!   implements session persistence.
 //! - `checks` runs health checks. `addresses` decides which node holds each virtual IP address.
 //! - `reports` stores each node's state, as reported by `workers` and `checks`. `status` presents it to
 //!   users.
@@ -60,6 +61,7 @@ mod kernel;
 mod metadata;
 mod node_access;
 mod nodes;
+mod passwords;
 mod persistence;
 mod plan;
 mod proxy;

@@ -2,6 +2,7 @@
 //!
 //! The rest of the crate reads and writes through [`ServiceStore`], regardless of the backend.
 
+pub(crate) mod access;
 pub(crate) mod acme;
 pub(crate) mod addresses;
 pub(crate) mod backends;

@@ -34,7 +34,7 @@ use crate::{
     cidr::Cidr,
     codes::Codes,
     desired_state::{DesiredPool, DesiredState},
-    handling::Handling,
+    handling::{Handling, HttpChallenges},
     host_names::HostNames,
     metadata::{
         addresses::FloatingAddress,
@@ -95,6 +95,8 @@ pub(crate) struct Listener {
     pub(crate) member_connect_timeout: Duration,
     /// A member that neither sends nor receives data for this long is abandoned.
     pub(crate) member_data_timeout: Duration,
+    /// A WebSocket or an event stream that is silent for this long is closed.
+    pub(crate) tunnel_timeout: Duration,
     /// The default pool. Without one, requests get 503.
     pub(crate) pool: Option<Arc<Pool>>,
     /// The TLS configuration for clients, or `None` for plaintext.
@@ -134,6 +136,8 @@ pub(crate) struct Pool {
 pub(crate) struct Target {
     pub(crate) address: SocketAddr,
     pub(crate) check_address: SocketAddr,
+    /// The host name that resolved to the address.
+    pub(crate) host: Option<Arc<str>>,
     /// The interface of its network, if it is in a subnet.
     pub(crate) interface: Option<std::num::NonZeroU32>,
     /// True for HTTP/2, false for HTTP/1.1.
@@ -168,7 +172,7 @@ pub(crate) enum CheckTransport {
 pub(crate) struct CheckRequest {
     pub(crate) method: String,
     pub(crate) path: String,
-    /// The Host header. `None` means the address being checked.
+    /// The Host header. `None` means the member's host name, or else the address being checked.
     pub(crate) host: Option<String>,
     /// The statuses that a healthy member returns.
     pub(crate) codes: Codes,
@@ -197,6 +201,14 @@ impl Pool {
     /// The members of a disabled pool get no requests.
     pub(crate) fn is_enabled(&self) -> bool {
         self.source.record.as_ref().is_some_and(|record| record.is_enabled)
+    }
+}
+
+impl Target {
+    /// The value of `Host` for the node's own requests to `port` of a member that has a host name.
+    pub(crate) fn authority(&self, port: u16) -> Option<String> {
+        let host = self.host.as_deref()?;
+        Some(if is_web_port(port) { host.to_owned() } else { format!("{host}:{port}") })
     }
 }
 
@@ -244,6 +256,7 @@ impl Plan {
         let metrics_pools = exports.pools();
         let pools: BTreeMap<_, _> =
             pools.into_iter().chain(metrics_pools.iter().filter_map(build_pool)).collect();
+        let challenges = HttpChallenges::collect(desired);
         let build_listener = |(id, record): (&Uuid, &ListenerRecord)| {
             let balancer = desired.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
             let address = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
@@ -259,11 +272,12 @@ impl Plan {
                     .certificates
                     .as_ref()
                     .map(|tls_record| Tls::next(previous_tls, *id, tls_record, &certificates, &self.vault));
-                let handling = Handling::from_record(
+                let mut handling = Handling::from_record(
                     existing.map(|existing| &existing.handling),
                     &record.handling,
                     &pools,
                 );
+                handling.challenges = challenges.get(id).cloned();
                 let base = listener_from_record(*id, record, &pools);
                 let next_listener = Listener { tls, handling, tenant: tenant(record.balancer), ..base };
                 (address, reuse_if_unchanged(previous, next_listener))
@@ -347,6 +361,7 @@ impl Plan {
             let target = Target {
                 address: *address,
                 check_address: member.check_address(*address),
+                host: member.host.as_deref().map(Arc::from),
                 interface: member.guest.map(|guest| guest.interface),
                 is_http2: record.uses_http2(),
                 proxy: record.proxy,
@@ -403,6 +418,7 @@ fn listener_from_record(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid
         client_data_timeout: Duration::from_millis(record.client_data_timeout_ms),
         member_connect_timeout: Duration::from_millis(record.member_connect_timeout_ms),
         member_data_timeout: Duration::from_millis(record.member_data_timeout_ms),
+        tunnel_timeout: Duration::from_millis(record.tunnel_timeout_ms()),
         // A Prometheus listener has an internal pool with the same id.
         pool: pools.get(&record.pool.unwrap_or(id)).cloned(),
         tls: None,

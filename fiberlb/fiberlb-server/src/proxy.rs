@@ -6,8 +6,9 @@
 //! `dispatch` hands an accepted connection to `tcp` for TCP listeners, and to `client` otherwise. `client`
 //! routes each request to a member using the configuration of its `frontend`. `tls_stream` implements TLS;
 //! `http2` presents each HTTP/2 stream as a separate connection. `exchange` runs one request against one
-//! member, and `tunnel` relays bytes after a protocol upgrade. `udp` handles datagrams. Message framing and
-//! serialization are in `fiberlb-http`, and member selection is in `fiberlb-balance`.
+//! member, `auth_request` asks an auth server, and `tunnel` relays bytes after a protocol upgrade. `udp`
+//! handles datagrams. Message framing and serialization are in `fiberlb-http`, and member selection is in
+//! `fiberlb-balance`.
 //!
 //! # Invariants
 //! - A request completes under the configuration that it started with.
@@ -17,6 +18,7 @@
 //! - A truncated response never looks complete to the client.
 //! - An idle connection holds no buffer, and eventually times out.
 
+mod auth_request;
 mod buffer;
 mod client;
 mod connect;

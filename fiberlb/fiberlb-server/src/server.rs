@@ -5,6 +5,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use fiberlb_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
+        access_rules_server::AccessRulesServer, acme_cas_server::AcmeCasServer,
         address_pools_server::AddressPoolsServer, certificates_server::CertificatesServer,
         listeners_server::ListenersServer, load_balancers_server::LoadBalancersServer,
         machines_server::MachinesServer, members_server::MembersServer, policies_server::PoliciesServer,
@@ -18,7 +19,7 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::PROJECT_ISOLATION,
+    feature_level::{APPLICATIONS, PROJECT_ISOLATION},
 };
 
 use crate::{
@@ -27,6 +28,7 @@ use crate::{
     addresses,
     api::{
         Api,
+        acme::AcmeApi,
         octavia::{CATALOG_ENTRIES, Octavia},
         traffic::TrafficApi,
         usage::UsageApi,
@@ -118,7 +120,8 @@ impl Service for FiberLb {
         let editor = Editor::new(store, config.reserved_ports)
             .with_vault(vault)
             .with_cloud(cloud)
-            .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION));
+            .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION))
+            .with_applications_gate(context.feature_gate(APPLICATIONS));
         if let Some((scoreboard, traffic)) = &data_plane {
             stats::spawn_exporter(scoreboard, &nodes, &context);
             Reconciler {
@@ -130,7 +133,8 @@ impl Service for FiberLb {
             }
             .start(&context);
         }
-        let editor = acme::start(config.acme, editor, &nodes, &context)?;
+        let editor = acme::start(config.acme.clone(), editor, &nodes, &context)?;
+        let acme = AcmeApi { editor: editor.clone(), config: config.acme };
         let api = Api { editor, nodes, projects: projects.clone() };
         let projects = Arc::new(projects);
         let octavia = port.map(|port| (port, octavia_server(&api, Arc::clone(&projects), &context)));
@@ -141,8 +145,8 @@ impl Service for FiberLb {
         };
         let roster_file = config.auth.machines_file;
         let usage = UsageApi { api: api.clone(), local: history, roster_file, context: context.clone() };
-        let started =
-            Started::new(grpc_server(api, traffic, usage, config.server.message_size_max())).tokens(projects);
+        let started = Started::new(grpc_server(api, traffic, usage, acme, config.server.message_size_max()))
+            .tokens(projects);
         Ok(match octavia {
             Some((port, octavia)) => started.open(port, octavia),
             None => started,
@@ -227,7 +231,13 @@ fn octavia_server(api: &Api, projects: Arc<Projects>, context: &Context) -> Grpc
     GrpcServer::new().http(Octavia::new(api, keystone).routes(), &[])
 }
 
-fn grpc_server(api: Api, traffic: TrafficApi, usage: UsageApi, message_bytes_max: usize) -> GrpcServer {
+fn grpc_server(
+    api: Api,
+    traffic: TrafficApi,
+    usage: UsageApi,
+    acme: AcmeApi,
+    message_bytes_max: usize,
+) -> GrpcServer {
     let usage = Arc::new(usage);
     let api = Arc::new(api);
     GrpcServer::new()
@@ -242,6 +252,8 @@ fn grpc_server(api: Api, traffic: TrafficApi, usage: UsageApi, message_bytes_max
         .service(CertificatesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(AddressPoolsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(PoliciesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(AccessRulesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(AcmeCasServer::new(acme).max_decoding_message_size(message_bytes_max))
         .service(MachinesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(SharingServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))

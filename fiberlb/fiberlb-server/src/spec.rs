@@ -4,6 +4,7 @@
 //! value or get their default. [`crate::editor`] fills in the server-managed fields: IDs, ownership and
 //! timestamps.
 
+mod access;
 mod acme;
 mod certificate;
 mod compatibility;
@@ -28,7 +29,8 @@ use photon_records::{
 use uuid::Uuid;
 
 pub(crate) use self::{
-    acme::{hosts, is_host_name},
+    access::{access_rule, ensure_access_rules_fit},
+    acme::{challenge, hosts, is_host_name},
     certificate::certificate,
     compatibility::ensure_compatible,
     member::{member, new_member},

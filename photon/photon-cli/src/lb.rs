@@ -3,7 +3,9 @@
 //! A command that changes something waits until every node has applied the change, and shows which nodes are
 //! pending. `photon lb show` prints the status that each node reports for a load balancer.
 
+mod access;
 mod acme;
+mod acme_ca;
 mod address_pool;
 mod balancer;
 mod certificate;
@@ -14,6 +16,7 @@ mod errors;
 pub(crate) mod forward;
 mod https;
 mod listener;
+mod lists;
 mod logs;
 mod member;
 mod member_stats;
@@ -88,6 +91,8 @@ const CERTIFICATE_EXAMPLES: &str = "Examples:
   photon lb certificate create web --certificate cert.pem --key key.pem
   photon lb certificate update web --certificate renewed.pem
   photon lb certificate create blog --acme blog.example,www.blog.example
+  photon lb certificate create cdn --acme cdn.example --acme-challenge http-01
+  photon lb certificate create nas --acme nas.example --acme-dns-alias acme.shop.example
   photon lb certificate create people --ca people-ca.pem
   photon lb certificate list
   photon lb certificate delete web";
@@ -100,6 +105,19 @@ const POLICY_EXAMPLES: &str = "Examples:
   photon lb policy create web --if 'path starts with /old/' --to-url https://www.example.org/ --code 301
   photon lb policy create web --if 'header User-Agent matches (?i)bot' --reject
   photon lb policy list web";
+
+const ACCESS_EXAMPLES: &str = "Examples:
+  photon lb access create shop.example office --path /admin --allow 192.0.2.0/24
+  photon lb access create shop.example staff --htpasswd staff.htpasswd
+  photon lb access create wiki.example sso --forward-auth authelia --auth-path /api/authz/forward-auth --auth-header Remote-User
+  photon lb access update wiki.example sso --except-path /api/webhook
+  photon lb access list shop.example
+  photon lb access delete shop.example staff";
+
+const ACME_EXAMPLES: &str = "Examples:
+  photon lb acme enable --contact ops@example.org
+  photon lb acme enable --directory https://ca.example/acme/directory --roots root.pem
+  photon lb acme show";
 
 const NODE_EXAMPLES: &str = "Examples:
   photon lb node list
@@ -172,6 +190,12 @@ enum Command {
     /// Manage L7 policies, which route requests to another pool, redirect or reject them.
     #[command(subcommand, after_help = POLICY_EXAMPLES)]
     Policy(policy::PolicyCommand),
+    /// Protect sites, hosts or paths by client address, basic auth or forward auth.
+    #[command(subcommand, after_help = ACCESS_EXAMPLES)]
+    Access(access::AccessCommand),
+    /// Choose the CA that issues certificates automatically.
+    #[command(subcommand, after_help = ACME_EXAMPLES)]
+    Acme(acme_ca::AcmeCommand),
     /// Manage pool members (backend servers).
     #[command(subcommand, after_help = MEMBER_EXAMPLES)]
     Member(member::MemberCommand),
@@ -207,6 +231,8 @@ pub(crate) async fn run(lb: Lb, context: Option<&str>, output: Output, timeout_s
         Command::Listener(command) => listener::run(command, &session).await,
         Command::Pool(command) => pool::run(command, &session).await,
         Command::Policy(command) => policy::run(command, &session).await,
+        Command::Access(command) => access::run(command, &session).await,
+        Command::Acme(command) => acme_ca::run(command, &session).await,
         Command::Member(command) => member::run(command, &session).await,
         Command::Certificate(command) => certificate::run(command, &session).await,
         Command::AddressPool(command) => address_pool::run(command, &session).await,

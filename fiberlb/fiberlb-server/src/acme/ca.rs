@@ -7,19 +7,25 @@
 //! All processes share the accounts. An account's key is stored before it is registered. If a response is
 //! lost or two processes register at once, the CA finds the account by its key and creates no duplicate.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use instant_acme::Account;
 use metadata_store::{MetadataStore as _, StoreError, Version, encode};
 use photon_runtime::{StartError, errors::chain};
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::{
+    ClientConfig,
+    pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
+};
 use tokio::sync::Mutex;
 
 use super::{AcmeConfig, error::OrderError, http::Http};
 use crate::{
     certificates::{Key, VaultError},
     editor::{EditError, Editor},
-    metadata::{acme::AcmeAccounts, keys},
+    metadata::{
+        acme::{AcmeAccounts, AcmeCaRecord},
+        keys,
+    },
 };
 
 /// A client for one ACME CA.
@@ -32,11 +38,47 @@ pub(super) struct Ca {
     accounts: Mutex<BTreeMap<String, Account>>,
 }
 
+/// The CA of the stored record, or else that of the configuration file.
+pub(super) struct CurrentCa {
+    configured: Option<Arc<Ca>>,
+    stored: Mutex<Option<(AcmeCaRecord, Arc<Ca>)>>,
+}
+
+impl CurrentCa {
+    pub(super) fn new(config: Option<AcmeConfig>) -> Result<Self, StartError> {
+        let configured = config.map(Ca::new).transpose()?.map(Arc::new);
+        Ok(Self { configured, stored: Mutex::default() })
+    }
+
+    pub(super) fn is_configured(&self) -> bool {
+        self.configured.is_some()
+    }
+
+    /// Reads the record for each order, so that no order goes to a CA that has been replaced.
+    pub(super) async fn get(&self, editor: &Editor) -> Result<Arc<Ca>, EditError> {
+        let Some((_, record)) = editor.acme_ca().await? else {
+            return self.configured.clone().ok_or(EditError::AcmeDisabled);
+        };
+        let mut stored = self.stored.lock().await;
+        if let Some((_, ca)) = stored.as_ref().filter(|(source, _)| *source == record) {
+            return Ok(Arc::clone(ca));
+        }
+        let tls = record.tls().map_err(|reason| StoreError::corrupt(keys::ACME_CA, reason))?;
+        let ca = Arc::new(Ca::with_tls(record.config(), tls));
+        *stored = Some((record, Arc::clone(&ca)));
+        Ok(ca)
+    }
+}
+
 impl Ca {
-    pub(super) fn new(config: AcmeConfig) -> Result<Self, StartError> {
+    fn new(config: AcmeConfig) -> Result<Self, StartError> {
+        let tls = config.tls()?;
+        Ok(Self::with_tls(config, tls))
+    }
+
+    fn with_tls(config: AcmeConfig, tls: ClientConfig) -> Self {
         let contact = config.contact();
-        let http = Http::new(config.tls()?);
-        Ok(Self { directory: config.directory, contact, http, accounts: Mutex::default() })
+        Self { directory: config.directory, contact, http: Http::new(tls), accounts: Mutex::default() }
     }
 
     /// Returns a project's account, registering it on first use.

@@ -1,8 +1,9 @@
-//! The `[acme]` section, in which the operator chooses the CA. Projects cannot choose it, or they could make
-//! this process connect to any host.
+//! The operator's choice of a CA: a record that the API sets, or else the `[acme]` section. Projects cannot
+//! choose it, or they could make this process connect to any host.
 
 use std::{fs, path::PathBuf};
 
+use fiberlb_proto::v1::EnableAcmeRequest;
 use http::{Uri, uri::Scheme};
 use photon_runtime::{ConfigError, StartError};
 use rustls::{
@@ -12,7 +13,14 @@ use rustls::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::{
+    metadata::acme::AcmeCaRecord,
+    spec::{InvalidField, quoted},
+};
+
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+const ROOTS_BYTES_MAX: usize = 256 << 10;
+const TEXT_BYTES_MAX: usize = 1_024;
 const CA_CONFIG_KEY: &str = "acme.ca";
 /// ACME contacts are URLs.
 const MAILTO: &str = "mailto:";
@@ -38,12 +46,10 @@ impl Default for AcmeConfig {
 
 impl AcmeConfig {
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
-        let is_https = self.directory.parse::<Uri>().is_ok_and(|url| url.scheme() == Some(&Scheme::HTTPS));
-        if !is_https {
+        if !is_https_url(&self.directory) {
             let accepted = format!("the URL of a CA's directory, such as {LETS_ENCRYPT}");
             return Err(ConfigError::invalid("acme.directory", format!("{:?}", self.directory), accepted));
         }
-        let is_address = |contact: &String| contact.contains('@') && !contact.contains(char::is_whitespace);
         match self.contact.as_ref().filter(|contact| !is_address(contact)) {
             Some(contact) => {
                 let accepted = "a mail address, such as \"ops@example.org\"";
@@ -66,25 +72,95 @@ impl AcmeConfig {
 
     /// The TLS configuration for connections to the CA.
     pub(super) fn tls(&self) -> Result<ClientConfig, StartError> {
-        let config = ClientConfig::builder_with_provider(default_provider().into());
-        let config = config.with_safe_default_protocol_versions()?;
-        Ok(config.with_root_certificates(self.roots()?).with_no_client_auth())
+        Ok(client_config(self.roots()?)?)
     }
 
     fn roots(&self) -> Result<RootCertStore, ConfigError> {
-        let mut roots = RootCertStore::empty();
-        let Some(file) = &self.ca else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return Ok(roots);
-        };
-        let invalid = |reason: String| ConfigError::file(CA_CONFIG_KEY, file, reason, None);
+        let Some(file) = &self.ca else { return Ok(system_roots()) };
         let pem = fs::read(file).map_err(|source| ConfigError::unreadable(CA_CONFIG_KEY, file, source))?;
-        for certificate in CertificateDer::pem_slice_iter(&pem) {
-            let certificate = certificate.map_err(|error| invalid(error.to_string()))?;
-            roots.add(certificate).map_err(|error| invalid(error.to_string()))?;
-        }
-        if roots.is_empty() { Err(invalid("no PEM certificate found".to_owned())) } else { Ok(roots) }
+        parse_roots(&pem).map_err(|reason| ConfigError::file(CA_CONFIG_KEY, file, reason, None))
     }
+}
+
+impl AcmeCaRecord {
+    /// Validates a request and merges it into this record.
+    pub(crate) fn updated(mut self, request: &EnableAcmeRequest) -> Result<Self, InvalidField> {
+        self.directory = request.directory.clone().unwrap_or(self.directory);
+        if self.directory.is_empty() {
+            self.directory = LETS_ENCRYPT.to_owned();
+        }
+        if self.directory.len() > TEXT_BYTES_MAX || !is_https_url(&self.directory) {
+            let accepted = format!("the URL of a CA's directory, such as {LETS_ENCRYPT}");
+            return Err(InvalidField::new("directory", quoted(&self.directory), accepted));
+        }
+        self.contact = request.contact.clone().or(self.contact).filter(|contact| !contact.is_empty());
+        if let Some(contact) = &self.contact
+            && (contact.len() > TEXT_BYTES_MAX || !is_address(contact))
+        {
+            return Err(InvalidField::new("contact", quoted(contact), "an address such as ops@example.org"));
+        }
+        if let Some(pem) = &request.roots {
+            self.roots = canonical_roots(pem)?;
+        }
+        Ok(self)
+    }
+
+    pub(super) fn config(&self) -> AcmeConfig {
+        AcmeConfig { directory: self.directory.clone(), contact: self.contact.clone(), ca: None }
+    }
+
+    /// The TLS configuration for connections to the CA.
+    pub(super) fn tls(&self) -> Result<ClientConfig, String> {
+        let roots = if self.roots.is_empty() { system_roots() } else { parse_roots(self.roots.as_bytes())? };
+        client_config(roots).map_err(|error| error.to_string())
+    }
+}
+
+/// Keeps only the certificates, because the file may also hold a key and the roots are public.
+fn canonical_roots(pem: &str) -> Result<String, InvalidField> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    if pem.is_empty() {
+        return Ok(String::new());
+    }
+    let reject = |reason: &str| {
+        InvalidField::new("roots", "this file", format!("at most 256 KiB of PEM certificates ({reason})"))
+    };
+    if pem.len() > ROOTS_BYTES_MAX {
+        return Err(reject("it is too large"));
+    }
+    let bodies = pem.split(BEGIN).skip(1).filter_map(|block| block.split_once(END));
+    let roots: String = bodies.flat_map(|(body, _)| [BEGIN, body, END, "\n"]).collect();
+    parse_roots(roots.as_bytes()).map_err(|reason| reject(&reason))?;
+    Ok(roots)
+}
+
+fn is_https_url(text: &str) -> bool {
+    text.parse::<Uri>().is_ok_and(|url| url.scheme() == Some(&Scheme::HTTPS))
+}
+
+fn is_address(contact: &str) -> bool {
+    contact.contains('@') && !contact.contains(char::is_whitespace)
+}
+
+fn client_config(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
+    let config = ClientConfig::builder_with_provider(default_provider().into());
+    Ok(config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
+}
+
+fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+fn parse_roots(pem: &[u8]) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem) {
+        let certificate = certificate.map_err(|error| error.to_string())?;
+        roots.add(certificate).map_err(|error| error.to_string())?;
+    }
+    if roots.is_empty() { Err("no PEM certificate found".to_owned()) } else { Ok(roots) }
 }
 
 #[cfg(test)]

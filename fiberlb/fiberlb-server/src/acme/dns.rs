@@ -1,10 +1,7 @@
 //! DNS-01 challenges (RFC 8555 §8.4), published in FlashDNS. They are stored in the order first, so that the
 //! next attempt removes what a crash leaves behind.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{sync::Mutex, time::sleep};
 
@@ -29,7 +26,7 @@ impl<'a> DnsChallenges<'a> {
     }
 
     /// Adds records without publishing them. Returns the full set.
-    pub(super) async fn add(&self, new: BTreeMap<String, String>) -> BTreeSet<(String, String)> {
+    pub(super) async fn add(&self, new: Vec<(String, String)>) -> BTreeSet<(String, String)> {
         let mut records = self.records.lock().await;
         records.extend(new);
         records.clone()

@@ -10,7 +10,7 @@ use super::{
 use crate::{certificates::VaultError, editor::EditError, spec::InvalidField};
 
 /// The length at which a stored failure reason is truncated.
-const CHARS_MAX: usize = 500;
+const CHARS_MAX: usize = 1_000;
 
 /// The reason why an order failed.
 #[derive(Debug, thiserror::Error)]
@@ -18,6 +18,11 @@ pub(super) enum OrderError {
     /// The CA rejected a request. `subject` is a host name or "the order".
     #[error("the CA rejected {subject}: {reason}")]
     Refused { subject: String, reason: String, retry_after_unix_ms: u64, is_transient: bool },
+    /// Another challenge type may succeed.
+    #[error("the CA rejected {host}: {reason}")]
+    NotValidated { host: String, reason: String },
+    #[error("{0}")]
+    AllChallengesFailed(String),
     #[error("could not reach the CA: {0}")]
     Unreachable(String),
     #[error("timed out waiting for the CA")]
@@ -62,7 +67,12 @@ impl OrderError {
         };
         // Only a permanent rejection abandons the order. An unusable certificate may become valid, for
         // example if the local clock is wrong, and then need not be issued again.
-        let is_refused = matches!(self, Self::Refused { is_transient: false, .. });
+        let is_refused = matches!(
+            self,
+            Self::Refused { is_transient: false, .. }
+                | Self::NotValidated { .. }
+                | Self::AllChallengesFailed(_)
+        );
         Failure { reason: sanitize(&chain(self).to_string()), is_refused, barred_until_unix_ms }
     }
 }

@@ -4,10 +4,7 @@
 //! the challenge responses before the CA validates. Another process can therefore resume the order, and no
 //! certificate is issued whose key is lost.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Identifier, NewOrder, Order, OrderStatus,
@@ -18,12 +15,13 @@ use photon_records::{Progress, unix_ms};
 use uuid::Uuid;
 
 use super::{
-    ca::Ca, dns::DnsChallenges, error::OrderError, http::describe_problem, schedule::renewal_unix_ms,
+    Responders, ca::Ca, dns::DnsChallenges, error::OrderError, http::describe_problem,
+    schedule::renewal_unix_ms,
 };
 use crate::{
     certificates::{CertificateInfo, Files, Key, Pair},
     editor::{EditError, Editor, OrderStep, RecordOrderStep},
-    metadata::acme::{AcmeRecord, OrderRecord},
+    metadata::acme::{AcmeRecord, Challenge, OrderRecord},
     nodes::NodeCache,
 };
 
@@ -41,36 +39,70 @@ pub(super) struct OrderTask<'a> {
     pub(super) dns: &'a DnsChallenges<'a>,
     pub(super) editor: &'a Editor,
     pub(super) nodes: &'a NodeCache,
+    pub(super) responders: &'a Responders,
     pub(super) project: &'a str,
     pub(super) certificate: Uuid,
     pub(super) claim: Uuid,
 }
 
 impl OrderTask<'_> {
-    /// Obtains a certificate for the hosts in `acme`, with `listeners` serving the challenges. Returns the
-    /// version at which the certificate was stored.
+    /// Obtains a certificate for the hosts in `acme`, trying the next of `challenges` whenever the CA cannot
+    /// validate a host. Returns the version at which the certificate was stored.
     pub(super) async fn run(
         &self,
         acme: &AcmeRecord,
-        listeners: BTreeSet<Uuid>,
+        challenges: &[Challenge],
     ) -> Result<Version, OrderError> {
         Box::pin(self.editor.authorize_order(self.project, acme)).await?;
+        let mut acme = acme.clone();
+        let mut reasons = Vec::new();
+        for &challenge in challenges {
+            match Box::pin(self.attempt(&acme, challenge)).await {
+                Err(error @ OrderError::NotValidated { .. }) if challenges.len() > 1 => {
+                    reasons.push(format!("{}: {error}", challenge.name()));
+                    acme.order = None;
+                }
+                result => return result,
+            }
+        }
+        if reasons.is_empty() {
+            reasons.push("the project has no listener to serve the challenge".to_owned());
+        }
+        Err(OrderError::AllChallengesFailed(reasons.join("; ")))
+    }
+
+    async fn attempt(&self, acme: &AcmeRecord, challenge: Challenge) -> Result<Version, OrderError> {
+        if challenge == Challenge::Dns {
+            Box::pin(self.editor.authorize_dns01(self.project, acme)).await.map_err(EditError::from)?;
+        }
         let account = self.ca.account(self.editor, self.project).await?;
         let (mut order, record, key) = self.resume_or_create(&account, acme).await?;
-        let kind = if acme.uses_dns() { ChallengeType::Dns01 } else { ChallengeType::TlsAlpn01 };
-        let responses = challenge_responses(&mut order, &kind).await?;
+        let responses = challenge_responses(&mut order, challenge).await?;
         let has_challenges = !responses.is_empty();
-        let pending = match acme.uses_dns() {
-            true => OrderRecord { dns_challenges: self.dns.add(responses).await, ..record.clone() },
-            false => OrderRecord { listeners, answers: responses, ..record.clone() },
+        let mut pending = OrderRecord {
+            // With the CA's cached authorizations, an order proves nothing about its challenge type.
+            challenge: if has_challenges { Some(challenge) } else { record.challenge.or(acme.solved_by) },
+            listeners: self.responders.listeners(challenge),
+            answers: BTreeMap::new(),
+            http_answers: BTreeMap::new(),
+            ..record.clone()
         };
+        let mut dns_records = Vec::new();
+        match challenge {
+            Challenge::TlsAlpn => pending.answers = responses,
+            Challenge::Http => pending.http_answers = responses,
+            Challenge::Dns => dns_records.extend(
+                responses.into_iter().map(|(host, value)| (acme.dns_domain(&host).to_owned(), value)),
+            ),
+        }
+        pending.dns_challenges = self.dns.add(dns_records).await;
         let version = self.record_step(OrderStep::Placed(pending)).await?;
         if has_challenges {
-            match acme.uses_dns() {
-                true => self.dns.publish().await?,
-                false => self.wait_for_nodes(version).await?,
+            match challenge {
+                Challenge::Dns => self.dns.publish().await?,
+                Challenge::TlsAlpn | Challenge::Http => self.wait_for_nodes(version).await?,
             }
-            start_validation(&mut order, &kind).await?;
+            start_validation(&mut order, &challenge_type(challenge)).await?;
         }
         if order.state().status == OrderStatus::Pending
             && order.poll_ready(&POLL_POLICY).await? != OrderStatus::Ready
@@ -151,10 +183,18 @@ impl OrderTask<'_> {
     }
 }
 
+fn challenge_type(challenge: Challenge) -> ChallengeType {
+    match challenge {
+        Challenge::TlsAlpn => ChallengeType::TlsAlpn01,
+        Challenge::Http => ChallengeType::Http01,
+        Challenge::Dns => ChallengeType::Dns01,
+    }
+}
+
 /// The challenge response for each host that needs validation. Hosts with a valid authorization are skipped.
 async fn challenge_responses(
     order: &mut Order,
-    kind: &ChallengeType,
+    kind: Challenge,
 ) -> Result<BTreeMap<String, String>, OrderError> {
     let mut responses = BTreeMap::new();
     if order.state().status != OrderStatus::Pending {
@@ -171,15 +211,16 @@ async fn challenge_responses(
                 return Err(OrderError::refused("an earlier authorization failed".to_owned()).for_host(&host));
             }
         }
-        let Some(challenge) = authorization.challenge(kind.clone()) else {
-            let reason = if *kind == ChallengeType::Dns01 {
-                "it does not offer the DNS-01 challenge"
-            } else {
-                "it does not offer the TLS-ALPN-01 challenge"
-            };
-            return Err(OrderError::refused(reason.to_owned()).for_host(&host));
+        let Some(challenge) = authorization.challenge(challenge_type(kind)) else {
+            let reason = format!("it does not offer the {} challenge", kind.name());
+            return Err(OrderError::NotValidated { host, reason });
         };
-        responses.insert(host, challenge.key_authorization().dns_value());
+        let key_authorization = challenge.key_authorization();
+        let response = match kind {
+            Challenge::Http => key_authorization.as_str().to_owned(),
+            Challenge::TlsAlpn | Challenge::Dns => key_authorization.dns_value(),
+        };
+        responses.insert(host, response);
     }
     Ok(responses)
 }
@@ -210,7 +251,8 @@ async fn validation_error(order: &mut Order) -> OrderError {
         let Ok(state) = authorization.refresh().await else { continue };
         let problem = state.challenges.iter().find_map(|challenge| challenge.error.as_ref());
         if let Some(problem) = problem {
-            return OrderError::refused(describe_problem(problem)).for_host(&state.identifier().to_string());
+            let host = state.identifier().to_string();
+            return OrderError::NotValidated { host, reason: describe_problem(problem) };
         }
     }
     OrderError::refused("no reason given".to_owned())

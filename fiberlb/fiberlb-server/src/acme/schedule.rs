@@ -34,10 +34,9 @@ const FAILURES_PER_ORDER_MAX: u32 = 8;
 pub(crate) const NO_LISTENER_MESSAGE: &str = "the CA is not asked, as no listener of the project speaks HTTPS that could answer it; the \
                                          order begins when there is one";
 
-/// The status message when no process orders a certificate, for example after `[acme]` was removed from every
-/// node.
+/// The status message when no process orders a certificate, for example after ACME was disabled.
 pub(crate) const OVERDUE_MESSAGE: &str =
-    "renewal is overdue; FiberLB needs an [acme] section in its configuration";
+    "renewal is overdue; an operator can enable ACME with `photon lb acme enable`";
 /// Due certificates are ordered within minutes, even in a burst. A longer delay than this means that no
 /// process is ordering.
 const NEGLECTED_AFTER_MS: u64 = 3_600_000;
@@ -60,6 +59,8 @@ pub(super) struct OrderSpec {
     pub(super) acme: AcmeRecord,
     /// The renewal time derived from the certificate's validity period, or 0 if none was issued yet.
     pub(super) nominal_renewal_unix_ms: u64,
+    /// Whether some challenge type is possible without asking FlashDNS.
+    pub(super) has_challenge: bool,
 }
 
 /// A certificate that should be ordered now.
@@ -92,11 +93,9 @@ pub(super) struct Schedule {
     pub(super) next_unix_ms: Option<u64>,
 }
 
-/// Decides which orders to start. `in_flight` holds this process's running orders, and `serving_projects` the
-/// projects that have an HTTPS listener.
+/// Decides which orders to start. `in_flight` holds this process's running orders.
 pub(super) fn build_schedule(
     specs: &[OrderSpec],
-    serving_projects: &BTreeSet<String>,
     in_flight: &BTreeSet<Uuid>,
     suspect_times: &mut SuspectTimes,
     now_unix_ms: u64,
@@ -122,9 +121,7 @@ pub(super) fn build_schedule(
             continue;
         }
         // A missing listener is recorded once, and rechecked when the listeners change.
-        let awaits_listener = !serving_projects.contains(&spec.project)
-            && spec.acme.failure == NO_LISTENER_MESSAGE
-            && !spec.acme.uses_dns();
+        let awaits_listener = !spec.has_challenge && spec.acme.failure == NO_LISTENER_MESSAGE;
         // A host can serve only one challenge at a time, and each order has a different one.
         let hosts = hosts(spec);
         if awaits_listener || hosts.iter().any(|host| busy_hosts.contains(host)) {
@@ -191,14 +188,13 @@ impl AcmeRecord {
         let (failures, failure) = if is_barred { (self.failures, self.failure) } else { (0, String::new()) };
         Self {
             hosts,
-            is_restricted: self.is_restricted,
-            is_placeholder: self.is_placeholder,
             due_unix_ms: now_unix_ms.max(barred_until_unix_ms),
             barred_until_unix_ms,
             failures,
             failure,
             claim: None,
             order: None,
+            ..self
         }
     }
 
@@ -246,6 +242,10 @@ impl AcmeRecord {
         Self {
             hosts: self.hosts,
             is_restricted: self.is_restricted,
+            is_by_operator: self.is_by_operator,
+            challenge: self.challenge,
+            dns_alias: self.dns_alias,
+            solved_by: self.order.and_then(|order| order.challenge),
             due_unix_ms: renewal_unix_ms,
             ..Self::default()
         }
@@ -271,7 +271,8 @@ impl AcmeRecord {
             // The process that resumes the order fetches the challenges again.
             order: order.map(|order| OrderRecord {
                 listeners: BTreeSet::new(),
-                answers: Default::default(),
+                answers: BTreeMap::new(),
+                http_answers: BTreeMap::new(),
                 ..order
             }),
             ..self
@@ -312,7 +313,13 @@ mod tests {
     fn order_spec(project: &str, hosts: &[&str], due_unix_ms: u64) -> OrderSpec {
         let hosts = hosts.iter().map(|&host| host.to_owned()).collect();
         let acme = AcmeRecord { hosts, due_unix_ms, ..AcmeRecord::default() };
-        OrderSpec { project: project.to_owned(), id: Uuid::now_v7(), acme, nominal_renewal_unix_ms: 0 }
+        OrderSpec {
+            project: project.to_owned(),
+            id: Uuid::now_v7(),
+            acme,
+            nominal_renewal_unix_ms: 0,
+            has_challenge: true,
+        }
     }
 
     /// The schedule of a process that has just started.
@@ -321,9 +328,12 @@ mod tests {
         serving_projects: &BTreeSet<String>,
         in_flight: &[Uuid],
     ) -> Schedule {
+        let with_listeners = |spec: &OrderSpec| OrderSpec {
+            has_challenge: serving_projects.contains(&spec.project),
+            ..spec.clone()
+        };
         build_schedule(
-            specs,
-            serving_projects,
+            &specs.iter().map(with_listeners).collect::<Vec<_>>(),
             &in_flight.iter().copied().collect(),
             &mut SuspectTimes::default(),
             NOW,
@@ -340,8 +350,7 @@ mod tests {
         specs[0].acme.claim = Some(ClaimRecord { by: Uuid::nil(), until_unix_ms: NOW + 365 * DAY_MS });
         let mut suspects = SuspectTimes::default();
         for (now, orders) in [(NOW, 0), (NOW + DAY_MS / 3, 1)] {
-            let schedule =
-                build_schedule(&specs, &project_set(&["shop"]), &BTreeSet::new(), &mut suspects, now);
+            let schedule = build_schedule(&specs, &BTreeSet::new(), &mut suspects, now);
             assert_eq!(schedule.due.len(), orders);
         }
     }
@@ -424,10 +433,9 @@ mod tests {
     /// The time was stored by a process whose clock is months ahead.
     #[test]
     fn far_future_due_time_is_capped_at_max_backoff() {
-        let shop = project_set(&["shop"]);
         let mut suspect_times = SuspectTimes::default();
         let mut scan = |spec: &OrderSpec, now| {
-            build_schedule(std::slice::from_ref(spec), &shop, &BTreeSet::new(), &mut suspect_times, now)
+            build_schedule(std::slice::from_ref(spec), &BTreeSet::new(), &mut suspect_times, now)
         };
         let late = order_spec("shop", &["a.example"], NOW + 100 * DAY_MS);
         let at = scan(&late, NOW).next_unix_ms.unwrap();

@@ -1,7 +1,7 @@
 //! gRPC handlers for certificates. Private keys are accepted but never returned.
 
 use fiberlb_proto::v1::{
-    Acme, Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
+    Acme, AcmeChallenge, Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
     DeleteCertificateResponse, GetCertificateRequest, ListCertificatesRequest, ListCertificatesResponse,
     UpdateCertificateRequest, certificates_server::Certificates,
 };
@@ -16,7 +16,11 @@ use crate::{
     acme::{NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus},
     certificates::CertificateInfo,
     editor::{CreateCertificate, DeleteCertificate, Stored, UpdateCertificate},
-    metadata::{acme::AcmeRecord, keys::Kind, records::CertificateRecord},
+    metadata::{
+        acme::{AcmeRecord, Challenge},
+        keys::Kind,
+        records::CertificateRecord,
+    },
 };
 
 /// A certificate spec whose certificate and private key are zeroized on drop.
@@ -32,7 +36,15 @@ impl Drop for ZeroizingSpec {
 
 fn acme_to_proto(record: AcmeRecord) -> Acme {
     let is_overdue = record.order_status(unix_ms()) == OrderStatus::Neglected;
+    let challenge = match record.challenge {
+        None => AcmeChallenge::Unspecified,
+        Some(Challenge::TlsAlpn) => AcmeChallenge::TlsAlpn01,
+        Some(Challenge::Http) => AcmeChallenge::Http01,
+        Some(Challenge::Dns) => AcmeChallenge::Dns01,
+    };
     Acme {
+        challenge: challenge.into(),
+        dns_alias: record.dns_alias,
         dns_names: record.hosts,
         placeholder: record.is_placeholder,
         next_order_unix_ms: saturating_i64(record.due_unix_ms),
@@ -40,7 +52,7 @@ fn acme_to_proto(record: AcmeRecord) -> Acme {
             _ if is_overdue => OVERDUE_MESSAGE.to_owned(),
             // The stored text is a marker that earlier releases compare.
             NO_LISTENER_MESSAGE => {
-                "the project has no HTTPS listener to serve the challenge; the order starts once it has one"
+                "the project has no HTTPS listener or other way to answer the challenge; the order starts once it has one"
                     .to_owned()
             }
             _ => record.failure,

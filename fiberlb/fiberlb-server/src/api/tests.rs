@@ -164,7 +164,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
-    assert_eq!(rpcs.len(), 50, "{rpcs:?}");
+    assert_eq!(rpcs.len(), 57, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
@@ -172,7 +172,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
         assert_eq!(node.status_code(&path, Some(&unknown_token), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListLoadBalancers" | "ListListeners" | "ListPools" | "ListCertificates" | "ListAddressPools"
-            | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" => Code::Ok,
+            | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" | "GetAcmeCa" => Code::Ok,
             // These need a resource name, which the request omits.
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
@@ -185,6 +185,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
             | "GetCertificate"
             | "GetPolicy"
             | "ListPolicies"
+            | "ListAccessRules"
             | "GetMember"
             | "ListMembers" => Code::InvalidArgument,
             _ => Code::PermissionDenied,
@@ -203,11 +204,10 @@ async fn resources_of_other_projects_are_hidden() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
             "ListMachines" | "RemoveMachine" | "LimitProject" | "CloseProject" | "CreateAddressPool"
-            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "ReadHistory" | "SetBudgets" => {
-                Code::PermissionDenied
-            }
+            | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "ReadHistory" | "SetBudgets"
+            | "EnableAcme" | "DisableAcme" => Code::PermissionDenied,
             // These are not scoped to a project.
-            "AwaitVersion" | "ListAddressPools" => continue,
+            "AwaitVersion" | "ListAddressPools" | "GetAcmeCa" => continue,
             _ => Code::NotFound,
         };
         assert_eq!(node.status_code(&path, Some(other), "default").await, expected, "{path}");

@@ -56,6 +56,7 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
     };
     let certificates = record.certificates.as_ref();
     let handling = &record.handling;
+    let timeout_tunnel_ms = if record.protocol.has_requests() { record.tunnel_timeout_ms() } else { 0 };
     v1::Listener {
         id: id.to_string(),
         project_id: project,
@@ -75,6 +76,8 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
             .collect(),
         insert_headers: Some(insert_headers(handling.passed)),
         allowed_cidrs: handling.allowed_cidrs.iter().map(ToString::to_string).collect(),
+        timeout_tunnel_ms,
+        request_body_limit: handling.body_bytes_max,
         access_log: handling.access_log,
         abort_on_close: handling.abort_on_close,
         host_names: handling.host_names.clone(),

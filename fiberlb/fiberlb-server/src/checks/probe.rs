@@ -5,7 +5,7 @@ mod grpc;
 mod tcp_probe;
 mod tls;
 
-use std::{io, net::SocketAddr};
+use std::io;
 
 use fiberlb_http::{RequestSummary, ResponseHead};
 use tokio::{
@@ -36,7 +36,7 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
             (Some(tls), ..) => Box::pin(check_over_pool_tls(target, tls, check)).await,
             (None, CheckTransport::Tcp, None) => tcp_probe::probe(address, target.interface).await.map(Ok),
             (None, CheckTransport::Tcp, Some(request)) => {
-                Box::pin(check_http(connect(target).await?, address, request)).await
+                Box::pin(check_http(connect(target).await?, target, request)).await
             }
             (None, CheckTransport::Tls, request) => {
                 Box::pin(check_unverified_tls(target, request.as_ref())).await
@@ -45,8 +45,8 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
             (None, CheckTransport::Udp, _) => {
                 Box::pin(datagram::probe(address, target.interface, check.timeout / 2)).await.map(Ok)
             }
-            (None, CheckTransport::Grpc, _) if target.interface.is_some() => {
-                Box::pin(grpc::check_over(connect(target).await?, "http", address)).await
+            (None, CheckTransport::Grpc, _) if target.interface.is_some() || target.host.is_some() => {
+                Box::pin(grpc::check_over(connect(target).await?, "http", &authority(target))).await
             }
             (None, CheckTransport::Grpc, _) => Box::pin(grpc::check(address)).await,
         }
@@ -57,15 +57,27 @@ pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), S
     }
 }
 
+/// Whether checks go to the member itself, and not to a separate monitor address.
+fn checks_member(target: &Target) -> bool {
+    target.check_address.ip() == target.address.ip()
+}
+
+/// The default host of a check's request: the member's host name, or else the address.
+fn authority(target: &Target) -> String {
+    let named = target.authority(target.check_address.port()).filter(|_| checks_member(target));
+    named.unwrap_or_else(|| target.check_address.to_string())
+}
+
 /// Performs a TLS handshake without verifying the certificate, then sends the request, if any.
 async fn check_unverified_tls(
     target: &Target,
     request: Option<&CheckRequest>,
 ) -> io::Result<Result<(), String>> {
     let host = request.and_then(|request| request.host.as_deref());
+    let host = host.or_else(|| target.host.as_deref().filter(|_| checks_member(target)));
     let stream = tls::connect_unverified(connect(target).await?, target.check_address, host).await?;
     match request {
-        Some(request) => check_http(stream, target.check_address, request).await,
+        Some(request) => check_http(stream, target, request).await,
         None => Ok(Ok(())),
     }
 }
@@ -77,14 +89,13 @@ async fn check_over_pool_tls(
     check: &Check,
 ) -> io::Result<Result<(), String>> {
     let stream = connect(target).await?;
-    let address = target.check_address;
     match &check.request {
         _ if check.transport == CheckTransport::Grpc => {
             let stream = tls::connect_with_pool_settings(stream, tls, Some(true)).await?;
-            Box::pin(grpc::check_over(stream, "https", address)).await
+            Box::pin(grpc::check_over(stream, "https", &authority(target))).await
         }
         Some(request) => {
-            check_http(tls::connect_with_pool_settings(stream, tls, Some(false)).await?, address, request)
+            check_http(tls::connect_with_pool_settings(stream, tls, Some(false)).await?, target, request)
                 .await
         }
         None => tls::connect_with_pool_settings(stream, tls, None).await.map(|_stream| Ok(())),
@@ -115,20 +126,20 @@ async fn connect(target: &Target) -> io::Result<TcpStream> {
 /// Sends an HTTP request and checks the response status.
 async fn check_http(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    address: SocketAddr,
+    target: &Target,
     request: &CheckRequest,
 ) -> io::Result<Result<(), String>> {
-    let status = fetch_status(stream, address, request).await?;
+    let status = fetch_status(stream, target, request).await?;
     Ok(if request.codes.contains(status) { Ok(()) } else { Err(format!("HTTP status {status}")) })
 }
 
 async fn fetch_status(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    address: SocketAddr,
+    target: &Target,
     request: &CheckRequest,
 ) -> io::Result<u16> {
     let CheckRequest { method, path, host, .. } = request;
-    let host = host.clone().unwrap_or_else(|| address.to_string());
+    let host = host.clone().unwrap_or_else(|| authority(target));
     // Some servers wait for a body unless `Content-Length` is 0.
     let length =
         if matches!(method.as_str(), "POST" | "PUT" | "PATCH") { "Content-Length: 0\r\n" } else { "" };
@@ -169,6 +180,7 @@ fn describe(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::{
         io::{BufRead as _, BufReader, Read as _, Write as _},
         net::{Ipv4Addr, TcpListener, UdpSocket},
@@ -192,7 +204,15 @@ mod tests {
     }
 
     fn target_at(address: SocketAddr) -> Target {
-        Target { address, check_address: address, interface: None, is_http2: false, proxy: None, tls: None }
+        Target {
+            address,
+            check_address: address,
+            host: None,
+            interface: None,
+            is_http2: false,
+            proxy: None,
+            tls: None,
+        }
     }
 
     #[tokio::test]

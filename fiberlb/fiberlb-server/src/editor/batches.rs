@@ -50,7 +50,7 @@ impl Change for CreateDefaultPool<'_> {
 }
 
 /// Detaches a pool from all listeners that use it as their default, so that it can be deleted. Fails if a
-/// policy uses the pool.
+/// policy or an access rule uses the pool.
 #[derive(Debug)]
 pub(crate) struct DetachPool {
     pub(crate) id: Uuid,
@@ -72,6 +72,11 @@ impl Change for DetachPool {
                 let by = "policy".to_owned();
                 let user = policy.id.to_string();
                 return Err(EditError::InUse { kind: Kind::Pool, by, user });
+            }
+            let mut rules = listener.handling.access_rules.iter();
+            if let Some(rule) = rules.find(|rule| rule.auth_pool() == Some(self.id)) {
+                let by = "access rule".to_owned();
+                return Err(EditError::InUse { kind: Kind::Pool, by, user: rule.name.clone() });
             }
             let listener =
                 ListenerRecord { pool: None, stamp: transaction.restamp(&listener.stamp), ..listener };

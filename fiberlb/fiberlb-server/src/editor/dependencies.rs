@@ -10,7 +10,10 @@ use photon_records::UseRecord;
 use uuid::Uuid;
 
 use super::{EditError, transaction::Transaction};
-use crate::metadata::keys::{self, Kind};
+use crate::metadata::{
+    keys::{self, Kind},
+    records::{ListenerRecord, PoolRecord},
+};
 
 impl Transaction<'_, '_> {
     /// Updates a listener's references to pools, which protect those pools from deletion.
@@ -50,10 +53,26 @@ impl Transaction<'_, '_> {
         let prefix = keys::uses(id);
         let page = self.records.store().scan(&prefix, 1, None).await?;
         if let Some(user) = page.records.first() {
-            return Err(in_use(kind, &user.key));
+            return Err(match Box::pin(self.describe_dependent(id, &user.key)).await {
+                Some((by, user)) => EditError::InUse { kind, by: by.display_name().to_owned(), user },
+                None => in_use(kind, &user.key),
+            });
         }
         self.records.require_empty_prefix(prefix);
         Ok(())
+    }
+
+    /// Names the dependent in a dependency key, and the part of it that uses `id`.
+    async fn describe_dependent(&self, id: Uuid, key: &str) -> Option<(Kind, String)> {
+        let user = keys::id_of(key)?;
+        if key == keys::used_by(id, Kind::Pool, user) {
+            let pool: PoolRecord =
+                self.current(&keys::object(Kind::Pool, self.project, user)).await.ok()??;
+            return Some((Kind::Pool, name_or_id(&pool.name, user)));
+        }
+        let listener: ListenerRecord =
+            self.current(&keys::object(Kind::Listener, self.project, user)).await.ok()??;
+        Some((Kind::Listener, name_or_id(&listener.name, user) + &describe_use(&listener, id)))
     }
 
     /// Returns the dependents of a resource for each of `user_kinds`. A dependent of any other kind is an
@@ -81,6 +100,23 @@ impl Transaction<'_, '_> {
             }
         }
     }
+}
+
+fn name_or_id(name: &str, id: Uuid) -> String {
+    if name.is_empty() { id.to_string() } else { name.to_owned() }
+}
+
+/// Where a listener uses a resource, unless that is its default pool or certificate.
+fn describe_use(listener: &ListenerRecord, id: Uuid) -> String {
+    let handling = &listener.handling;
+    if let Some(policy) = handling.policies.iter().find(|policy| policy.pools().contains(&id)) {
+        return format!(", in policy {}", name_or_id(&policy.name, policy.id));
+    }
+    if let Some(rule) = handling.access_rules.iter().find(|rule| rule.auth_pool() == Some(id)) {
+        return format!(", in access rule {}", rule.name);
+    }
+    let is_sni = listener.certificates.as_ref().is_some_and(|served| served.by_host.contains(&id));
+    if is_sni { ", as an SNI certificate".to_owned() } else { String::new() }
 }
 
 /// Builds the error from the key of a dependency record.

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use metadata_store::StoreError;
 use photon_projects::DomainGrants;
 use photon_records::UseRecord;
-use tonic::Code;
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::{EditError, Editor, Stored, transaction::Transaction};
@@ -82,11 +82,18 @@ impl Editor {
 
     /// Stops orders and renewals for names that the operator has given to another project.
     pub(crate) async fn authorize_order(&self, project: &str, acme: &AcmeRecord) -> Result<(), EditError> {
-        self.claim_hosts(project, acme.hosts.clone()).await?;
-        if acme.is_restricted {
-            for host in &acme.hosts {
-                self.cloud.dns.check_dns01(project, host).await?;
+        self.claim_hosts(project, acme.hosts.clone()).await
+    }
+
+    /// Checks that FlashDNS can publish a certificate's DNS-01 records. FiberLB writes them with its own
+    /// credentials, so the zones must be the project's unless an operator requested the certificate.
+    pub(crate) async fn authorize_dns01(&self, project: &str, acme: &AcmeRecord) -> Result<(), Status> {
+        let is_restricted = if acme.uses_dns() { acme.is_restricted } else { !acme.is_by_operator };
+        for domain in acme.dns_domains() {
+            if is_restricted {
+                self.cloud.dns.check_dns01(project, domain).await?;
             }
+            self.cloud.set_acme_challenge(domain, "", false).await?;
         }
         Ok(())
     }

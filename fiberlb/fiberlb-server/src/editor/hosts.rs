@@ -1,9 +1,16 @@
 //! Members given by host name. Each resolved address becomes an ordinary member, and passes the same checks
 //! as an address that the author entered.
+//!
+//! A new address copies the settings of the name's other members. While the name has none, the pool's record
+//! keeps them, so a drained or backup host stays so.
 
-use std::{collections::BTreeSet, mem, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    net::{Ipv4Addr, SocketAddr},
+};
 
-use fiberlb_proto::v1::{MemberHost, MemberSpec, PoolSpec};
+use fiberlb_proto::v1::{MemberHost, MemberHostUpdate, MemberSpec, PoolSpec};
 use uuid::Uuid;
 
 use super::{Change, EditError, transaction::Transaction};
@@ -32,13 +39,16 @@ impl Change for SyncHost<'_> {
     type Output = Option<InvalidField>;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
-        let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
-        if !record.hosts.contains(self.host) {
+        let (version, mut record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
+        let Some(index) = record.hosts.iter().position(|host| host.is_same(self.host)) else {
             return Ok(None);
-        }
-        let rejection = transaction.sync_host(&record, self).await?;
-        // Rewritten, so that a concurrent removal of the host name conflicts and sees the new members.
-        if !transaction.new_members.is_empty() {
+        };
+        let host = record.hosts[index].clone();
+        let sync = SyncHost { pool: self.pool, host: &host, addresses: self.addresses.clone() };
+        let (template, rejection) = transaction.sync_host(&record, &sync).await?;
+        record.hosts[index].template = template.map(Box::new);
+        // Rewritten, so that a concurrent change of the host name conflicts and sees the new members.
+        if !transaction.new_members.is_empty() || record.hosts[index] != host {
             transaction.records.replace(
                 keys::object(Kind::Pool, transaction.project, self.pool),
                 version,
@@ -53,6 +63,19 @@ impl HostRecord {
     pub(crate) fn owns(&self, address: SocketAddr, member: &MemberRecord) -> bool {
         member.host.as_ref() == Some(&self.name) && address.port() == self.port
     }
+
+    /// Compares everything but the template.
+    fn is_same(&self, other: &Self) -> bool {
+        self.name == other.name && self.port == other.port && self.is_restricted == other.is_restricted
+    }
+
+    /// The member whose settings a new address gets: the most active one, or else the stored template.
+    fn template_in(&self, members: &BTreeMap<SocketAddr, MemberRecord>) -> Option<MemberRecord> {
+        let owned = members.iter().filter(|(address, member)| self.owns(**address, member));
+        let most_active =
+            owned.map(|(_, member)| member).max_by_key(|member| (member.is_enabled, member.weight));
+        most_active.or(self.template.as_deref()).cloned()
+    }
 }
 
 fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), InvalidField> {
@@ -65,6 +88,23 @@ fn parse(field: &str, spec: &MemberHost) -> Result<(String, u16), InvalidField> 
         ));
     }
     Ok((name, spec::port("protocol_port", spec.protocol_port)?))
+}
+
+/// The settings of an update, if they can apply to all addresses of a name.
+fn host_settings(update: &MemberHostUpdate) -> Result<MemberSpec, InvalidField> {
+    let requested = update.settings.clone().unwrap_or_default();
+    let settings = MemberSpec {
+        weight: requested.weight,
+        backup: requested.backup,
+        admin_state_up: requested.admin_state_up,
+        tls_server_name: requested.tls_server_name.clone(),
+        ..MemberSpec::default()
+    };
+    if settings != requested {
+        let accepted = "for a host name, only the weight, the backup role, the state and the TLS server name";
+        return Err(InvalidField::new("update_hosts", "another setting", accepted));
+    }
+    Ok(settings)
 }
 
 impl Transaction<'_, '_> {
@@ -86,7 +126,55 @@ impl Transaction<'_, '_> {
                 )
                 .into());
             }
-            hosts.push(HostRecord { name, port, is_restricted: !self.privileges.is_operator });
+            hosts.push(HostRecord {
+                name,
+                port,
+                is_restricted: !self.privileges.is_operator,
+                template: None,
+            });
+        }
+        Ok(())
+    }
+
+    /// Changes the settings of host names and of their members.
+    pub(super) async fn update_hosts(
+        &mut self,
+        pool: Uuid,
+        updates: &[MemberHostUpdate],
+        hosts: &mut [HostRecord],
+    ) -> Result<(), EditError> {
+        if updates.is_empty() {
+            return Ok(());
+        }
+        self.editor.applications_gate.require("a setting of a member's host name").await?;
+        let (members, versions) = self.stored_members(pool).await?;
+        let mut updated = BTreeSet::new();
+        for update in updates {
+            let target = MemberHost { host: update.host.clone(), protocol_port: update.protocol_port };
+            let (name, port) = parse("update_hosts", &target)?;
+            let settings = host_settings(update)?;
+            let host = hosts.iter_mut().find(|host| host.name == name && host.port == port);
+            let missing = || EditError::NotFound { kind: Kind::Member, named: format!("{name}:{port}") };
+            let host = host.ok_or_else(missing)?;
+            if !updated.insert((name.clone(), port)) {
+                return Err(InvalidField::new("update_hosts", quoted(&name), "each host name once").into());
+            }
+            let privileges = self.privileges;
+            let apply = |member: MemberRecord| {
+                let any_address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+                spec::member(&settings, Some((any_address, member)), privileges).map(|(_, member)| member)
+            };
+            for (address, member) in members.iter().filter(|(address, member)| host.owns(**address, member)) {
+                let member = MemberRecord { stamp: self.restamp(&member.stamp), ..apply(member.clone())? };
+                self.records.replace(
+                    keys::member(self.project, pool, *address),
+                    versions[address],
+                    &member,
+                )?;
+            }
+            let default =
+                || MemberRecord { name: name.clone(), host: Some(name.clone()), ..spec::new_member() };
+            host.template = Some(Box::new(apply(host.template_in(&members).unwrap_or_else(default))?));
         }
         Ok(())
     }
@@ -99,10 +187,11 @@ impl Transaction<'_, '_> {
         record: &PoolRecord,
         previous: &[HostRecord],
     ) -> Result<(), EditError> {
-        for host in previous.iter().filter(|host| !record.hosts.contains(host)) {
+        let is_in = |hosts: &[HostRecord], host: &HostRecord| hosts.iter().any(|other| other.is_same(host));
+        for host in previous.iter().filter(|host| !is_in(&record.hosts, host)) {
             self.sync_host(record, &SyncHost { pool, host, addresses: BTreeSet::new() }).await?;
         }
-        for host in record.hosts.iter().filter(|host| !previous.contains(host)) {
+        for host in record.hosts.iter().filter(|host| !is_in(previous, host)) {
             let addresses = resolver::resolve(self.project, host).await.map_err(|error| {
                 InvalidField::new(
                     "add_hosts",
@@ -110,18 +199,19 @@ impl Transaction<'_, '_> {
                     format!("a host name that the nodes can resolve ({error})"),
                 )
             })?;
-            if let Some(rejection) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
+            if let (_, Some(rejection)) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
                 return Err(rejection.into());
             }
         }
         Ok(())
     }
 
+    /// Returns the settings for later addresses, and why an address was left out.
     async fn sync_host(
         &mut self,
         record: &PoolRecord,
         sync: &SyncHost<'_>,
-    ) -> Result<Option<InvalidField>, EditError> {
+    ) -> Result<(Option<MemberRecord>, Option<InvalidField>), EditError> {
         self.ensure_pool_not_deleting(sync.pool, record)?;
         let (members, versions) = self.stored_members(sync.pool).await?;
         let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));
@@ -129,10 +219,7 @@ impl Transaction<'_, '_> {
             self.usage.release(Kind::Member, 1);
             self.records.delete(keys::member(self.project, sync.pool, *address), versions[address]);
         }
-        // New addresses inherit the existing members' settings, so a drained or backup host stays so when its
-        // address changes.
-        let template =
-            owned().map(|(_, member)| member).max_by_key(|member| (member.is_enabled, member.weight));
+        let template = sync.host.template_in(&members);
         let mut rejection = None;
         for &address in sync.addresses.iter().filter(|address| !members.contains_key(address)) {
             if self.records.writes(&keys::member(self.project, sync.pool, address)) {
@@ -140,18 +227,19 @@ impl Transaction<'_, '_> {
             }
             match self.host_member(record, sync, address).await {
                 Ok(new_member) => {
-                    let member = MemberRecord {
-                        guest: new_member.guest,
-                        monitor_address: None,
-                        ..template.cloned().unwrap_or(new_member)
-                    };
+                    let guest = new_member.guest;
+                    let is_restricted = new_member.is_restricted;
+                    let mut member = template.clone().unwrap_or(new_member);
+                    member.guest = guest;
+                    member.monitor_address = None;
+                    member.is_restricted |= is_restricted;
                     self.insert_member(sync.pool, address, member)?;
                 }
                 Err(EditError::Invalid(invalid)) => rejection = Some(invalid),
                 Err(error) => return Err(error),
             }
         }
-        Ok(rejection)
+        Ok((template, rejection))
     }
 
     /// Builds the member for an address, checked with the permissions of the user who added the host name.

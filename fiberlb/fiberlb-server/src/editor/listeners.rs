@@ -77,6 +77,12 @@ impl Transaction<'_, '_> {
             Box::pin(self.editor.gate.require("a listener with host names or replaced forwarding headers"))
                 .await?;
         }
+        let limits = |listener: &ListenerRecord| {
+            listener.handling.body_bytes_max > 0 || listener.handling.tunnel_timeout_ms.is_some()
+        };
+        if limits(updated) && !previous.is_some_and(limits) {
+            Box::pin(self.editor.applications_gate.require("a body limit or a tunnel timeout")).await?;
+        }
         Ok(())
     }
 }

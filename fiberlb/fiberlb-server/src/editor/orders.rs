@@ -3,22 +3,19 @@
 //! A process changes an order only while it holds the claim. Changing the hosts, uploading a certificate or
 //! deleting it revokes the claim, which the process notices at its next step.
 
-use std::collections::BTreeSet;
-
 use fiberlb_proto::v1::CertificateSpec;
 use metadata_store::Version;
-use photon_records::unix_ms;
-use tonic::Status;
+use photon_records::{read, unix_ms};
 use uuid::Uuid;
 
 use super::{Author, Change, EditError, Editor, certificates::files, transaction::Transaction};
 use crate::{
-    acme::{Failure, NO_LISTENER_MESSAGE},
+    acme::{Failure, NO_LISTENER_MESSAGE, Responders},
     certificates::{Pair, Vault},
     metadata::{
-        acme::{AcmeRecord, OrderRecord},
+        acme::{AcmeCaRecord, AcmeRecord, OrderRecord},
         keys::{self, Kind},
-        records::{CertificateRecord, ListenerProtocol, ListenerRecord},
+        records::{CertificateRecord, ListenerRecord},
     },
     spec::{self, InvalidField},
 };
@@ -117,7 +114,7 @@ impl Change for RecordOrderStep {
 }
 
 impl Editor {
-    /// Accepts ACME certificates. They are rejected by default, because nothing would order them.
+    /// Accepts ACME certificates even if no CA is stored, because the configuration file names one.
     pub(crate) fn with_acme(self) -> Self {
         Self { is_acme_enabled: true, ..self }
     }
@@ -128,10 +125,17 @@ impl Editor {
     }
 
     /// Returns the listeners of a project that can serve ACME challenges.
-    pub(crate) async fn challenge_listeners(&self, project: &str) -> Result<BTreeSet<Uuid>, EditError> {
-        let listeners = self.objects::<ListenerRecord>(Kind::Listener, project).await?;
-        let eligible = listeners.into_iter().filter(|listener| listener.record.serves_acme_challenges());
-        Ok(eligible.map(|listener| listener.id).collect())
+    pub(crate) async fn challenge_listeners(&self, project: &str) -> Result<Responders, EditError> {
+        let mut responders = Responders::default();
+        for listener in self.objects::<ListenerRecord>(Kind::Listener, project).await? {
+            responders.add(listener.id, &listener.record);
+        }
+        Ok(responders)
+    }
+
+    /// The CA that an operator has chosen through the API, with the record's version.
+    pub(crate) async fn acme_ca(&self) -> Result<Option<(Version, AcmeCaRecord)>, EditError> {
+        Ok(read(self.store(), keys::ACME_CA).await?)
     }
 
     /// Commits a change to an order as the system user `acme`.
@@ -145,26 +149,7 @@ impl Editor {
     }
 }
 
-impl ListenerRecord {
-    /// True if the listener can serve TLS-ALPN-01 challenges.
-    pub(crate) fn serves_acme_challenges(&self) -> bool {
-        self.is_enabled && self.protocol == ListenerProtocol::TerminatedHttps
-    }
-}
-
 impl Transaction<'_, '_> {
-    /// FiberLB writes DNS-01 records with its own credentials, so the author must be allowed to edit the
-    /// zones.
-    async fn ensure_zones_editable(&self, hosts: &[String]) -> Result<(), Status> {
-        for host in hosts {
-            if !self.privileges.is_operator {
-                self.cloud.dns.check_dns01(self.project, host).await?;
-            }
-            self.cloud.set_acme_challenge(host, "", false).await?;
-        }
-        Ok(())
-    }
-
     /// Returns `record` with the ACME request from `spec`, or `None` if `spec` has none. Until the
     /// certificate is issued, listeners serve the previous one or a placeholder.
     pub(super) async fn apply_acme_spec(
@@ -174,7 +159,7 @@ impl Transaction<'_, '_> {
         record: &CertificateRecord,
     ) -> Result<Option<CertificateRecord>, EditError> {
         let Some(requested) = &spec.acme else { return Ok(None) };
-        if !self.is_acme_enabled {
+        if !self.is_acme_enabled && self.editor.acme_ca().await?.is_none() {
             return Err(EditError::AcmeDisabled);
         }
         let reject = |accepted: &str| Err(InvalidField::new(FIELD, "a list of hosts", accepted).into());
@@ -194,14 +179,21 @@ impl Transaction<'_, '_> {
             return reject("no value for a CA bundle or CRL");
         }
         let hosts = spec::hosts(&requested.dns_names)?;
+        let (challenge, dns_alias) = spec::challenge(requested, &hosts)?;
+        if challenge.is_some() {
+            Box::pin(self.editor.applications_gate.require("choosing an ACME challenge")).await?;
+        }
         let previous = record.acme.clone().unwrap_or_default();
         let mut acme = previous.requested(hosts, unix_ms());
+        acme.challenge = challenge;
+        acme.dns_alias = dns_alias;
+        acme.is_by_operator = self.privileges.is_operator;
         acme.is_restricted = acme.uses_dns() && !self.privileges.is_operator;
         self.name_users.push((Kind::Certificate, id));
         self.orders.push(acme.hosts.clone());
         Box::pin(self.charge_order()).await?;
         if acme.uses_dns() {
-            Box::pin(self.ensure_zones_editable(&acme.hosts)).await?;
+            Box::pin(self.editor.authorize_dns01(self.project, &acme)).await?;
         }
         if !record.chain.is_empty() && !acme.is_placeholder {
             return Ok(Some(CertificateRecord { acme: Some(acme), ..record.clone() }));

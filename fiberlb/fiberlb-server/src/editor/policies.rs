@@ -48,7 +48,7 @@ impl Change for CreatePolicy<'_> {
             return Err(too_many(policies.len() + 1));
         }
         let index = insert_policy(policies, self.spec.position, usize::MAX, policy.clone())?;
-        transaction.store_policies(self.listener, (version, &previous), listener)?;
+        transaction.store_handling(self.listener, (version, &previous), listener)?;
         Ok((index, policy))
     }
 }
@@ -76,7 +76,7 @@ impl Change for UpdatePolicy<'_> {
         let policy =
             transaction.build_policy(previous.balancer, self.spec, Some(policies.remove(index))).await?;
         let index = insert_policy(policies, self.spec.position, index, policy.clone())?;
-        transaction.store_policies(self.listener, (version, &previous), listener)?;
+        transaction.store_handling(self.listener, (version, &previous), listener)?;
         Ok((index, policy))
     }
 }
@@ -101,7 +101,7 @@ impl Change for DeletePolicy<'_> {
         let policies = &mut listener.handling.policies;
         let index = find_policy(policies, self.policy)?;
         policies.remove(index);
-        transaction.store_policies(self.listener, (version, &previous), listener)
+        transaction.store_handling(self.listener, (version, &previous), listener)
     }
 }
 
@@ -140,8 +140,8 @@ fn insert_policy(
 }
 
 /// Limits the number of distinct pools, because a listener's pool references are deleted in one commit.
-fn ensure_pools_fit(policies: &[PolicyRecord]) -> Result<(), InvalidField> {
-    match policies.iter().flat_map(PolicyRecord::pools).collect::<BTreeSet<_>>().len() {
+fn ensure_pools_fit(pools: impl Iterator<Item = Uuid>) -> Result<(), InvalidField> {
+    match pools.collect::<BTreeSet<_>>().len() {
         ..=POLICIES_MAX => Ok(()),
         count => Err(InvalidField::new(
             "policies",
@@ -172,7 +172,7 @@ impl Transaction<'_, '_> {
                 policy.and_then(|policy| insert_policy(&mut policies, spec.position, usize::MAX, policy));
             policy.map_err(|error| error.within("policies", index))?;
         }
-        ensure_pools_fit(&policies)?;
+        ensure_pools_fit(policies.iter().flat_map(PolicyRecord::pools))?;
         Ok(policies)
     }
 
@@ -185,7 +185,7 @@ impl Transaction<'_, '_> {
     ) -> Result<PolicyRecord, EditError> {
         let mut pools: Vec<WeightedPoolRecord> = Vec::new();
         for (name, weight) in spec::weights(spec)? {
-            let pool = self.resolve_policy_pool(balancer, name).await?;
+            let pool = self.resolve_http_pool(balancer, "redirect_pool", name).await?;
             if pools.iter().any(|share| share.pool == pool) {
                 return Err(InvalidField::new("weighted_pools", spec::quoted(name), "each pool once").into());
             }
@@ -221,9 +221,14 @@ impl Transaction<'_, '_> {
         Ok(pools)
     }
 
-    /// Resolves a policy's pool, which this transaction may have created. The commit fails if an existing
-    /// pool changes.
-    async fn resolve_policy_pool(&mut self, balancer: Uuid, name_or_id: &str) -> Result<Uuid, EditError> {
+    /// Resolves the pool of a policy or an access rule, which this transaction may have created. The commit
+    /// fails if an existing pool changes.
+    pub(super) async fn resolve_http_pool(
+        &mut self,
+        balancer: Uuid,
+        field: &str,
+        name_or_id: &str,
+    ) -> Result<Uuid, EditError> {
         let id = match name_or_id.parse() {
             Ok(id) => id,
             Err(_name) => match self.pools_named(name_or_id).await?[..] {
@@ -234,19 +239,19 @@ impl Transaction<'_, '_> {
         };
         let key = keys::object(Kind::Pool, self.project, id);
         if !self.records.writes(&key) && !self.records.has_version_check(&key) {
-            require_pool(self, balancer, "redirect_pool", id, ListenerProtocol::Http).await?;
+            require_pool(self, balancer, field, id, ListenerProtocol::Http).await?;
         }
         Ok(id)
     }
 
-    /// Stores a listener whose policies have changed.
-    fn store_policies(
+    /// Stores a listener whose policies or access rules have changed.
+    pub(super) fn store_handling(
         &mut self,
         id: Uuid,
         (version, previous): (Version, &ListenerRecord),
         listener: ListenerRecord,
     ) -> Result<(), EditError> {
-        ensure_pools_fit(&listener.handling.policies)?;
+        ensure_pools_fit(listener.handling.pools())?;
         self.track_listener(id, Some(previous), &listener);
         self.update_pool_refs(id, &previous.pools(), &listener.pools())?;
         let listener = ListenerRecord { stamp: self.restamp(&previous.stamp), ..listener };

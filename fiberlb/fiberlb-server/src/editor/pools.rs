@@ -72,6 +72,7 @@ impl Change for UpdatePool<'_> {
             transaction.sync_guests(self.id, &record.groups).await?;
         }
         transaction.change_hosts(self.spec, &mut record.hosts)?;
+        Box::pin(transaction.update_hosts(self.id, &self.spec.update_hosts, &mut record.hosts)).await?;
         Box::pin(transaction.apply_hosts(self.id, &record, &previous.hosts)).await?;
         transaction.rename(Kind::Pool, self.id, &previous.name, &record.name).await?;
         transaction.records.replace(

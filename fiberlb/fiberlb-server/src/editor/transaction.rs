@@ -249,6 +249,7 @@ impl<'a, 's> Transaction<'a, 's> {
         .await?;
         self.change_groups(spec, &mut record.groups).await?;
         self.change_hosts(spec, &mut record.hosts)?;
+        Box::pin(self.update_hosts(id, &spec.update_hosts, &mut record.hosts)).await?;
         self.usage.allocate(Kind::Pool, 1)?;
         self.rename(Kind::Pool, id, "", &record.name).await?;
         self.records.create(keys::object(Kind::Pool, self.project, id), &record)?;

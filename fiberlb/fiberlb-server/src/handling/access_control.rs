@@ -154,7 +154,7 @@ impl Drop for ClientPermit {
 
 /// Returns the address under which a client is counted. IPv6 clients are grouped by /64, because one client
 /// controls the whole prefix.
-fn client_key(client: IpAddr) -> IpAddr {
+pub(super) fn client_key(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX))),
         address => address,

@@ -1,5 +1,7 @@
 //! Responses that the proxy generates itself.
 
+use std::borrow::Cow;
+
 /// A response that is sent to the client without contacting a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LocalResponse {
@@ -7,7 +9,7 @@ pub(crate) struct LocalResponse {
     reason: &'static str,
     /// One extra header line including its CRLF, or empty.
     header: String,
-    text: &'static str,
+    text: Cow<'static, str>,
 }
 
 impl LocalResponse {
@@ -20,7 +22,31 @@ impl LocalResponse {
             308 => "Permanent Redirect",
             _ => "Found",
         };
-        Self { status, reason, header: format!("Location: {url}\r\n"), text: "" }
+        Self { status, reason, header: format!("Location: {url}\r\n"), text: "".into() }
+    }
+
+    pub(super) fn ok(text: String) -> Self {
+        Self {
+            status: 200,
+            reason: "OK",
+            header: "Cache-Control: no-store\r\n".to_owned(),
+            text: text.into(),
+        }
+    }
+
+    /// Asks for basic auth credentials.
+    pub(super) fn unauthorized(realm: &str) -> Self {
+        Self {
+            status: 401,
+            reason: "Unauthorized",
+            header: format!("WWW-Authenticate: Basic realm=\"{realm}\", charset=\"UTF-8\"\r\n"),
+            text: "A user name and password are required.\n".into(),
+        }
+    }
+
+    /// The client's password could not be verified in time.
+    pub(crate) fn too_many_logins() -> Self {
+        Self { text: "There are too many login attempts.\n".into(), ..Self::too_many_requests() }
     }
 
     pub(crate) fn forbidden() -> Self {
@@ -28,7 +54,7 @@ impl LocalResponse {
             status: 403,
             reason: "Forbidden",
             header: String::new(),
-            text: "The request is not allowed.\n",
+            text: "The request is not allowed.\n".into(),
         }
     }
 
@@ -40,17 +66,17 @@ impl LocalResponse {
             status: 429,
             reason: "Too Many Requests",
             header,
-            text: "There are too many requests from your address.\n",
+            text: "There are too many requests from your address.\n".into(),
         }
     }
 
-    /// The request has no host, but the redirect URL needs one.
-    pub(super) fn without_host() -> Self {
+    /// The request has no host, but a redirect URL or an auth server needs one.
+    pub(crate) fn without_host() -> Self {
         Self {
             status: 400,
             reason: "Bad Request",
             header: String::new(),
-            text: "The request names no host.\n",
+            text: "The request names no host.\n".into(),
         }
     }
 
@@ -59,7 +85,7 @@ impl LocalResponse {
             status: 421,
             reason: "Misdirected Request",
             header: String::new(),
-            text: "This host name is not served on this connection.\n",
+            text: "This host name is not served on this connection.\n".into(),
         }
     }
 
@@ -68,13 +94,13 @@ impl LocalResponse {
             status: 400,
             reason: "Bad Request",
             header: String::new(),
-            text: "The path contains a disguised \"..\" segment.\n",
+            text: "The path contains a disguised \"..\" segment.\n".into(),
         }
     }
 
     /// Returns the body text, or the reason phrase if the body is empty.
-    pub(crate) fn message(&self) -> &'static str {
-        if self.text.is_empty() { self.reason } else { self.text }
+    pub(crate) fn message(&self) -> &str {
+        if self.text.is_empty() { self.reason } else { &self.text }
     }
 
     /// Serializes the response as HTTP/1.1.
@@ -83,7 +109,7 @@ impl LocalResponse {
         let content_type = if text.is_empty() { "" } else { "Content-Type: text/plain\r\n" };
         let connection = if keep_alive { "" } else { "Connection: close\r\n" };
         let length = text.len();
-        let body = if is_head { "" } else { *text };
+        let body = if is_head { "" } else { text.as_ref() };
         format!(
             "HTTP/1.1 {status} {reason}\r\n{header}{content_type}Content-Length: {length}\r\n{connection}\r\n{body}"
         )

@@ -11,7 +11,8 @@ use crate::metadata::handling::{
     ActionRecord, Comparison, HandlingRecord, PartRecord, PolicyRecord, RuleRecord,
 };
 
-/// True if the listener routes by path or strips a prefix. Other listeners forward the path unchanged.
+/// True if the listener routes or controls access by path, or strips a prefix. Other listeners forward the
+/// path unchanged.
 pub(super) fn is_needed(listener: &HandlingRecord) -> bool {
     let reads_path = |rule: &RuleRecord| {
         let matches_all = rule.comparison == Comparison::StartsWith && rule.value == "/";
@@ -23,6 +24,7 @@ pub(super) fn is_needed(listener: &HandlingRecord) -> bool {
         _ => policy.rules.iter().any(reads_path),
     };
     !listener.rewrite.strip_path_prefix.is_empty()
+        || listener.access_rules.iter().any(super::access_rules::reads_path)
         || listener.policies.iter().filter(|policy| policy.is_enabled).any(depends_on_path)
 }
 

@@ -194,13 +194,10 @@ fn rank(action: &ActionRecord) -> u8 {
 
 /// Redirects to `url` with `path` appended, substituting the host placeholder.
 fn redirect(status: u16, url: &str, path: &str, host: &str) -> LocalResponse {
-    match url.split_once(HOST_PLACEHOLDER) {
-        Some(_) if host.is_empty() => LocalResponse::without_host(),
-        Some((before, after)) => {
-            LocalResponse::redirect(status, &format!("{before}{}{after}{path}", host_name(host)))
-        }
-        None => LocalResponse::redirect(status, &format!("{url}{path}")),
+    if host.is_empty() && url.contains(HOST_PLACEHOLDER) {
+        return LocalResponse::without_host();
     }
+    LocalResponse::redirect(status, &(url.replace(HOST_PLACEHOLDER, host_name(host)) + path))
 }
 
 #[cfg(test)]

@@ -20,6 +20,18 @@ pub(crate) struct AcmeRecord {
     /// A project member requested DNS-01, so each order checks that the project still controls the zones.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_restricted: bool,
+    /// An operator requested the certificate, so a fallback to DNS-01 may use any zone.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_by_operator: bool,
+    /// The requested challenge type. `None`: any that is possible.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) challenge: Option<Challenge>,
+    /// The domain that gets the DNS-01 records of all hosts. Empty: each host gets its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) dns_alias: String,
+    /// The challenge type of the last successful order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) solved_by: Option<Challenge>,
     /// True while the certificate is self-signed because the CA has not issued one yet.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_placeholder: bool,
@@ -42,10 +54,39 @@ pub(crate) struct AcmeRecord {
     pub(crate) order: Option<OrderRecord>,
 }
 
+/// How a CA validates a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Challenge {
+    TlsAlpn,
+    Http,
+    Dns,
+}
+
+impl Challenge {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::TlsAlpn => "TLS-ALPN-01",
+            Self::Http => "HTTP-01",
+            Self::Dns => "DNS-01",
+        }
+    }
+}
+
 impl AcmeRecord {
-    /// Whether the hosts are validated by DNS-01, as wildcards must be.
+    /// Whether the hosts must be validated by DNS-01.
     pub(crate) fn uses_dns(&self) -> bool {
-        self.hosts.iter().any(|host| host.starts_with('*'))
+        self.challenge == Some(Challenge::Dns) || self.hosts.iter().any(|host| host.starts_with('*'))
+    }
+
+    /// The domain whose `_acme-challenge` record validates `host`.
+    pub(crate) fn dns_domain<'a>(&'a self, host: &'a str) -> &'a str {
+        if self.dns_alias.is_empty() { host } else { &self.dns_alias }
+    }
+
+    /// The domains that get DNS-01 records.
+    pub(crate) fn dns_domains(&self) -> BTreeSet<&str> {
+        self.hosts.iter().map(|host| self.dns_domain(host)).collect()
     }
 }
 
@@ -74,6 +115,27 @@ pub(crate) struct OrderRecord {
     /// Domains and values of the DNS-01 records that may have been published.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) dns_challenges: BTreeSet<(String, String)>,
+    /// The HTTP-01 response for each host: the token, a dot and the account key's thumbprint (RFC 8555 §8.3).
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) http_answers: BTreeMap<String, String>,
+    /// `None` if an earlier release placed the order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) challenge: Option<Challenge>,
+}
+
+/// The CA that an operator has chosen through the API.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct AcmeCaRecord {
+    pub(crate) directory: String,
+    pub(crate) contact: Option<String>,
+    /// Root certificates in PEM. Empty: the system's trust store.
+    pub(crate) roots: String,
+}
+
+impl Entity for AcmeCaRecord {
+    const KIND: &'static str = "AcmeCa";
+    const SCHEMA: u32 = 1;
 }
 
 /// A project's ACME account keys. Each project has its own account at each CA.
@@ -111,7 +173,9 @@ mod tests {
                 listeners: [Uuid::nil()].into(),
                 answers: [("a.example".to_owned(), "x".to_owned())].into(),
                 dns_challenges: BTreeSet::new(),
+                ..OrderRecord::default()
             }),
+            ..AcmeRecord::default()
         };
         let json = r#"{"hosts":["a.example"],"is_placeholder":true,"due_unix_ms":1,"barred_until_unix_ms":2,"failures":3,"failure":"no","claim":{"by":"00000000-0000-0000-0000-000000000000","until_unix_ms":4},"order":{"directory":"https://ca.example/d","url":"https://ca.example/o/1","sealed_key":"k","listeners":["00000000-0000-0000-0000-000000000000"],"answers":{"a.example":"x"}}}"#;
         assert_eq!(serde_json::to_string(&record).unwrap(), json);

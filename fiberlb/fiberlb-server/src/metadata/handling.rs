@@ -4,12 +4,13 @@ use photon_records::Annotations;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::records::Stamp;
+use super::{access::AccessRuleRecord, records::Stamp};
 use crate::cidr::Cidr;
 
 /// A listener's access control, routing and header settings. Default values are not serialized.
+/// [`super::access`] completes the encoding.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")]
 pub(crate) struct HandlingRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) passed: PassthroughHeaders,
@@ -42,6 +43,22 @@ pub(crate) struct HandlingRecord {
     pub(crate) replaces_forwarded: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) trusted_proxies: Vec<Cidr>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) access_rules: Vec<AccessRuleRecord>,
+    /// The limit on a request's body. 0 means unlimited.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) body_bytes_max: u64,
+    /// `None`: the default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) tunnel_timeout_ms: Option<u64>,
+}
+
+impl HandlingRecord {
+    /// The pools that policies route to and that access rules ask. May contain duplicates.
+    pub(crate) fn pools(&self) -> impl Iterator<Item = Uuid> {
+        let auth_pools = self.access_rules.iter().filter_map(AccessRuleRecord::auth_pool);
+        self.policies.iter().flat_map(PolicyRecord::pools).chain(auth_pools)
+    }
 }
 
 /// Changes to forwarded requests and their responses.

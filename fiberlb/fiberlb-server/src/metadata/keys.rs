@@ -20,6 +20,7 @@
 //! /fiberlb/addresses/<pool>/<address>                  the allocation of a pool address
 //! /fiberlb/aliases/<address>                           the reserved alias of a load balancer in a subnet
 //! /fiberlb/acme-accounts/<project>                     a project's ACME account keys
+//! /fiberlb/acme/ca                                     the ACME CA that an operator has chosen
 //! /fiberlb/projects/<id>                               a project's usage and quotas
 //! /fiberlb/machines/<name>                             a node's status report
 //! /fiberlb/stats/<shard>/<node>                        a node's traffic counters for one shard of listeners
@@ -34,6 +35,8 @@ pub(crate) const NODES: &str = "/fiberlb/machines/";
 pub(crate) const HOST_NAMES: &str = "/fiberlb/host-names";
 pub(crate) const DOMAIN_GRANTS: &str = "/fiberlb/domain-grants";
 pub(crate) const BLOCKED_MEMBERS: &str = "/fiberlb/blocked-members/";
+pub(crate) const ACME_SETTINGS: &str = "/fiberlb/acme/";
+pub(crate) const ACME_CA: &str = "/fiberlb/acme/ca";
 pub(crate) const BUDGETS: &str = "/fiberlb/budgets/";
 pub(crate) const STATS: &str = "/fiberlb/stats/";
 pub(crate) const ADDRESS_POOLS: &str = "/fiberlb/address-pools";

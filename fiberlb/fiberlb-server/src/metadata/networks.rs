@@ -5,6 +5,8 @@ use std::{net::IpAddr, num::NonZeroU32};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::records::MemberRecord;
+
 /// A load balancer's address in a subnet. The load balancer's own `address` is then the alias at which nodes
 /// listen for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,4 +44,7 @@ pub(crate) struct HostRecord {
     /// It was not added by an operator, so the project's limits apply to every address that it ever resolves
     /// to.
     pub(crate) is_restricted: bool,
+    /// The settings for new addresses while the name has no member to copy them from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) template: Option<Box<MemberRecord>>,
 }

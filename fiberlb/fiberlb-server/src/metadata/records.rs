@@ -14,11 +14,13 @@ use uuid::Uuid;
 pub(crate) use super::protocols::{KernelPath, ListenerProtocol, PoolProtocol};
 use super::{
     acme::AcmeRecord,
-    handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_default},
+    handling::{HandlingRecord, PersistenceRecord, is_default},
     networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
 };
 use crate::{cidr::Cidr, proxy_protocol::ProxyVersion};
+
+const TUNNEL_TIMEOUT_MS: u64 = 3_600_000;
 
 /// A load balancer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,9 +85,14 @@ pub(crate) struct ListenerRecord {
 }
 
 impl ListenerRecord {
-    /// Returns the default pool and all pools that policies route to.
+    /// Returns the default pool and all pools that policies and access rules use.
     pub(crate) fn pools(&self) -> BTreeSet<Uuid> {
-        self.pool.into_iter().chain(self.handling.policies.iter().flat_map(PolicyRecord::pools)).collect()
+        self.pool.into_iter().chain(self.handling.pools()).collect()
+    }
+
+    /// How long a WebSocket or an event stream may be silent.
+    pub(crate) fn tunnel_timeout_ms(&self) -> u64 {
+        self.handling.tunnel_timeout_ms.unwrap_or_else(|| self.member_data_timeout_ms.max(TUNNEL_TIMEOUT_MS))
     }
 }
 
@@ -204,7 +211,7 @@ pub(crate) enum CheckRecord {
         path: String,
         /// The expected statuses, in the syntax of [`Codes`](crate::codes::Codes).
         codes: String,
-        /// The Host header. `None` means the member's address.
+        /// The Host header. `None` means the member's host name or address.
         host: Option<String>,
     },
     /// Sends an HTTP request over TLS.

@@ -71,6 +71,7 @@ pub(super) fn members(pool: Uuid, unread: &UnreadableRecords) -> Vec<Arc<Member<
         let target = Target {
             address,
             check_address: address,
+            host: None,
             interface: None,
             is_http2: false,
             proxy: None,

@@ -28,6 +28,8 @@ pub(crate) struct HostRouter {
     wildcards: HashMap<String, Uuid>,
     /// The listeners that answer pending TLS-ALPN-01 challenges, also for names that no listener has yet.
     challenges: HashMap<String, Uuid>,
+    /// The same for HTTP-01.
+    http_challenges: HashMap<String, Uuid>,
     default: Option<Uuid>,
     filter: Option<OwnerFilter>,
     /// Whether a connection's first bytes must be read to choose its listener.
@@ -61,6 +63,11 @@ impl HostRouter {
     /// The listener for a CA's validation request.
     pub(crate) fn select_challenge(&self, host: &str) -> Option<Uuid> {
         self.challenges.get(host).copied().or_else(|| self.select(host))
+    }
+
+    /// The listener that answers a pending HTTP-01 challenge for a `Host` header.
+    pub(crate) fn select_http_challenge(&self, host: &str) -> Option<Uuid> {
+        self.http_challenges.get(host_name(host)).copied()
     }
 }
 
@@ -105,7 +112,14 @@ impl Plan {
                     None => insert(&mut router.exact, name, name),
                 }
             }
-            let Some(tls) = &listener.tls else { continue };
+            let Some(tls) = &listener.tls else {
+                for host in listener.handling.challenges.iter().flat_map(|challenges| challenges.hosts()) {
+                    if self.host_names.conflict(&listener.tenant.project, host).is_none() {
+                        router.http_challenges.insert(host.clone(), listener.id);
+                    }
+                }
+                continue;
+            };
             // Any HTTPS listener of the project can answer, but the CA may not pass the access rules of each.
             let is_open = !tls.requests_client_certificate() && listener.handling.access.is_none();
             for host in tls.challenged_hosts() {

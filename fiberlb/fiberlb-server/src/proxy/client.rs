@@ -3,6 +3,7 @@
 mod close;
 mod connection_auth;
 mod hosts;
+mod login;
 mod routing;
 mod streams;
 mod tls;
@@ -28,7 +29,7 @@ use tokio::{
 use uuid::Uuid;
 
 use self::connection_auth::ConnectionAuth;
-use self::routing::LocalReply;
+use self::{login::PendingLogins, routing::LocalReply};
 use super::{
     WorkerContext,
     connection_limit::ConnectionPermit,
@@ -42,7 +43,7 @@ use super::{
 };
 use crate::{
     access_log::Recorder,
-    handling::{ClientPermit, HeadEdits, Identity, LocalResponse},
+    handling::{ClientPermit, Grant, HeadEdits, Identity},
     metadata::{
         handling::{PassthroughHeaders, RewriteRecord},
         tls::CertificateHeader,
@@ -102,6 +103,9 @@ struct PendingRequest {
     rewrite: Option<Arc<RewriteRecord>>,
     /// Set if the proxy responds itself instead of forwarding the request.
     local_reply: Option<Box<LocalReply>>,
+    /// The logins that the request must pass before a member is selected.
+    logins: Option<Box<PendingLogins>>,
+    grant: Option<Box<Grant>>,
     session: Session,
     summary: RequestSummary,
     is_head: bool,
@@ -225,7 +229,7 @@ impl Client {
                 Ok(Some(request)) if self.guard.frontend().serves(request.host) => {
                     self.start_request(&request)
                 }
-                Ok(Some(request)) => match self.frontend_for(request.host) {
+                Ok(Some(request)) => match self.frontend_for(&request) {
                     Some(frontend) => {
                         self.move_to(&frontend).map_err(|failure| self.fail_request(None, &failure))?;
                         self.guard.register_waker().await;
@@ -268,57 +272,15 @@ impl Client {
         }
     }
 
-    /// Responds with 421. The request may be for another project, so it stays out of the access log.
-    fn misdirected(&self, request: &Request<'_>) -> Result<PendingRequest, Failure> {
-        let upload = Upload::new(request, self.transport.input.bytes()).map_err(Failure::bad_request)?;
-        let reply = LocalReply::new(LocalResponse::misdirected(), upload, request);
-        Ok(PendingRequest {
-            local_reply: Some(Box::new(reply)),
-            ..PendingRequest::new(self.guard.frontend().route(), request)
-        })
-    }
-
-    /// Routes a request and selects a member. Sends the request if a pooled connection is available.
-    fn start_request(&self, request: &Request<'_>) -> Result<PendingRequest, Failure> {
-        let buffer = self.transport.input.bytes();
-        let mut upload = Upload::new(request, buffer).map_err(Failure::bad_request)?;
-        let route = self.guard.frontend().route();
-        route.counters.requests.add(1);
-        let client = route.listener.handling.client(self.address, request);
-        self.log.begin(&route, client, Some(request));
-        let (route, rewrite) = match self.route_request(request, client.ip(), &route) {
-            Ok(routing) => routing,
-            Err(response) => {
-                let local_reply = Some(Box::new(LocalReply::new(response, upload, request)));
-                return Ok(PendingRequest { local_reply, ..PendingRequest::new(route, request) });
-            }
-        };
-        route.retries.deposit();
-        let session = route.session(self.address, request.headers());
-        self.login.observe(request);
-        let mut pinned_session = session;
-        pinned_session.member = self.login.member().or(session.member);
-        let selected_member = route.select_member(self.address, pinned_session, &[]);
-        let mut pending = PendingRequest { session, rewrite, ..PendingRequest::new(route, request) };
-        let Some(member) = selected_member else { return Ok(pending) };
-        self.log.set_member(member.target.address);
-        let take_pooled = || self.worker.take_pooled(&member, self.address, pending.is_idempotent);
-        if let Some(mut transport) = self.login.take(&member).or_else(take_pooled)
-            && upload
-                .send_head(request, buffer, &self.forwarded, &self.head_edits(&pending), &mut transport)
-                .is_ok()
-        {
-            pending.upstream = Some(pending.new_attempt(member, transport, upload, true));
-        } else {
-            pending.next_member = Some(member);
-        }
-        Ok(pending)
-    }
-
     /// Serves a request, retrying on other members where allowed.
     async fn serve(&mut self, mut pending: PendingRequest) -> Next {
         if let Some(local_reply) = pending.local_reply.take() {
             return self.send_local_reply(&pending, *local_reply);
+        }
+        if let Some(logins) = pending.logins.take()
+            && let Err(next) = Box::pin(self.log_in(&mut pending, logins)).await
+        {
+            return next;
         }
         loop {
             let mut upstream = match self.send(&mut pending).await {
@@ -334,6 +296,7 @@ impl Client {
                 frontend: self.guard.frontend(),
                 route: &pending.route,
                 rewrite: pending.rewrite.as_deref(),
+                set_cookies: pending.grant.as_ref().map_or("", |grant| &grant.set_cookies),
                 log: &self.log,
                 session: pending.session,
                 pool_member: &upstream.member,
@@ -402,10 +365,7 @@ impl Client {
         });
         let mut transport = connected.await?;
         let buffer = self.transport.input.bytes();
-        // The head has been parsed once, so it is complete.
-        let request =
-            Request::read(buffer, 0).map_err(Failure::InvalidRequest)?.ok_or(Failure::ClientTimeout)?;
-        let mut upload = Upload::new(&request, buffer).map_err(Failure::bad_request)?;
+        let (request, mut upload) = self.buffered_request(&pending.route)?;
         upload
             .send_head(&request, buffer, &self.forwarded, &self.head_edits(pending), &mut transport)
             .map_err(Failure::from_connect_error)?;
@@ -483,6 +443,7 @@ impl Client {
         HeadEdits {
             handling: &pending.route.listener.handling,
             rewrite: pending.rewrite.as_deref(),
+            grant: pending.grant.as_deref(),
             peer: self.address,
             is_tls: self.tls_audience.is_some(),
             port: self.guard.frontend().port,
@@ -538,6 +499,8 @@ impl PendingRequest {
         Self {
             route,
             local_reply: None,
+            logins: None,
+            grant: None,
             rewrite: None,
             session: Session::default(),
             summary: request.summary(),

@@ -43,6 +43,8 @@ pub(super) struct Exchange<'a> {
     pub(super) frontend: &'a Frontend,
     pub(super) route: &'a Route,
     pub(super) rewrite: Option<&'a RewriteRecord>,
+    /// Header lines from auth servers for the response.
+    pub(super) set_cookies: &'a str,
     pub(super) log: &'a Recorder,
     pub(super) session: Session,
     /// The pool member at the other end of `member`.
@@ -272,7 +274,7 @@ impl Exchange<'_> {
             return Poll::Ready(Err(Failure::ClientGone(io::ErrorKind::UnexpectedEof.into())));
         }
         *self.expects_continue = false;
-        Poll::Ready(self.upload.parse_body(&self.client.input).map_err(Failure::bad_request))
+        Poll::Ready(self.upload.parse_body(&self.client.input))
     }
 
     /// Forwards the response.
@@ -348,7 +350,9 @@ impl Exchange<'_> {
         }
         let mut extra_headers = match is_interim {
             true => String::new(),
-            false => self.route.response_headers(self.session, self.pool_member.id, &response),
+            false => {
+                self.route.response_headers(self.session, self.pool_member.id, &response) + self.set_cookies
+            }
         };
         if let Some(rewrite) = self.rewrite {
             rewrite.response_head(&mut response, &mut extra_headers);
@@ -447,8 +451,11 @@ impl Exchange<'_> {
             Side::Client,
             rate_deadline.map_or(client_deadline, |rate_deadline| rate_deadline.min(client_deadline)),
         );
-        let member_timeout =
-            if self.download.has_started { listener.member_data_timeout } else { self.response_timeout };
+        let member_timeout = match self.download.has_started {
+            true if self.download.is_event_stream => listener.tunnel_timeout,
+            true => listener.member_data_timeout,
+            false => self.response_timeout,
+        };
         let member = (Side::Member, last_progress_at + member_timeout);
         // The member need not respond before it has the whole request.
         let waits_for_body = self.waits.upload == Some(Side::Client);

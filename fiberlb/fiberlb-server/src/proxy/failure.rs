@@ -35,11 +35,15 @@ pub(crate) enum Failure {
     ProjectBudget,
     #[error("the listener has reached its connection limit")]
     ConnectionLimit,
+    #[error("the request body exceeds the listener's limit")]
+    BodyTooLarge,
+    #[error("no auth server responded")]
+    AuthUnavailable,
 }
 
 impl Failure {
     /// The metric label of each variant, in the order of [`index`](Self::index).
-    pub(crate) const NAMES: [&str; 14] = [
+    pub(crate) const NAMES: [&str; 16] = [
         "request_refused",
         "client_timeout",
         "client_gone",
@@ -54,6 +58,8 @@ impl Failure {
         "proxy_header",
         "project_budget",
         "connection_limit",
+        "client_body_too_large",
+        "auth_unavailable",
     ];
 
     pub(crate) fn index(&self) -> usize {
@@ -72,6 +78,8 @@ impl Failure {
             Self::ProxyHeader(_) => 11,
             Self::ProjectBudget => 12,
             Self::ConnectionLimit => 13,
+            Self::BodyTooLarge => 14,
+            Self::AuthUnavailable => 15,
         }
     }
 
@@ -128,6 +136,8 @@ impl Failure {
         Some(match self {
             Self::InvalidRequest(error) => error.reply,
             Self::ClientTimeout => Reply::RequestTimeout,
+            Self::BodyTooLarge => Reply::ContentTooLarge,
+            Self::AuthUnavailable => Reply::Unavailable,
             Self::ClientGone(_) | Self::Handshake(_) | Self::ProxyHeader(_) => return None,
             Self::NoMember | Self::ResourceExhausted(_) | Self::ProjectBudget | Self::ConnectionLimit => {
                 Reply::Unavailable

@@ -14,7 +14,7 @@ use super::{
     ConnectionGuard, WorkerContext, check_access, connection_limit::ConnectionPermit,
     handshakes::HANDSHAKE_TIMEOUT, serve_connection, timer::Timer,
 };
-use crate::{plan::HTTP_PORT, proxy_protocol, tls::is_acme_validation};
+use crate::{handling::CHALLENGE_PATH, plan::HTTP_PORT, proxy_protocol, tls::is_acme_validation};
 
 /// How long a TCP listener waits for a client whose protocol lets the server speak first.
 const SERVER_FIRST_DELAY: Duration = Duration::from_secs(3);
@@ -33,6 +33,7 @@ enum DetectedProtocol {
     },
     Http {
         host: String,
+        is_challenge: bool,
     },
     /// Any other protocol, including HTTP/2 without TLS, whose streams are routed one by one.
     Other,
@@ -76,11 +77,14 @@ fn select_listener(
     let listener = match protocol {
         DetectedProtocol::Tls { host, is_challenge: true } => router.select_challenge(host)?,
         DetectedProtocol::Tls { host, .. } => router.select(host)?,
-        DetectedProtocol::Http { host } => match router.select(host) {
-            Some(listener) => listener,
-            // An HTTP listener responds with 421.
-            None => return (!is_tcp).then_some(default_guard),
-        },
+        DetectedProtocol::Http { host, is_challenge } => {
+            let responder = is_challenge.then(|| router.select_http_challenge(host)).flatten();
+            match responder.or_else(|| router.select(host)) {
+                Some(listener) => listener,
+                // An HTTP listener responds with 421.
+                None => return (!is_tcp).then_some(default_guard),
+            }
+        }
         // It may still be a request for a site, and a TCP listener would pass that on unchecked.
         DetectedProtocol::Other if is_tcp && router.has_plaintext_sites => return None,
         DetectedProtocol::Other => return Some(default_guard),
@@ -139,7 +143,10 @@ fn parse(bytes: &[u8]) -> Option<DetectedProtocol> {
         return parse_client_hello(bytes);
     }
     match Request::read(bytes, 0) {
-        Ok(request) => Some(DetectedProtocol::Http { host: request?.host.to_owned() }),
+        Ok(request) => request.map(|request| DetectedProtocol::Http {
+            host: request.host.to_owned(),
+            is_challenge: request.target.starts_with(CHALLENGE_PATH),
+        }),
         Err(_malformed) => Some(DetectedProtocol::Other),
     }
 }
@@ -196,7 +203,7 @@ mod tests {
             let request = format!("{header}PROPFIND / HTTP/1.1\r\nHost: a.example\r\n\r\n");
             assert_parsed_only_when_complete(
                 request.as_bytes(),
-                DetectedProtocol::Http { host: "a.example".to_owned() },
+                DetectedProtocol::Http { host: "a.example".to_owned(), is_challenge: false },
             );
         }
         assert_eq!(parse(b"SSH-2.0-OpenSSH_9.2\r\n"), Some(DetectedProtocol::Other));

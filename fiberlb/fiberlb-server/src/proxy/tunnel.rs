@@ -22,7 +22,7 @@ pub(super) async fn run(
     route: &Route,
     timer: &mut Timer,
 ) {
-    let idle_timeout = route.listener.client_data_timeout.min(route.listener.member_data_timeout);
+    let idle_timeout = route.listener.tunnel_timeout;
     let mut is_upload_done = false;
     let mut is_download_done = false;
     let mut deadline = Instant::now() + idle_timeout;

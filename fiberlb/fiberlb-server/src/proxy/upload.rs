@@ -3,12 +3,12 @@
 //! Forwarded data stays in the client's buffer until the buffer is full or a response starts, so that the
 //! request can be replayed to another member.
 
-use std::io;
+use std::{io, sync::Arc};
 
-use fiberlb_http::{Body, Fault, Forwarded, Framing, Request, Slices};
+use fiberlb_http::{Body, Fault, Forwarded, Framing, Part, Request, Slices};
 
-use super::{buffer::Buffer, transport::Transport};
-use crate::handling::HeadEdits;
+use super::{Failure, buffer::Buffer, transport::Transport};
+use crate::handling::{AccessRules, Handling, HeadEdits};
 
 #[derive(Debug)]
 pub(super) struct Upload {
@@ -23,22 +23,68 @@ pub(super) struct Upload {
     is_replayable: bool,
     /// The member has stopped reading the request.
     is_declined: bool,
+    filter: Option<Box<ChunkFilter>>,
+}
+
+/// The restrictions on a body whose size and trailers are not known in advance.
+#[derive(Debug)]
+struct ChunkFilter {
+    remaining_bytes: u64,
+    rules: Option<Arc<AccessRules>>,
+}
+
+impl ChunkFilter {
+    /// Like [`Body::take`], but fails at the size limit and at a trailer that could forge an identity.
+    fn take(&mut self, body: &mut Body, input: &[u8]) -> Result<usize, Failure> {
+        let mut consumed = 0;
+        while let Some((part, bytes)) = body.take_part(&input[consumed..]).map_err(Failure::bad_request)? {
+            if part == Part::Data {
+                let remaining_bytes = self.remaining_bytes.checked_sub(bytes as u64);
+                self.remaining_bytes = remaining_bytes.ok_or(Failure::BodyTooLarge)?;
+            } else if let Some(rules) = self.rules.as_ref().filter(|_| part == Part::Trailers) {
+                let mut trailers = Body::trailers(&input[consumed..consumed + bytes]);
+                if trailers.any(|(name, _)| rules.is_reserved(name.as_bytes())) {
+                    return Err(Failure::bad_request(Fault::Trailers));
+                }
+            }
+            consumed += bytes;
+        }
+        Ok(consumed)
+    }
 }
 
 impl Upload {
-    /// Starts tracking the request at the start of `buffer`. Fails if its body is malformed.
-    pub(super) fn new(request: &Request<'_>, buffer: &[u8]) -> Result<Self, Fault> {
-        let mut body = Body::new(request.framing);
-        let received_bytes = request.head_bytes + body.take(&buffer[request.head_bytes..])?;
+    /// Starts tracking the request at the start of `buffer`. Fails if its body is malformed or too large.
+    pub(super) fn new(request: &Request<'_>, buffer: &[u8], handling: &Handling) -> Result<Self, Failure> {
+        let has_limit = handling.body_bytes_max > 0;
+        if has_limit && matches!(request.framing, Framing::Length(bytes) if bytes > handling.body_bytes_max) {
+            return Err(Failure::BodyTooLarge);
+        }
         let is_stream = request.framing == Framing::Chunked;
-        Ok(Self {
-            body,
+        let filter = (is_stream && (has_limit || handling.access_rules.is_some())).then(|| {
+            let remaining_bytes = if has_limit { handling.body_bytes_max } else { u64::MAX };
+            Box::new(ChunkFilter { remaining_bytes, rules: handling.access_rules.clone() })
+        });
+        let mut upload = Self {
+            body: Body::new(request.framing),
             is_stream,
-            received_bytes,
+            received_bytes: request.head_bytes,
             forwarded_bytes: 0,
             is_replayable: true,
             is_declined: false,
-        })
+            filter,
+        };
+        upload.take(buffer)?;
+        Ok(upload)
+    }
+
+    fn take(&mut self, buffer: &[u8]) -> Result<(), Failure> {
+        let input = &buffer[self.received_bytes..];
+        self.received_bytes += match &mut self.filter {
+            None => self.body.take(input).map_err(Failure::bad_request)?,
+            Some(filter) => filter.take(&mut self.body, input)?,
+        };
+        Ok(())
     }
 
     /// Writes the head and the body data received so far. An error means that nothing was written.
@@ -72,10 +118,9 @@ impl Upload {
         self.forwarded_bytes += bytes;
     }
 
-    /// Parses newly received body data. Fails if it is malformed.
-    pub(super) fn parse_body(&mut self, buffer: &Buffer) -> Result<(), Fault> {
-        self.received_bytes += self.body.take(&buffer.bytes()[self.received_bytes..])?;
-        Ok(())
+    /// Parses newly received body data. Fails if it is malformed or too large.
+    pub(super) fn parse_body(&mut self, buffer: &Buffer) -> Result<(), Failure> {
+        self.take(buffer.bytes())
     }
 
     /// Removes the forwarded data from the buffer. The request can no longer be replayed.

@@ -4,7 +4,10 @@
 
 use std::net::IpAddr;
 
+use fiberlb_proto::v1::{AcmeChallenge, AcmeSpec};
+
 use super::{InvalidField, quoted};
+use crate::metadata::acme::Challenge;
 
 const FIELD: &str = "acme";
 /// Let's Encrypt's limit per certificate.
@@ -31,6 +34,40 @@ pub(crate) fn hosts(names: &[String]) -> Result<Vec<String>, InvalidField> {
         }
     }
     Ok(hosts)
+}
+
+/// Validates the challenge type and the DNS alias of a certificate for `hosts`.
+pub(crate) fn challenge(
+    spec: &AcmeSpec,
+    hosts: &[String],
+) -> Result<(Option<Challenge>, String), InvalidField> {
+    let alias = match spec.dns_alias.as_str() {
+        "" => String::new(),
+        alias => {
+            // Users also give the CNAME's target.
+            let lower_case = alias.to_ascii_lowercase();
+            normalize_host("dns_alias", lower_case.strip_prefix("_acme-challenge.").unwrap_or(alias))?
+        }
+    };
+    if alias.starts_with('*') {
+        return Err(InvalidField::new("dns_alias", quoted(&alias), "a domain without a wildcard"));
+    }
+    let challenge = match AcmeChallenge::try_from(spec.challenge) {
+        Ok(AcmeChallenge::Unspecified) => (!alias.is_empty()).then_some(Challenge::Dns),
+        Ok(AcmeChallenge::TlsAlpn01) => Some(Challenge::TlsAlpn),
+        Ok(AcmeChallenge::Http01) => Some(Challenge::Http),
+        Ok(AcmeChallenge::Dns01) => Some(Challenge::Dns),
+        Err(_unknown) => {
+            return Err(InvalidField::new("challenge", spec.challenge, "TLS_ALPN_01, HTTP_01 or DNS_01"));
+        }
+    };
+    let needs_dns = !alias.is_empty() || hosts.iter().any(|host| host.starts_with('*'));
+    match challenge {
+        Some(other) if needs_dns && other != Challenge::Dns => {
+            Err(InvalidField::new("challenge", other.name(), "only DNS-01 with a wildcard or a DNS alias"))
+        }
+        _ => Ok((challenge, alias)),
+    }
 }
 
 pub(super) fn normalize_host(field: &str, name: &str) -> Result<String, InvalidField> {

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use fiberlb_proto::v1::{InsertHeaders, ListenerSpec, SessionPersistence, SessionPersistenceType};
 
-use super::{InvalidField, TEXT_BYTES_MAX, in_range, quoted, validate_len};
+use super::{InvalidField, TEXT_BYTES_MAX, TIMEOUT_MS, in_range, quoted, validate_len};
 use crate::{
     cidr::Cidr,
     metadata::{
@@ -61,6 +61,12 @@ pub(super) fn handling(
         client_requests_max: in_range("client_request_limit", requests_max, REQUEST_LIMIT_RANGE)?,
         client_connections_max: spec.client_connection_limit.unwrap_or(current.client_connections_max),
         policies: current.policies,
+        access_rules: current.access_rules,
+        body_bytes_max: spec.request_body_limit.unwrap_or(current.body_bytes_max),
+        tunnel_timeout_ms: match spec.timeout_tunnel_ms {
+            Some(timeout_ms) => Some(in_range("timeout_tunnel_ms", timeout_ms, TIMEOUT_MS)?),
+            None => current.tunnel_timeout_ms,
+        },
         rewrite: super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, current.rewrite)?,
         access_log: spec.access_log.unwrap_or(current.access_log),
         abort_on_close: spec.abort_on_close.unwrap_or(current.abort_on_close),
@@ -106,6 +112,8 @@ fn reject_http_settings(spec: &ListenerSpec) -> Result<(), InvalidField> {
         ("policies", !spec.policies.is_empty()),
         ("rewrite", spec.rewrite.is_some()),
         ("abort_on_close", spec.abort_on_close()),
+        ("request_body_limit", spec.request_body_limit() > 0),
+        ("timeout_tunnel_ms", spec.timeout_tunnel_ms.is_some()),
         ("replace_forwarded_headers", spec.replace_forwarded_headers()),
     ] {
         if is_set {

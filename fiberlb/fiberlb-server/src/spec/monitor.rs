@@ -28,14 +28,14 @@ pub(super) fn monitor(
     }
     let current = current.unwrap_or_else(|| MonitorRecord {
         interval_ms: 5_000,
-        timeout_ms: spec.delay_ms.unwrap_or(5_000).min(2_000),
+        timeout_ms: 2_000,
         rise: 2,
         fall: 3,
         check: compatibility::default_check(protocol),
         common: MonitorCommon::default(),
     });
     let interval_ms = in_range("delay_ms", spec.delay_ms.unwrap_or(current.interval_ms), INTERVAL_MS)?;
-    let timeout_ms = spec.timeout_ms.unwrap_or(current.timeout_ms);
+    let timeout_ms = spec.timeout_ms.unwrap_or_else(|| current.timeout_ms.min(interval_ms));
     if !(1..=interval_ms).contains(&timeout_ms) {
         let accepted = format!("1 to delay_ms, which is {interval_ms}");
         return Err(InvalidField::new("timeout_ms", timeout_ms, accepted));

@@ -101,6 +101,9 @@ fn action(
     let non_empty = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
     let url = non_empty(&spec.redirect_url);
     let prefix = non_empty(&spec.redirect_prefix);
+    for (field, text) in [("redirect_url", &url), ("redirect_prefix", &prefix)] {
+        super::rewrite::validate_placeholders(field, text.as_deref().unwrap_or_default(), &["{host}"])?;
+    }
     let has_pool = !pools.is_empty();
     let has_url = url.is_some();
     let has_prefix = prefix.is_some();

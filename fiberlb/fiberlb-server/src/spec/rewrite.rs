@@ -12,7 +12,7 @@ const RULES_MAX: usize = 32;
 const VALUE_BYTES_MAX: usize = 4 << 10;
 const TOTAL_BYTES_MAX: usize = 8 << 10;
 /// Changing these would desynchronize the connection.
-const RESERVED: [&str; 8] = [
+pub(super) const RESERVED: [&str; 8] = [
     "connection",
     "content-length",
     "expect",
@@ -89,12 +89,35 @@ fn validate_rule(
             format!("at most {VALUE_BYTES_MAX} bytes, without control characters"),
         ));
     }
+    if field == "request_headers" {
+        validate_placeholders(field, text, &["{client_ip}", "{host}"])?;
+    } else {
+        validate_placeholders(field, text, &[])?;
+    }
     if name.eq_ignore_ascii_case("host")
         && text.replace("{host}", "a").parse::<http::uri::Authority>().is_err()
     {
         return Err(InvalidField::new(field, quoted(text), "a host name for Host, which cannot be removed"));
     }
     Ok(HeaderRuleRecord { name: name.clone(), value: value.map(str::to_owned) })
+}
+
+/// Rejects placeholders that would be sent literally. Braces around anything but a name, as in JSON, are text.
+pub(super) fn validate_placeholders(field: &str, text: &str, known: &[&str]) -> Result<(), InvalidField> {
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    for part in text.split('{').skip(1) {
+        let Some((name, _)) = part.split_once('}') else { continue };
+        let is_name = name.starts_with(char::is_alphabetic) && name.bytes().all(is_name_byte);
+        let placeholder = format!("{{{name}}}");
+        if is_name && name.parse::<uuid::Uuid>().is_err() && !known.contains(&placeholder.as_str()) {
+            let accepted = match known {
+                [] => "a value without placeholders".to_owned(),
+                _ => format!("only the placeholders {}", known.join(" and ")),
+            };
+            return Err(InvalidField::new(field, quoted(&placeholder), accepted));
+        }
+    }
+    Ok(())
 }
 
 fn validate_prefix(text: &str) -> Result<String, InvalidField> {
@@ -107,5 +130,24 @@ fn validate_prefix(text: &str) -> Result<String, InvalidField> {
             quoted(text),
             "a percent-encoded path of at most 255 bytes, such as /api",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_expanded_placeholders_are_accepted() {
+        for (field, value, is_accepted) in [
+            ("request_headers", "{host}:{client_ip}", true),
+            ("request_headers", "id={request_id}", false),
+            ("request_headers", "{http.request.host}", false),
+            ("response_headers", "https://{host}", false),
+            ("response_headers", r#"{"report_to":"default","max_age":1}"#, true),
+        ] {
+            let rule = HeaderRule { name: "X-Test".to_owned(), value: Some(value.to_owned()) };
+            assert_eq!(validate_rule(field, &rule).is_ok(), is_accepted, "{field}: {value}");
+        }
     }
 }

@@ -158,3 +158,14 @@ fn invalid_monitor_error_names_the_field() {
         assert!(error.starts_with(&format!("{field}: ")), "{error}");
     }
 }
+
+#[test]
+fn shorter_interval_shortens_the_check_timeout() {
+    let spec = |delay_ms| PoolSpec {
+        health_monitor: Some(HealthMonitorSpec { delay_ms, ..HealthMonitorSpec::default() }),
+        ..PoolSpec::default()
+    };
+    let created = pool(&spec(None), None).unwrap();
+    let monitor = pool(&spec(Some(500)), Some(created)).unwrap().monitor.unwrap();
+    assert_eq!(monitor.timeout_ms, 500);
+}

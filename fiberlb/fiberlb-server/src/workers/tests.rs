@@ -1,6 +1,8 @@
 //! Black-box tests of the data plane over real sockets on 127.0.0.1. Each test acts as both client and
 //! member.
 
+mod access_rules;
+mod body_limit;
 mod changes;
 mod client_auth;
 mod failures;

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use fiberlb_proto::v1::{Acme, AcmeSpec, Certificate, GetCertificateRequest};
+use clap::{Args, ValueEnum};
+use fiberlb_proto::v1::{Acme, AcmeChallenge, AcmeSpec, Certificate, GetCertificateRequest};
 use photon_runtime::operator::with_progress;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::{sleep, timeout};
 
 use super::{NotApplied, Session, change::Wait, check_response, name_or_id};
+use crate::failure::Misuse;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Issuance normally takes seconds. A slower order continues in the background.
@@ -23,11 +25,38 @@ pub(super) struct AcmeRow {
     pub(super) placeholder: bool,
     next_order_unix_ms: i64,
     failure: String,
+    challenge: &'static str,
+    dns_alias: String,
+}
+
+/// How the CA validates the host names.
+#[derive(Debug, Default, Args)]
+pub(super) struct ChallengeArgs {
+    /// How the CA validates the names. Default: auto, which tries each type that is possible.
+    #[arg(long, value_enum, ignore_case = true, value_name = "TYPE")]
+    acme_challenge: Option<Challenge>,
+    /// Validate by DNS-01 in this `photon dns` domain, for names whose zones are elsewhere. Each needs a CNAME
+    /// from _acme-challenge.NAME to _acme-challenge.DOMAIN.
+    #[arg(long, value_name = "DOMAIN")]
+    acme_dns_alias: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Challenge {
+    Auto,
+    #[value(name = "tls-alpn-01", alias = "tls-alpn")]
+    TlsAlpn,
+    #[value(name = "http-01", alias = "http")]
+    Http,
+    #[value(name = "dns-01", alias = "dns")]
+    Dns,
 }
 
 impl From<Acme> for AcmeRow {
     fn from(acme: Acme) -> Self {
         Self {
+            challenge: acme.challenge().as_str_name().trim_start_matches("ACME_CHALLENGE_"),
+            dns_alias: acme.dns_alias,
             dns_names: acme.dns_names,
             placeholder: acme.placeholder,
             next_order_unix_ms: acme.next_order_unix_ms,
@@ -55,9 +84,31 @@ impl AcmeRow {
     }
 }
 
-/// Returns the ACME spec for these host names, or `None` if the list is empty.
-pub(super) fn spec(dns_names: Vec<String>) -> Option<AcmeSpec> {
-    (!dns_names.is_empty()).then_some(AcmeSpec { dns_names })
+impl ChallengeArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.acme_challenge.is_some() || self.acme_dns_alias.is_some()
+    }
+
+    /// Fails if the server would silently ignore these options.
+    pub(super) async fn ensure_supported(&self, session: &Session) -> Result<()> {
+        if self.is_given() { session.ensure_server_knows("choosing a challenge").await } else { Ok(()) }
+    }
+
+    /// Returns the ACME spec for these host names, or `None` if the list is empty.
+    pub(super) fn spec(self, dns_names: Vec<String>) -> Result<Option<AcmeSpec>> {
+        if dns_names.is_empty() && self.is_given() {
+            let message = "--acme-challenge and --acme-dns-alias apply only when a certificate is ordered";
+            return Err(Misuse(message.to_owned()).into());
+        }
+        let challenge = match self.acme_challenge {
+            None | Some(Challenge::Auto) => AcmeChallenge::Unspecified,
+            Some(Challenge::TlsAlpn) => AcmeChallenge::TlsAlpn01,
+            Some(Challenge::Http) => AcmeChallenge::Http01,
+            Some(Challenge::Dns) => AcmeChallenge::Dns01,
+        };
+        let dns_alias = self.acme_dns_alias.unwrap_or_default();
+        Ok((!dns_names.is_empty()).then_some(AcmeSpec { dns_names, challenge: challenge.into(), dns_alias }))
+    }
 }
 
 /// Returns the result of an order, or `None` while it is pending. `old_fingerprint` identifies the
@@ -160,6 +211,8 @@ mod tests {
                 placeholder: false,
                 next_order_unix_ms: next_unix_s * 1_000,
                 failure: failure.to_owned(),
+                challenge: "",
+                dns_alias: String::new(),
             };
             row.renewal(now)
         };

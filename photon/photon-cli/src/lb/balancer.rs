@@ -200,6 +200,7 @@ pub(super) async fn create(args: Create, session: &Session) -> Result<()> {
     parse::ensure_unique(&args.members)?;
     let wait = Wait { no_wait: args.wait.no_wait };
     args.web.ensure_supported(session).await?;
+    args.identity.challenge.ensure_supported(session).await?;
     let uses_acme = args.identity.uses_acme();
     submit(args.spec()?, uses_acme, wait, session).await
 }

@@ -19,7 +19,7 @@ use tonic::Code;
 
 use super::{
     Session,
-    acme::{self, AcmeRow},
+    acme::{AcmeRow, ChallengeArgs},
     change::{Wait, WriteOptions},
     check_response, collect_pages, https,
 };
@@ -104,6 +104,8 @@ struct AlternativeSource {
     /// or comma-separated.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with_all = ["certificate", "ca", "crl"])]
     acme: Vec<String>,
+    #[command(flatten)]
+    challenge: ChallengeArgs,
     /// Instead of a certificate, upload this CA bundle for verifying clients or members.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["certificate", "crl"])]
     ca: Option<PathBuf>,
@@ -120,7 +122,7 @@ impl AlternativeSource {
         let crl = self.crl.as_deref().map(https::read_file);
         let ca = ca.transpose()?;
         let crl = crl.transpose()?;
-        let acme = acme::spec(self.acme);
+        let acme = self.challenge.spec(self.acme)?;
         Ok(CertificateSpec { ca, crl, acme, ..spec.unwrap_or_default() })
     }
 }
@@ -203,6 +205,7 @@ pub(super) async fn run(command: CertificateCommand, session: &Session) -> Resul
 
 async fn create(args: Create, session: &Session) -> Result<()> {
     let Create { name, certificate, key, source, description, wait } = args;
+    source.challenge.ensure_supported(session).await?;
     let spec = source.read(certificate.as_deref(), key.as_deref())?;
     let wait_for_acme = spec.acme.is_some() && !wait.no_wait;
     let spec = Some(CertificateSpec { name: Some(name.clone()), description, ..spec });
@@ -242,7 +245,15 @@ async fn list(session: &Session) -> Result<()> {
 
 async fn update(args: Update, session: &Session) -> Result<()> {
     let Update { name_or_id, certificate, key, source, name, description, write_options } = args;
-    let files = source.read(certificate.as_deref(), key.as_deref())?;
+    source.challenge.ensure_supported(session).await?;
+    let keeps_challenge = !source.challenge.is_given();
+    let mut files = source.read(certificate.as_deref(), key.as_deref())?;
+    if let Some(spec) = files.acme.as_mut().filter(|_| keeps_challenge)
+        && let Some(current) = session.certificate(&name_or_id).await?.acme
+    {
+        spec.challenge = current.challenge;
+        spec.dns_alias = current.dns_alias;
+    }
     let wait_for_acme = files.acme.is_some() && !write_options.wait.no_wait;
     let request = UpdateCertificateRequest {
         project: session.project(),
@@ -270,7 +281,13 @@ async fn delete(name_or_id: &str, yes: bool, write_options: &WriteOptions, sessi
     let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
     });
+    let is_sni = response.as_ref().is_err_and(|status| status.message().ends_with("as an SNI certificate"));
     let response = check_response(response, || match is_used {
+        true if is_sni => {
+            let hint =
+                session.command(&["listener", "update", "LISTENER", "--remove-sni-certificate", name_or_id]);
+            format!("certificate {name_or_id} was not deleted; remove it from the listener: {hint}")
+        }
         true => {
             let hint = session.command(&["listener", "update", "LISTENER", "--certificate", "NAME"]);
             format!("certificate {name_or_id} was not deleted; give the listener another one: {hint}")

@@ -40,7 +40,7 @@ pub(super) struct CheckArgs {
     /// Expected status codes for HTTP checks, e.g. 200,202 or 200-204. Default: 200.
     #[arg(long, value_name = "CODES")]
     check_codes: Option<String>,
-    /// Host header for HTTP checks. Default: the member's address.
+    /// Host header for HTTP checks. Default: the member's host name or address.
     #[arg(long, value_name = "HOST")]
     check_host: Option<String>,
     /// Send traffic to all members while fewer than 10% are up. Use false for a database primary. Default:

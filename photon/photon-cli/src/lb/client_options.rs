@@ -8,7 +8,7 @@ use fiberlb_proto::v1::{
 };
 use tonic::Code;
 
-use super::Session;
+use super::{Session, lists::replacement};
 
 /// Parses the value of `--persistence`.
 pub(super) fn persistence(text: &str) -> Result<SessionPersistence, &'static str> {
@@ -63,12 +63,9 @@ impl WebOptions {
     }
 
     pub(super) fn apply(&self, spec: &mut ListenerSpec) {
-        let list = |values: &[String]| {
-            (!values.is_empty()).then(|| values.iter().filter(|value| !value.is_empty()).cloned().collect())
-        };
         let has_proxies = self.trusted_proxies.iter().any(|cidr| !cidr.is_empty());
-        spec.host_names = list(&self.hosts).map(|names| HostNames { names });
-        spec.trusted_proxies = list(&self.trusted_proxies).map(|cidrs| Cidrs { cidrs });
+        spec.host_names = replacement(&self.hosts).map(|names| HostNames { names });
+        spec.trusted_proxies = replacement(&self.trusted_proxies).map(|cidrs| Cidrs { cidrs });
         spec.replace_forwarded_headers =
             self.replace_forwarded_headers.or_else(|| has_proxies.then_some(true));
     }

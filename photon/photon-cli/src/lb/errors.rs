@@ -18,7 +18,24 @@ pub(super) const TRANSLATION: Translation = Translation {
 };
 
 /// Maps each API field to the corresponding CLI option or argument.
-const FIELDS: [(&str, &str); 67] = [
+const FIELDS: [(&str, &str); 84] = [
+    ("hosts", "--host"),
+    ("paths", "--path"),
+    ("except_paths", "--except-path"),
+    ("denied_cidrs", "--deny"),
+    ("no_login_cidrs", "--no-login-from"),
+    ("htpasswd", "--htpasswd"),
+    ("user_header", "--user-header"),
+    ("auth_pool", "--forward-auth"),
+    ("auth_path", "--auth-path"),
+    ("auth_headers", "--auth-header"),
+    ("challenge", "--acme-challenge"),
+    ("dns_alias", "--acme-dns-alias"),
+    ("directory", "--directory"),
+    ("contact", "--contact"),
+    ("roots", "--roots"),
+    ("timeout_tunnel_ms", "--timeout-tunnel-ms"),
+    ("request_body_limit", "--request-body-limit"),
     ("host_names", "host name"),
     ("trusted_proxies", "--trusted-proxy"),
     ("replace_forwarded_headers", "--replace-forwarded-headers"),

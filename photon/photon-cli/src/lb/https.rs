@@ -1,15 +1,15 @@
 //! HTTPS options: ports, and certificates by name or from files.
 
 use std::{
-    fs,
+    fs, mem,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
-use fiberlb_proto::v1::{CertificateNames, CertificateSpec, ListenerProtocol, ListenerSpec};
+use fiberlb_proto::v1::{CertificateNames, CertificateSpec, Listener, ListenerProtocol, ListenerSpec};
 
-use super::{acme, parse::Port};
+use super::{Session, acme::ChallengeArgs, parse::Port};
 use crate::failure::Misuse;
 
 /// This port defaults to plain HTTP even if the load balancer has a certificate.
@@ -61,13 +61,20 @@ pub(super) struct Identity {
     /// comma-separated. Wildcards such as '*.example.org' need their zone in `photon dns`.
     #[arg(long, value_name = "HOST", value_delimiter = ',', conflicts_with = "certificate")]
     acme: Vec<String>,
+    #[command(flatten)]
+    pub(super) challenge: ChallengeArgs,
 }
 
 impl Identity {
     /// Uses the given certificate, or else requests an ACME certificate for `hosts`.
-    pub(super) fn for_hosts(certificate: Option<String>, key: Option<PathBuf>, hosts: &[String]) -> Self {
+    pub(super) fn for_hosts(
+        certificate: Option<String>,
+        key: Option<PathBuf>,
+        hosts: &[String],
+        challenge: ChallengeArgs,
+    ) -> Self {
         let acme = if certificate.is_none() { hosts.to_vec() } else { Vec::new() };
-        Self { certificate, key, acme }
+        Self { certificate, key, acme, challenge }
     }
 
     pub(super) fn uses_acme(&self) -> bool {
@@ -84,16 +91,15 @@ impl Identity {
     ) -> Result<Option<CertificateSpec>> {
         let has_certificate = self.certificate.is_some() || self.uses_acme();
         let mut has_https_listener = false;
+        let acme = self.challenge.spec(self.acme)?;
         let new_certificate = match &self.certificate {
             Some(file) if self.key.is_some() || looks_like_path(file) => Some(CertificateSpec {
                 name: Some(name.to_owned()),
                 ..read_certificate(Path::new(file), self.key.as_deref())?
             }),
-            None if has_certificate => Some(CertificateSpec {
-                name: Some(name.to_owned()),
-                acme: acme::spec(self.acme),
-                ..CertificateSpec::default()
-            }),
+            None if has_certificate => {
+                Some(CertificateSpec { name: Some(name.to_owned()), acme, ..CertificateSpec::default() })
+            }
             _ => None,
         };
         let certificate_name =
@@ -130,15 +136,42 @@ pub(super) struct ListenerCertificates {
     /// Server certificate name or ID; see `photon lb certificate create`.
     #[arg(long, value_name = "NAME")]
     certificate: Option<String>,
-    /// Additional certificate, selected by SNI. Repeatable; an empty string clears the list.
+    /// Additional certificate, selected by SNI. Repeatable. The listener keeps its other ones, unless an
+    /// empty string clears the list first.
     #[arg(long = "sni-certificate", value_name = "NAME")]
     sni_certificates: Vec<String>,
+    /// Stop serving this additional certificate. Repeatable.
+    #[arg(long = "remove-sni-certificate", value_name = "NAME")]
+    removed_sni_certificates: Vec<String>,
 }
 
 impl ListenerCertificates {
     /// Whether `--certificate` was given.
     pub(super) fn has_default(&self) -> bool {
         self.certificate.is_some()
+    }
+
+    /// Whether the options change the list of additional certificates.
+    pub(super) fn edits_sni(&self) -> bool {
+        !self.sni_certificates.is_empty() || !self.removed_sni_certificates.is_empty()
+    }
+
+    /// Turns the additions and removals into the complete list for `current`.
+    pub(super) async fn merge(&mut self, current: &Listener, session: &Session) -> Result<()> {
+        if !self.edits_sni() {
+            return Ok(());
+        }
+        let mut ids = current.sni_certificate_ids.clone();
+        for name in mem::take(&mut self.removed_sni_certificates) {
+            let id = session.certificate(&name).await?.id;
+            ensure!(ids.contains(&id), "{name} is not among the listener's additional certificates");
+            ids.retain(|other| *other != id);
+        }
+        if !self.sni_certificates.iter().any(String::is_empty) {
+            ids.push(String::new());
+            self.sni_certificates.splice(0..0, ids);
+        }
+        Ok(())
     }
 
     /// Copies the given options into `spec`.
@@ -151,6 +184,9 @@ impl ListenerCertificates {
                  photon lb certificate create NAME --certificate {file}"
             ))
             .into());
+        }
+        if !self.removed_sni_certificates.is_empty() {
+            return Err(Misuse("a new listener has no certificate to remove".to_owned()).into());
         }
         spec.default_certificate = self.certificate;
         if !self.sni_certificates.is_empty() {
@@ -172,6 +208,14 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
+/// Reads a text file. An empty one is an error, since the API would take it as clearing the setting.
+pub(super) fn read_text(path: &Path) -> Result<String> {
+    let text = String::from_utf8(read_file(path)?);
+    let text = text.with_context(|| format!("{} is not UTF-8 text", path.display()))?;
+    ensure!(!text.is_empty(), "{} is empty", path.display());
+    Ok(text)
+}
+
 /// Whether an argument is a file path rather than a certificate name. Only its spelling counts, not whether
 /// the file exists.
 fn looks_like_path(text: &str) -> bool {
@@ -189,7 +233,8 @@ mod tests {
     fn listener_certificates(ports: &[&str], certificate: Option<&str>) -> Result<Vec<Option<String>>> {
         let ports: Vec<Port> = ports.iter().map(|text| port(text).unwrap()).collect();
         let mut listeners = vec![ListenerSpec::default(); ports.len()];
-        let identity = Identity { certificate: certificate.map(str::to_owned), key: None, acme: Vec::new() };
+        let identity =
+            Identity::for_hosts(certificate.map(str::to_owned), None, &[], ChallengeArgs::default());
         assert!(identity.apply("web", &ports, &mut listeners)?.is_none());
         let is_https = |listener: &ListenerSpec| listener.protocol() == ListenerProtocol::TerminatedHttps;
         assert!(
@@ -217,7 +262,7 @@ mod tests {
     fn acme_certificate_is_created_with_load_balancer() {
         let acme = vec!["shop.example".to_owned()];
         let mut listeners = [ListenerSpec::default()];
-        let identity = Identity { certificate: None, key: None, acme };
+        let identity = Identity::for_hosts(None, None, &acme, ChallengeArgs::default());
         let certificate = identity.apply("shop", &[port("443").unwrap()], &mut listeners).unwrap().unwrap();
         assert_eq!(
             (certificate.name.as_deref(), certificate.acme.unwrap().dns_names.len()),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use fiberlb_proto::v1::{
-    CreateListenerRequest, DeleteListenerRequest, ListListenersRequest, Listener, ListenerSpec,
-    UpdateListenerRequest,
+    CreateListenerRequest, DeleteListenerRequest, GetListenerRequest, ListListenersRequest, Listener,
+    ListenerSpec, UpdateListenerRequest,
 };
 use photon_runtime::operator::{NonInteractive, confirm};
 
@@ -17,6 +17,7 @@ use super::{
     client_options::{ClientOptions, WebOptions},
     collect_pages,
     https::{ListenerCertificates, Protocol},
+    lists::report_dropped,
     name_or_id,
     parse::{self, Port},
     pool,
@@ -25,7 +26,7 @@ use super::{
     tls::ListenerTlsArgs,
     transport::{KernelPath, Proxies},
 };
-use crate::outcome::report;
+use crate::{outcome::report, storage::parse_size};
 
 /// Subcommands for listeners.
 #[derive(Debug, Subcommand)]
@@ -101,6 +102,12 @@ struct Settings {
     /// Member inactivity timeout in milliseconds. Default: 50000.
     #[arg(long, value_name = "MS")]
     timeout_member_data_ms: Option<u64>,
+    /// Inactivity timeout of WebSockets and event streams in milliseconds. Default: 3600000.
+    #[arg(long, value_name = "MS")]
+    timeout_tunnel_ms: Option<u64>,
+    /// Maximum size of a request body, e.g. 10MiB; 0: unlimited. Larger requests get 413. Default: 0.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    request_body_limit: Option<u64>,
     /// Balance TCP or UDP in the kernel: members reply through the load balancer (nat), or hold its address
     /// and reply directly to clients (direct). Operators only. Default: none.
     #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
@@ -127,6 +134,14 @@ struct Settings {
 }
 
 impl Settings {
+    /// Fails if the server would silently ignore an option.
+    async fn ensure_supported(&self, session: &Session) -> Result<()> {
+        if self.timeout_tunnel_ms.is_some() || self.request_body_limit.is_some() {
+            session.ensure_server_knows("a body limit or a tunnel timeout").await?;
+        }
+        self.web.ensure_supported(session).await
+    }
+
     fn spec(self) -> Result<ListenerSpec> {
         let mut spec = ListenerSpec {
             default_pool: self.pool,
@@ -138,6 +153,8 @@ impl Settings {
             timeout_client_data_ms: self.timeout_client_data_ms,
             timeout_member_connect_ms: self.timeout_member_connect_ms,
             timeout_member_data_ms: self.timeout_member_data_ms,
+            timeout_tunnel_ms: self.timeout_tunnel_ms,
+            request_body_limit: self.request_body_limit,
             proxy_protocol_from: self.proxies.cidrs(),
             tls: self.client_tls.spec(),
             kernel_path: KernelPath::to_proto(self.kernel_path),
@@ -208,7 +225,7 @@ async fn show(listener: Listener, session: &Session) -> Result<()> {
 
 async fn create(args: Create, session: &Session) -> Result<()> {
     let Create { balancer, port, protocol, name, settings, wait } = args;
-    settings.web.ensure_supported(session).await?;
+    settings.ensure_supported(session).await?;
     let default_protocol = settings.certificates.has_default().then_some(Protocol::Https);
     let port = Port { protocol: protocol.or(port.protocol).or(default_protocol), ..port };
     let spec = ListenerSpec {
@@ -230,19 +247,33 @@ async fn create(args: Create, session: &Session) -> Result<()> {
     if wait.no_wait { Ok(()) } else { session.ensure_listener_served(&balancer, &id).await }
 }
 
-async fn update(Update { listener, settings, change }: Update, session: &Session) -> Result<()> {
+async fn update(Update { listener, mut settings, change }: Update, session: &Session) -> Result<()> {
     let Change { naming: NameArgs { name, description }, state, write_options } = change;
-    settings.web.ensure_supported(session).await?;
+    settings.ensure_supported(session).await?;
+    let error_context = || format!("listener {listener} was not changed");
+    let request = GetListenerRequest { project: session.project(), listener: listener.clone() };
+    let response = session.client.listeners().get_listener(session.request(request)).await;
+    let before = check_response(response, error_context)?;
+    // The complete list is sent, so a concurrent change to it must not be overwritten.
+    let expected_version = match write_options.if_version {
+        0 if settings.certificates.edits_sni() => before.version,
+        version => version,
+    };
+    settings.certificates.merge(&before, session).await?;
     let admin_state_up = state.map(State::admin_state_up);
     let spec = ListenerSpec { name, description, admin_state_up, ..settings.spec()? };
     let request = UpdateListenerRequest {
         project: session.project(),
         listener: listener.clone(),
         spec: Some(spec),
-        expected_version: write_options.if_version,
+        expected_version,
     };
     let response = session.client.listeners().update_listener(session.request(request)).await;
-    let listener = check_response(response, || format!("listener {listener} was not changed"))?;
+    let listener = check_response(response, error_context)?;
+    report_dropped("--host", &before.host_names, &listener.host_names);
+    report_dropped("--allow", &before.allowed_cidrs, &listener.allowed_cidrs);
+    report_dropped("--trusted-proxy", &before.trusted_proxies, &listener.trusted_proxies);
+    report_dropped("--proxy-protocol-from", &before.proxy_protocol_from, &listener.proxy_protocol_from);
     session.wait_until_applied(listener.version, &write_options.wait).await?;
     let balancer = listener.load_balancer_id.clone();
     let id = listener.id.clone();

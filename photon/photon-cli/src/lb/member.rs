@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, GetMemberRequest, GetPoolRequest, ListMembersRequest, Member,
-    MemberSpec, PoolSpec, UpdateMemberRequest, UpdatePoolRequest,
+    MemberHost, MemberHostUpdate, MemberSpec, PoolSpec, UpdateMemberRequest, UpdatePoolRequest,
 };
 use photon_runtime::output::remark;
 use tonic::Status;
@@ -83,7 +83,7 @@ pub(super) struct Add {
 pub(super) struct Update {
     /// Pool name or ID.
     pool: String,
-    /// Member address and port, or ID.
+    /// Member address and port, ID, or the form used to add it. A host name stands for all its addresses.
     member: String,
     /// Relative weight, 0 to 256. With 0, the member receives no new requests.
     #[arg(long)]
@@ -137,14 +137,14 @@ pub(super) async fn run(command: MemberCommand, session: &Session) -> Result<()>
             let admin_state_up = state.map(State::admin_state_up);
             let spec =
                 MemberSpec { weight, backup, admin_state_up, tls_server_name, ..MemberSpec::default() };
-            let member = update(
-                &pool,
-                &member,
-                with_monitor_address(spec, check_at),
-                write_options.if_version,
-                session,
-            )
-            .await?;
+            let spec = with_monitor_address(spec, check_at);
+            if let Ok(target @ Target::Host(..)) = Target::parse(&member)
+                && write_options.if_version == 0
+                && list_matching(&pool, &target, session).await?.len() != 1
+            {
+                return update_host(&pool, &target, spec, &write_options.wait, session).await;
+            }
+            let member = update(&pool, &member, spec, write_options.if_version, session).await?;
             session.wait_until_applied(member.version, &write_options.wait).await?;
             session.output.row(&MemberRow::from(member))?;
             ensure_nodes_support(&pool, &write_options.wait, session).await
@@ -166,14 +166,21 @@ async fn add(args: Add, session: &Session) -> Result<()> {
     let add_hosts: Vec<_> = members.iter().filter_map(Target::host).collect();
     let has_groups = !add_groups.is_empty();
     if has_groups || !add_hosts.is_empty() {
-        if weight.is_some() || backup || check_at.is_some() || tls_server_name.is_some() {
-            return Err(Misuse(
-                "a group or host name is added without options; `photon lb member update` changes its members".to_owned(),
-            )
-            .into());
+        let settings = MemberSpec {
+            weight,
+            backup: backup.then_some(true),
+            tls_server_name: tls_server_name.clone(),
+            ..MemberSpec::default()
+        };
+        let has_settings = settings != MemberSpec::default();
+        if check_at.is_some() || (has_groups && has_settings) {
+            let message = "a group is added without options, and a host name without --check-at; \
+                           `photon lb member update` changes their members";
+            return Err(Misuse(message.to_owned()).into());
         }
-        version =
-            change_groups(&pool, PoolSpec { add_groups, add_hosts, ..PoolSpec::default() }, session).await?;
+        let update_hosts = if has_settings { host_updates(&add_hosts, &settings) } else { Vec::new() };
+        let spec = PoolSpec { add_groups, add_hosts, update_hosts, ..PoolSpec::default() };
+        version = change_groups(&pool, spec, session).await?;
         let expanded_members = list_all(&pool, session).await?.into_iter().filter(|member| {
             (has_groups && !member.group_id.is_empty())
                 || members.iter().any(|target| target.host().is_some() && target.matches(member))
@@ -279,8 +286,40 @@ async fn resolve(pool: &str, member: &str, session: &Session) -> Result<String> 
     })
 }
 
-/// Adds or removes groups and host names; returns the pool's new version.
+fn host_updates(hosts: &[MemberHost], settings: &MemberSpec) -> Vec<MemberHostUpdate> {
+    let update = |host: &MemberHost| MemberHostUpdate {
+        host: host.host.clone(),
+        protocol_port: host.protocol_port,
+        settings: Some(settings.clone()),
+    };
+    hosts.iter().map(update).collect()
+}
+
+/// Changes all present and future addresses of a host name. Returns the pool's new version.
+async fn change_host(pool: &str, target: &Target, settings: &MemberSpec, session: &Session) -> Result<u64> {
+    let update_hosts = host_updates(target.host().as_slice(), settings);
+    change_groups(pool, PoolSpec { update_hosts, ..PoolSpec::default() }, session).await
+}
+
+async fn update_host(
+    pool: &str,
+    target: &Target,
+    settings: MemberSpec,
+    wait: &Wait,
+    session: &Session,
+) -> Result<()> {
+    let version = change_host(pool, target, &settings, session).await?;
+    session.wait_until_applied(version, wait).await?;
+    let members = list_matching(pool, target, session).await?;
+    session.output.rows(&members.into_iter().map(MemberRow::from).collect::<Vec<_>>())?;
+    ensure_nodes_support(pool, wait, session).await
+}
+
+/// Adds, changes or removes groups and host names; returns the pool's new version.
 async fn change_groups(pool: &str, spec: PoolSpec, session: &Session) -> Result<u64> {
+    if !spec.update_hosts.is_empty() {
+        session.ensure_server_knows("a setting of a host name").await?;
+    }
     let request = UpdatePoolRequest {
         project: session.project(),
         pool: pool.to_owned(),
@@ -319,6 +358,13 @@ async fn drain(
     let mut weights = Vec::new();
     let mut version = 0;
     for member in &members {
+        let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
+        // A host name that was not expanded has no address now.
+        if let Ok(target @ Target::Host(..)) = Target::parse(member) {
+            version = change_host(&pool, &target, &spec, session).await?;
+            weights.push("1".to_owned());
+            continue;
+        }
         let request = GetMemberRequest {
             project: session.project(),
             pool: pool.clone(),
@@ -328,7 +374,6 @@ async fn drain(
         let current = check_response(response, || format!("{member} in pool {pool} was not drained"))?;
         ids.push(current.id);
         weights.push(current.weight.max(1).to_string());
-        let spec = MemberSpec { weight: Some(0), ..MemberSpec::default() };
         version = update(&pool, member, spec, 0, session).await?.version;
     }
     session.wait_until_applied(version, &wait).await?;

@@ -235,7 +235,18 @@ async fn delete(pool: &str, yes: bool, write_options: &WriteOptions, session: &S
     let is_used = response.as_ref().is_err_and(|status| {
         status.code() == Code::FailedPrecondition && status.message().contains("by listener ")
     });
+    let mentions = |text: &str| response.as_ref().is_err_and(|status| status.message().contains(text));
+    let is_in_policy = mentions(", in policy ");
+    let is_in_rule = mentions(", in access rule ");
     let response = check_response(response, || match is_used {
+        true if is_in_policy => {
+            let hint = session.command(&["policy", "delete", "LISTENER", "POLICY"]);
+            format!("pool {pool} was not deleted; change or delete the policy: {hint}")
+        }
+        true if is_in_rule => {
+            let hint = session.command(&["access", "delete", "LISTENER", "RULE"]);
+            format!("pool {pool} was not deleted; change or delete the access rule: {hint}")
+        }
         true => {
             let hint = session.command(&["listener", "update", "LISTENER", "--pool", "POOL"]);
             format!("pool {pool} was not deleted; give the listener another one: {hint}")

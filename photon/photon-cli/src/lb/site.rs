@@ -19,7 +19,9 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::{
-    Session, balancer,
+    Session,
+    acme::ChallengeArgs,
+    balancer,
     change::Wait,
     check::CheckArgs,
     check_response,
@@ -74,6 +76,8 @@ pub(super) struct Add {
     /// Private key file. Default: the key in the certificate file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
+    #[command(flatten)]
+    challenge: ChallengeArgs,
     /// Do not listen on port 80.
     #[arg(long)]
     https_only: bool,
@@ -134,7 +138,8 @@ async fn add(options: Add, session: &Session) -> Result<()> {
     let ports: Vec<Port> = numbers.iter().map(|&number| Port { number, protocol: None }).collect();
     let mut listeners: Vec<_> =
         ports.iter().map(|port| transport::listener_spec(*port, &name, &ports)).collect();
-    let identity = Identity::for_hosts(options.certificate, options.key, &options.hosts);
+    options.challenge.ensure_supported(session).await?;
+    let identity = Identity::for_hosts(options.certificate, options.key, &options.hosts, options.challenge);
     let uses_acme = identity.uses_acme();
     let mut certificate = identity.apply(&name, &ports, &mut listeners)?;
     if let Some(certificate) = &mut certificate {

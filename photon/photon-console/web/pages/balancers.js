@@ -11,6 +11,7 @@ import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
 import { heading, link, mono, tabs } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
+import { acmeCard } from "./balancers/acme.js";
 import { Certificates } from "./balancers/certificates.js";
 import { LISTENER_FIELDS, listenerPort, Listeners, listenerSpec } from "./balancers/listeners.js";
 import { createPool, MEMBER_FIELDS, memberOperand, memberSpec, Pool } from "./balancers/pools.js";
@@ -125,6 +126,6 @@ const Balancer = ({ id }) =>
 export const balancers = {
   title: "Load balancers",
   icon: "split",
-  tabs: { list: ["Load balancers", Balancers], certificates: ["Certificates", Certificates] },
+  tabs: { list: ["Load balancers", Balancers], certificates: ["Certificates", () => [Certificates(), acmeCard()]] },
   details: { balancer: Balancer },
 };

@@ -86,7 +86,7 @@ async fn invalid_update_keeps_existing_certificate() {
 async fn acme_certificate_requires_configured_ca() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
-    let acme = Some(v1::AcmeSpec { dns_names: vec!["a.example".to_owned()] });
+    let acme = Some(v1::AcmeSpec { dns_names: vec!["a.example".to_owned()], ..Default::default() });
     let spec = CertificateSpec { acme, ..CertificateSpec::default() };
     let request = with_token(eve, v1::CreateCertificateRequest { project: String::new(), spec: Some(spec) });
     let error = node.certificates().create_certificate(request).await.unwrap_err();

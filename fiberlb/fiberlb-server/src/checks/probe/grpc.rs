@@ -31,14 +31,15 @@ pub(super) async fn check(address: SocketAddr) -> io::Result<Result<(), String>>
     })
 }
 
-/// Like [`check`], over a connection that tonic cannot open: one with the pool's TLS, or into a subnet.
+/// Like [`check`], over a connection that tonic cannot open: one with the pool's TLS, into a subnet, or to
+/// a host name's address.
 pub(super) async fn check_over(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     scheme: &str,
-    address: SocketAddr,
+    authority: &str,
 ) -> io::Result<Result<(), String>> {
     let (sender, connection) = handshake(stream).await.map_err(io::Error::other)?;
-    let mut call = pin!(call_health_rpc(sender, scheme, address));
+    let mut call = pin!(call_health_rpc(sender, scheme, authority));
     tokio::select! {
         result = &mut call => result,
         // The response may have arrived just as the connection closed.
@@ -49,9 +50,9 @@ pub(super) async fn check_over(
 async fn call_health_rpc(
     sender: SendRequest<Bytes>,
     scheme: &str,
-    address: SocketAddr,
+    authority: &str,
 ) -> io::Result<Result<(), String>> {
-    let request = Request::post(format!("{scheme}://{address}{PATH}"));
+    let request = Request::post(format!("{scheme}://{authority}{PATH}"));
     let request = request.header("content-type", "application/grpc").header("te", "trailers");
     let request = request.body(()).map_err(io::Error::other)?;
     let mut sender = sender.ready().await.map_err(io::Error::other)?;

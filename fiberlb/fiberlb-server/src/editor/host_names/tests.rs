@@ -42,7 +42,7 @@ fn site(port: u32, names: &[&str]) -> LoadBalancerSpec {
 }
 
 fn order(name: &str) -> LoadBalancerSpec {
-    let acme = Some(AcmeSpec { dns_names: vec![name.to_owned()] });
+    let acme = Some(AcmeSpec { dns_names: vec![name.to_owned()], ..AcmeSpec::default() });
     LoadBalancerSpec {
         certificates: vec![CertificateSpec { acme, ..CertificateSpec::default() }],
         ..LoadBalancerSpec::default()

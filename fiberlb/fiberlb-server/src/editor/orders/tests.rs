@@ -29,7 +29,10 @@ fn ada() -> Author {
 
 fn spec(hosts: &[&str]) -> CertificateSpec {
     let dns_names = hosts.iter().map(|&host| host.to_owned()).collect();
-    CertificateSpec { acme: Some(AcmeSpec { dns_names }), ..CertificateSpec::default() }
+    CertificateSpec {
+        acme: Some(AcmeSpec { dns_names, ..AcmeSpec::default() }),
+        ..CertificateSpec::default()
+    }
 }
 
 impl Fixture {
@@ -40,7 +43,7 @@ impl Fixture {
         let vault = Arc::new(examples::vault());
         let editor = || Editor::new(store.clone(), Vec::new()).with_vault(Arc::clone(&vault));
         let result = editor().edit("shop", &ada(), &CreateCertificate { spec: &spec(&["a.example"]) }).await;
-        assert!(result.unwrap_err().to_string().contains("[acme]"));
+        assert!(result.unwrap_err().to_string().contains("photon lb acme enable"));
         let first = editor().with_acme();
         let second = editor().with_acme();
         let create = CreateCertificate { spec: &spec(&["A.example."]) };

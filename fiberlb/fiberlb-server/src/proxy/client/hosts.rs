@@ -6,6 +6,8 @@
 
 use std::rc::Rc;
 
+use fiberlb_http::Request;
+
 use super::{Client, ConnectionAuth};
 use crate::{
     handling::ClientPermit,
@@ -13,8 +15,12 @@ use crate::{
 };
 
 impl Client {
-    /// The frontend to which this connection can move for a host.
-    pub(super) fn frontend_for(&self, host: &str) -> Option<Rc<Frontend>> {
+    /// The frontend to which this connection can move for a request.
+    pub(super) fn frontend_for(&self, request: &Request<'_>) -> Option<Rc<Frontend>> {
+        if self.guard.frontend().route().listener.handling.challenge_response(request).is_some() {
+            return None;
+        }
+        let host = request.host;
         let listener = self.guard.frontend().router.borrow().as_ref()?.select(host)?;
         let frontend = self.worker.frontend(listener)?;
         let listener = &frontend.route().listener;

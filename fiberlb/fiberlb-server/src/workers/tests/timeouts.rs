@@ -129,3 +129,27 @@ fn trickled_request_body_gets_408() {
     let bytes = response_len.expect("the request must time out");
     assert!(response[..bytes].starts_with(b"HTTP/1.1 408 "), "{}", response[..bytes].escape_ascii());
 }
+
+#[test]
+fn websocket_and_event_stream_have_their_own_timeout() {
+    let upgrade = "Connection: upgrade\r\nUpgrade: websocket\r\n";
+    for (headers, response) in [
+        (upgrade, format!("HTTP/1.1 101 OK\r\n{upgrade}\r\n")),
+        ("", "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n".to_owned()),
+    ] {
+        let member = Member::new();
+        let site = Site::with(1, &[&member], None, |listener| {
+            listener.member_data_timeout_ms = 500;
+            listener.handling.tunnel_timeout_ms = Some(900);
+        });
+        let mut client = site.client();
+        client.send(format!("GET / HTTP/1.1\r\nHost: a\r\n{headers}\r\n"));
+        let mut backend = member.accept();
+        backend.head();
+        let started_at = Instant::now();
+        backend.send(response);
+        client.head();
+        client.expect_reset();
+        assert!(started_at.elapsed() >= Duration::from_millis(900));
+    }
+}

@@ -2,7 +2,7 @@
 
 import { base64, lb, nameOf } from "../../lib/api.js";
 import { photon } from "../../lib/command.js";
-import { words } from "../../lib/format.js";
+import { toEnum, words } from "../../lib/format.js";
 import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { liveTable } from "../../ui/table.js";
@@ -40,11 +40,18 @@ const ACTIONS = [
         name: "acme",
         label: "Host names",
         required: true,
-        hint: "A wildcard such as *.example.org needs its zone in this cloud.",
+        hint: "A wildcard such as *.example.org needs its zone in this cloud, or an alias.",
+      },
+      { name: "challenge", label: "Challenge", options: ["tls-alpn-01", "http-01", "dns-01"], blank: "Automatic" },
+      {
+        name: "dns_alias",
+        label: "DNS alias",
+        hint: "For zones elsewhere: point _acme-challenge.NAME at _acme-challenge.ALIAS in this cloud, by CNAME.",
+        when: ({ challenge }) => challenge === "dns-01",
       },
     ],
-    command: ({ name, acme }) => photon("lb certificate create", [name], { acme: words(acme) }),
-    run: ({ name, acme }) => lb.call("Certificates/CreateCertificate", { spec: { name, acme: { dns_names: words(acme) } } }),
+    command: ({ name, acme, challenge, dns_alias }) => photon("lb certificate create", [name], { acme: words(acme), "acme-challenge": challenge, "acme-dns-alias": dns_alias }),
+    run: ({ name, acme, challenge, dns_alias }) => lb.call("Certificates/CreateCertificate", { spec: { name, acme: { dns_names: words(acme), challenge: toEnum(challenge, "ACME_CHALLENGE"), dns_alias } } }),
   },
 ];
 

@@ -9,6 +9,7 @@ import { useLive } from "../../ui/live.js";
 import { table } from "../../ui/table.js";
 import { mono } from "../../ui/widgets.js";
 import { html } from "../../vendor/preact.js";
+import { AccessRules } from "./access.js";
 import { rewriteFields, rewriteFlags, rewriteSpec, rewriteSummary } from "./rewrite.js";
 import { Routes } from "./routes.js";
 import { sharingFields, sharingFlags, sharingSpec } from "./sharing.js";
@@ -61,6 +62,8 @@ function certificateSettings(listener, certificates) {
       flag: "sni-certificate",
       hint: "One name per line. Each serves the host names in it.",
       ...listOf(listener.sni_certificate_ids.map(name), (names) => ({ certificates: names }), lines),
+      // The option adds to the list, unless an empty string clears it first.
+      toFlag: (text) => ["", ...lines(text)],
     },
   ];
 }
@@ -106,6 +109,8 @@ function listenerSettings(listener, pools, certificates) {
     number("timeout_client_data_ms", "Client timeout (ms)"),
     number("timeout_member_connect_ms", "Member connect timeout (ms)"),
     number("timeout_member_data_ms", "Member timeout (ms)"),
+    { ...number("timeout_tunnel_ms", "WebSocket and event stream timeout (ms)"), when: () => isHttp(listener) },
+    { ...number("request_body_limit", "Request body limit (bytes)", "0: no limit."), when: () => isHttp(listener) },
     number("connection_limit", "Connections per node", "0: no limit."),
     number("client_connection_limit", "Connections per client", "0: no limit."),
     { ...number("client_request_limit", "Requests per client and second", "0: no limit."), when: () => isHttp(listener) },
@@ -174,8 +179,12 @@ export function Listeners({ balancer, statuses, pools }) {
     }),
     rows
       .filter(isHttp)
-      .map(
-        (listener) => html`<${Routes} key=${listener.id} listener=${listener} port=${listenerPort(listener)} pools=${pools} />`,
-      ),
+      .flatMap((listener) => {
+        const props = { listener, port: listenerPort(listener), pools };
+        return [
+          html`<${Routes} key=${`routes ${listener.id}`} ...${props} />`,
+          html`<${AccessRules} key=${`access ${listener.id}`} ...${props} />`,
+        ];
+      }),
   ];
 }

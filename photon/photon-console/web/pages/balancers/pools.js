@@ -97,11 +97,17 @@ function poolActions(pool) {
     {
       label: "Add member",
       subject,
-      fields: MEMBER_FIELDS,
-      command: (input) => photon("lb member add", [subject, memberOperand(input)]),
+      fields: [
+        ...MEMBER_FIELDS,
+        { name: "backup", label: "Use only when no other member is available", type: "checkbox", when: ({ kind }) => kind !== "group" },
+      ],
+      command: (input) => photon("lb member add", [subject, memberOperand(input)], { backup: input.backup }),
       run(input) {
+        const { backup } = input;
         const spec = memberSpec(input);
-        return spec.members ? lb.call("Members/CreateMember", { pool: pool.id, spec: spec.members[0] }) : change(spec);
+        if (spec.members) return lb.call("Members/CreateMember", { pool: pool.id, spec: { ...spec.members[0], backup } });
+        const update_hosts = backup ? spec.add_hosts?.map((host) => ({ ...host, settings: { backup } })) : undefined;
+        return change({ ...spec, update_hosts });
       },
     },
     {

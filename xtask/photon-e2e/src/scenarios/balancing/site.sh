@@ -7,10 +7,12 @@ at pc ip address add 192.168.1.21/24 dev eth0
 cat > nginx.conf << 'END'
 user root; daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
 http {
+    log_format host '$http_host';
     access_log off; underscores_in_headers on;
     server {
         listen 80;
         location / { return 200 "$server_addr $request_uri host=$http_host user=$http_x_user ip=$http_x_real_ip\n"; }
+        location /named { access_log checked.log host; return 200; }
         location /broken { return 500; }
         location /primary { root .; try_files /$server_addr.primary =503; }
     }
