@@ -17,6 +17,7 @@ use crate::{
     Catalog, CookieSecret, RateLimiter, catalog::Identity, message::opcode, rate_limit::Verdict, rtype,
 };
 pub use lookahead::Lookahead;
+pub(crate) use query::EXPIRE;
 use query::{Header, Query, QueryError};
 use reply::Reply;
 

@@ -7,12 +7,14 @@ mod key;
 
 use std::collections::BTreeSet;
 
-pub use self::key::{Key, ds, key_tag};
+pub use self::key::{Key, algorithm, ds, ds_matches, key_algorithm, key_tag};
 use crate::{Change, Name, RrSet, Zone, ZoneError, rtype, zone::nsec_index::NsecIndex};
 
 /// Maximum number of signatures at one owner. More might not fit in one record set, and one owner must not
 /// make the whole zone unsignable.
 const SIGNATURES_MAX: usize = 180;
+/// The same limit in bytes of data, for longer signatures than those of ECDSA P-256.
+const SIGNATURE_BYTES_MAX: usize = SIGNATURES_MAX * (18 + 255 + 64);
 
 /// The keys and parameters that one version of a zone is signed with.
 #[derive(Debug, Clone)]
@@ -24,6 +26,7 @@ pub struct Signer {
     /// The DNSKEY records to publish, including keys that do not sign.
     pub dnskeys: Vec<Box<[u8]>>,
     /// The DNSKEY that the parent should have a DS for. `None` asks it to remove the DS (RFC 8078 §4).
+    /// An empty one asks for nothing.
     pub cdnskey: Option<Box<[u8]>>,
     /// TTL of the DNSKEY, CDS and CDNSKEY records.
     pub dnskey_ttl: u32,
@@ -95,9 +98,14 @@ impl Signer {
         sets.push(RrSet { owner: name.clone(), rtype: rtype::NSEC, ttl: nsec_ttl(zone), data });
         sets.sort_by_key(|set| set.rtype);
         let authoritative = sets.iter().filter(|set| !is_cut || matches!(set.rtype, rtype::DS | rtype::NSEC));
+        let mut bytes = 0;
         let data = authoritative
             .flat_map(|set| self.signatures(zone.name(), set, cache))
             .take(SIGNATURES_MAX)
+            .take_while(|rrsig| {
+                bytes += rrsig.len();
+                bytes <= SIGNATURE_BYTES_MAX
+            })
             .collect();
         // Answers and transfers give each signature the TTL of the set that it covers.
         let ttl = sets.iter().map(|set| set.ttl).min().unwrap_or(0);
@@ -105,27 +113,33 @@ impl Signer {
         sets
     }
 
-    /// Adds the DNSKEY, CDS and CDNSKEY sets. The zone's stored DNSKEY records are kept, so that another
-    /// provider's keys can be published during a migration.
+    /// Adds the DNSKEY, CDS and CDNSKEY sets. The zone's stored records of these types are kept, so that
+    /// another provider's keys can be published during a migration.
     fn add_keys(&self, apex: &Name, sets: &mut Vec<RrSet>) {
-        let foreign = sets.iter().filter(|set| set.rtype == rtype::DNSKEY).flat_map(|set| &set.data);
-        let dnskeys: BTreeSet<_> = foreign.chain(&self.dnskeys).cloned().collect();
-        sets.retain(|set| !is_key_type(set.rtype) && set.rtype != rtype::ZONEMD);
-        let (cds, cdnskey) = match &self.cdnskey {
-            Some(dnskey) => (ds(apex, dnskey), dnskey.clone()),
-            None => ([0; 5].into(), [0, 0, 3, 0, 0].into()),
+        let with_stored = |rtype, own: &[Box<[u8]>]| {
+            let stored = sets.iter().filter(|set| set.rtype == rtype).flat_map(|set| &set.data);
+            Vec::from_iter(stored.chain(own).cloned().collect::<BTreeSet<_>>())
+        };
+        let (cds, cdnskeys) = match &self.cdnskey {
+            Some(dnskey) if dnskey.is_empty() => {
+                (with_stored(rtype::CDS, &[]), with_stored(rtype::CDNSKEY, &[]))
+            }
+            Some(dnskey) => (
+                with_stored(rtype::CDS, &[ds(apex, dnskey)]),
+                with_stored(rtype::CDNSKEY, std::slice::from_ref(dnskey)),
+            ),
+            // A request for removal must be the only record of its set.
+            None => (vec![[0; 5].into()], vec![[0, 0, 3, 0, 0].into()]),
         };
         let added = [
-            (rtype::DNSKEY, Vec::from_iter(dnskeys)),
-            (rtype::CDS, vec![cds]),
-            (rtype::CDNSKEY, vec![cdnskey]),
+            (rtype::DNSKEY, with_stored(rtype::DNSKEY, &self.dnskeys)),
+            (rtype::CDS, cds),
+            (rtype::CDNSKEY, cdnskeys),
         ];
-        sets.extend(added.map(|(rtype, data)| RrSet {
-            owner: apex.clone(),
-            rtype,
-            ttl: self.dnskey_ttl,
-            data,
-        }));
+        sets.retain(|set| !is_key_type(set.rtype) && set.rtype != rtype::ZONEMD);
+        for (rtype, data) in added.into_iter().filter(|(_, data)| !data.is_empty()) {
+            sets.push(RrSet { owner: apex.clone(), rtype, ttl: self.dnskey_ttl, data });
+        }
     }
 
     fn signatures(&self, apex: &Name, set: &RrSet, cache: Option<&Zone>) -> Vec<Box<[u8]>> {

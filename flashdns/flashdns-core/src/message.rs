@@ -1,7 +1,12 @@
 //! Whole DNS messages (RFC 1035 §4) as owned values, for transfers, updates and NOTIFY. Queries do not use
 //! this module.
 
-use crate::{Name, RrSet, answer::ADVERTISED_UDP_BYTES, labels::Labels, rdata, rtype};
+use crate::{
+    Name, RrSet,
+    answer::{ADVERTISED_UDP_BYTES, EXPIRE},
+    labels::Labels,
+    rdata, rtype,
+};
 
 /// Operation codes.
 pub mod opcode {
@@ -140,6 +145,30 @@ impl Message {
             additional: Vec::from_iter(opt),
             ..Message::default()
         }
+    }
+
+    /// Adds the EXPIRE option to a response, if `request` asks for it (RFC 7314).
+    pub fn answer_expire(&mut self, request: &Message, seconds: u32) {
+        let is_opt = |record: &Record| record.rtype == rtype::OPT;
+        let Some(opt) = request.additional.iter().find(|record| is_opt(record)) else { return };
+        let mut options = Reader::new(&opt.data);
+        let mut codes = std::iter::from_fn(|| {
+            let code = options.u16()?;
+            options.length_prefixed().map(|_| code.to_be_bytes())
+        });
+        if codes.any(|code| code == EXPIRE)
+            && let Some(opt) = self.additional.iter_mut().find(|record| is_opt(record))
+        {
+            opt.data = [&EXPIRE[..], &[0, 4], &seconds.to_be_bytes()].concat().into();
+        }
+    }
+
+    /// Returns the response that tells the sender of an incomplete datagram to use TCP. `None` if the
+    /// datagram is not a request.
+    pub fn retry_over_tcp(start: &[u8]) -> Option<Message> {
+        let mut request = Message::parse_header(start).filter(|header| header.flags & RESPONSE == 0)?;
+        request.question = Some(Reader { wire: start, offset: HEADER_BYTES }.question()?);
+        Some(request.response(Rcode::NoError).truncated())
     }
 
     /// Sets the RD bit.

@@ -166,6 +166,11 @@ impl Session {
         Err((error, response))
     }
 
+    /// The MAC of the last signed message. After [`Session::accept`], it identifies the request.
+    pub fn last_mac(&self) -> &[u8] {
+        Reader::new(&self.input).length_prefixed().unwrap_or_default()
+    }
+
     /// The bytes that [`Session::sign`] adds.
     pub fn overhead(&self) -> usize {
         let Key { name, algorithm, secret } = &self.key;

@@ -304,6 +304,24 @@ impl Zone {
         self.overlay.find(Seed::get().hash_name(&lower), |other| other.node().has_name(&lower)).is_some()
     }
 
+    /// The SOA's expire field. `None` only for an [unavailable](Zone::to_unavailable) zone.
+    pub fn expire_s(&self) -> Option<u32> {
+        let timers = self.negative_soa()?.records.last_chunk::<8>()?;
+        timers.first_chunk().copied().map(u32::from_be_bytes)
+    }
+
+    /// Returns a stand-in without records, which answers every query with SERVFAIL.
+    ///
+    /// # Errors
+    /// If the zone is unavailable already.
+    pub fn to_unavailable(&self) -> Result<Zone, ZoneError> {
+        let only_soa = Zone::compile(self.name.clone(), self.rrset(&self.name, rtype::SOA))?;
+        let mut edit = Edit::new(&self.name, Some(&only_soa));
+        edit.apply(&Change::Delete { owner: self.name.clone(), rtype: rtype::SOA })?;
+        let apex = edit.finish()?.pop().map(|edited| edited.node().as_bytes().into()).unwrap_or_default();
+        Ok(Zone { apex, negative_soa: Arc::default(), set_count: 0, ..only_soa })
+    }
+
     /// The node of a name in wire form.
     pub(crate) fn node(&self, name: &[u8]) -> Option<Node<'_>> {
         let lower = name.to_ascii_lowercase();

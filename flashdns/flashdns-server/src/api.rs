@@ -5,6 +5,7 @@
 
 mod changes;
 mod dnssec;
+mod dnssec_keys;
 mod host_names;
 mod imports;
 mod owned_names;
@@ -16,18 +17,24 @@ mod tsig_keys;
 mod wire;
 mod zones;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
 use photon_projects::Projects;
-use photon_runtime::{Action, Principal, authorize_zone, feature_level::FeatureGate, principal};
+use photon_runtime::{
+    Action, Principal, authorize_zone,
+    feature_level::{APPLICATIONS, FeatureGate, PROJECT_ISOLATION},
+    principal,
+};
 use tokio::sync::{Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::{record_sets::RecordSetsApi, zones::ZonesApi};
 use crate::{
     clock,
+    delegation::Delegations,
+    dnssec::parent::Parents,
     editor::{Editor, ZoneName},
     plan::Author,
     primary::{Primary, lag::LagMonitor, notify::Notifier},
@@ -70,27 +77,47 @@ pub(crate) struct Api {
     member_imports: Arc<Semaphore>,
     import_locks: ProjectLocks,
     projects: Projects,
+    pub(crate) parents: Parents,
+    pub(crate) delegations: Delegations,
+    /// Opens for zones of projects.
     gate: FeatureGate,
+    /// Opens for maintained delegations, imported keys and what else earlier nodes would serve differently.
+    pub(crate) applications_gate: FeatureGate,
 }
 
 impl Api {
-    pub(crate) fn new(primary: Primary, notifier: Notifier, projects: Projects, gate: FeatureGate) -> Api {
+    /// `gate` creates the gate of a feature level.
+    pub(crate) fn new(
+        primary: Primary,
+        projects: Projects,
+        parental_agents: &[SocketAddr],
+        gate: impl Fn(u32) -> FeatureGate,
+    ) -> Api {
         let Primary { editor, status: serving_status, responder, directory, secrets, .. } = primary;
         let imports = Arc::new(Semaphore::new(IMPORTS_MAX));
+        let parents = Parents {
+            responder: responder.clone(),
+            directory: directory.clone(),
+            projects: projects.clone(),
+            agents: parental_agents.into(),
+        };
         Api {
             editor,
             serving_status,
             responder,
             directory,
             secrets,
-            notifier,
+            notifier: Notifier::default(),
             lag_monitor: LagMonitor::default(),
             sweep: Arc::default(),
             imports,
             member_imports: Arc::new(Semaphore::new(IMPORTS_MAX)),
             import_locks: ProjectLocks::default(),
             projects,
-            gate,
+            parents,
+            delegations: Delegations::default(),
+            gate: gate(PROJECT_ISOLATION),
+            applications_gate: gate(APPLICATIONS),
         }
     }
 
@@ -127,6 +154,10 @@ impl Api {
         let permit = Arc::clone(workers).acquire_owned().await;
         let permit = permit.map_err(|_closed| Status::unavailable("the server is shutting down"))?;
         Ok(Arc::new((project_guard, permit)))
+    }
+
+    async fn settle_delegations(&self) {
+        self.delegations.settle(&self.directory).await;
     }
 
     async fn wait_served(&self, zone: &ZoneName, version: Version) {

@@ -137,7 +137,7 @@ impl ConflictMonitor {
 }
 
 /// Quotes a tenant-chosen name as one argument of a command that an operator may paste into a shell.
-fn shell_quote(name: &str) -> String {
+pub(crate) fn shell_quote(name: &str) -> String {
     let separator = if name.starts_with('-') { "-- " } else { "" };
     if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
         return format!("{separator}{name}");

@@ -8,6 +8,7 @@
 
 mod accounts;
 mod assignment;
+mod delegations;
 mod hosts;
 mod names;
 mod restore;
@@ -25,7 +26,7 @@ use metadata_store::{Commit, Entity, IdempotencyId, MetadataStore as _, StoreErr
 use photon_projects::Projects;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 
-pub(crate) use self::{accounts::Effect, hosts::HOST_NAMES_MAX};
+pub(crate) use self::{accounts::Effect, delegations::Permission, hosts::HOST_NAMES_MAX};
 use crate::{
     metadata::{
         ServiceStore, decode, keys,
@@ -318,7 +319,12 @@ impl Editor {
                 return Err(Refused::ZoneVersion { zone: zone.name, expected, found: version }.into());
             }
             let trash = TrashRecord {
-                prefixes: vec![keys::rows(zone.root), keys::log(zone.id), keys::answers(zone.id)],
+                prefixes: vec![
+                    keys::rows(zone.root),
+                    keys::log(zone.id),
+                    keys::answers(zone.id),
+                    keys::delegations(zone.id),
+                ],
                 not_before_unix_ms: now_ms,
                 doomed: false,
             };
@@ -369,12 +375,13 @@ impl Editor {
         stored: Stored,
         request: &Request,
     ) -> Result<Changed, EditError> {
-        if let Some(previous_result) = self.previous_result(&stored.zone, request).await? {
+        if let Some(previous_result) = self.previous_result(&stored.zone, request.repeat.as_ref()).await? {
             return Ok(previous_result);
         }
         let owners = request.changes.iter().map(|change| change.owner.as_slice()).collect();
         let basis = self.read_basis(name, stored, owners).await?;
-        let request = &plan::with_kept_ttls(&basis, request);
+        let request = self.yield_maintained(&basis, request).await?;
+        let request = &plan::with_kept_ttls(&basis, &request);
         let Some(change_plan) = plan::plan(&basis, request)? else {
             return Ok(unchanged(&basis, request));
         };
@@ -385,12 +392,12 @@ impl Editor {
     }
 
     /// Returns the stored result of an earlier request with the same idempotency ID, if any.
-    async fn previous_result(
+    pub(crate) async fn previous_result(
         &self,
         zone: &ZoneRecord,
-        request: &Request,
+        repeat: Option<&(String, u32)>,
     ) -> Result<Option<Changed>, EditError> {
-        let Some((id, fingerprint)) = &request.repeat else { return Ok(None) };
+        let Some((id, fingerprint)) = repeat else { return Ok(None) };
         let Some(record) = self.store.get(&keys::answer(zone.id, id), Version(0)).await? else {
             return Ok(None);
         };

@@ -5,7 +5,10 @@
 //! commit deletes that record and marks the old generation as trash. A crash at any point therefore leaves
 //! either the old or the new zone, and leaks no rows.
 
+mod retained;
+
 use std::{
+    collections::BTreeSet,
     pin::pin,
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
@@ -13,7 +16,9 @@ use std::{
 
 use futures::StreamExt as _;
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
+use parking_lot::Mutex;
 
+use self::retained::{Retained, SetKey};
 use crate::{
     clock,
     editor::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, back_off, first_serial, new_commit},
@@ -57,6 +62,7 @@ pub struct ZoneFile {
 pub struct Progress {
     stored: AtomicU64,
     record_sets: AtomicU64,
+    notes: Mutex<Vec<String>>,
 }
 
 impl Progress {
@@ -65,6 +71,11 @@ impl Progress {
     pub fn now(&self) -> (u64, u64) {
         (self.stored.load(Ordering::Relaxed), self.record_sets.load(Ordering::Relaxed))
     }
+
+    /// The remarks of a finished import on the records that it does not own.
+    pub(crate) fn take_notes(&self) -> Vec<String> {
+        std::mem::take(&mut self.notes.lock())
+    }
 }
 
 /// The zone state that an import replaces.
@@ -72,11 +83,15 @@ struct PreviousState {
     zone: Option<Stored>,
     /// The zone's name servers, if it keeps them.
     servers: Option<RecordSetRecord>,
+    retained: Retained,
 }
 
 impl PreviousState {
     fn sets_after<'a>(&'a self, file: &'a ZoneFile) -> Vec<&'a RecordSetRecord> {
-        file.sets.iter().map(|(_, set)| set).chain(&self.servers).collect()
+        let overrides = &self.retained.overrides;
+        let overridden: BTreeSet<_> = overrides.keys().map(|(owner, rtype)| (owner, rtype)).collect();
+        let from_file = file.sets.iter().filter(|(owner, set)| !overridden.contains(&(owner, &set.rtype)));
+        from_file.map(|(_, set)| set).chain(overrides.values().flatten()).chain(&self.servers).collect()
     }
 
     fn effect<'a>(&self, sets: &'a [&'a RecordSetRecord]) -> Effect<'a> {
@@ -114,34 +129,43 @@ pub async fn import(
     })?;
     // Only the final commit needs the zone lock, since the rows are invisible until then.
     let _guard = editor.lock_zone(name).await;
+    let mut staged = Retained::default();
     for attempt in 1..=ATTEMPTS_MAX {
-        let previous = read_previous(editor, name, file.keeps_apex).await?;
+        let previous = read_previous(editor, name, file).await?;
+        stage_retained(editor, generation.root, file, &staged, &previous.retained).await?;
         let (zone, commit) = plan_cutover(editor, name, file, author, &generation, &previous).await?;
         match editor.commit_zone(&zone, previous.effect(&previous.sets_after(file)), commit).await {
-            Ok(version) => return Ok(Stored { zone, version }),
+            Ok(version) => {
+                *progress.notes.lock() = previous.retained.notes;
+                return Ok(Stored { zone, version });
+            }
             Err(EditError::Store(StoreError::Conflict(_))) => {
                 check_not_expired(editor, name, &generation).await?;
                 back_off(attempt).await;
             }
             Err(error) => return Err(error),
         }
+        staged = previous.retained;
     }
     Err(EditError::Contended { zone: name.text.clone() })
 }
 
-/// Reads the zone record and, if `keeps_apex`, the apex NS set. Every row change also writes the zone record,
-/// which the final commit compares, so a stale NS set causes a conflict.
+/// Reads the zone record and the sets that outlive the import. Every row change also writes the zone record,
+/// which the final commit compares, so a stale set causes a conflict.
 async fn read_previous(
     editor: &Editor,
     name: &ZoneName,
-    keeps_apex: bool,
+    file: &ZoneFile,
 ) -> Result<PreviousState, EditError> {
-    if !keeps_apex {
-        return Ok(PreviousState { zone: editor.find(name).await?, servers: None });
+    let zone = if file.keeps_apex { Some(editor.zone(name).await?) } else { editor.find(name).await? };
+    let mut previous = PreviousState { zone, servers: None, retained: Retained::default() };
+    if let Some(Stored { zone, .. }) = &previous.zone {
+        previous.retained = retained::read(editor, name, zone, file).await?;
+        if file.keeps_apex {
+            previous.servers = editor.name_servers(name, zone).await?;
+        }
     }
-    let zone = editor.zone(name).await?;
-    let servers = editor.name_servers(name, &zone.zone).await?;
-    Ok(PreviousState { zone: Some(zone), servers })
+    Ok(previous)
 }
 
 /// Checks a project's names and limits before any row is written. The last commit checks them again.
@@ -151,11 +175,12 @@ async fn check_in_advance(
     file: &ZoneFile,
     author: &Author,
 ) -> Result<(), EditError> {
-    let previous = read_previous(editor, name, file.keeps_apex).await?;
+    let previous = read_previous(editor, name, file).await?;
+    let sets = previous.sets_after(file);
     let mut zone =
         next_zone_record(name, file, author, Id::random(), previous.zone.as_ref().map(|stored| &stored.zone));
-    zone.record_sets += u64::from(previous.servers.is_some());
-    editor.charge(&zone, previous.effect(&previous.sets_after(file)), &mut Commit::default()).await
+    zone.record_sets = sets.len() as u64 + 1;
+    editor.charge(&zone, previous.effect(&sets), &mut Commit::default()).await
 }
 
 async fn begin_generation(
@@ -210,13 +235,45 @@ async fn renew(editor: &Editor, generation: &mut Generation) -> Result<(), EditE
     Ok(())
 }
 
+/// Turns the generation's rows from the file with `staged` into the file with `retained`.
+async fn stage_retained(
+    editor: &Editor,
+    root: Id,
+    file: &ZoneFile,
+    staged: &Retained,
+    retained: &Retained,
+) -> Result<(), EditError> {
+    let all_keys: BTreeSet<&SetKey> = staged.overrides.keys().chain(retained.overrides.keys()).collect();
+    let mut writes = Vec::new();
+    for key in all_keys.into_iter().filter(|key| staged.overrides.get(key) != retained.overrides.get(key)) {
+        let (owner, rtype) = key;
+        let from_file = || file.sets.iter().find(|(name, set)| name == owner && set.rtype == *rtype);
+        let set = retained.overrides.get(key).map_or_else(|| from_file().map(|(_, set)| set), Option::as_ref);
+        let key = keys::record_set(root, owner, rtype);
+        writes.push(match set {
+            Some(set) => plan::put(key, set),
+            None => Ok(Write::Delete { key }),
+        });
+    }
+    for batch in into_batches(writes.into_iter()) {
+        editor.commit(new_commit(Vec::new(), batch?)).await?;
+    }
+    Ok(())
+}
+
 /// Splits the rows into batches of bounded size. They are encoded lazily, so that progress is reported from
 /// the start.
 fn batches(root: Id, file: &ZoneFile) -> impl Iterator<Item = Result<Vec<Write>, EditError>> {
     let write = move |(owner, set): &(Vec<u8>, RecordSetRecord)| {
         plan::put(keys::record_set(root, owner, &set.rtype), set)
     };
-    let mut writes = file.sets.iter().map(write).peekable();
+    into_batches(file.sets.iter().map(write))
+}
+
+fn into_batches(
+    writes: impl Iterator<Item = Result<Write, plan::Refused>>,
+) -> impl Iterator<Item = Result<Vec<Write>, EditError>> {
+    let mut writes = writes.peekable();
     std::iter::from_fn(move || {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -247,14 +304,14 @@ async fn plan_cutover(
     file: &ZoneFile,
     author: &Author,
     generation: &Generation,
-    PreviousState { zone: previous, servers }: &PreviousState,
+    state: &PreviousState,
 ) -> Result<(ZoneRecord, Commit), EditError> {
+    let PreviousState { zone: previous, servers, .. } = state;
+    let sets = state.sets_after(file);
     let mut zone =
         next_zone_record(name, file, author, generation.root, previous.as_ref().map(|stored| &stored.zone));
-    zone.record_sets += u64::from(servers.is_some());
-    let mut entry = change_entry(editor, &zone, file, author, previous.as_ref()).await?;
-    // Retained name servers are not part of the change.
-    entry.removed.retain(|set| Some(set) != servers.as_ref());
+    zone.record_sets = sets.len() as u64 + 1;
+    let entry = change_entry(editor, &zone, &sets, author, previous.as_ref()).await?;
     let version = previous.as_ref().map_or(Version(0), |stored| stored.version);
     let compares = vec![
         plan::compare(name.key(), version),
@@ -289,11 +346,8 @@ fn next_zone_record(
     let record_sets = file.sets.len() as u64 + 1;
     let soa = file.soa.clone();
     match previous {
-        Some(old) if file.keeps_apex => {
-            let serial = plan::next_serial(old.serial);
-            ZoneRecord { root, serial, record_sets, change_seq: old.change_seq + 1, ..old.clone() }
-        }
         Some(old) => {
+            let soa = if file.keeps_apex { old.soa.clone() } else { soa };
             let next = plan::next_serial(old.serial);
             let serial = if plan::is_newer(file.serial, old.serial) { file.serial } else { next };
             ZoneRecord { root, serial, soa, record_sets, change_seq: old.change_seq + 1, ..old.clone() }
@@ -315,7 +369,7 @@ fn next_zone_record(
 async fn change_entry(
     editor: &Editor,
     zone: &ZoneRecord,
-    file: &ZoneFile,
+    sets: &[&RecordSetRecord],
     author: &Author,
     previous: Option<&Stored>,
 ) -> Result<ChangeRecord, EditError> {
@@ -337,7 +391,7 @@ async fn change_entry(
         removed = all_rows(editor, old.root).await?;
         removed.push(plan::soa_set(old));
     }
-    let mut added: Vec<RecordSetRecord> = file.sets.iter().map(|(_, set)| set.clone()).collect();
+    let mut added: Vec<RecordSetRecord> = sets.iter().copied().cloned().collect();
     added.push(plan::soa_set(zone));
     let (removed, added) = without_common(removed, added);
     Ok(ChangeRecord { removed, added, ..entry })

@@ -97,6 +97,7 @@ pub(crate) fn adopt(
     let mut notes: Vec<String> = file.notes.iter().map(ToString::to_string).collect();
     let mut sets = file.sets;
     notes.extend(strip_dnssec(zone, &mut sets));
+    notes.extend(strip_misplaced(zone, &mut sets));
     notes.extend(strip_below_dname(&mut sets));
     let apex_set = |rtype| sets.iter().find(|set| set.rtype == rtype && set.owner == *zone);
     let soa = apex_set(rtype::SOA);
@@ -182,14 +183,34 @@ fn strip_dnssec(zone: &Name, sets: &mut Vec<RrSet>) -> Option<String> {
     }
     let count = |sets: &[RrSet]| sets.iter().map(|set| set.data.len()).sum::<usize>();
     let count_before = count(sets);
+    let has_nsec3 = sets.iter().any(|set| set.rtype == rtype::NSEC3PARAM);
+    let nsec3 =
+        if has_nsec3 { ". FlashDNS replaces NSEC3 with NSEC, which reveals the zone's names" } else { "" };
     sets.retain(|set| {
         !DNSSEC_TYPES.contains(&set.rtype) && (set.owner != *zone || !DNSSEC_APEX_TYPES.contains(&set.rtype))
     });
     Some(format!(
-        "the zone was signed with other keys: {} DNSSEC records were skipped. If the parent has a DS record for those \
-         keys, remove it and wait for its TTL before delegating {zone} here, or validating resolvers will fail. To sign \
-         the zone here: photon dns dnssec enable",
+        "the file is signed, and {} DNSSEC records were skipped. If the parent has a DS record, {zone} must be signed \
+         here before it is delegated here, or validating resolvers will fail; see: photon dns dnssec import --help{nsec3}",
         count_before - count(sets)
+    ))
+}
+
+/// Removes the sets for which secondaries reject a zone: a DS at the apex, and a DNAME at a delegation.
+fn strip_misplaced(zone: &Name, sets: &mut Vec<RrSet>) -> Option<String> {
+    let cuts = sets.iter().filter(|set| set.rtype == rtype::NS && set.owner != *zone);
+    let cuts: BTreeSet<Name> = cuts.map(|set| set.owner.clone()).collect();
+    let is_misplaced = |set: &mut RrSet| match set.rtype {
+        rtype::DS => set.owner == *zone,
+        rtype::DNAME => cuts.contains(&set.owner),
+        _ => false,
+    };
+    let removed: Vec<RrSet> = sets.extract_if(.., is_misplaced).collect();
+    let first = removed.first()?;
+    Some(format!(
+        "a DS at the apex and a DNAME beside NS records are invalid and were skipped; record sets: {}, starting at {}",
+        removed.len(),
+        first.owner
     ))
 }
 
@@ -301,6 +322,14 @@ mod tests {
         assert!(!["DNSKEY", "RRSIG", "NSEC"].iter().any(|mnemonic| lines.contains(mnemonic)), "{lines}");
         assert!(lines.contains("DS 1 13 2 00"), "a delegation's DS is kept: {lines}");
         assert!(notes.contains("3 DNSSEC records were skipped") && notes.contains("DS record"), "{notes}");
+    }
+
+    #[test]
+    fn records_that_stop_secondaries_are_skipped() {
+        let file = format!("{OWN_APEX}@ 60 DS 1 13 9 00\nd 60 DNAME x.\nd 60 NS ns.d\nns.d 60 A 192.0.2.1\n");
+        let (lines, notes) = run_adopt(&file, Apex::Auto, None);
+        assert!(!lines.contains("DS") && !lines.contains("DNAME") && lines.contains("192.0.2.1"), "{lines}");
+        assert!(notes.contains("record sets: 2"), "{notes}");
     }
 
     #[test]

@@ -3,8 +3,9 @@
 //! The **control plane** turns a request into one commit: `api` (gRPC) or `primary::update` (RFC 2136) →
 //! `editor` (reads, commits, retries on conflict) → `plan` (pure). The **data plane** turns records into
 //! answers: `informer` (list and watch) → `informer::state` (compiles zones) → `informer::publisher` (signs
-//! them) → `responder` → `udp` and `tcp`. `primary` serves transfers and sends NOTIFY, and `dnssec` rolls
-//! keys. [`metadata`] defines the stored records, and `flashdns-core` builds the answers.
+//! them) → `responder` → `udp` and `tcp`. `primary` serves transfers and sends NOTIFY, `dnssec` rolls
+//! keys, and `delegation` keeps parent zones current. [`metadata`] defines the stored records, and
+//! `flashdns-core` builds the answers.
 //!
 //! # Invariants
 //! - A change of a zone is one commit: preconditions, record sets or settings, the next serial and the change
@@ -32,6 +33,7 @@ mod clock;
 mod config;
 mod conflicts;
 mod counters;
+mod delegation;
 mod dnssec;
 pub mod editor;
 pub mod import;

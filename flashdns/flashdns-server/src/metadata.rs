@@ -4,6 +4,7 @@
 //! While the backend is unavailable, the data plane keeps serving its current zones.
 
 pub(crate) mod backends;
+pub(crate) mod delegations;
 pub mod keys;
 pub(crate) mod projects;
 pub mod records;

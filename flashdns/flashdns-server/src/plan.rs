@@ -152,12 +152,12 @@ pub enum Refused {
         /// Type.
         rtype: String,
     },
-    /// A CNAME would share its owner with another type (RFC 2181 §10.1, RFC 6672 §2.4).
+    /// A CNAME would share its owner with another type, or a DNAME with NS (RFC 2181 §10.1, RFC 6672).
     #[error("{name} {alone}: cannot coexist with {other} at the same name")]
     NotAlone {
         /// Owner.
         name: String,
-        /// `CNAME`.
+        /// `CNAME` or `DNAME`.
         alone: String,
         /// The conflicting type.
         other: String,
@@ -425,6 +425,13 @@ fn check_owners(basis: &Basis, request: &Request) -> Result<(), Refused> {
         }
         if is_apex && let Some(cname) = sets.values().find(|set| set.rtype == "CNAME") {
             return Err(cname_conflict(cname, "SOA"));
+        }
+        // RFC 6672 §2.3. Knot rejects every transfer of such a zone.
+        if !is_apex
+            && sets.values().any(|set| set.rtype == "NS")
+            && let Some(dname) = sets.values().find(|set| set.rtype == "DNAME")
+        {
+            return Err(cname_conflict(dname, "NS"));
         }
     }
     Ok(())

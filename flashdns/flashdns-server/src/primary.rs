@@ -3,8 +3,10 @@
 //!
 //! Keys belong to one zone, and nothing is transferred or updated without one.
 
+mod activity;
 pub(crate) mod lag;
 pub(crate) mod notify;
+pub(crate) mod replays;
 mod transfer;
 mod update;
 
@@ -19,6 +21,10 @@ use flashdns_core::{
 use photon_runtime::{Budget, BudgetPermit, errors::chain};
 use tokio::sync::Semaphore;
 
+use self::{
+    activity::{Activity, Outcome},
+    replays::{Replays, UpdateId},
+};
 use crate::{
     clock,
     editor::Editor,
@@ -49,6 +55,8 @@ pub(crate) struct Primary {
     pub(crate) secrets: Secrets,
     pub(crate) editor: Editor,
     pub(crate) status: ServingStatus,
+    pub(crate) activity: Activity,
+    replays: Replays,
     transfers: Arc<Semaphore>,
     updates: Arc<Semaphore>,
     project_transfers: Budget,
@@ -80,6 +88,8 @@ impl Primary {
             secrets,
             editor,
             status: ServingStatus::new(),
+            activity: Activity::default(),
+            replays: Replays::default(),
             transfers,
             updates,
             project_transfers: Budget::default(),
@@ -96,7 +106,7 @@ impl Primary {
             );
         };
         let Some(key_name) = tsig::key_name(&request) else {
-            return single_response(&request.response(Rcode::Refused));
+            return self.refuse(&request, client, Rcode::Refused, "it has no TSIG key");
         };
         let zone_and_key = self.find_key(&question.owner, key_name);
         let secret = match zone_and_key.as_ref().map(|(_, key)| self.secrets.open_tsig(key)).transpose() {
@@ -109,7 +119,8 @@ impl Primary {
         let mut session = match Session::accept(secret, wire, &request, clock::unix_s()) {
             Ok(session) => session,
             Err((error, response)) => {
-                tracing::debug!(%client, key = %key_name, %error, "TSIG verification failed");
+                self.activity.tsig_failures.inc();
+                self.record_refusal(&request, client, &error.to_string());
                 return Box::new(iter::once(response));
             }
         };
@@ -118,16 +129,28 @@ impl Primary {
         });
         let responses = match (request.opcode(), question.rtype, zone_and_key) {
             (opcode::UPDATE, rtype::SOA, Some((zone, key))) => {
-                single_response(&request.response(self.update(&zone, &key, &request, client).await))
+                let id = UpdateId::new(session.last_mac());
+                single_response(&request.response(self.update(&zone, &key, &request, id, client).await))
             }
-            (opcode::UPDATE, _, Some(_)) => single_response(&request.response(Rcode::FormErr)),
-            (_, rtype::AXFR | rtype::IXFR, Some((zone, key))) if key.transfer => self
-                .transfer(&zone, &request, client, transport)
-                .await
-                .unwrap_or_else(|rcode| single_response(&request.response(rcode))),
-            (_, rtype::AXFR | rtype::IXFR, Some(_)) => single_response(&request.response(Rcode::Refused)),
+            (opcode::UPDATE, _, Some(_)) => self.refuse(&request, client, Rcode::FormErr, "it is malformed"),
+            (_, rtype::AXFR | rtype::IXFR, Some((zone, key))) if key.transfer => {
+                match self.transfer(&zone, &request, client, transport).await {
+                    Ok(responses) => {
+                        self.activity.transfers.count(Outcome::Ok);
+                        responses
+                    }
+                    Err(Rcode::ServFail) => {
+                        self.activity.transfers.count(Outcome::Failed);
+                        single_response(&request.response(Rcode::ServFail))
+                    }
+                    Err(rcode) => self.refuse(&request, client, rcode, "it is malformed"),
+                }
+            }
+            (_, rtype::AXFR | rtype::IXFR, Some(_)) => {
+                self.refuse(&request, client, Rcode::Refused, "the key does not allow transfers")
+            }
             (opcode::UPDATE, ..) | (_, rtype::AXFR | rtype::IXFR, _) => {
-                single_response(&request.response(Rcode::NotAuth))
+                self.refuse(&request, client, Rcode::NotAuth, "the key belongs to another zone")
             }
             _ => self.query(&request, client, transport, session.overhead()),
         };
@@ -135,6 +158,31 @@ impl Primary {
             session.sign(&mut response, clock::unix_s());
             response
         }))
+    }
+
+    fn refuse(&self, request: &Message, client: IpAddr, rcode: Rcode, reason: &str) -> Responses {
+        self.record_refusal(request, client, reason);
+        single_response(&request.response(rcode))
+    }
+
+    /// Counts and logs a refused message (RFC 8945 §5.2).
+    fn record_refusal(&self, request: &Message, client: IpAddr, reason: &str) {
+        let Some(question) = &request.question else { return };
+        let kind = match (request.opcode(), question.rtype) {
+            (opcode::UPDATE, _) => {
+                self.activity.updates.count(Outcome::Refused);
+                "update"
+            }
+            (_, rtype::AXFR | rtype::IXFR) => {
+                self.activity.transfers.count(Outcome::Refused);
+                "transfer"
+            }
+            _ => "query",
+        };
+        if self.activity.may_log() {
+            let key = tsig::key_name(request).map(Name::to_string).unwrap_or_default();
+            tracing::warn!(zone = %question.owner, %client, key, reason, "{kind} refused");
+        }
     }
 
     /// The key of this name in the closest enclosing zone that has one.

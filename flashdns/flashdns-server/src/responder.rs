@@ -68,9 +68,14 @@ impl Responder {
         self.0.exempt.iter().any(|network| network.contains(&address))
     }
 
-    /// A zone as it is served now.
+    /// A zone as it is served now. `None` also while it is unavailable.
     pub(crate) fn zone(&self, name: &Name) -> Option<Arc<Zone>> {
-        self.0.catalog.load().zone(name).cloned()
+        self.0.catalog.load().zone(name).filter(|zone| zone.rrset_count() > 0).cloned()
+    }
+
+    /// The closest served zone above a name.
+    pub(crate) fn parent_zone(&self, name: &Name) -> Option<Arc<Zone>> {
+        std::iter::successors(name.parent(), Name::parent).find_map(|name| self.zone(&name))
     }
 
     pub(crate) fn publish(&self, catalog: Catalog) {

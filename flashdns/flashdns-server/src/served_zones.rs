@@ -1,11 +1,15 @@
-//! The served zones that have settings, for transfers, updates, NOTIFY and key rollover. Only the publisher
-//! writes here.
+//! The served zones that have settings, for transfers, updates, NOTIFY and key rollover, and the names of
+//! all zones that changed, for delegations. Only the publisher writes here.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use flashdns_core::{Name, Zone};
 use metadata_store::Version;
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use crate::{
     editor::ZoneName,
@@ -80,23 +84,68 @@ impl ServedZone {
     }
 }
 
+/// The zones that were published since the last [`Directory::take_changes`].
+#[derive(Debug, Default)]
+pub(crate) struct ZoneChanges {
+    /// Each name, and whether its zone was removed in between.
+    pub(crate) names: BTreeMap<Name, bool>,
+    /// All zones were loaded from the store again.
+    pub(crate) is_relisted: bool,
+    /// The number of changes since the process started.
+    pub(crate) count: u64,
+}
+
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Directory(Arc<RwLock<HashMap<Name, Arc<ServedZone>>>>);
+pub(crate) struct Directory {
+    zones: Arc<RwLock<HashMap<Name, Arc<ServedZone>>>>,
+    changes: watch::Sender<ZoneChanges>,
+}
 
 impl Directory {
     pub(crate) fn get(&self, zone: &Name) -> Option<Arc<ServedZone>> {
-        self.0.read().get(zone).cloned()
+        self.zones.read().get(zone).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<ServedZone>> {
-        self.0.read().values().cloned().collect()
+        self.zones.read().values().cloned().collect()
     }
 
     pub(crate) fn set(&self, name: Name, zone: Option<Arc<ServedZone>>) {
-        let mut zones = self.0.write();
+        let is_removed = zone.is_none();
         match zone.filter(|zone| !zone.current.settings.is_empty()) {
-            Some(zone) => zones.insert(name, zone),
-            None => zones.remove(&name),
+            Some(zone) => self.zones.write().insert(name.clone(), zone),
+            None => self.zones.write().remove(&name),
         };
+        self.changes.send_modify(|changes| {
+            *changes.names.entry(name).or_default() |= is_removed;
+            changes.count += 1;
+        });
+    }
+
+    pub(crate) fn record_relisting(&self) {
+        self.changes.send_modify(|changes| {
+            changes.is_relisted = true;
+            changes.count += 1;
+        });
+    }
+
+    pub(crate) fn change_count(&self) -> u64 {
+        self.changes.borrow().count
+    }
+
+    /// Waits until there have been more than `count` changes.
+    pub(crate) async fn changed_since(&self, count: u64) {
+        // This directory holds a sender, so the channel cannot close.
+        self.changes.subscribe().wait_for(|changes| changes.count > count).await.ok();
+    }
+
+    pub(crate) fn take_changes(&self) -> ZoneChanges {
+        let mut taken = ZoneChanges::default();
+        self.changes.send_if_modified(|changes| {
+            taken.count = changes.count;
+            std::mem::swap(changes, &mut taken);
+            false
+        });
+        taken
     }
 }

@@ -15,10 +15,10 @@ use std::{
 use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        host_names_server::HostNamesServer, owned_names_server::OwnedNamesServer,
-        project_zones_server::ProjectZonesServer, record_sets_server::RecordSetsServer,
-        zone_restores_server::ZoneRestoresServer, zone_settings_server::ZoneSettingsServer,
-        zones_server::ZonesServer,
+        dnssec_keys_server::DnssecKeysServer, host_names_server::HostNamesServer,
+        owned_names_server::OwnedNamesServer, project_zones_server::ProjectZonesServer,
+        record_sets_server::RecordSetsServer, zone_restores_server::ZoneRestoresServer,
+        zone_settings_server::ZoneSettingsServer, zones_server::ZonesServer,
     },
 };
 use metadata_store::StoreGuard;
@@ -29,7 +29,6 @@ use photon_runtime::{
     BoxError, ConfigError, Context, GrpcServer, Service, StartError, Started, Tls,
     config::{check_address, check_writable_dir},
     errors::chain,
-    feature_level::PROJECT_ISOLATION,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -39,12 +38,13 @@ use crate::{
     config::{Config, DnsConfig},
     conflicts::ConflictMonitor,
     counters::CounterRegistry,
+    delegation::reconciler::DelegationReconciler,
     dnssec::{clock_poll::ClockPoll, reconciler::KeyReconciler, validity},
     editor::Editor,
     informer::{Informer, publisher::Publisher},
     listen::{self, Listeners},
     metadata::{NAMESPACE, ServiceStore, backends},
-    primary::{Primary, notify::Notifier},
+    primary::Primary,
     readiness,
     responder::Responder,
     secrets::Secrets,
@@ -105,12 +105,10 @@ impl Service for FlashDns {
         serve_dns(listeners, &primary, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
         start_informer(informer, status, &config.dns, &context);
-        let api = Api::new(
-            primary.clone(),
-            Notifier::default(),
-            projects.clone(),
-            context.feature_gate(PROJECT_ISOLATION),
-        );
+        context.metrics.register_unprefixed(|registry| primary.activity.register(registry));
+        let gate = |level| context.feature_gate(level);
+        let api = Api::new(primary.clone(), projects.clone(), &config.dns.parental_agents, gate);
+        start_delegations(&primary, &api, &projects, &context);
         start_reconcilers(&primary, &api, &config, &context);
         let monitor = ConflictMonitor { primary: primary.clone(), projects: projects.clone() };
         context.tasks.spawn_critical(
@@ -220,14 +218,30 @@ fn start_reconcilers(primary: &Primary, api: &Api, config: &Config, context: &Co
         editor,
         directory,
         secrets,
-        parental_agents: config.dns.parental_agents.clone(),
+        parents: api.parents.clone(),
         waits_file: config.data_dir.join("dnssec-waits.json"),
     };
     tasks.spawn_critical("dnssec keys", keys.run(tasks.shutdown()));
 }
 
+fn start_delegations(primary: &Primary, api: &Api, projects: &Projects, context: &Context) {
+    let gate = api.applications_gate.clone();
+    let reconciler =
+        DelegationReconciler::new(primary.clone(), projects.clone(), gate, api.delegations.clone());
+    let notice = context.health.notice("dns-delegation");
+    let work = reconciler.run(move |problem| match problem {
+        Some((problem, fix)) => notice.warn(problem, fix),
+        None => notice.ok(),
+    });
+    let shutdown = context.tasks.shutdown();
+    context.tasks.spawn_critical("delegations", async move {
+        shutdown.run_until_cancelled(work).await;
+    });
+}
+
 fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
     let settings = ZoneSettingsServer::new(api.clone());
+    let dnssec_keys = DnssecKeysServer::new(api.clone());
     let projects = ProjectZonesServer::new(api.clone());
     let hosts = HostNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
     let owned = OwnedNamesServer::new(api.clone()).max_decoding_message_size(message_bytes_max);
@@ -245,4 +259,5 @@ fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(projects)
         .service(hosts)
         .service(restores)
+        .service(dnssec_keys)
 }

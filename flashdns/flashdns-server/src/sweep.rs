@@ -19,6 +19,7 @@ use crate::{
         records::{DoneRecord, TrashRecord},
     },
     plan,
+    primary::replays,
 };
 
 /// Maximum number of keys per commit.
@@ -149,8 +150,11 @@ async fn delete_expired_responses(store: &ServiceStore, now_ms: i64) -> Result<(
     loop {
         let page = store.scan(keys::DONE, KEYS_MAX, token.as_ref()).await?;
         let expired = page.records.iter().filter(|record| {
+            let is_update =
+                record.key.rsplit('/').next().is_some_and(|id| id.starts_with(replays::ID_PREFIX));
+            let retention_ms = if is_update { replays::REPLAY_WINDOW_MS } else { RESPONSE_RETENTION_MS };
             decode::<DoneRecord>(record)
-                .is_ok_and(|response| is_due(response.at_unix_ms + RESPONSE_RETENTION_MS, now_ms))
+                .is_ok_and(|response| is_due(response.at_unix_ms + retention_ms, now_ms))
         });
         delete(store, expired.map(|record| record.key.clone())).await?;
         token = page.next;

@@ -49,6 +49,18 @@ pub(crate) enum TextError {
         /// The name.
         found: Name,
     },
+    /// A name that cannot have managed addresses.
+    #[error("{found} is not a host name; only its first label may be `*`")]
+    InvalidHostName {
+        /// The name.
+        found: Name,
+    },
+    /// A DS record at the apex, for which secondaries reject the zone (RFC 4035 §2.4).
+    #[error("{zone} DS: belongs in the parent zone, not at the zone's own name")]
+    ApexDs {
+        /// The zone.
+        zone: Name,
+    },
     /// An SOA timer that is out of range.
     #[error("{field}: found {found}, expected 0 to {TTL_MAX} seconds")]
     TimerOutOfRange {
@@ -64,6 +76,15 @@ pub(crate) fn zone_name(text: &str) -> Result<ZoneName, TextError> {
     let name = Name::parse(text)?.to_lowercase();
     if name.is_root() || name.labels().any(|label| label == b"*") {
         return Err(TextError::InvalidZoneName { found: name });
+    }
+    Ok(ZoneName { text: name.to_string(), wire: name.as_wire().to_vec() })
+}
+
+/// Parses a fully qualified host name or wildcard.
+pub(crate) fn host_name(text: &str) -> Result<ZoneName, TextError> {
+    let name = Name::parse(text)?.to_lowercase();
+    if name.is_root() || name.labels().skip(1).any(|label| label == b"*") {
+        return Err(TextError::InvalidHostName { found: name });
     }
     Ok(ZoneName { text: name.to_string(), wire: name.as_wire().to_vec() })
 }
@@ -115,6 +136,9 @@ pub(crate) fn record_set(
 /// Checks that a set follows the zone rules and compiles.
 pub(crate) fn check_servable(zone: &Name, set: &RrSet) -> Result<(), TextError> {
     validate::record_set(zone, set)?;
+    if set.rtype == rtype::DS && set.owner == *zone {
+        return Err(TextError::ApexDs { zone: zone.clone() });
+    }
     let soa = (set.rtype != rtype::SOA).then(|| placeholder_soa(zone));
     Zone::compile(zone.clone(), soa.into_iter().chain([set.clone()]))?;
     Ok(())
@@ -198,6 +222,8 @@ pub(crate) fn zone_file(zone: &ZoneName, input: &ImportInput) -> Result<(ZoneFil
         &apex,
         input.bytes_max.unwrap_or(usize::MAX),
     )?;
+    // Secondaries may have the file's serial, even if the zone keeps its own SOA.
+    let file_serial = file.sets.iter().filter(|set| set.owner == apex).find_map(RrSet::serial);
     let mut adopted = adopt(&apex, file, input.apex, input.current_apex.as_ref())?;
     for set in &mut adopted.sets {
         set.data.sort_unstable();
@@ -215,7 +241,7 @@ pub(crate) fn zone_file(zone: &ZoneName, input: &ImportInput) -> Result<(ZoneFil
     let rows = sets.iter().filter(|set| set.rtype != rtype::SOA && !is_retained(set));
     let file = ZoneFile {
         soa: soa(zone, record)?,
-        serial,
+        serial: file_serial.unwrap_or(serial),
         sets: rows.map(|set| (set.owner.to_lowercase().as_wire().to_vec(), to_stored(set))).collect(),
         records: sets.iter().map(|set| set.data.len() as u64).sum(),
         keeps_apex,
@@ -310,6 +336,7 @@ mod tests {
             ("www", "SOA", "a. b. 1 2 3 4 5"),
             ("www", "AXFR", "x"),
             ("*", "NS", "ns1"),
+            ("@", "DS", "1 13 9 00"),
         ] {
             set(name, rtype, &[data]).unwrap_err();
         }

@@ -18,9 +18,9 @@ use fiberlb_proto::v1::{
 };
 use flaredb_client::RdbClient;
 use flashdns_proto::v1::{
-    project_zones_client::ProjectZonesClient, record_sets_client::RecordSetsClient,
-    zone_restores_client::ZoneRestoresClient, zone_settings_client::ZoneSettingsClient,
-    zones_client::ZonesClient,
+    dnssec_keys_client::DnssecKeysClient, project_zones_client::ProjectZonesClient,
+    record_sets_client::RecordSetsClient, zone_restores_client::ZoneRestoresClient,
+    zone_settings_client::ZoneSettingsClient, zones_client::ZonesClient,
 };
 use lightningstor_proto::v1::{
     access_keys_client::AccessKeysClient, buckets_client::BucketsClient, budgets_client::BudgetsClient,
@@ -167,6 +167,10 @@ impl FlashDns {
         ZoneSettingsClient::new(self.channel.clone())
     }
 
+    pub(crate) fn dnssec_keys(&self) -> DnssecKeysClient<AuthChannel> {
+        DnssecKeysClient::new(self.channel.clone())
+    }
+
     pub(crate) fn restores(&self) -> ZoneRestoresClient<AuthChannel> {
         ZoneRestoresClient::new(self.channel.clone())
     }
@@ -223,6 +227,11 @@ impl LightningStor {
 
     pub(crate) fn buckets(&self) -> BucketsClient<AuthChannel> {
         BucketsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    /// Returns the connection, for the client of any of LightningSTOR's services.
+    pub(crate) fn channel(&self) -> AuthChannel {
+        self.channel.clone()
     }
 
     /// Returns the client that pauses and resumes replication.

@@ -7,6 +7,7 @@
 mod dashes;
 pub(crate) mod display;
 mod dnssec;
+mod dnssec_keys;
 mod domain;
 pub(crate) mod import;
 mod key;
@@ -40,7 +41,7 @@ pub(crate) enum Command {
     /// Manage the secondary servers that are notified of changes.
     #[command(subcommand)]
     Secondary(secondary::Command),
-    /// Sign zones and roll their keys.
+    /// Sign zones, and roll, import and export their keys.
     #[command(subcommand)]
     Dnssec(dnssec::Command),
     /// Grant domains to projects.

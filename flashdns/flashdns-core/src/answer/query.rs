@@ -15,6 +15,9 @@ pub(crate) const OPT_BYTES: usize = 11;
 /// The EDNS option that requests the server's identifier (RFC 5001).
 pub(crate) const NSID: [u8; 2] = [0, 3];
 
+/// The option that asks how long a copy of the zone may be served (RFC 7314).
+pub(crate) const EXPIRE: [u8; 2] = [0, 9];
+
 /// The cookie option (RFC 7873).
 pub(crate) const COOKIE: [u8; 2] = [0, 10];
 
@@ -41,6 +44,8 @@ pub(crate) struct Edns {
     pub(crate) dnssec: bool,
     /// Whether the client requests the server's identifier.
     pub(crate) nsid: bool,
+    /// Whether the client requests the zone's expiry time.
+    pub(crate) expire: bool,
     /// Start and end offsets of the first cookie option's data in the message.
     pub(crate) cookie: Option<(usize, usize)>,
 }
@@ -185,13 +190,20 @@ impl Record {
         if !self.owner_is_root {
             return Err(Malformed);
         }
-        let edns =
-            Edns { payload: self.class, version, dnssec: flags & 0x80 != 0, nsid: false, cookie: None };
+        let edns = Edns {
+            payload: self.class,
+            version,
+            dnssec: flags & 0x80 != 0,
+            nsid: false,
+            expire: false,
+            cookie: None,
+        };
         let mut options = message.get(self.data_start..self.end).ok_or(Malformed)?;
         let edns = out.insert(edns);
         while let Some((&[c0, c1, l0, l1], rest)) = options.split_first_chunk::<4>() {
             options = rest.get(usize::from(u16::from_be_bytes([l0, l1]))..).ok_or(Malformed)?;
             edns.nsid |= [c0, c1] == NSID;
+            edns.expire |= [c0, c1] == EXPIRE;
             if [c0, c1] == PROJECT {
                 *project = Some(self.end - rest.len()..self.end - options.len());
             }

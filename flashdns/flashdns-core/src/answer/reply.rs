@@ -3,7 +3,7 @@
 
 use super::{
     ADVERTISED_UDP_BYTES, Rcode, Transport,
-    query::{COOKIE, Edns, HEADER, Header, NSID, OPT_BYTES, Query},
+    query::{COOKIE, EXPIRE, Edns, HEADER, Header, NSID, OPT_BYTES, Query},
 };
 use crate::{
     labels::{Labels, POINTER_END},
@@ -25,6 +25,7 @@ pub(crate) struct Full;
 
 /// Size of an EDNS option's code and length fields.
 const OPTION_HEAD: usize = 4;
+const EXPIRE_BYTES: usize = OPTION_HEAD + 4;
 
 /// A reply that is being written.
 pub(crate) struct Reply<'a> {
@@ -39,6 +40,8 @@ pub(crate) struct Reply<'a> {
     /// The server's identifier, or empty if the client did not request it.
     nsid: &'a [u8],
     cookie: &'a [u8],
+    /// The data of the EXPIRE option.
+    expire: Option<[u8; 4]>,
     /// A name's hash and a type. Responses with the same pair share a rate limit.
     pub(crate) flow: (u32, u16),
     rcode: Rcode,
@@ -85,6 +88,7 @@ impl<'a> Reply<'a> {
             edns,
             nsid: &[],
             cookie,
+            expire: None,
             flow: (0, 0),
             rcode: Rcode::NO_ERROR,
             authoritative: false,
@@ -95,7 +99,16 @@ impl<'a> Reply<'a> {
     /// Size of the reply's OPT record.
     fn opt_bytes(&self) -> usize {
         let option = |data: &[u8]| if data.is_empty() { 0 } else { OPTION_HEAD + data.len() };
-        if self.edns.is_some() { OPT_BYTES + option(self.nsid) + option(self.cookie) } else { 0 }
+        let expire = if self.expire.is_some() { EXPIRE_BYTES } else { 0 };
+        if self.edns.is_some() { OPT_BYTES + option(self.nsid) + option(self.cookie) + expire } else { 0 }
+    }
+
+    /// Adds the EXPIRE option, if it still fits.
+    pub(crate) fn set_expire(&mut self, seconds: [u8; 4]) {
+        if self.length + EXPIRE_BYTES <= self.end {
+            self.end -= EXPIRE_BYTES;
+            self.expire = Some(seconds);
+        }
     }
 
     /// Whether the client set the DO bit.
@@ -107,7 +120,15 @@ impl<'a> Reply<'a> {
     pub(crate) fn slip(self, query: &Query) -> Self {
         let truncated = self.cookie.is_empty();
         let rcode = if truncated { Rcode::NO_ERROR } else { Rcode::BAD_COOKIE };
-        Reply { length: query.question_end, counts: [0; 3], nsid: &[], rcode, truncated, ..self }
+        Reply {
+            length: query.question_end,
+            counts: [0; 3],
+            nsid: &[],
+            expire: None,
+            rcode,
+            truncated,
+            ..self
+        }
     }
 
     pub(crate) fn set_authoritative(&mut self) {
@@ -285,7 +306,8 @@ impl<'a> Reply<'a> {
             let opt = [0, 0, 41, p0, p1, extended, 0, flags, 0, l0, l1];
             let (dest, mut options) = self.out.get_mut(self.length..end)?.split_at_mut(OPT_BYTES);
             dest.copy_from_slice(&opt);
-            for (code, data) in [(NSID, self.nsid), (COOKIE, self.cookie)] {
+            let expire = self.expire.as_ref().map_or(&[][..], |seconds| seconds);
+            for (code, data) in [(NSID, self.nsid), (COOKIE, self.cookie), (EXPIRE, expire)] {
                 if data.is_empty() {
                     continue;
                 }

@@ -52,6 +52,9 @@ pub(crate) fn resolve(catalog: &Catalog, query: &Query, reply: &mut Reply<'_>) {
     let first_zone = zone;
     reply.set_authoritative();
     let rtype = query.rtype;
+    if rtype == rtype::SOA {
+        answer_expire(zone, query, reply);
+    }
     let mut history = ChainHistory::default();
     let proofs = &mut Proofs::new(catalog, rtype);
     let mut next =
@@ -73,6 +76,17 @@ pub(crate) fn resolve(catalog: &Catalog, query: &Query, reply: &mut Reply<'_>) {
     }
     if next.is_err() || proofs.put_expansions(reply).is_err() {
         reply.truncate();
+    }
+}
+
+/// Answers the EXPIRE option of a query for a zone's SOA. A primary returns the SOA's field (RFC 7314 §3.1).
+#[cold]
+fn answer_expire(zone: &Zone, query: &Query, reply: &mut Reply<'_>) {
+    if query.edns.is_some_and(|edns| edns.expire)
+        && query.name.depth() == zone.depth()
+        && let Some(seconds) = zone.expire_s()
+    {
+        reply.set_expire(seconds.to_be_bytes());
     }
 }
 

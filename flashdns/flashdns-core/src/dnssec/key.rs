@@ -1,27 +1,121 @@
-//! ECDSA P-256 keys (RFC 6605), their DNSKEY and DS records, and RRSIG generation (RFC 4034).
+//! Signing keys, their DNSKEY and DS records, and RRSIG generation (RFC 4034).
+//!
+//! Every algorithm here is deterministic: ECDSA by RFC 6979, Ed25519 and RSA PKCS #1 v1.5 by design.
 
-use p256::ecdsa::{Signature, SigningKey, signature::Signer as _};
-use ring::digest::{SHA256, digest};
+use std::sync::Arc;
+
+use p256::ecdsa::signature::Signer as _;
+use ring::{
+    digest::{self, digest},
+    rand::SystemRandom,
+    rsa,
+    signature::{Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RSA_PKCS1_SHA512},
+};
 
 use crate::{Name, RrSet, rdata, rtype};
 
-/// ECDSAP256SHA256.
-const ALGORITHM: u8 = 13;
+/// The numbers of the supported algorithms.
+pub mod algorithm {
+    /// RFC 5702.
+    pub const RSASHA256: u8 = 8;
+    /// RFC 5702.
+    pub const RSASHA512: u8 = 10;
+    /// RFC 6605.
+    pub const ECDSAP256SHA256: u8 = 13;
+    /// RFC 6605.
+    pub const ECDSAP384SHA384: u8 = 14;
+    /// RFC 8080.
+    pub const ED25519: u8 = 15;
+}
+
+const ZONE_KEY_FLAG: u16 = 256;
+const PROTOCOL: u8 = 3;
+const DIGEST_SHA1: u8 = 1;
 const DIGEST_SHA256: u8 = 2;
+const DIGEST_SHA384: u8 = 4;
 
 /// A private key with its DNSKEY record.
 #[derive(Debug, Clone)]
 pub struct Key {
-    secret: SigningKey,
+    secret: Secret,
     dnskey: Box<[u8]>,
 }
 
+#[derive(Debug, Clone)]
+enum Secret {
+    P256(p256::ecdsa::SigningKey),
+    P384(p384::ecdsa::SigningKey),
+    Ed25519(Arc<Ed25519KeyPair>),
+    Rsa(Arc<rsa::KeyPair>),
+}
+
+impl Secret {
+    fn parse(number: u8, bytes: &[u8]) -> Option<Secret> {
+        Some(match number {
+            algorithm::ECDSAP256SHA256 => Secret::P256(p256::ecdsa::SigningKey::from_slice(bytes).ok()?),
+            algorithm::ECDSAP384SHA384 => Secret::P384(p384::ecdsa::SigningKey::from_slice(bytes).ok()?),
+            algorithm::ED25519 => Secret::Ed25519(Arc::new(Ed25519KeyPair::from_seed_unchecked(bytes).ok()?)),
+            algorithm::RSASHA256 | algorithm::RSASHA512 => {
+                Secret::Rsa(Arc::new(rsa::KeyPair::from_der(bytes).ok()?))
+            }
+            _ => return None,
+        })
+    }
+
+    /// The public key field of a DNSKEY record.
+    fn public_key(&self) -> Option<Vec<u8>> {
+        Some(match self {
+            Secret::P256(key) => key.verifying_key().to_sec1_point(false).as_bytes().get(1..)?.to_vec(),
+            Secret::P384(key) => key.verifying_key().to_sec1_point(false).as_bytes().get(1..)?.to_vec(),
+            Secret::Ed25519(key) => key.public_key().as_ref().to_vec(),
+            Secret::Rsa(key) => {
+                // RFC 3110 §2.
+                let rsa::PublicKeyComponents::<Vec<u8>> { n, e } = key.public().into();
+                [vec![u8::try_from(e.len()).ok()?], e, n].concat()
+            }
+        })
+    }
+
+    fn sign(&self, number: u8, input: &[u8]) -> Option<Vec<u8>> {
+        Some(match self {
+            Secret::P256(key) => {
+                let signature: p256::ecdsa::Signature = key.sign(input);
+                signature.to_bytes().to_vec()
+            }
+            Secret::P384(key) => {
+                let signature: p384::ecdsa::Signature = key.sign(input);
+                signature.to_bytes().to_vec()
+            }
+            Secret::Ed25519(key) => key.sign(input).as_ref().to_vec(),
+            Secret::Rsa(key) => {
+                let padding =
+                    if number == algorithm::RSASHA512 { &RSA_PKCS1_SHA512 } else { &RSA_PKCS1_SHA256 };
+                let mut signature = vec![0; key.public().modulus_len()];
+                // This padding takes no random bytes.
+                key.sign(padding, &SystemRandom::new(), input, &mut signature).ok()?;
+                signature
+            }
+        })
+    }
+}
+
 impl Key {
-    /// A key-signing or zone-signing key from 32 secret bytes; `None` if they are not a valid scalar.
+    /// An ECDSA P-256 key from 32 secret bytes; `None` if they are not a valid scalar.
     pub fn new(secret: &[u8], is_ksk: bool) -> Option<Key> {
-        let secret = SigningKey::from_slice(secret).ok()?;
-        let point = secret.verifying_key().to_sec1_point(false);
-        let dnskey = [&[1, u8::from(is_ksk), 3, ALGORITHM], point.as_bytes().get(1..)?].concat().into();
+        Key::with_algorithm(algorithm::ECDSAP256SHA256, ZONE_KEY_FLAG | u16::from(is_ksk), secret)
+    }
+
+    /// A key of any supported [`algorithm`], with the flags of its DNSKEY record.
+    ///
+    /// `secret` is an ECDSA scalar, an Ed25519 seed, or an `RSAPrivateKey` in DER (RFC 8017) of 2,048, 3,072
+    /// or 4,096 bits. Returns `None` if it is not.
+    pub fn with_algorithm(number: u8, flags: u16, secret: &[u8]) -> Option<Key> {
+        let secret = Secret::parse(number, secret)?;
+        // Inconsistent RSA parameters show only when the key signs.
+        if matches!(secret, Secret::Rsa(_)) {
+            secret.sign(number, &[])?;
+        }
+        let dnskey = [&flags.to_be_bytes()[..], &[PROTOCOL, number], &secret.public_key()?].concat().into();
         Some(Key { secret, dnskey })
     }
 
@@ -35,7 +129,7 @@ impl Key {
         let labels = set.owner.depth() - usize::from(set.owner.is_wildcard());
         [
             &set.rtype.to_be_bytes()[..],
-            &[ALGORITHM, u8::try_from(labels).unwrap_or(u8::MAX)],
+            &[key_algorithm(&self.dnskey), u8::try_from(labels).unwrap_or(u8::MAX)],
             &set.ttl.to_be_bytes(),
             &expiration.to_be_bytes(),
             &inception.to_be_bytes(),
@@ -45,7 +139,7 @@ impl Key {
         .concat()
     }
 
-    /// Completes an RRSIG (RFC 4034 §3.1.8.1). The same input always gives the same signature (RFC 6979).
+    /// Completes an RRSIG (RFC 4034 §3.1.8.1). The same input always gives the same signature.
     pub(super) fn sign(&self, header: &[u8], set: &RrSet) -> Box<[u8]> {
         let mut records: Vec<_> = set.data.iter().map(|data| rdata::canonical(set.rtype, data)).collect();
         records.sort_unstable();
@@ -60,9 +154,15 @@ impl Key {
             input.extend(u16::try_from(data.len()).unwrap_or(u16::MAX).to_be_bytes());
             input.extend(data);
         }
-        let signature: Signature = self.secret.sign(&input);
-        [header, &signature.to_bytes()[..]].concat().into()
+        // The constructor has rejected keys that cannot sign.
+        let signature = self.secret.sign(key_algorithm(&self.dnskey), &input).unwrap_or_default();
+        [header, &signature].concat().into()
     }
+}
+
+/// The algorithm number of a DNSKEY record, or 0 if it is too short.
+pub fn key_algorithm(dnskey: &[u8]) -> u8 {
+    dnskey.get(3).copied().unwrap_or(0)
 }
 
 /// The tag of a DNSKEY record (RFC 4034 appendix B).
@@ -73,8 +173,27 @@ pub fn key_tag(dnskey: &[u8]) -> u16 {
     u16::from_be_bytes([high, low])
 }
 
-/// The data of the SHA-256 DS record for one of our DNSKEY records (RFC 4509).
+/// The data of the SHA-256 DS record for a DNSKEY record (RFC 4509).
 pub fn ds(zone: &Name, dnskey: &[u8]) -> Box<[u8]> {
-    let hash = digest(&SHA256, &[zone.to_lowercase().as_wire(), dnskey].concat());
-    [&key_tag(dnskey).to_be_bytes()[..], &[ALGORITHM, DIGEST_SHA256], hash.as_ref()].concat().into()
+    ds_with_digest(zone, dnskey, DIGEST_SHA256, &digest::SHA256)
+}
+
+/// Whether the data of a DS record, of any common digest type, refers to this DNSKEY record.
+pub fn ds_matches(zone: &Name, dnskey: &[u8], ds: &[u8]) -> bool {
+    let (digest_type, hash) = match ds.get(3) {
+        Some(&DIGEST_SHA1) => (DIGEST_SHA1, &digest::SHA1_FOR_LEGACY_USE_ONLY),
+        Some(&DIGEST_SHA384) => (DIGEST_SHA384, &digest::SHA384),
+        _ => (DIGEST_SHA256, &digest::SHA256),
+    };
+    *ds_with_digest(zone, dnskey, digest_type, hash) == *ds
+}
+
+fn ds_with_digest(
+    zone: &Name,
+    dnskey: &[u8],
+    digest_type: u8,
+    hash: &'static digest::Algorithm,
+) -> Box<[u8]> {
+    let hash = digest(hash, &[zone.to_lowercase().as_wire(), dnskey].concat());
+    [&key_tag(dnskey).to_be_bytes()[..], &[key_algorithm(dnskey), digest_type], hash.as_ref()].concat().into()
 }

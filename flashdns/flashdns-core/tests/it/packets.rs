@@ -304,3 +304,18 @@ fn no_reply_if_buffer_is_smaller_than_question() {
     let mut out = vec![0; packet.len()];
     assert_eq!(flashdns_core::answer(&catalog, &packet, UDP, &mut out), Some(packet.len()), "truncated");
 }
+
+#[test]
+fn expire_option_is_answered_only_for_the_soa() {
+    let catalog = catalog(&[("example", "")]);
+    for (question, is_answered) in [("example SOA", true), ("ns.example SOA", false), ("example NS", false)] {
+        let mut packet = with_edns(query(question), 1232, 0);
+        packet.pop();
+        packet.extend([4, 0, 9, 0, 0]);
+
+        let reply = reply(&catalog, &packet, Transport::Tcp).unwrap();
+
+        assert!(render(&reply).starts_with("NOERROR aa"), "{question}");
+        assert_eq!(reply.ends_with(&[0, 8, 0, 9, 0, 4, 0, 0, 0, 4]), is_answered, "{question}");
+    }
+}

@@ -120,3 +120,11 @@ proptest! {
         prop_assert_eq!(sorted(&signed), sorted(&signer.sign(&before, None).unwrap()));
     }
 }
+
+#[test]
+fn unavailable_zone_fails_every_query() {
+    let zone = zone("example", "* A 192.0.2.1\n").to_unavailable().unwrap();
+    for question in ["example SOA", "example ANY", "example DNSKEY", "ns.example A", "a.b.example A"] {
+        assert_eq!(query_with_dnssec(&zone, question), "SERVFAIL aa", "{question}");
+    }
+}

@@ -147,12 +147,17 @@ pub(super) async fn run(
     let file = source.fetch(&name).await?;
     let current_apex = read_apex_records(api, &name).await?;
     let input = ImportInput { file, included, apex, current_apex, bytes_max };
-    let (file, notes) = parse(name.clone(), input, Arc::clone(&permit)).await?;
+    let (file, mut notes) = parse(name.clone(), input, Arc::clone(&permit)).await?;
     // Take the start time now, after waiting for the permit and parsing the file.
     let author = Author { at_unix_ms: clock::unix_ms(), ..author.clone() };
     let stored = import::import(&api.editor, &name, &file, &author, progress).await?;
     api.sweep.notify_one();
     api.wait_served_with_timeout(&name, stored.version, serve_timeout).await;
+    api.settle_delegations().await;
+    // The delegations of subzones may have changed the zone again.
+    let stored = api.editor.find(&name).await.ok().flatten().unwrap_or(stored);
+    notes.extend(progress.take_notes());
+    notes.extend(api.expire_note(&name, &stored.zone));
     Ok(ImportOutcome { name, stored, records: file.records, notes })
 }
 

@@ -17,13 +17,12 @@ use crate::{
     editor::ZoneName,
     metadata::{
         decode, keys,
-        records::{Id, OwnedNamesRecord, RecordSetRecord},
+        records::{Id, OWNERS, OwnedNamesRecord, RecordSetRecord},
     },
     plan::{self, Author},
     text,
 };
 
-const OWNERS: [&str; 2] = ["fiberlb", "prismnet"];
 /// Maximum number of names per owner. This many fit in one store record even at full length.
 const NAMES_MAX: usize = 3_000;
 const TTL_S: u32 = 10;
@@ -50,7 +49,7 @@ fn author<T>(request: &Request<T>, owner: &str) -> Result<Author, Status> {
 
 impl Api {
     async fn locate(&self, name: &str) -> Result<Location, Status> {
-        let name = text::zone_name(name).map_err(|error| status::bad_text("name", &error))?;
+        let name = text::host_name(name).map_err(|error| status::bad_text("name", &error))?;
         let mut rest = name.text.as_str();
         while let Some((_, parent)) = rest.split_once('.') {
             if let Ok(zone) = text::zone_name(rest)
@@ -183,6 +182,9 @@ impl OwnedNames for Api {
     ) -> Result<Response<v1::OwnedName>, Status> {
         let v1::CheckOwnedNameRequest { owner, name } = request.get_ref();
         author(&request, owner)?;
+        if name.starts_with("*.") {
+            self.applications_gate.require("a wildcard as a DNS name").await?;
+        }
         let (_, owned) = self.read_owned(owner).await?;
         if owned.names.len() >= NAMES_MAX {
             return Err(Status::resource_exhausted(format!(

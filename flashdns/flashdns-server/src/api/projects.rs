@@ -136,9 +136,17 @@ impl ProjectZones for Api {
             project => (Some(self.resolve(project).await?), format!("assigned to project {project}")),
         };
         self.require_feature_level(project.as_deref()).await?;
+        let (_, before) = self.read_settings(&request.name).await?;
         let version = self.editor.assign(&name, project.as_deref(), &Author { comment, ..author }).await?;
         self.wait_served(&name, version).await;
-        self.describe_zone_with_notes(&name, self.editor.zone(&name).await?).await.map(Response::new)
+        self.settle_delegations().await;
+        let mut zone = self.describe_zone_with_notes(&name, self.editor.zone(&name).await?).await?;
+        if before.dnssec.is_some() && before.owner.is_some_and(|owner| Some(owner.project) != project) {
+            let note = "the former project may have copies of the DNSSEC keys; replace both with: photon dns \
+                        dnssec rollover";
+            zone.notes.push(note.to_owned());
+        }
+        Ok(Response::new(zone))
     }
 
     async fn get_quota(&self, request: Request<v1::GetQuotaRequest>) -> Reply<v1::Quota> {

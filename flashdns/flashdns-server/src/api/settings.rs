@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, Reply, authorize_operator, dnssec, status, tsig_keys, zone_name};
 use crate::{
-    editor::{Stored, ZoneName},
+    editor::Stored,
     metadata::{
         decode_value,
         settings::{Secondary, Settings},
@@ -67,13 +67,13 @@ impl Api {
         Ok(Api { editor: self.editor.restoring(settings), ..self.clone() })
     }
 
-    async fn read_settings(&self, zone: &str) -> Result<(Stored, Settings), Status> {
+    pub(super) async fn read_settings(&self, zone: &str) -> Result<(Stored, Settings), Status> {
         let stored = self.editor.zone(&zone_name(zone)?).await?;
         let (settings, _) = self.editor.settings(&stored).await?;
         Ok((stored, settings))
     }
 
-    async fn change_settings(
+    pub(super) async fn change_settings(
         &self,
         zone: &str,
         author: Author,
@@ -83,27 +83,6 @@ impl Api {
         let (settings, version) = self.editor.change_settings(&zone, &author, change).await?;
         self.wait_served(&zone, version).await;
         Ok((settings, version))
-    }
-
-    async fn change_dnssec(
-        &self,
-        zone: &str,
-        author: Author,
-        change: impl Fn(&mut Settings) -> Result<(), Status>,
-    ) -> Reply<v1::Dnssec> {
-        let (settings, version) = self.change_settings(zone, author, change).await?;
-        Ok(self.dnssec_status(&zone_name(zone)?, &settings, version))
-    }
-
-    fn dnssec_status(&self, zone: &ZoneName, settings: &Settings, version: Version) -> Response<v1::Dnssec> {
-        let zone_status = self.serving_status.zone(&zone.key()).unwrap_or_default();
-        let lag_message = (zone_status.version.0 < version.0)
-            .then(|| "this node has not applied the latest change yet".to_owned());
-        Response::new(dnssec::describe(
-            zone,
-            settings.dnssec.as_ref(),
-            zone_status.problem.or(lag_message).unwrap_or_default(),
-        ))
     }
 }
 
@@ -241,27 +220,35 @@ impl ZoneSettings for Api {
         if api.editor.member_project().is_some() {
             dnssec::check_member_policy(policy.unwrap_or_default())?;
         }
-        api.change_dnssec(&zone, author, |settings| {
-            dnssec::enable(&api.secrets, settings, policy.unwrap_or_default())
+        let (_, settings) = api.read_settings(&zone).await?;
+        let delays_ds = settings.dnssec.is_none() && api.applications_gate.require("DNSSEC").await.is_ok();
+        let max_ttl_s = api.longest_ttl_s(&zone_name(&zone)?).await;
+        api.start_signing(&zone, author, |settings| {
+            dnssec::enable(&api.secrets, settings, policy.unwrap_or_default(), max_ttl_s, delays_ds)
         })
         .await
     }
 
     async fn get_dnssec(&self, request: Request<v1::GetDnssecRequest>) -> Reply<v1::Dnssec> {
         let api = self.reader(&request)?;
-        let (stored, settings) = api.read_settings(&request.get_ref().zone).await?;
-        Ok(api.dnssec_status(&zone_name(&stored.zone.name)?, &settings, stored.version))
+        api.dnssec_status(&request.get_ref().zone).await
     }
 
     async fn roll_dnssec_key(&self, request: Request<v1::RollDnssecKeyRequest>) -> Reply<v1::Dnssec> {
         let (api, author) = self.writer(&request, "key rollover started")?;
         let v1::RollDnssecKeyRequest { zone, role } = request.into_inner();
-        api.change_dnssec(&zone, author, |settings| dnssec::roll(&api.secrets, settings, &role)).await
+        let (_, settings) = api.read_settings(&zone).await?;
+        let has_rsa_keys = settings.dnssec.is_some_and(|dnssec| dnssec.has_rsa_keys());
+        let max_ttl_s = if has_rsa_keys { api.longest_ttl_s(&zone_name(&zone)?).await } else { 0 };
+        api.change_dnssec(&zone, author, |settings| dnssec::roll(&api.secrets, settings, &role, max_ttl_s))
+            .await
     }
 
     async fn confirm_ds(&self, request: Request<v1::ConfirmDsRequest>) -> Reply<v1::Dnssec> {
         let (api, author) = self.writer(&request, "DS change confirmed")?;
-        api.change_dnssec(&request.get_ref().zone, author, dnssec::confirm_ds).await
+        let v1::ConfirmDsRequest { zone, force } = request.into_inner();
+        let checked = if force { None } else { Some(api.check_parent(&zone).await?) };
+        api.change_dnssec(&zone, author, |settings| dnssec::confirm_ds(settings, checked.as_ref())).await
     }
 
     async fn disable_dnssec(&self, request: Request<v1::DisableDnssecRequest>) -> Reply<v1::Dnssec> {

@@ -2,6 +2,8 @@
 
 mod access;
 mod budgets;
+mod delegations;
+mod imports;
 mod names;
 mod restore;
 
@@ -20,6 +22,7 @@ use super::*;
 use crate::{
     DnsConfig,
     checkpoint::CheckpointStore,
+    delegation::reconciler::DelegationReconciler,
     informer::{Informer, publisher::Publisher},
     metadata::{NAMESPACE, ServiceStore},
 };
@@ -71,7 +74,9 @@ impl Cloud {
         let projects = Projects::over(shared);
         projects.domains_changed(None).await;
 
-        let secrets = Secrets::read(None).unwrap();
+        let sealing_file = dir.path().join("sealing.toml");
+        std::fs::write(&sealing_file, photon_runtime::add_sealing_key("", "first").unwrap()).unwrap();
+        let secrets = Secrets::read(Some(&sealing_file)).unwrap();
         let responder = Responder::new(&DnsConfig::default(), secrets.cookie_secret());
         let editor = Editor::new(store.clone()).with_projects(projects.clone());
         let primary = Primary::new(responder.clone(), secrets.clone(), editor);
@@ -81,7 +86,11 @@ impl Cloud {
         let mut tasks = JoinSet::new();
         tasks.spawn(futures::FutureExt::map(informer.run(CancellationToken::new()), drop));
 
-        let api = Api::new(primary.clone(), Notifier::default(), projects, FeatureGate::open());
+        let api = Api::new(primary.clone(), projects.clone(), &[], |_| FeatureGate::open());
+        let delegations = api.delegations.clone();
+        tasks.spawn(
+            DelegationReconciler::new(primary.clone(), projects, FeatureGate::open(), delegations).run(drop),
+        );
         let admin = Principal::Operator { name: "root".to_owned(), role: Role::Admin };
         Cloud { api, primary, grants, admin, a, b, _tasks: tasks, _dir: dir }
     }
@@ -126,6 +135,15 @@ impl Cloud {
             ..Default::default()
         };
         code(self.record_sets().change_record_sets(request(caller, message)).await)
+    }
+
+    /// The data of a served record set, after the delegations have followed all changes.
+    async fn served(&self, zone: &str, name: &str, rtype: &str) -> Vec<String> {
+        self.api.settle_delegations().await;
+        let zone = self.primary.responder.zone(&zone.parse().unwrap()).unwrap();
+        let owner = Name::parse_in(name, zone.name()).unwrap();
+        let set = zone.rrset(&owner, text::type_number(rtype).unwrap());
+        set.map(|set| text::to_stored(&set).data).unwrap_or_default()
     }
 
     async fn assign(&self, zone: &str, project: &str) -> Code {

@@ -9,12 +9,13 @@ use metadata_store::{MetadataStore as _, Record, Version};
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, authorize_operator, changes,
+    Api, authorize_operator, changes, dnssec,
     imports::{self, ImportOutcome, ImportRequest},
     page_size, status, wire, zone_name,
 };
 use crate::{
     clock,
+    delegation::Report,
     editor::{NewZone, Stored, ZoneName},
     import::Progress,
     metadata::{
@@ -117,6 +118,7 @@ impl Zones for ZonesApi {
         tracing::info!(zone = name.text, actor = author.actor, "zone deleted");
         api.sweep.notify_one();
         api.wait_served(&name, version).await;
+        api.settle_delegations().await;
         Ok(Response::new(v1::DeleteZoneResponse { version: version.0 }))
     }
 
@@ -198,6 +200,9 @@ impl Api {
         let spec = new_zone(request)?;
         let stored = self.editor.create(&spec, author).await?;
         self.wait_served(&spec.name, stored.version).await;
+        self.settle_delegations().await;
+        // The delegations of existing subzones may have changed the zone.
+        let stored = self.editor.find(&spec.name).await.ok().flatten().unwrap_or(stored);
         self.describe_zone_with_notes(&spec.name, stored).await
     }
 
@@ -246,13 +251,29 @@ impl Api {
     ) -> Result<v1::Zone, Status> {
         let zone = self.served_zone(name).filter(|zone| zone.rrset_count() <= NOTES_SCAN_SETS_MAX);
         let notes = zone.map(|zone| text::notes(zone.name(), validate::notes(&zone)).collect());
-        Ok(v1::Zone { notes: notes.unwrap_or_default(), ..self.describe_zone(&name.key(), stored).await? })
+        let mut notes: Vec<String> = notes.unwrap_or_default();
+        notes.extend(self.expire_note(name, &stored.zone));
+        Ok(v1::Zone { notes, ..self.describe_zone(&name.key(), stored).await? })
+    }
+
+    pub(super) fn expire_note(&self, name: &ZoneName, zone: &ZoneRecord) -> Option<String> {
+        self.serving_status
+            .zone(&name.key())?
+            .signatures_expire_s
+            .and_then(|_| dnssec::expire_note(&zone.soa))
+    }
+
+    fn delegation(&self, zone: &str) -> Option<v1::Condition> {
+        let Report { parent, problem } = self.delegations.report(&Name::parse(zone).ok()?)?;
+        let is_ok = problem.is_none();
+        Some(condition("Delegation", is_ok, problem.unwrap_or_else(|| format!("delegated from {parent}"))))
     }
 
     async fn describe_zone(&self, key: &str, Stored { zone, version }: Stored) -> Result<v1::Zone, Status> {
         let owner = self.owner(key, &zone, version).await?;
         let mut conditions = self.conditions(key, version);
         conditions.extend(owner.as_ref().map(|owner| self.ownership(&zone.name, owner)));
+        conditions.extend(self.delegation(&zone.name));
         Ok(v1::Zone {
             conditions,
             project_name: owner.as_ref().map(|owner| self.projects.name(&owner.project)).unwrap_or_default(),

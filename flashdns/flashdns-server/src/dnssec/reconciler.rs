@@ -1,11 +1,10 @@
-//! The key reconciler: refreshes signatures, advances rollovers, and looks for new DS records at the parent.
+//! The key reconciler: refreshes signatures, advances rollovers, and follows the DS records at the parent.
 //!
 //! Every node runs it, without a leader. A step commits only if the stored keys are still those that this
 //! node serves, and most nodes agree with its clock.
 
-use std::{collections::HashMap, net::SocketAddr, ops::ControlFlow, path::PathBuf, time::Duration};
+use std::{collections::HashMap, ops::ControlFlow, path::PathBuf, time::Duration};
 
-use flashdns_core::dnssec::ds;
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep},
@@ -13,11 +12,20 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{clock_poll::ClockPoll, generate, rollover::Step, waits::Waits};
+use super::{
+    clock_poll::ClockPoll,
+    generate,
+    parent::{Parents, resolves},
+    rollover::Step,
+    waits::Waits,
+};
 use crate::{
-    client, clock,
+    clock,
     editor::Editor,
-    metadata::settings::Settings,
+    metadata::{
+        records::Id,
+        settings::{Dnssec, Settings},
+    },
     plan::Author,
     secrets::Secrets,
     served_zones::{Directory, ServedZone},
@@ -32,9 +40,16 @@ pub(crate) struct KeyReconciler {
     pub(crate) editor: Editor,
     pub(crate) directory: Directory,
     pub(crate) secrets: Secrets,
-    pub(crate) parental_agents: Vec<SocketAddr>,
+    pub(crate) parents: Parents,
     pub(crate) clocks: ClockPoll,
     pub(crate) waits_file: PathBuf,
+}
+
+/// When each zone's parental agents may be asked again.
+type NotBefore = HashMap<Id, Instant>;
+
+fn next_poll(dnssec: &Dnssec) -> Instant {
+    Instant::now() + Duration::from_secs(dnssec.policy.propagation_s.min(DS_POLL_S_MAX).into())
 }
 
 fn max_ttl(zone: &ServedZone) -> u32 {
@@ -53,7 +68,9 @@ impl KeyReconciler {
     async fn follow_timers(&self) {
         let mut waits = Waits::load(&self.waits_file);
         let mut updated_at = Instant::now();
+        let mut not_before = NotBefore::new();
         loop {
+            not_before.retain(|_, deadline| *deadline > Instant::now());
             let zones = self.directory.all();
             let signed = zones
                 .iter()
@@ -63,7 +80,7 @@ impl KeyReconciler {
             waits.save_if_due(&self.waits_file).await;
             let mut delay = PERIOD;
             for zone in &zones {
-                match self.advance(zone, &waits).await {
+                match self.advance(zone, &waits, &mut not_before).await {
                     Ok(ControlFlow::Continue(())) => {}
                     Ok(ControlFlow::Break(())) => break,
                     Err(status) => {
@@ -81,7 +98,12 @@ impl KeyReconciler {
     }
 
     /// Takes the zone's next step. Ends the pass if the other nodes have not confirmed this node's clock.
-    async fn advance(&self, zone: &ServedZone, waits: &Waits) -> Result<ControlFlow<()>, Status> {
+    async fn advance(
+        &self,
+        zone: &ServedZone,
+        waits: &Waits,
+        not_before: &mut NotBefore,
+    ) -> Result<ControlFlow<()>, Status> {
         let Some(dnssec) = &zone.current.settings.dnssec else { return Ok(ControlFlow::Continue(())) };
         let now_s = clock::unix_s();
         let verdict = self.clocks.is_confirmed(now_s);
@@ -89,51 +111,103 @@ impl KeyReconciler {
             return Ok(ControlFlow::Break(()));
         }
         let new_key = |role| generate(&self.secrets, role, &dnssec.keys);
-        if let Some(step) =
-            dnssec.advance(now_s, |wait| waits.has_elapsed(wait), || max_ttl(zone), new_key)?
-        {
-            if verdict.is_none() {
-                self.clocks.poll().await;
-                return Ok(ControlFlow::Break(()));
-            }
-            self.commit(zone, step).await?;
+        let timed = dnssec.advance(now_s, |wait| waits.has_elapsed(wait), || max_ttl(zone), new_key)?;
+        let is_put_off = |step: &Step| {
+            step.deletes_ksk(dnssec)
+                && !dnssec.is_ds_forced
+                && not_before.contains_key(&zone.current.record.id)
+        };
+        let timed = timed.filter(|step| !is_put_off(step));
+        let Some(mut step) = timed.or_else(|| self.follow_local_parent(zone, dnssec, now_s)) else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        if verdict.is_none() {
+            self.clocks.poll().await;
+            return Ok(ControlFlow::Break(()));
         }
+        if step.deletes_ksk(dnssec) && !dnssec.is_ds_forced {
+            step = match self.check_deletion(zone, dnssec, step).await {
+                Ok(step) => step,
+                Err(error) => {
+                    not_before.insert(zone.current.record.id, next_poll(dnssec));
+                    log_lookup_failure(zone, &error);
+                    return Ok(ControlFlow::Continue(()));
+                }
+            };
+        }
+        self.commit(zone, step).await?;
         Ok(ControlFlow::Continue(()))
     }
 
+    /// Notes the TTL of the DS in a parent zone of this cloud, and confirms the changes that it has made.
+    fn follow_local_parent(&self, zone: &ServedZone, dnssec: &Dnssec, now_s: u64) -> Option<Step> {
+        let name = zone.current.zone.name();
+        let parent = self.parents.local(name, &zone.current.settings)?;
+        if !parent.is_decisive() || !parent.has_delegation {
+            return None;
+        }
+        let extra_s = parent.propagation_s.saturating_sub(dnssec.policy.propagation_s);
+        let ttl_s = parent.ds.as_ref().map_or(0, |ds| ds.ttl.saturating_add(extra_s));
+        let is_longer = ttl_s > dnssec.policy.parent_ds_ttl_s.max(dnssec.caches.parent_ds_ttl_s);
+        let is_met = dnssec.awaits_parent() && dnssec.is_request_met(name, parent.records());
+        if !is_longer && !is_met {
+            return None;
+        }
+        let mut next = dnssec.clone();
+        next.caches.parent_ds_ttl_s = ttl_s.max(next.caches.parent_ds_ttl_s);
+        if !is_met {
+            return Some(Step { next: Some(next), comment: "TTL of the DS noted" });
+        }
+        next.is_ds_forced = false;
+        next.confirm_ds(now_s);
+        Some(Step { next: Some(next), comment: "DS change found at the parent" })
+    }
+
+    /// Returns `step` if the zone still resolves after it, and otherwise one that waits for the parent again.
+    async fn check_deletion(&self, zone: &ServedZone, dnssec: &Dnssec, step: Step) -> anyhow::Result<Step> {
+        let name = zone.current.zone.name();
+        let answers = self.parents.look_up(name, &zone.current.settings).await?;
+        let Some(answer) = answers.iter().find(|answer| !resolves(name, step.next.as_ref(), &answer.records))
+        else {
+            return Ok(step);
+        };
+        tracing::warn!(zone = %name, source = answer.source, "the parent still needs the old KSK; keeping it");
+        let mut next = dnssec.clone();
+        next.retract_ds(clock::unix_s());
+        Ok(Step { next: Some(next), comment: "the parent lacks the confirmed DS change" })
+    }
+
     async fn poll_parents(&self) {
-        let mut not_before = HashMap::new();
-        while !self.parental_agents.is_empty() {
+        let mut not_before = NotBefore::new();
+        while !self.parents.agents.is_empty() {
             not_before.retain(|_, deadline| *deadline > Instant::now());
             for zone in self.directory.all() {
                 let Some(dnssec) = &zone.current.settings.dnssec else { continue };
                 let Some(key) = dnssec.awaiting_ds().filter(|key| !not_before.contains_key(&key.id)) else {
                     continue;
                 };
-                let delay = Duration::from_secs(dnssec.policy.propagation_s.min(DS_POLL_S_MAX).into());
-                not_before.insert(key.id, Instant::now() + delay);
-                if let Err(error) = self.confirm_if_published(&zone, &key.dnskey).await {
-                    tracing::warn!(
-                        zone = zone.current.record.name,
-                        error = format!("{error:#}"),
-                        "could not check the parent's DS"
-                    );
+                not_before.insert(key.id, next_poll(dnssec));
+                if let Err(error) = self.confirm_if_published(&zone, dnssec).await {
+                    log_lookup_failure(&zone, &error);
                 }
             }
             sleep(PERIOD).await;
         }
     }
 
-    async fn confirm_if_published(&self, zone: &ServedZone, dnskey: &[u8]) -> anyhow::Result<()> {
+    async fn confirm_if_published(&self, zone: &ServedZone, dnssec: &Dnssec) -> anyhow::Result<()> {
         let name = zone.current.zone.name();
-        for &agent in &self.parental_agents {
-            if !client::query_ds(agent, name).await?.contains(&ds(name, dnskey)) {
-                return Ok(());
-            }
+        let settings = &zone.current.settings;
+        if self.parents.local(name, settings).is_some_and(|parent| parent.is_decisive()) {
+            return Ok(());
         }
-        let mut next = zone.current.settings.dnssec.clone();
-        next.iter_mut().for_each(|dnssec| dnssec.confirm_ds(clock::unix_s()));
-        Ok(self.commit(zone, Step { next, comment: "DS found at the parent" }).await?)
+        let answers = self.parents.look_up(name, settings).await?;
+        if !answers.iter().all(|answer| dnssec.is_request_met(name, &answer.records)) {
+            return Ok(());
+        }
+        let mut next = Dnssec { is_ds_forced: false, ..dnssec.clone() };
+        next.confirm_ds(clock::unix_s());
+        Ok(self.commit(zone, Step { next: Some(next), comment: "DS found at the parent" }).await?)
     }
 
     async fn commit(&self, zone: &ServedZone, step: Step) -> Result<(), Status> {
@@ -150,4 +224,12 @@ impl KeyReconciler {
         };
         self.editor.change_settings(&zone.name(), &author, change).await.map(drop)
     }
+}
+
+fn log_lookup_failure(zone: &ServedZone, error: &anyhow::Error) {
+    tracing::warn!(
+        zone = zone.current.record.name,
+        error = format!("{error:#}"),
+        "could not check the parent's DS"
+    );
 }

@@ -109,10 +109,12 @@ impl Editor {
     ) -> Result<Option<String>, EditError> {
         if let Some(settings) = &self.restored {
             self.admit_restored(zone, settings, effect, commit).await?;
-            return Ok(self.restored_project().map(str::to_owned));
         }
         if !matches!(effect, Effect::Created(_)) {
-            return Ok(self.owner(zone).await?.map(|owner| owner.project));
+            return Ok(self.owner_noting_ttl(zone, effect, commit).await?.map(|owner| owner.project));
+        }
+        if self.restored.is_some() {
+            return Ok(self.restored_project().map(str::to_owned));
         }
         let Some(owner) = self.admit_zone(&zone.name, commit).await? else { return Ok(None) };
         let project = owner.project.clone();

@@ -26,6 +26,32 @@ impl Editor {
         Ok(record.and_then(|record| decode::<Settings>(&record).ok()?.owner))
     }
 
+    /// Like [`Self::owner`]. If the zone is signed and the change involves its longest TTL so far, the commit
+    /// also records that TTL, because a rollover must wait for it even after it was lowered.
+    pub(super) async fn owner_noting_ttl(
+        &self,
+        zone: &ZoneRecord,
+        effect: Effect<'_>,
+        commit: &mut Commit,
+    ) -> Result<Option<Owner>, EditError> {
+        let key = keys::settings(zone.id);
+        let Some(record) = self.store.get(&key, Version::ABSENT).await? else { return Ok(None) };
+        let Ok(mut settings) = decode::<Settings>(&record) else { return Ok(None) };
+        let (removed, added) = match effect {
+            Effect::Changed { removed, added } => (removed, added),
+            Effect::Created(sets) | Effect::Replaced(sets) => (&[][..], sets),
+            Effect::Deleted => return Ok(settings.owner),
+        };
+        let ttl_s = removed.iter().chain(added).map(|set| set.ttl_s).fold(zone.soa.ttl_s, u32::max);
+        if let Some(dnssec) = settings.dnssec.as_mut().filter(|dnssec| ttl_s > dnssec.caches.longest_ttl_s)
+            && commit.writes.iter().all(|write| write.key() != key)
+        {
+            dnssec.caches.longest_ttl_s = ttl_s;
+            plan::replace(commit, key, record.version, &settings)?;
+        }
+        Ok(settings.owner)
+    }
+
     /// Applies `change` to the settings, retrying on conflict. Returns the new settings and the zone's
     /// version.
     pub(crate) async fn change_settings<E: From<EditError>>(

@@ -72,7 +72,7 @@ async fn expired_import_cannot_commit() {
     let mut generation = begin_generation(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
-    let stored = read_previous(&editor, &name(), false).await.unwrap();
+    let stored = read_previous(&editor, &name(), &file(5)).await.unwrap();
     let (_, late_commit) =
         plan_cutover(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
     assert!(matches!(editor.commit(late_commit).await, Err(StoreError::Conflict(_))));
@@ -90,7 +90,7 @@ async fn renewed_import_keeps_its_rows() {
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     renew(&editor, &mut generation).await.unwrap();
     sweep::pass(editor.store(), started_ms + EXPIRES_MS).await.unwrap();
-    let stored = read_previous(&editor, &name(), false).await.unwrap();
+    let stored = read_previous(&editor, &name(), &file(5)).await.unwrap();
     let (_, commit) =
         plan_cutover(&editor, &name(), &file(5), &author(started_ms), &generation, &stored).await.unwrap();
     editor.commit(commit).await.unwrap();

@@ -1,7 +1,8 @@
 //! The publisher: puts compiled zones into the catalog, after signing those that have DNSSEC.
 //!
 //! Signing runs on blocking threads, one job per zone, and covers all changes since the last job. Until it
-//! succeeds, the previous version is served: a zone is never served partly signed.
+//! succeeds, the previous version is served: a zone is never served partly signed. If there is no previous
+//! version, queries get SERVFAIL, so that resolvers try another node.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -37,6 +38,8 @@ struct Entry {
     /// The current signing job and its input. Results of older jobs are ignored.
     job: Option<(task::Id, ZoneVersion)>,
     error: Option<String>,
+    /// The catalog's stand-in until the first version is served, with that version's settings.
+    unavailable: Option<(Arc<Zone>, Arc<Settings>)>,
 }
 
 impl Entry {
@@ -45,6 +48,13 @@ impl Entry {
             self.served.as_deref().filter(|previous| previous.current.record.id == version.record.id);
         self.served = Some(Arc::new(ServedZone::new(version, unsigned, previous)));
         self.error = None;
+        self.unavailable = None;
+    }
+
+    /// The zone in the catalog, and its settings.
+    fn published(&self) -> Option<(&Arc<Zone>, &Settings)> {
+        let served = self.served.as_ref().map(|served| (&served.current.zone, &*served.current.settings));
+        served.or_else(|| self.unavailable.as_ref().map(|(zone, settings)| (zone, &**settings)))
     }
 
     /// TSIG keys and secondaries do not wait for the signer, so a deleted key stops working at once.
@@ -125,6 +135,7 @@ impl Publisher {
         let mut touched: BTreeMap<_, _> = self.entries.keys().map(|key| (key.clone(), None)).collect();
         touched.extend(state.statuses());
         self.update(state, touched.into_iter().collect());
+        self.directory.record_relisting();
     }
 
     /// Publishes the changed zones, or queues them for signing.
@@ -135,8 +146,8 @@ impl Publisher {
             match status {
                 Some(status) => self.accept(&key, status, state.zone(&key)),
                 None => {
-                    let served = self.entries.remove(&key).and_then(|entry| entry.served);
-                    removed.extend(served.map(|served| served.current.zone.name().clone()));
+                    let entry = self.entries.remove(&key).unwrap_or_default();
+                    removed.extend(entry.published().map(|(zone, _)| zone.name().clone()));
                 }
             }
             keys.push(key);
@@ -153,6 +164,10 @@ impl Publisher {
             entry.pending = None;
             entry.job = None;
             return entry.serve(version, None);
+        }
+        if entry.served.is_none() {
+            let stand_in = version.zone.to_unavailable().ok();
+            entry.unavailable = stand_in.map(|zone| (Arc::new(zone), Arc::clone(&version.settings)));
         }
         if entry.pending.replace(version).is_none() && entry.job.is_none() {
             self.queue.push_back(key.to_owned());
@@ -214,18 +229,20 @@ impl Publisher {
     /// Updates the catalog first, so that neither a NOTIFY nor a status announces a version before it is
     /// served.
     fn publish(&mut self, keys: Vec<String>, removed: Vec<Name>) {
-        let served = || keys.iter().filter_map(|key| self.entries.get(key)?.served.as_ref());
-        for name in removed {
-            self.catalog = self.catalog.without_zone(&name);
-            self.directory.set(name, None);
+        let entries = || keys.iter().filter_map(|key| self.entries.get(key));
+        for name in &removed {
+            self.catalog = self.catalog.without_zone(name);
         }
-        for zone in served() {
-            let unapproved = zone.current.settings.owner.as_ref().filter(|owner| !owner.is_approved);
+        for (zone, settings) in entries().filter_map(Entry::published) {
+            let unapproved = settings.owner.as_ref().filter(|owner| !owner.is_approved);
             let project = unapproved.map(|owner| owner.project.as_str());
-            self.catalog = self.catalog.with_project_zone(Arc::clone(&zone.current.zone), project);
+            self.catalog = self.catalog.with_project_zone(Arc::clone(zone), project);
         }
         self.responder.publish(self.catalog.clone());
-        for zone in served() {
+        for name in removed {
+            self.directory.set(name, None);
+        }
+        for zone in entries().filter_map(|entry| entry.served.as_ref()) {
             self.directory.set(zone.current.zone.name().clone(), Some(Arc::clone(zone)));
         }
         self.status

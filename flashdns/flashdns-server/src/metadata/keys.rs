@@ -7,6 +7,7 @@
 //! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
 //! /flashdns/log/{zone id}/retained             the changes that a project's zone still has in its log
 //! /flashdns/log/{zone id}/restored             the secondaries that may have a serial from before a restore
+//! /flashdns/delegations/{zone id}/{child}      the record sets that FlashDNS maintains for a child zone
 //! /flashdns/clocks/{process}                   a process's answer to the last poll, which is `clocks/poll`
 //! /flashdns/projects/{project id}              a project's usage and limits
 //! /flashdns/hosts/{project id}                 the host names of a project's load balancers
@@ -142,6 +143,18 @@ pub(crate) fn history(zone: Id) -> String {
 /// Key of a zone's restore marker. Like the history index, it is collected with the log.
 pub(crate) fn restored(zone: Id) -> String {
     format!("{LOG}{zone}/restored")
+}
+
+pub(crate) const DELEGATIONS: &str = "/flashdns/delegations/";
+
+/// Prefix of a parent zone's delegations.
+pub(crate) fn delegations(parent: Id) -> String {
+    format!("{DELEGATIONS}{parent}/")
+}
+
+/// Key of the delegation of a child, given in wire form.
+pub(crate) fn delegation(parent: Id, child: &[u8]) -> String {
+    delegations(parent) + &owner_to_path(child)
 }
 
 pub(crate) const CLOCKS: &str = "/flashdns/clocks/";

@@ -156,6 +156,9 @@ impl Entity for DoneRecord {
     const SCHEMA: u32 = 1;
 }
 
+/// The services that can own names.
+pub(crate) const OWNERS: [&str; 2] = ["fiberlb", "prismnet"];
+
 /// The names whose address records another service manages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedNamesRecord {

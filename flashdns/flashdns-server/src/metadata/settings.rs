@@ -74,6 +74,31 @@ pub(crate) struct Dnssec {
     pub(crate) disabling: bool,
     /// When the removed DS will have left all caches.
     pub(crate) unsign_at_s: Option<u64>,
+    /// The last confirmation overrode the lookup of the DS, so the key is deleted without one too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_ds_forced: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) caches: Caches,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// What resolvers may still cache, beyond what the zone and its policy show now.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Caches {
+    /// The longest TTL that the zone has had since its ZSK became active.
+    pub(crate) longest_ttl_s: u32,
+    /// The same for the previous ZSK.
+    pub(crate) retired_ttl_s: u32,
+    /// The longest TTL of the DS in a parent zone of this cloud, plus any extra time for its secondaries.
+    pub(crate) parent_ds_ttl_s: u32,
+    /// When DNSKEY sets from before their TTL was lowered will have expired.
+    pub(crate) old_dnskeys_until_s: u64,
+    /// When unsigned answers will have expired. Until then, the zone does not ask for a DS.
+    pub(crate) unsigned_until_s: Option<u64>,
 }
 
 /// Documented in the API's `DnssecPolicy`.
@@ -98,6 +123,7 @@ impl Default for Policy {
     }
 }
 
+/// A combined signing key is stored twice, once in each role, and each role rolls by itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DnssecKey {
     pub(crate) id: Id,

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::Primary;
+use super::{Primary, activity::Outcome};
 use crate::{
     client,
     metadata::{records::Id, settings::Secondary},
@@ -98,6 +98,7 @@ impl Notifier {
             Ok(key) => client::notify(*address, sources, &current.zone, key).await,
             Err(error) => Err(error.into()),
         };
+        primary.activity.notifies.count(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });
         let mut targets = self.0.lock();
         let Some(progress) = targets.get_mut(&target) else { return };
         progress.in_flight = false;

@@ -31,6 +31,7 @@ impl Primary {
             .then(|| request.authority.first().and_then(Record::serial).ok_or(Rcode::FormErr))
             .transpose()?;
         let mut response = request.response(Rcode::NoError);
+        response.answer_expire(request, served.current.record.soa.expire_s);
         // A lone SOA means "up to date" or, if it is newer, "retry over TCP".
         if client_serial.is_some_and(|client_serial| {
             transport != Transport::Tcp || !plan::is_newer(zone.serial(), client_serial)

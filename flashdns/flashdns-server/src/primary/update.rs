@@ -13,7 +13,7 @@ use flashdns_core::{
 use metadata_store::{StoreError, Version};
 use photon_runtime::errors::chain;
 
-use super::{PROJECT_UPDATES_MAX, Primary, project_permit};
+use super::{PROJECT_UPDATES_MAX, Primary, activity::Outcome, project_permit, replays::UpdateId};
 use crate::{
     clock,
     editor::{ATTEMPTS_MAX, EditError, ZoneName, back_off},
@@ -68,36 +68,53 @@ impl Primary {
         zone: &ServedZone,
         key: &TsigKey,
         message: &Message,
+        id: UpdateId,
         client: IpAddr,
     ) -> Rcode {
+        let zone_id = zone.current.record.id;
+        if let Some(rcode) = self.replays.response(zone_id, id) {
+            return rcode;
+        }
         let author = Author {
             actor: format!("TSIG key {}", key.name),
             comment: format!("dynamic update from {client}"),
             at_unix_ms: clock::unix_ms(),
         };
         let name = zone.name();
-        let commit_result =
-            tokio::time::timeout(TIMEOUT, self.commit(&name, zone, key, message, &author)).await;
-        match commit_result.unwrap_or(Err(UpdateError::Overloaded)) {
+        let commit_result = tokio::time::timeout(TIMEOUT, self.commit(zone, key, message, id, &author)).await;
+        let result = commit_result.unwrap_or(Err(UpdateError::Overloaded));
+        let rcode = result.as_ref().map_or_else(UpdateError::rcode, |_| Rcode::NoError);
+        // After SERVFAIL, the client may send the same message again.
+        if rcode != Rcode::ServFail {
+            self.replays.remember(zone_id, id, rcode);
+        }
+        match result {
             Ok(version) => {
+                self.activity.updates.count(Outcome::Ok);
                 self.status.wait_for(&name, version, SERVE_TIMEOUT).await;
-                Rcode::NoError
             }
             Err(error) => {
-                tracing::info!(zone = name.text, key = key.name, %client, rcode = ?error.rcode(), error = %chain(&error), "update failed");
-                error.rcode()
+                self.activity.updates.count(if rcode == Rcode::ServFail {
+                    Outcome::Failed
+                } else {
+                    Outcome::Refused
+                });
+                tracing::info!(zone = name.text, key = key.name, %client, ?rcode, error = %chain(&error), "update failed");
             }
         }
+        rcode
     }
 
     async fn commit(
         &self,
-        name: &ZoneName,
         zone: &ServedZone,
         key: &TsigKey,
         message: &Message,
+        id: UpdateId,
         author: &Author,
     ) -> Result<Version, UpdateError> {
+        let name = &zone.name();
+        let repeat = (id.idempotency_id(), 0);
         let owners: Vec<&[u8]> =
             message.answers.iter().chain(&message.authority).map(|record| record.owner.as_wire()).collect();
         if owners.len() > RECORDS_MAX {
@@ -114,10 +131,14 @@ impl Primary {
             if !key.update || !editor.settings(&stored).await?.0.tsig_keys.contains(key) {
                 return Err(UpdateError::Forbidden);
             }
+            if let Some(applied) = editor.previous_result(&stored.zone, Some(&repeat)).await? {
+                return Ok(applied.version);
+            }
             let basis = editor.read_basis(name, stored, owners.clone()).await?;
             let request = evaluate(&basis, served_zone, key, message)
                 .and_then(|sets| build_request(name, served_zone, sets, author));
             let planned = request.and_then(|request| {
+                let request = plan::Request { repeat: Some(repeat.clone()), ..request };
                 let planned = plan::plan(&basis, &request).map_err(EditError::from)?;
                 Ok(planned.map(|planned| (request, planned)))
             });

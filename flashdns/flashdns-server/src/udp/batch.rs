@@ -20,8 +20,8 @@ use std::{
 /// Datagrams per system call. A larger batch gains nothing measurable and uses more cache.
 pub(crate) const BATCH_SIZE: usize = 64;
 
-/// Buffer size per query: the UDP payload of one Ethernet frame. Longer datagrams are dropped; resolvers do
-/// not send them. The size is not a power of two, so that the slots map to different cache sets.
+/// Buffer size per query: the UDP payload of one Ethernet frame. The sender of a longer datagram must use
+/// TCP. The size is not a power of two, so that the slots map to different cache sets.
 pub(crate) const RECEIVE_BYTES: usize = 1472;
 
 /// Buffer size for one `IP_PKTINFO` or `IPV6_PKTINFO` control message.
@@ -63,6 +63,8 @@ pub(crate) struct Source<'a> {
     pub(crate) address: SocketAddr,
     /// Ancillary data that sets the reply's source address to the query's destination.
     pub(crate) control: &'a [u8],
+    /// Whether the datagram was longer than [`RECEIVE_BYTES`].
+    pub(crate) is_truncated: bool,
 }
 
 /// The result of sending a batch.
@@ -145,7 +147,7 @@ impl Batch {
     }
 
     /// Calls `answer(source, query, reply buffer)` for each of the first `received` datagrams, in order, and
-    /// queues the replies for [`Batch::send`]. Truncated datagrams and those from port 0 are skipped. Returns
+    /// queues the replies for [`Batch::send`]. Datagrams from port 0 are skipped. Returns
     /// the number of datagrams without a reply.
     pub(crate) fn answer(
         &mut self,
@@ -160,12 +162,14 @@ impl Batch {
             let (Some(query), Some(reply)) = (queries.next(), replies.next()) else { break };
             let header = &mut self.receives[slot];
             let address = socket_address(&self.addresses[slot]);
-            if header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0 || address.port() == 0 {
+            if address.port() == 0 {
                 continue;
             }
             let control_bytes = header.msg_hdr.msg_controllen.min(CONTROL_BYTES);
             clear_interface(&mut self.controls[slot], control_bytes);
-            let source = Source { index: slot, address, control: &self.controls[slot].0[..control_bytes] };
+            let control = &self.controls[slot].0[..control_bytes];
+            let is_truncated = header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
+            let source = Source { index: slot, address, control, is_truncated };
             let Some(length) = answer(source, received_bytes(query, header), reply) else { continue };
             // Reuse the slot's receive iovec for the reply.
             let vector = &mut self.vectors[slot];
@@ -313,7 +317,7 @@ mod tests {
         client.send(b"keep").unwrap();
         let dropped = echo(&server, 3, |query, reply| {
             assert!(query.len() <= RECEIVE_BYTES);
-            reply[..query.len()].copy_from_slice(query);
+            reply.get_mut(..query.len()).filter(|_| query.len() < RECEIVE_BYTES)?.copy_from_slice(query);
             (query != b"drop").then_some(query.len())
         });
         assert_eq!(dropped, 2);

@@ -11,6 +11,7 @@ mod node;
 mod restart;
 mod settings;
 mod transport;
+mod updates;
 
 #[test]
 fn completions_and_manual_are_generated() {

@@ -1,5 +1,6 @@
 //! TSIG keys, DNSSEC and ACME challenges through the API.
 
+use domain::base::iana::Rcode;
 use flashdns_proto::v1::{
     self, owned_names_client::OwnedNamesClient, zone_settings_client::ZoneSettingsClient,
 };
@@ -7,7 +8,7 @@ use flashdns_server::Config;
 use tonic::Code;
 
 use crate::{
-    dns::Tcp,
+    dns::{self, Tcp},
     node::{Node, NodeEnv, set, wait_for},
     restart::without_database,
 };
@@ -41,6 +42,12 @@ async fn signatures_survive_a_restart_without_database_or_sealing_keys() {
     env = node.stop().await;
 
     std::fs::remove_file(env.checkpoint()).unwrap();
+    let config = Config { sealing_keys_file: None, ..env.config() };
+    let node = env.start(config).await;
+    node.ready().await;
+    assert_eq!(dns::udp(node.env.dns, "www.example.org", "A").rcode, Rcode::SERVFAIL);
+    env = node.stop().await;
+
     let config = env.config();
     let node = env.start(config).await;
     node.ready().await;

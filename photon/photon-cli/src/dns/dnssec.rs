@@ -1,4 +1,6 @@
-//! `photon dns dnssec`: signing and key rollover.
+//! `photon dns dnssec`: signing, key rollover, and moving keys in and out.
+
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
@@ -6,7 +8,10 @@ use flashdns_proto::v1;
 use serde::Serialize;
 use serde_json::json;
 
-use super::display::format_utc;
+use super::{
+    display::{format_utc, print_notes},
+    dnssec_keys,
+};
 use crate::{
     connect::FlashDns,
     output::{Output, Row, line, remark},
@@ -22,6 +27,32 @@ pub(crate) enum Command {
         zone: String,
         #[command(flatten)]
         policy: Policy,
+    },
+    /// Sign a zone with the keys that it has at another provider, e.g.
+    /// `photon dns dnssec import example.org Kexample.org.+013+*.private`.
+    ///
+    /// Give the private keys of the KSK and the ZSK, or of one combined key, and the zone's DNSKEY records.
+    /// The DS at the registrar then stays valid. To move without the private keys, see "Move a signed domain"
+    /// in the manual.
+    Import {
+        /// Zone name.
+        zone: String,
+        /// BIND's `.private` and `.key` files, Knot's `.pem` files, and the output of `dig ZONE DNSKEY`. A
+        /// `.key` file beside a private key is read too.
+        #[arg(required = true, value_name = "FILE")]
+        files: Vec<PathBuf>,
+        #[command(flatten)]
+        policy: Policy,
+    },
+    /// Write a zone's private keys to files, e.g. `photon dns dnssec export example.org keys`.
+    Export {
+        /// Zone name.
+        zone: String,
+        /// The directory for the files. It is created if necessary.
+        dir: PathBuf,
+        /// The format of the private keys. BIND reads the first, and Knot both.
+        #[arg(long, default_value = "bind", value_parser = ["bind", "pem"], ignore_case = true)]
+        format: String,
     },
     /// Show the keys, the DS record and the next step.
     Show {
@@ -40,6 +71,9 @@ pub(crate) enum Command {
     ConfirmDs {
         /// Zone name.
         zone: String,
+        /// Do not look the DS up, neither now nor before the old key is deleted.
+        #[arg(long)]
+        force: bool,
     },
     /// Stop signing a zone once its DS record is removed.
     Disable {
@@ -76,14 +110,15 @@ struct KeyRow {
     role: String,
     state: String,
     next_unix_ms: i64,
+    algorithm: String,
 }
 
 impl Row for KeyRow {
-    const COLUMNS: &'static [&'static str] = &["KEY TAG", "ROLE", "STATE", "NEXT STEP (UTC)"];
+    const COLUMNS: &'static [&'static str] = &["KEY TAG", "ROLE", "STATE", "NEXT STEP (UTC)", "ALGORITHM"];
 
     fn cells(&self) -> Vec<String> {
         let next = if self.next_unix_ms == 0 { String::new() } else { format_utc(self.next_unix_ms) };
-        vec![self.tag.to_string(), self.role.to_uppercase(), self.state.clone(), next]
+        vec![self.tag.to_string(), self.role.to_uppercase(), self.state.clone(), next, self.algorithm.clone()]
     }
 }
 
@@ -91,19 +126,20 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> R
     let mut api = client.settings();
     let (response, action) = match command {
         Command::Enable { zone, policy } => {
-            let Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
-                policy;
-            let policy = Some(v1::DnssecPolicy {
-                zsk_lifetime_s,
-                ksk_lifetime_s,
-                dnskey_ttl_s,
-                propagation_s,
-                parent_ds_ttl_s,
-            });
+            let policy = Some(policy_to_proto(policy));
             (
                 api.enable_dnssec(client.request(v1::EnableDnssecRequest { zone, policy })).await,
                 "enable DNSSEC",
             )
+        }
+        Command::Import { zone, files, policy } => {
+            let files = dnssec_keys::read(&files)?;
+            let request = v1::ImportDnssecKeysRequest { zone, files, policy: Some(policy_to_proto(policy)) };
+            (client.dnssec_keys().import_dnssec_keys(client.request(request)).await, "import the keys")
+        }
+        Command::Export { zone, dir, format } => {
+            return dnssec_keys::export(&client, v1::RevealDnssecKeysRequest { zone, format }, &dir, output)
+                .await;
         }
         Command::Show { zone } => {
             (api.get_dnssec(client.request(v1::GetDnssecRequest { zone })).await, "get the DNSSEC status")
@@ -112,8 +148,8 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> R
             api.roll_dnssec_key(client.request(v1::RollDnssecKeyRequest { zone, role })).await,
             "start the rollover",
         ),
-        Command::ConfirmDs { zone } => {
-            (api.confirm_ds(client.request(v1::ConfirmDsRequest { zone })).await, "confirm the DS")
+        Command::ConfirmDs { zone, force } => {
+            (api.confirm_ds(client.request(v1::ConfirmDsRequest { zone, force })).await, "confirm the DS")
         }
         Command::Disable { zone, now } => (
             api.disable_dnssec(client.request(v1::DisableDnssecRequest { zone, now })).await,
@@ -123,6 +159,11 @@ pub(super) async fn run(command: Command, client: FlashDns, output: Output) -> R
     show(response.with_context(|| format!("could not {action}"))?.into_inner(), output)
 }
 
+fn policy_to_proto(policy: Policy) -> v1::DnssecPolicy {
+    let Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } = policy;
+    v1::DnssecPolicy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s }
+}
+
 fn policy_from_proto(policy: v1::DnssecPolicy) -> Policy {
     let v1::DnssecPolicy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s } =
         policy;
@@ -130,13 +171,22 @@ fn policy_from_proto(policy: v1::DnssecPolicy) -> Policy {
 }
 
 fn show(status: v1::Dnssec, output: Output) -> Result<()> {
-    let v1::Dnssec { zone, state, ds, dnskey, action, keys, signatures_expire_unix_ms, problem, .. } = status;
-    let row = |v1::DnssecKey { tag, role, state, next_unix_ms }| KeyRow { tag, role, state, next_unix_ms };
+    let v1::Dnssec {
+        zone, state, ds, dnskey, action, keys, signatures_expire_unix_ms, problem, notes, ..
+    } = status;
+    let row = |v1::DnssecKey { tag, role, state, next_unix_ms, algorithm }| KeyRow {
+        tag,
+        role,
+        state,
+        next_unix_ms,
+        algorithm,
+    };
     let keys: Vec<KeyRow> = keys.into_iter().map(row).collect();
     if output == Output::Json {
         let object = json!({
             "zone": zone, "state": state, "ds": ds, "dnskey": dnskey, "action": action, "keys": keys, "problem": problem,
             "policy": status.policy.map(policy_from_proto), "signatures_expire_unix_ms": signatures_expire_unix_ms,
+            "notes": notes,
         });
         return Ok(line(&serde_json::to_string_pretty(&object)?)?);
     }
@@ -152,6 +202,7 @@ fn show(status: v1::Dnssec, output: Output) -> Result<()> {
             "\n{action}\nWhen the parent zone has the change, run: photon dns dnssec confirm-ds {zone}"
         ))?;
     }
+    print_notes(&notes);
     if !problem.is_empty() {
         remark(&format!("note: {problem}"));
     }

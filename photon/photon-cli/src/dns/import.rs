@@ -40,7 +40,7 @@ pub(crate) struct Import {
     /// Fetch the zone from this name server by AXFR instead of reading a file.
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "file")]
     from: Option<String>,
-    /// TSIG key for --from, in BIND's format.
+    /// TSIG key for --from, in BIND's or Knot's format.
     #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "file")]
     key_file: Option<PathBuf>,
     /// Keep the zone's SOA and name servers, ignoring those in the file.

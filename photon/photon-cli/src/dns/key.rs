@@ -58,7 +58,7 @@ pub(crate) struct Create {
     /// One of hmac-sha256, hmac-sha384, hmac-sha512 and hmac-sha1.
     #[arg(long, default_value = "hmac-sha256")]
     algorithm: String,
-    /// Use the algorithm and secret of an existing key in BIND's format.
+    /// Use the algorithm and secret of an existing key in BIND's or Knot's format.
     #[arg(long, value_name = "FILE", conflicts_with = "algorithm")]
     key_file: Option<PathBuf>,
 }

@@ -23,3 +23,11 @@ pub(super) async fn signed_zone_and_secondary_survive_restores(run: Run) -> Resu
 pub(super) async fn signed_zone_survives_wrong_clocks(run: Run) -> Result<()> {
     script(run, "public_dns/clocks.sh").await
 }
+
+pub(super) async fn signed_zones_move_from_knot_while_unbound_validates(run: Run) -> Result<()> {
+    script(run, "public_dns/move.sh").await
+}
+
+pub(super) async fn delegations_maintain_themselves(run: Run) -> Result<()> {
+    script(run, "public_dns/delegations.sh").await
+}

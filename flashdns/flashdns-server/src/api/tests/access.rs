@@ -1,6 +1,6 @@
 //! Each role's access to a project's zone.
 
-use flashdns_proto::v1::zone_settings_server::ZoneSettings as _;
+use flashdns_proto::v1::{dnssec_keys_server::DnssecKeys as _, zone_settings_server::ZoneSettings as _};
 
 use super::*;
 
@@ -36,7 +36,7 @@ async fn reads(cloud: &Cloud, caller: &Principal) -> [Code; 8] {
     ]
 }
 
-async fn writes(cloud: &Cloud, caller: &Principal) -> [Code; 7] {
+async fn writes(cloud: &Cloud, caller: &Principal) -> [Code; 9] {
     [
         cloud.set(caller, ZONE, "www A 192.0.2.1").await,
         call!(cloud.zones(), caller, update_zone, UpdateZoneRequest.name),
@@ -44,6 +44,8 @@ async fn writes(cloud: &Cloud, caller: &Principal) -> [Code; 7] {
         call!(cloud.api, caller, roll_dnssec_key, RollDnssecKeyRequest.zone),
         call!(cloud.api, caller, confirm_ds, ConfirmDsRequest.zone),
         call!(cloud.api, caller, disable_dnssec, DisableDnssecRequest.zone),
+        call!(cloud.api, caller, import_dnssec_keys, ImportDnssecKeysRequest.zone),
+        call!(cloud.api, caller, reveal_dnssec_keys, RevealDnssecKeysRequest.zone),
         cloud.delete(caller, ZONE).await,
     ]
 }
@@ -58,9 +60,9 @@ async fn members_reach_only_their_projects_zones() {
 
     assert_eq!(cloud.assign(ZONE, "a").await, Code::Ok);
     assert_eq!(reads(&cloud, &viewer).await, [Code::Ok; 8]);
-    assert_eq!(writes(&cloud, &viewer).await, [Code::PermissionDenied; 7]);
+    assert_eq!(writes(&cloud, &viewer).await, [Code::PermissionDenied; 9]);
     assert_eq!(reads(&cloud, b).await, [Code::NotFound; 8]);
-    assert_eq!(writes(&cloud, b).await, [Code::NotFound; 7]);
+    assert_eq!(writes(&cloud, b).await, [Code::NotFound; 9]);
     assert_eq!(cloud.import(b, ZONE, "").await, Code::AlreadyExists);
     assert_eq!(cloud.import(a, ZONE, "").await, Code::Ok);
     let operator_only = [
@@ -74,7 +76,7 @@ async fn members_reach_only_their_projects_zones() {
     assert_eq!(operator_only, [Code::PermissionDenied; 6]);
 
     assert_eq!(cloud.assign(ZONE, "").await, Code::Ok);
-    assert_eq!(writes(&cloud, a).await, [Code::NotFound; 7]);
+    assert_eq!(writes(&cloud, a).await, [Code::NotFound; 9]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

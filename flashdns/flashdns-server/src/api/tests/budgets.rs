@@ -7,6 +7,7 @@ use flashdns_core::{
 use futures::FutureExt as _;
 
 use super::*;
+use crate::primary::replays::UpdateId;
 use crate::{
     metadata::{
         keys,
@@ -131,9 +132,16 @@ async fn project_gets_a_quarter_of_the_transfers_and_updates() {
         types: Vec::new(),
     };
     let _stalled = primary.editor.lock_zone(&zone_a.name()).await;
-    let mut updates: Vec<_> =
-        (0..32).map(|_| Box::pin(primary.update(&zone_a, &key, &message, client))).collect();
+    let mut updates: Vec<_> = (0..32)
+        .map(|_| Box::pin(primary.update(&zone_a, &key, &message, UpdateId::new(&[]), client)))
+        .collect();
     assert!(updates.iter_mut().all(|update| update.as_mut().now_or_never().is_none()));
-    assert_eq!(primary.update(&zone_a, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
-    assert_ne!(primary.update(&zone_b, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
+    assert_eq!(
+        primary.update(&zone_a, &key, &message, UpdateId::new(&[]), client).now_or_never(),
+        Some(Rcode::ServFail)
+    );
+    assert_ne!(
+        primary.update(&zone_b, &key, &message, UpdateId::new(&[]), client).now_or_never(),
+        Some(Rcode::ServFail)
+    );
 }

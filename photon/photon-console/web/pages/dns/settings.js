@@ -7,7 +7,60 @@ import { deletion } from "../../ui/dialog.js";
 import { NAME } from "../../ui/fields.js";
 import { live } from "../../ui/live.js";
 import { liveTable, table } from "../../ui/table.js";
-import { badge, card, copyable, facts, mono, secrets, time, warningBanners } from "../../ui/widgets.js";
+import { badge, card, copyable, facts, mono, saveFile, secrets, time, warningBanners } from "../../ui/widgets.js";
+import { html } from "../../vendor/preact.js";
+
+/** @type {(zone: string) => Action} */
+const importKeys = (zone) => ({
+  label: "Import keys",
+  subject: zone,
+  text: "Signs the zone with its keys from another provider, so that the DS record at the registrar stays valid.",
+  fields: [
+    {
+      name: "files",
+      label: "Key files",
+      type: "files",
+      required: true,
+      hint: "BIND's .key and .private files, or Knot's .pem files and a file with the zone's DNSKEY records.",
+    },
+  ],
+  command: ({ files = [] }) => photon("dns dnssec import", [zone, ...files.map(nameOf)]),
+  async run({ files }) {
+    const read = async (/** @type {File} */ file) => ({ name: file.name, text: await file.text() });
+    return dns.call("DnssecKeys/ImportDnssecKeys", { zone, files: await Promise.all(files.map(read)) });
+  },
+  result: ({ ds, notes }) => [copyable("DS record", ds), warningBanners(notes)],
+});
+
+/** @param {Dns.DnssecKeyFile} file */
+function downloadButton({ name, text }) {
+  const save = () => {
+    const url = URL.createObjectURL(new Blob([text], { type: "application/octet-stream" }));
+    saveFile(url, name);
+    URL.revokeObjectURL(url);
+  };
+  return html`<p><button type="button" onClick=${save}>Save ${name}</button></p>`;
+}
+
+/** @type {(zone: string) => Action} */
+const exportKeys = (zone) => ({
+  label: "Export keys",
+  subject: zone,
+  text: "The private keys let their holder forge this zone's records. The export is recorded in the audit log.",
+  fields: [
+    {
+      name: "format",
+      label: "Format",
+      options: [
+        ["bind", "BIND"],
+        ["pem", "PEM"],
+      ],
+    },
+  ],
+  command: ({ format }) => photon("dns dnssec export", [zone, "keys"], { format }),
+  run: ({ format }) => dns.call("DnssecKeys/RevealDnssecKeys", { zone, format }),
+  result: ({ files, notes }) => [files.map(downloadButton), warningBanners(notes)],
+});
 
 /** @type {(zone: string, status: Dns.Dnssec) => Actions} */
 function dnssecActions(zone, status) {
@@ -15,14 +68,27 @@ function dnssecActions(zone, status) {
   const action = (label, verb, method, more) => ({
     label,
     subject: zone,
-    command: ({ role, now }) => photon(`dns dnssec ${verb}`, [zone, role], { now }),
+    command: ({ role, now, force }) => photon(`dns dnssec ${verb}`, [zone, role], { now, force }),
     run: (input) => dns.call(`ZoneSettings/${method}`, { zone, ...input }),
     ...more,
   });
   return [
     status.state !== "signed" &&
       action("Enable DNSSEC", "enable", "EnableDnssec", { text: "Afterwards, give the DS record to your registrar." }),
-    status.action && action("Confirm DS", "confirm-ds", "ConfirmDs", { text: status.action }),
+    status.state === "unsigned" && importKeys(zone),
+    status.action &&
+      action("Confirm DS", "confirm-ds", "ConfirmDs", {
+        text: status.action,
+        fields: [
+          {
+            name: "force",
+            label: "Do not look the DS up",
+            type: "checkbox",
+            hint: "If the parent lacks the change, validating resolvers will reject the zone.",
+          },
+        ],
+      }),
+    status.state !== "unsigned" && exportKeys(zone),
     status.state === "signed" &&
       action("Roll key", "rollover", "RollDnssecKey", {
         fields: [
@@ -63,7 +129,7 @@ export const dnssec = (zone) =>
             State: badge(status.state, status.state === "signed" ? "good" : "neutral"),
             "Signatures expire": date(status.signatures_expire_unix_ms),
           }),
-          warningBanners([status.problem, status.action].filter(Boolean)),
+          warningBanners([status.problem, status.action, ...status.notes].filter(Boolean)),
           status.ds && copyable("DS record", status.ds),
         ],
         dnssecActions(zone, status),
@@ -75,6 +141,7 @@ export const dnssec = (zone) =>
         columns: {
           Tag: (key) => key.tag,
           Role: (key) => key.role,
+          Algorithm: (key) => key.algorithm,
           State: (key) => key.state,
           "Next step": (key) => time(key.next_unix_ms),
         },

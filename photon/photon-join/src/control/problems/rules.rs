@@ -35,6 +35,7 @@ const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 const SERVICE_NOTICES: &[&str] = &[
     "budgets",
     "capacity",
+    "dns-delegation",
     "dns-secondary",
     "fencing",
     "host names",
@@ -45,6 +46,7 @@ const SERVICE_NOTICES: &[&str] = &[
     "objects-lost",
     "replication-failing",
     "replication-paused",
+    "webhook-failing",
 ];
 
 /// The input of one evaluation.

@@ -18,6 +18,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   110 public_dns::unbound_validates_through_rollovers_and_an_outage "root ip jq dig nsupdate unbound",
     Full Flaredb   100 public_dns::signed_zone_and_secondary_survive_restores "root ip jq curl dig delv knotd",
     Full Flaredb    80 public_dns::signed_zone_survives_wrong_clocks "root ip jq cc python3 dig delv",
+    Full Flaredb   110 public_dns::signed_zones_move_from_knot_while_unbound_validates "root ip jq dig delv knotd keymgr unbound dnssec-keygen",
+    Full Flaredb    80 public_dns::delegations_maintain_themselves "root ip jq curl dig nsupdate keymgr unbound",
     Full Flaredb    32 dns_changes::dns_changes_are_served_within_100_ms "dig" timed,
     Full Embedded    2 dns_cli::zone_import_outlasts_cli_timeout "dig",
 };

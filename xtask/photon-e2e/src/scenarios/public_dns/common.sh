@@ -74,3 +74,43 @@ trust() { dnssec .ds | awk '{ print "trust-anchors { example.test static-ds", $1
 validates() { prints 'fully validated' at pc delv @192.168.1.10 -a anchor +root=example.test www.example.test; }
 # doctor: its findings, whatever their severity.
 doctor() { photon doctor || true; }
+
+# start_unbound DS SERVER: a validating resolver at the pc, which asks SERVER for the zone test.
+start_unbound() {
+    cat > unbound.conf << END
+server:
+  interface: 127.0.0.1
+  username: ""
+  chroot: ""
+  pidfile: ""
+  directory: "$PWD"
+  use-syslog: no
+  val-log-level: 2
+  aggressive-nsec: no
+  local-zone: "test." nodefault
+  trust-anchor: "test. DS $1"
+END
+    printf "stub-zone:\n  name: %s\n  stub-addr: $2\n" . test >> unbound.conf
+    at pc unbound -d -c unbound.conf &> unbound.log &
+    eventually grep -q 'start of service' unbound.log
+}
+# resolve QUESTION...: the status of each of Unbound's answers, followed by "ad" if it is validated.
+resolve() {
+    at pc dig @127.0.0.1 +timeout=20 "$@" | tr -d , |
+        awk '/status:/ { status = $6 } /^;; flags/ { print status (/ ad;/ ? " ad" : "") }'
+}
+# is_secure ZONE...: an answer and a denial of each zone validate.
+is_secure() {
+    local zone seen
+    for zone; do
+        seen=$(resolve "www.$zone" "n$RANDOM.$zone" | xargs)
+        [[ $seen == 'NOERROR ad NXDOMAIN ad' ]] || { echo "$zone: $seen" >&2 && return 1; }
+    done
+}
+# keep_checking COMMAND...: repeats a check in the background until stop_checking, which fails if one did.
+keep_checking() {
+    rm -f stop
+    (until [[ -e stop ]]; do "$@" && echo >> rounds || exit 1; sleep 0.1; done) &
+    checker=$!
+}
+stop_checking() { touch stop && wait "$checker"; }

@@ -1,6 +1,5 @@
 #!/bin/bash
 # One Unbound per node validates a zone through ZSK and KSK rollovers, a database outage, and going unsigned.
-export FLASHDNS__DNS__PARENTAL_AGENTS='["192.168.1.10:53"]'
 # shellcheck source=/dev/null
 . "$(dirname "$0")/common.sh"
 
@@ -11,8 +10,6 @@ done
 eventually photon dns zone create test --minimum-s 2 --name-server ns.example.test
 photon dns dnssec enable test
 photon dns dnssec enable example.test --dnskey-ttl-s 2 --propagation-s 5 --parent-ds-ttl-s 2
-photon dns record create test example NS ns.example.test --ttl-s 2
-photon dns record create test example DS "$(dnssec .ds)" --ttl-s 2
 photon dns key create example.test all --update --transfer > all.key
 is_steady() { dnssec '[.keys[].state] == ["active", "active"]'; }
 eventually is_steady
@@ -73,11 +70,10 @@ validate_until dnssec '.keys | length == 3'
 photon dns dnssec enable example.test --zsk-lifetime-s 0
 validate_until is_steady
 
-# The parent takes the new DS from the CDS record, and FlashDNS notices.
+# The parent zone gets the new DS by itself.
 photon dns dnssec rollover example.test ksk
-validate_until dnssec '.action != "" and .problem == ""'
-photon dns record update test example DS "$(primary +short example.test CDS)"
 validate_until is_steady
+eventually prints "$(dnssec .ds)" primary +short +nosplit example.test DS
 dnssec "[.keys[].tag] - $old | length == 2"
 
 axfr() { at pc dig -k all.key "@192.168.1.$1" +noall +answer example.test AXFR; }
@@ -97,11 +93,9 @@ eventually identical
 validate
 kill -CONT "${databases[@]}"
 
+validate
 eventually photon dns dnssec disable example.test
 eventually prints '0 0 0 00' primary +short example.test CDS
-validate
-photon dns record delete test example DS
-photon dns dnssec confirm-ds example.test
 eventually dnssec '.state == "unsigned" and .problem == ""'
 prints 'rd ra; QUERY: 1, ANSWER: 1' at pc dig @127.0.0.10 last.wild.example.test
 fails grep 'validation failure' unbound*.log
