@@ -131,7 +131,8 @@ const createKey = {
   run({ is_read_only, is_append_only, ...input }) {
     const request = keyRequest(input);
     if (is_append_only) return storage.call("Protection/CreateAppendOnlyKey", request);
-    if (input.days || input.bucket || is_read_only) return storage.call("AccessKeys/CreateScopedAccessKey", { ...request, is_read_only });
+    if (input.days || input.bucket || is_read_only)
+      return storage.call("AccessKeys/CreateScopedAccessKey", { ...request, is_read_only });
     return storage.call("AccessKeys/CreateAccessKey", { project: request.project, comment: request.comment });
   },
   result: ({ key, secret_key, endpoint, region }) => [
@@ -218,6 +219,11 @@ const Disks = () =>
 export const objectStorage = {
   title: "Storage",
   icon: "database",
-  tabs: { buckets: ["Buckets", Buckets], keys: ["Access keys", AccessKeys], webhooks: ["Webhooks", Webhooks], disks: ["Disks", Disks, "admin"] },
+  tabs: {
+    buckets: ["Buckets", Buckets],
+    keys: ["Access keys", AccessKeys],
+    webhooks: ["Webhooks", Webhooks],
+    disks: ["Disks", Disks, "admin"],
+  },
   details: { bucket: BucketPage },
 };

@@ -126,7 +126,8 @@ async fn run_client(
     let mut random = StdRng::seed_from_u64(seed);
     let mut operations = Vec::new();
     for _ in 0..OPERATIONS_PER_CLIENT {
-        let version = known.get(random.random_range(0..3)).or(known.last()).map(|(version, _)| *version);
+        let version =
+            known.get(random.random_range(0..3)).or_else(|| known.last()).map(|(version, _)| *version);
         let operation = match (random.random_range(0..12), version) {
             (0..5, Some(version)) => {
                 let deleted = objects.delete_version(bucket, key, version, false, &Condition::None).await;

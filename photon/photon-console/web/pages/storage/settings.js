@@ -44,7 +44,13 @@ const rollBack = (name) => ({
     const total = { restored: 0, deleted: 0 };
     let page_token = "";
     do {
-      const page = await storage.call("Protection/RollBackBucket", { bucket: name, unix_ms: `${unixMs}`, prefix, keeps_newer, page_token });
+      const page = await storage.call("Protection/RollBackBucket", {
+        bucket: name,
+        unix_ms: `${unixMs}`,
+        prefix,
+        keeps_newer,
+        page_token,
+      });
       total.restored += page.restored.length;
       total.deleted += page.deleted.length;
       task.report(`${total.restored} objects restored, ${total.deleted} deleted`);
@@ -160,7 +166,11 @@ export function bucketSettings(bucket) {
   return [
     live(
       async () => xmlText(await new Bucket(name).request("GET", "", { versioning: "" }), "Status") || "Off",
-      (versioning) => card("Versioning", versioning, [toggleVersioning(name, versioning === "Enabled"), versioning === "Enabled" && rollBack(name)]),
+      (versioning) =>
+        card("Versioning", versioning, [
+          toggleVersioning(name, versioning === "Enabled"),
+          versioning === "Enabled" && rollBack(name),
+        ]),
     ),
     card(
       "Quota",

@@ -38,7 +38,8 @@ const setWebhook = (webhook) => ({
       ca: input.ca_pem && "ca.pem",
       "max-pending": input.pending_events_max,
     }),
-  run: ({ name = webhook?.name, url, ...input }) => storage.call("Webhooks/PutWebhook", { project: requestProject(), name, url, ...input }),
+  run: ({ name = webhook?.name, url, ...input }) =>
+    storage.call("Webhooks/PutWebhook", { project: requestProject(), name, url, ...input }),
 });
 
 /** @type {RowAction<Store.Webhook>} */
@@ -94,13 +95,16 @@ const subscribe = (bucket) => ({
     { name: "suffix", label: "Key suffix" },
     { name: "format", label: "Format", options: Object.entries({ aws: "AWS", minio: "MinIO" }) },
   ],
-  command: ({ webhook, events, ...flags }) => photon("storage event add", [bucket, webhook], { event: eventTypes(events), ...flags }),
-  run: ({ webhook, events, ...input }) => storage.call("Webhooks/CreateSubscription", { bucket, webhook, events: eventTypes(events), ...input }),
+  command: ({ webhook, events, ...flags }) =>
+    photon("storage event add", [bucket, webhook], { event: eventTypes(events), ...flags }),
+  run: ({ webhook, events, ...input }) =>
+    storage.call("Webhooks/CreateSubscription", { bucket, webhook, events: eventTypes(events), ...input }),
 });
 
 /** @param {string} bucket */
 export function bucketEvents(bucket) {
-  const load = async () => (await listWebhooks()).flatMap(({ subscriptions }) => subscriptions).filter((row) => row.bucket === bucket);
+  const load = async () =>
+    (await listWebhooks()).flatMap(({ subscriptions }) => subscriptions).filter((row) => row.bucket === bucket);
   return liveTable(load, {
     noun: "subscriptions",
     empty: "Send this bucket's events to a webhook of its project.",
@@ -113,10 +117,12 @@ export function bucketEvents(bucket) {
       Format: ({ format }) => format,
     },
     rowActions: ({ id }) => [
-      deletion(id, photon("storage event remove", [bucket, id]), () => storage.call("Webhooks/DeleteSubscription", { bucket, id }), {
-        label: "Remove",
-        text: "Its pending events are still delivered.",
-      }),
+      deletion(
+        id,
+        photon("storage event remove", [bucket, id]),
+        () => storage.call("Webhooks/DeleteSubscription", { bucket, id }),
+        { label: "Remove", text: "Its pending events are still delivered." },
+      ),
     ],
   });
 }
