@@ -93,12 +93,12 @@ pub(crate) enum EditError {
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
-    #[error("protocol_port: {port} is taken {}{}", describe_port_owner(*address, *listener), sharing_hint(*port))]
+    #[error("protocol_port: {port} is taken {}{}", describe_port_owner(*address, listener.as_deref()), sharing_hint(*port))]
     PortTaken {
         port: u16,
         address: Option<IpAddr>,
-        /// The listener that has the port, or `None` if it belongs to another project.
-        listener: Option<Uuid>,
+        /// The name of the listener that has the port, or `None` if it belongs to another project.
+        listener: Option<String>,
     },
     #[error("the pool already has a member at {address}")]
     MemberExists { address: SocketAddr },
@@ -164,7 +164,7 @@ fn sharing_hint(port: u16) -> &'static str {
     }
 }
 
-fn describe_port_owner(address: Option<IpAddr>, listener: Option<Uuid>) -> String {
+fn describe_port_owner(address: Option<IpAddr>, listener: Option<&str>) -> String {
     let location = address.map_or_else(|| "on all nodes".to_owned(), |address| format!("at {address}"));
     match listener {
         Some(listener) => format!("{location} by listener {listener}"),

@@ -12,6 +12,7 @@ use instant_acme::{
 };
 use metadata_store::Version;
 use photon_records::{Progress, unix_ms};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::{
@@ -27,6 +28,9 @@ use crate::{
 
 /// How long to wait for all nodes to serve the challenges.
 const CHALLENGE_ROLLOUT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the CA to finish validating a failed order's other hosts. A new order would inherit their pending
+/// authorizations, and fail with them.
+const FALLBACK_DELAY: Duration = Duration::from_secs(1);
 /// How the order's status is polled. The CA may request longer intervals.
 const POLL_POLICY: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(250))
@@ -57,6 +61,9 @@ impl OrderTask<'_> {
         let mut acme = acme.clone();
         let mut reasons = Vec::new();
         for &challenge in challenges {
+            if !reasons.is_empty() {
+                sleep(FALLBACK_DELAY).await;
+            }
             match Box::pin(self.attempt(&acme, challenge)).await {
                 Err(error @ OrderError::NotValidated { .. }) if challenges.len() > 1 => {
                     reasons.push(format!("{}: {error}", challenge.name()));
@@ -104,10 +111,12 @@ impl OrderTask<'_> {
             }
             start_validation(&mut order, &challenge_type(challenge)).await?;
         }
-        if order.state().status == OrderStatus::Pending
-            && order.poll_ready(&POLL_POLICY).await? != OrderStatus::Ready
-        {
-            return Err(validation_error(&mut order).await);
+        if order.state().status == OrderStatus::Pending {
+            let polled = order.poll_ready(&POLL_POLICY).await;
+            // Some CAs put the challenge's error on the order, which the library then returns.
+            if order.state().status == OrderStatus::Invalid || polled? != OrderStatus::Ready {
+                return Err(validation_error(&mut order).await);
+            }
         }
         if order.state().status == OrderStatus::Ready {
             order.finalize_csr(&key.signing_request(&acme.hosts)?).await?;
@@ -255,5 +264,6 @@ async fn validation_error(order: &mut Order) -> OrderError {
             return OrderError::NotValidated { host, reason: describe_problem(problem) };
         }
     }
-    OrderError::refused("no reason given".to_owned())
+    let reason = order.state().error.as_ref().map(describe_problem);
+    OrderError::refused(reason.unwrap_or_else(|| "no reason given".to_owned()))
 }

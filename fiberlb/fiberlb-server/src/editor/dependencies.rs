@@ -102,7 +102,7 @@ impl Transaction<'_, '_> {
     }
 }
 
-fn name_or_id(name: &str, id: Uuid) -> String {
+pub(super) fn name_or_id(name: &str, id: Uuid) -> String {
     if name.is_empty() { id.to_string() } else { name.to_owned() }
 }
 

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{EditError, transaction::Transaction};
+use super::{EditError, dependencies::name_or_id, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -48,7 +48,10 @@ impl Transaction<'_, '_> {
         } else if self.records.writes(&key) {
             return Err(InvalidField::new("protocol_port", port, "a different port for each listener").into());
         } else if let Some((_, holder)) = holder {
-            let listener = (holder.project == self.project).then_some(holder.listener);
+            // Another project's listener is not found under this key.
+            let owner_key = keys::object(Kind::Listener, self.project, holder.listener);
+            let owner = self.current::<ListenerRecord>(&owner_key).await?;
+            let listener = owner.map(|owner| name_or_id(&owner.name, holder.listener));
             return Err(EditError::PortTaken { port, address, listener });
         } else if listener.protocol == ListenerProtocol::Udp {
             if port == VXLAN_PORT && !self.privileges.is_operator {

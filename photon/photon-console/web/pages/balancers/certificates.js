@@ -50,8 +50,12 @@ const ACTIONS = [
         when: ({ challenge }) => challenge === "dns-01",
       },
     ],
-    command: ({ name, acme, challenge, dns_alias }) => photon("lb certificate create", [name], { acme: words(acme), "acme-challenge": challenge, "acme-dns-alias": dns_alias }),
-    run: ({ name, acme, challenge, dns_alias }) => lb.call("Certificates/CreateCertificate", { spec: { name, acme: { dns_names: words(acme), challenge: toEnum(challenge, "ACME_CHALLENGE"), dns_alias } } }),
+    command: ({ name, acme, challenge, dns_alias }) =>
+      photon("lb certificate create", [name], { acme: words(acme), "acme-challenge": challenge, "acme-dns-alias": dns_alias }),
+    run: ({ name, acme, challenge, dns_alias }) =>
+      lb.call("Certificates/CreateCertificate", {
+        spec: { name, acme: { dns_names: words(acme), challenge: toEnum(challenge, "ACME_CHALLENGE"), dns_alias } },
+      }),
   },
 ];
 

@@ -177,14 +177,12 @@ export function Listeners({ balancer, statuses, pools }) {
         ),
       ],
     }),
-    rows
-      .filter(isHttp)
-      .flatMap((listener) => {
-        const props = { listener, port: listenerPort(listener), pools };
-        return [
-          html`<${Routes} key=${`routes ${listener.id}`} ...${props} />`,
-          html`<${AccessRules} key=${`access ${listener.id}`} ...${props} />`,
-        ];
-      }),
+    rows.filter(isHttp).flatMap((listener) => {
+      const props = { listener, port: listenerPort(listener), pools };
+      return [
+        html`<${Routes} key=${`routes ${listener.id}`} ...${props} />`,
+        html`<${AccessRules} key=${`access ${listener.id}`} ...${props} />`,
+      ];
+    }),
   ];
 }

@@ -99,7 +99,12 @@ function poolActions(pool) {
       subject,
       fields: [
         ...MEMBER_FIELDS,
-        { name: "backup", label: "Use only when no other member is available", type: "checkbox", when: ({ kind }) => kind !== "group" },
+        {
+          name: "backup",
+          label: "Use only when no other member is available",
+          type: "checkbox",
+          when: ({ kind }) => kind !== "group",
+        },
       ],
       command: (input) => photon("lb member add", [subject, memberOperand(input)], { backup: input.backup }),
       run(input) {

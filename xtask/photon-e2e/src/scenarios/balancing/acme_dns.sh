@@ -53,7 +53,7 @@ as a lb site add nas.elsewhere.example --member 192.168.1.20:80 --acme-dns-alias
 prints status=200 visit https://nas.elsewhere.example/
 as a lb certificate create all --acme '*.elsewhere.example,elsewhere.example' --acme-dns-alias _acme-challenge.alias.a.example.
 eventually prints NXDOMAIN dig -p 5300 @127.0.0.1 _acme-challenge.alias.a.example TXT
-refused 'no zone' as a lb certificate create none --acme other.example --acme-challenge dns-01
+refused 'zone other.example: does not exist' as a lb certificate create none --acme other.example --acme-challenge dns-01
 
 # A project validates only in its own zones, and only its own names.
 foreign='needs a DNS challenge in a zone of the operator or of another project'
