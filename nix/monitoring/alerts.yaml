@@ -159,7 +159,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "FiberLB: no CA signs {{ $value }} certificates ({{ $labels.state }})"
-          description: "`photon lb certificate list` says why. If nobody asks the CA, add the section [acme] to the configuration of FiberLB."
+          description: "`photon lb certificate list` says why. If ACME is disabled, run `photon lb acme enable`."
 
       - alert: NetworkPacketsFail
         expr: increase(prismnet_dropped_packets_total{reason="failed"}[5m]) > 0

@@ -205,6 +205,8 @@ compare("load balancers", async (user, twins) => {
     );
   }
   await user.go("Load balancers", "Certificates");
+  await twins.act("Enable ACME", { "Directory URL": "https://127.0.0.1:1/dir", "Contact email": "a@a.test" }, undefined, NO_TRACE);
+  await twins.act("Disable ACME", {}, undefined, NO_TRACE);
   await twins.act("Upload certificate", { Name: "first", Certificate: "b.pem", "Private key": "b.key" });
   await twins.act("Replace", { Certificate: "a.pem", "Private key": "a.key" });
   await twins.act("Upload certificate", { Name: "second", Certificate: "b.pem", "Private key": "b.key" });
@@ -237,6 +239,7 @@ compare("load balancers", async (user, twins) => {
     "Allowed clients": "192.168.0.0/16 10.0.0.0/8",
     "More certificates": "second",
     "Member timeout (ms)": 90_000,
+    "Request body limit (bytes)": 1000,
     "Access log": true,
     "Response headers": "X-Shop: open\n-Server",
   });
@@ -252,6 +255,11 @@ compare("load balancers", async (user, twins) => {
   await twins.act("Edit route", { Action: "POLICY_ACTION_REDIRECT_TO_URL", URL: "https://b.test/" });
   await twins.act("Edit route", { Action: "POLICY_ACTION_REJECT" });
   await twins.act("Delete", {}, "reject");
+  writeFileSync("users", "ada:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
+  await twins.act("Add access rule", { Name: "staff", "Path prefixes": "/admin", Login: "basic", "htpasswd file": "users" });
+  await twins.act("Edit access rule", { Login: "forward", "Pool of auth servers": "spare", "Headers to copy": "Remote-User" });
+  await twins.act("Edit access rule", { Login: "none", "Allowed clients": "10.0.0.0/8" });
+  await twins.act("Delete", {}, "staff");
   await twins.act("Add listener", { Port: 8081, "Host names": "a.test", "Default pool": "site" });
   await twins.act("Delete", {}, "8081");
   await user.follow("Members");
@@ -284,6 +292,19 @@ compare("storage", async (user, twins) => {
   await twins.act("Make private");
   await twins.act("Delete policy");
   await twins.act("Set ACLs", { ACLs: "private" });
+  await user.follow("Objects");
+  await twins.act("Upload", { Files: "page.txt" });
+  await user.follow("Settings");
+  await twins.act("Roll back", { "Time (UTC)": "2020-01-31T09:00", "Key prefix": "page" });
+  writeFileSync("token.txt", "sesame");
+  await user.go("Storage", "Webhooks");
+  await twins.act("Create webhook", { Name: "hook", URL: "http://192.168.1.20:9/a", "Bearer token": "sesame" });
+  await twins.act("Replace settings", { URL: "http://192.168.1.20:10/b", "Pending events": 50 }, "hook");
+  await user.go("Storage", "files", "Events");
+  await twins.act("Add subscription", { Webhook: "hook", "Event types": "ObjectTagging:*", "Key suffix": ".jpg", Format: "minio" });
+  await twins.act("Remove", {}, "hook");
+  await user.go("Storage", "Webhooks");
+  await twins.act("Delete", { Discard: true }, "hook");
   await user.go("Storage", "Access keys");
   await twins.act("Create access key", { Comment: "whole" });
   await twins.act("Create access key", {
@@ -294,6 +315,9 @@ compare("storage", async (user, twins) => {
     "Expires in (days)": 2,
   });
   await twins.act("Delete", {}, "whole");
+  await twins.act("Create access key", { Comment: "backups", Bucket: "files", "Append-only": true });
+  writeFileSync("secret.txt", "secret of minio");
+  await twins.act("Import access key", { "Access key": "minioadmin", "Secret key": "secret of minio", Comment: "old" });
 
   // Both clouds replicate to a bucket of the first.
   const [key] = twins.setUp(
@@ -334,6 +358,12 @@ compare("zones", async (user, twins) => {
   await twins.act("Enable DNSSEC");
   await twins.act("Roll key");
   await twins.act("Disable DNSSEC", { "Stop signing": true });
+  // The example of RFC 8080.
+  writeFileSync("csk.key", "read.test. DNSKEY 257 3 15 l02Woi0iS8Aa25FQkUd9RMzZHJpBoRQwAQEX1SxZJA4=\n");
+  const secret = "ODIyNjAzODQ2MjgwODAxMjI2NDUxOTAyMDQxNDIyNjI=";
+  writeFileSync("csk.private", `Private-key-format: v1.3\nAlgorithm: 15\nPrivateKey: ${secret}\n`);
+  await twins.act("Import keys", { "Key files": ["csk.key", "csk.private"] });
+  await twins.act("Export keys", { Format: "pem" }, undefined, NO_TRACE);
 });
 
 compare("backups, disks and nodes", async (user, twins) => {

@@ -27,7 +27,7 @@ const LISTS = {
   prismnet: ["Networks", "Subnets", "Routers", "SecurityGroups", "SecurityGroups/ListRules", "Ports", "FloatingIps"],
   plasmavmc: ["Images", "KeyPairs", "Groups", "Instances", "Volumes", "Snapshots", "Backups"],
   fiberlb: ["Certificates", "LoadBalancers", "Pools", "Listeners"],
-  lightningstor: ["Buckets", "AccessKeys"],
+  lightningstor: ["Buckets", "AccessKeys", "Webhooks"],
   flashdns: ["Zones"],
 };
 
@@ -119,7 +119,13 @@ class Cloud {
   async partsOf(kind, row) {
     const project = row.project_id;
     if (kind === "Pools") return { Members: await this.list("fiberlb", "Members", { project, pool: row.id }) };
-    if (kind === "Listeners") return { Policies: await this.list("fiberlb", "Policies", { project, listener: row.id }) };
+    if (kind === "Listeners") {
+      const listener = { project, listener: row.id };
+      return {
+        Policies: await this.list("fiberlb", "Policies", listener),
+        AccessRules: await this.list("fiberlb", "AccessRules", listener),
+      };
+    }
     if (kind === "Zones") {
       const zone = { zone: row.name };
       const records = await this.list("flashdns", "RecordSets", zone);

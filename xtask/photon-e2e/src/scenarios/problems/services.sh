@@ -13,6 +13,16 @@ break_replication() {
     photon storage bucket delete failing-copy --recursive --yes
     photon storage object put passphrase failing/new
 }
+break_webhook() {
+    photon storage bucket create events
+    photon storage webhook set broken --url http://192.168.1.20:9
+    photon storage event add events broken
+    photon storage object put passphrase events/new
+}
+remove_webhook() {
+    photon storage event remove events broken
+    photon storage webhook delete broken --force
+}
 start_without_disk() {
     rm "${broken_disks[@]}"
     photon vm start broken --no-wait
