@@ -106,7 +106,7 @@ async fn issue_and_renew(dir: PathBuf) -> Result<()> {
     )?;
     ensure_rejected(
         &[&create[..], &["all", "--acme", "*.shop.example"]].concat(),
-        "wildcard certificates need the setting dns_api",
+        "DNS-01 challenges need the setting dns_api",
     )?;
     #[rustfmt::skip]
     cloud.photon(&[
