@@ -44,13 +44,13 @@ fn forward_auth_decides_each_pipelined_request() {
          X-Original-URL: /\r\nContent-Length: 2\r\n\r\nhiGET /admin HTTP/1.1\r\nHost: a\r\n\r\n\
          GET /public HTTP/1.1\r\nHost: a\r\nremote-user: root\r\n\r\n",
     );
-    let mut asked = auth.accept();
-    asked.expect(
+    let mut server = auth.accept();
+    server.expect(
         "GET /verify HTTP/1.1\r\nHost: A.\r\nCookie: s=1\r\nX-Forwarded-Method: POST\r\nX-Forwarded-Proto: http\r\n\
          X-Forwarded-Host: a\r\nX-Forwarded-Uri: /admin?q\r\nX-Forwarded-For: 127.0.0.1\r\n\
          X-Real-IP: 127.0.0.1\r\n\r\n",
     );
-    asked.send("HTTP/1.1 204 OK\r\nremote-user: ada\r\nRemote-Other: x\r\nSet-Cookie: s=2\r\n\r\n");
+    server.send("HTTP/1.1 204 OK\r\nremote-user: ada\r\nRemote-Other: x\r\nSet-Cookie: s=2\r\n\r\n");
     let mut backend = member.accept();
     let head = backend.head();
     assert!(head.starts_with("POST /admin?q ") && head.contains("\r\nRemote-User: ada\r\n"), "{head}");
@@ -59,9 +59,9 @@ fn forward_auth_decides_each_pipelined_request() {
     backend.send(NO_CONTENT);
     client.expect("HTTP/1.1 204 No Content\r\nSet-Cookie: s=2\r\n\r\n");
 
-    assert!(asked.head().contains("X-Forwarded-Method: GET"));
+    assert!(server.head().contains("X-Forwarded-Method: GET"));
     let headers = "HTTP/1.1 302 Found\r\nLocation: https://login/\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n";
-    asked.send(format!("{headers}Transfer-Encoding: chunked\r\n\r\n2\r\ngo\r\n0\r\n\r\n"));
+    server.send(format!("{headers}Transfer-Encoding: chunked\r\n\r\n2\r\ngo\r\n0\r\n\r\n"));
     client.expect(format!("{headers}Content-Length: 2\r\n\r\ngo"));
 
     backend.expect(site.forwarded("GET /public HTTP/1.1\r\nHost: a\r\n"));
@@ -77,8 +77,8 @@ fn broken_auth_server_denies_the_request() {
     for response in ["", "200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", upgrade] {
         let mut client = site.client();
         client.send("GET /admin HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n");
-        let mut asked = auth.accept();
-        asked.send(response);
+        let mut server = auth.accept();
+        server.send(response);
         assert!(client.head().starts_with("HTTP/1.1 503"), "{response}");
     }
     // Without the auth pool, the default pool must not stand in. Its silent member would cause a 504.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# A project's webhook reaches a host on the LAN, but no node and no blocked address, whatever its name or its responses say.
+# A project's webhook reaches a host on the LAN, but no node or blocked address, by any name or redirect.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../scripts/lan.sh"
 

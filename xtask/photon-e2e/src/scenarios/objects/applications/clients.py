@@ -145,7 +145,7 @@ def logged(text: str) -> str:
 
 
 def connection_reuse(key: Key) -> None:
-    """A refusal whose body never arrives closes the connection, and says so. Other responses keep it open."""
+    """A refusal whose body never arrives closes the connection, and announces it. Other responses keep it open."""
     with socket.create_connection(("127.0.0.1", 9000), timeout=60) as connection:
         connection.sendall(b"PUT /web?tagging HTTP/1.1\r\nHost: 127.0.0.1:9000\r\nContent-Length: 10\r\n\r\n")
         response = connection.makefile("rb").read().lower()
