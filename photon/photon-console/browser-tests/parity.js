@@ -205,7 +205,12 @@ compare("load balancers", async (user, twins) => {
     );
   }
   await user.go("Load balancers", "Certificates");
-  await twins.act("Enable ACME", { "Directory URL": "https://127.0.0.1:1/dir", "Contact email": "a@a.test" }, undefined, NO_TRACE);
+  await twins.act(
+    "Enable ACME",
+    { "Directory URL": "https://127.0.0.1:1/dir", "Contact email": "a@a.test" },
+    undefined,
+    NO_TRACE,
+  );
   await twins.act("Disable ACME", {}, undefined, NO_TRACE);
   await twins.act("Upload certificate", { Name: "first", Certificate: "b.pem", "Private key": "b.key" });
   await twins.act("Replace", { Certificate: "a.pem", "Private key": "a.key" });
@@ -299,12 +304,17 @@ compare("storage", async (user, twins) => {
   writeFileSync("token.txt", "sesame");
   await user.go("Storage", "Webhooks");
   await twins.act("Create webhook", { Name: "hook", URL: "http://192.168.1.20:9/a", "Bearer token": "sesame" });
-  await twins.act("Replace settings", { URL: "http://192.168.1.20:10/b", "Pending events": 50 }, "hook");
+  await twins.act("Replace settings", { URL: "http://192.168.1.20:10/b", "Pending events, at most": 50 }, "hook");
   await user.go("Storage", "files", "Events");
-  await twins.act("Add subscription", { Webhook: "hook", "Event types": "ObjectTagging:*", "Key suffix": ".jpg", Format: "minio" });
+  await twins.act("Add subscription", {
+    Webhook: "hook",
+    "Event types": "ObjectTagging:*",
+    "Key suffix": ".jpg",
+    Format: "minio",
+  });
   await twins.act("Remove", {}, "hook");
   await user.go("Storage", "Webhooks");
-  await twins.act("Delete", { Discard: true }, "hook");
+  await twins.act("Delete", { "Discard its pending events": true }, "hook");
   await user.go("Storage", "Access keys");
   await twins.act("Create access key", { Comment: "whole" });
   await twins.act("Create access key", {
