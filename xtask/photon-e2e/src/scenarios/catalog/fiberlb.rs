@@ -9,7 +9,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded   12 balancing::certificates_are_selected_by_sni_and_rotated_live "curl openssl",
     Gate Embedded    4 balancing::http2_and_grpc_are_proxied "curl openssl" timed,
     Gate Flaredb     6 balancing::balancer_takeover_is_hitless "curl",
-    Gate Flaredb    12 balancing::forward_auth_cannot_be_bypassed "root ip curl jq openssl python3",
+    Gate Flaredb    12 balancing::forward_auth_cannot_be_bypassed "root ip curl jq openssl python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    25 balancing::basic_auth_and_body_limits_hold_under_a_password_flood "root ip curl openssl python3",
     Full Flaredb    30 balancing::site_stays_up_through_ordinary_changes "root ip curl jq nginx openssl",
     Full Flaredb    25 balancing::acme_http_01_passes_redirects_rules_and_shared_ports "root ip curl jq nginx openssl pebble",

@@ -10,7 +10,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Flaredb    23 objects::acknowledged_objects_survive_kills "python3",
     Gate Flaredb    25 objects::applications_work_with_scoped_keys_acls_and_proxies "root ip python3 docker-registry nft iptables qemu-system-x86_64 qemu-img",
     Gate Embedded   33 objects::bucket_import_resumes_after_interruption "python3",
-    Gate Flaredb    12 objects::clients_of_minio_work_unchanged "root ip python3",
+    Gate Flaredb    12 objects::clients_of_minio_work_unchanged "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    60 objects::no_event_is_lost_when_the_receiver_or_the_server_is_killed "root ip python3",
     Full Flaredb    60 objects::webhooks_stay_within_the_network_limits_of_their_project "root ip jq python3",
     Full Flaredb    40 objects::restic_repository_survives_its_append_only_key "root ip python3 restic",
