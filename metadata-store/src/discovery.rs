@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use chainfire_client::{Client, Error, Registry};
+use chainfire_client::{Client, Error, Registry, registry::Instance};
 use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 use flaredb_client::RdbClient;
-use tokio::time::sleep;
 
 use crate::{
     Backend, Location, Namespace, OpenError, SERVICES, StoreError,
@@ -63,12 +62,9 @@ fn if_permitted<T>(result: Result<T, Error>) -> Result<Option<T>, OpenError> {
 
 /// Keeps adding registered nodes to `client`, so that a client that started with one node survives its loss.
 pub(crate) async fn refresh_endpoints(chainfire: Client, client: RdbClient) {
-    loop {
-        sleep(POLL_INTERVAL).await;
-        // While the registry is unreachable, the client keeps its known nodes.
-        let endpoints = flaredb_endpoints(chainfire.clone()).await;
-        endpoints.iter().flatten().for_each(|endpoint| client.learn(endpoint));
-    }
+    // While the registry is unreachable, the client keeps its known nodes.
+    let learn = |instance: &Instance| client.learn(&instance.address);
+    Registry::new(chainfire).poll_instances(FLAREDB, POLL_INTERVAL, learn).await;
 }
 
 /// Counts the service's records in ChainFire.
