@@ -34,7 +34,7 @@ use crate::{
 /// Watches go to any replica, so that they are spread over the cluster.
 const WATCH_POLICY: CallPolicy = CallPolicy { stream: true, ..CallPolicy::REPLICA };
 
-/// Servers send progress every half second, so a connection that is idle for this long is considered dead.
+/// Servers send progress every four seconds, so a connection that is idle for this long is considered dead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A stream of revisions. A response without events is a progress notification: everything up to its revision

@@ -3,8 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use flaredb_engine::NamespaceInfo;
-use photon_runtime::Condition;
-use tokio::time::sleep;
+use photon_runtime::{Condition, next_tick};
 
 use crate::{budget::Budget, node::Node};
 
@@ -26,7 +25,7 @@ pub(crate) async fn monitor(node: Arc<Node>, condition: Condition) {
             true => condition.ok(),
             false => condition.warn(problems.join(", "), FIX),
         }
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 }
 

@@ -3,7 +3,7 @@
 //! Watchers pull events, so none can be dropped: a watcher wakes up and reads a bounded batch after the last
 //! delivered revision, and the stream's flow control decides when it reads again. If the history has been
 //! compacted or the replica has lost its leader, the stream ends with an error, because silence would look
-//! like "nothing changed".
+//! like "nothing changed". Only writes under its prefix wake a watcher, and it skips all other revisions.
 //!
 //! A progress notification (a message without events) is sent after the replica has confirmed with the leader
 //! that it is up to date, so it also tells the client how fresh its cache is.
@@ -17,12 +17,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use flaredb_engine::{EventLimits, NamespaceId, RevisionEvents};
-use flaredb_node::{GaugeGuard, Subscription};
+use flaredb_engine::{EventLimits, NamespaceId, PrefixSubscription, RevisionEvents};
+use flaredb_node::GaugeGuard;
 use flaredb_proto::v1::{NamespaceMode, WatchEvent, WatchRequest, WatchResponse, r#move::State};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{
-    sync::OwnedSemaphorePermit,
+    sync::{Notify, OwnedSemaphorePermit, watch},
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -38,6 +38,10 @@ use crate::{
 /// After this long without leader contact, a replica fails its watches so that clients switch to another
 /// node.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A progress notification that repeats the previous one's revision is sent this often, to all watchers at
+/// once. It is shorter than the clients' keep-alive interval, which saves their pings.
+const REPEATED_PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The limits of a single history read.
 const BATCH_LIMITS: EventLimits = EventLimits { revisions_max: 256, bytes_max: 1 << 20 };
@@ -80,8 +84,13 @@ impl Api {
         if next > namespace.revision.saturating_add(1) {
             return Err(RequestError::ForeignRevision { requested: next, newest: namespace.revision });
         }
+        let changed = Arc::new(Notify::new());
         let watcher = Watcher {
-            subscription: region.hub.subscribe(namespace.id),
+            subscription: subscribe(&region, namespace.id, &request.prefix, &changed),
+            changed,
+            contact: region.hub.contact(),
+            is_confirmed: false,
+            last_progress: None,
             namespace: namespace.id,
             name: request.namespace,
             prefix: request.prefix,
@@ -96,6 +105,16 @@ impl Api {
         };
         Ok(Watch(Box::pin(stream::unfold(Some(watcher), step).fuse())))
     }
+}
+
+fn subscribe(
+    region: &Region,
+    namespace: NamespaceId,
+    prefix: &[u8],
+    changed: &Arc<Notify>,
+) -> PrefixSubscription {
+    let changed = Arc::clone(changed);
+    region.state.subscribe(namespace, prefix, move || changed.notify_one())
 }
 
 /// A failure is the stream's last item.
@@ -118,18 +137,16 @@ struct Watcher {
     next: u64,
     opened_at: Instant,
     ready: VecDeque<WatchResponse>,
-    subscription: Subscription,
+    subscription: PrefixSubscription,
+    changed: Arc<Notify>,
+    contact: watch::Receiver<Option<Instant>>,
+    /// Whether the replica was confirmed to be up to date since the watcher last caught up.
+    is_confirmed: bool,
+    /// The revision and time of the last progress notification.
+    last_progress: Option<(u64, Instant)>,
     stop: CancellationToken,
     _permit: OwnedSemaphorePermit,
     _gauge_guard: GaugeGuard,
-}
-
-/// Why a watcher woke.
-enum Wake {
-    /// The namespace changed.
-    Changed,
-    /// The replica was confirmed to be up to date.
-    Confirmed,
 }
 
 impl Watcher {
@@ -149,20 +166,21 @@ impl Watcher {
                     return Ok(WatchResponse { revision: self.next - 1, ..WatchResponse::default() });
                 }
             }
-            // Mark as seen before the read, so that a change during the read ends the following wait.
-            self.subscription.changes.mark_unchanged();
             // Check for a move before reading: nothing is written after a move, so the read then sees every
             // event before the error is returned.
             let move_check = region::check_not_moved(&self.region.local_namespace(&self.name)?);
-            if self.read().await? {
+            let has_news = self.subscription.advance(&mut self.next);
+            if (has_news || move_check.is_err()) && self.read().await? {
                 continue;
             }
             move_check?;
-            if let Wake::Confirmed = self.wait().await?
-                && !self.drain().await?
+            // Every change that was applied before the confirmation has now been delivered.
+            if std::mem::take(&mut self.is_confirmed)
+                && let Some(progress) = self.progress()
             {
-                return self.progress();
+                return Ok(progress);
             }
+            self.wait().await?;
         }
     }
 
@@ -176,7 +194,7 @@ impl Watcher {
             return Err(RequestError::TooOld { requested: self.next, oldest: namespace.oldest_revision });
         }
         self.namespace = namespace.id;
-        self.subscription = self.region.hub.subscribe(namespace.id);
+        self.subscription = subscribe(&self.region, namespace.id, &self.prefix, &self.changed);
         Ok(true)
     }
 
@@ -194,43 +212,32 @@ impl Watcher {
         Ok(advanced)
     }
 
-    /// Reads the events that precede a freshness confirmation. Returns true if any were queued.
-    async fn drain(&mut self) -> Result<bool, RequestError> {
-        // Skip the read for an idle watcher: any change applied before the confirmation has already been
-        // signalled.
-        if !self.subscription.changes.has_changed().unwrap_or(true) {
-            return Ok(false);
+    /// Returns a progress notification for the last delivered revision, unless one was sent recently.
+    fn progress(&mut self) -> Option<WatchResponse> {
+        let revision = self.next.saturating_sub(1);
+        let period_start = photon_runtime::period_start(Instant::now(), REPEATED_PROGRESS_INTERVAL);
+        let is_recent = |(sent, time): (u64, Instant)| sent == revision && time >= period_start;
+        if self.last_progress.is_some_and(is_recent) {
+            return None;
         }
-        while self.read().await? {
-            if !self.ready.is_empty() {
-                // Keep the confirmation pending, so that the next wait returns immediately.
-                self.subscription.contact.mark_changed();
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        self.last_progress = Some((revision, Instant::now()));
+        Some(WatchResponse { revision, ..WatchResponse::default() })
     }
 
-    /// Returns a progress notification for the last delivered revision.
-    fn progress(&self) -> Result<WatchResponse, RequestError> {
-        let newest = self.region.local_namespace(&self.name)?.revision;
-        Ok(WatchResponse { revision: newest.min(self.next.saturating_sub(1)), ..WatchResponse::default() })
-    }
-
-    async fn wait(&mut self) -> Result<Wake, RequestError> {
-        let deadline = self.subscription.contact.borrow().unwrap_or(self.opened_at) + LEADER_CONTACT_TIMEOUT;
-        let Subscription { changes, contact } = &mut self.subscription;
+    /// Waits for a change under the prefix, or for a confirmation that the replica is up to date.
+    async fn wait(&mut self) -> Result<(), RequestError> {
+        let deadline = self.contact.borrow().unwrap_or(self.opened_at) + LEADER_CONTACT_TIMEOUT;
         tokio::select! {
             () = self.stop.cancelled() => Err(RequestError::Unavailable("this node has stopped serving".to_owned())),
-            contact_result = timeout_at(deadline, contact.changed()) => match contact_result {
-                Ok(Ok(())) => Ok(Wake::Confirmed),
+            contact_result = timeout_at(deadline, self.contact.changed()) => match contact_result {
+                Ok(Ok(())) => {
+                    self.is_confirmed = true;
+                    Ok(())
+                }
                 Ok(Err(_closed)) => Err(RequestError::Unavailable("this replica has stopped".to_owned())),
                 Err(_elapsed) => Err(self.no_leader_error()),
             },
-            change_result = changes.changed() => match change_result {
-                Ok(()) => Ok(Wake::Changed),
-                Err(_closed) => Err(RequestError::NoNamespace(self.name.clone())),
-            },
+            () = self.changed.notified() => Ok(()),
         }
     }
 
