@@ -255,13 +255,18 @@ async fn lead(api: &Api, term: u64, stall_detector: &mut StallDetector) {
 }
 
 /// Runs separately from the expiry loop: a lease's TTL starts when it is discovered, so scans must not wait
-/// for commits.
+/// for commits. Scans at most once per tick, and only after a log entry was applied.
 async fn run_grant_scanner(api: &Api, term: u64) {
+    let mut applied = api.hosted.group.watch_applied();
     loop {
+        applied.mark_unchanged();
         if let Err(error) = api.lease_expiry.scan_grants(&api.store, term) {
             tracing::warn!(%error, "new leases cannot be read; retrying");
+            applied.mark_changed();
         }
         sleep(TICK_INTERVAL).await;
+        // The channel closes only when the replica has stopped, and then the expiry loop ends too.
+        applied.changed().await.ok();
     }
 }
 

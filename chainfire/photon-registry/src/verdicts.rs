@@ -5,8 +5,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use photon_runtime::{Context, StartError, Tls, errors::chain};
-use tokio::{sync::watch, time::sleep};
+use photon_runtime::{Context, StartError, Tls, errors::chain, next_tick};
+use tokio::sync::watch;
 
 use crate::{RegistryConfig, open};
 
@@ -36,19 +36,19 @@ impl Verdicts {
         let stopping = context.tasks.shutdown();
         context.tasks.spawn("verdicts", async move {
             let mut was_reachable = true;
-            while let Some(result) = stopping.run_until_cancelled(registry.of_service(service)).await {
+            while let Some(result) = stopping.run_until_cancelled(registry.verdicts()).await {
                 match &result {
-                    Ok((catalog, _revision)) => {
-                        sender.send_replace(catalog.verdicts().map(|verdict| verdict.node.clone()).collect());
+                    Ok(verdicts) => {
+                        sender.send_replace(verdicts.iter().map(|verdict| verdict.node.clone()).collect());
                     }
                     // Log only the first of consecutive failures.
                     Err(error) if was_reachable => {
-                        tracing::warn!(error = %chain(error), "the list of failed nodes is out of date");
+                        tracing::warn!(service, error = %chain(error), "the list of failed nodes is out of date");
                     }
                     Err(_) => {}
                 }
                 was_reachable = result.is_ok();
-                stopping.run_until_cancelled(sleep(POLL_INTERVAL)).await;
+                stopping.run_until_cancelled(next_tick(POLL_INTERVAL)).await;
             }
         });
         Ok(Self(receiver))

@@ -12,8 +12,8 @@ use flashdns_proto::v1::{
     CheckOwnedNameRequest, OwnedName, SetOwnedNamesRequest, host_names_client::HostNamesClient,
     owned_names_client::OwnedNamesClient,
 };
-use photon_runtime::{ConfigError, Context};
-use tokio::time::{Instant, sleep};
+use photon_runtime::{ConfigError, Context, next_tick};
+use tokio::time::Instant;
 use tonic::{Status, transport::Channel};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,7 +82,7 @@ impl Publisher {
         let reconcile = async move {
             let mut published: Option<(Names, Instant)> = None;
             loop {
-                sleep(POLL_INTERVAL).await;
+                next_tick(POLL_INTERVAL).await;
                 let Some(names) = desired().await else { continue };
                 if published.as_ref().is_some_and(|(previous, published_at)| {
                     *previous == names && published_at.elapsed() < RESYNC_INTERVAL

@@ -10,7 +10,8 @@
 //! - **Every call has a deadline**, each node gets a share of it ([`Retries`]), and backoff is bounded and
 //!   jittered.
 //!
-//! The only background tasks are those that drive connections.
+//! The only background tasks are those that drive connections. Periodic work in clients and servers waits with
+//! [`next_tick`].
 
 mod attempts;
 mod backoff;
@@ -23,6 +24,7 @@ mod endpoint;
 mod pool;
 mod retries;
 mod status;
+mod ticks;
 
 pub use attempts::{Attempts, CallError, Next, NodeError, Outcome, Safety, Verdict};
 pub use backoff::pause;
@@ -33,6 +35,7 @@ pub use endpoint::{Endpoint, Handshake};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
 pub use status::{describe_error, describe_status, is_local, message_of, was_not_sent};
+pub use ticks::{aligned_interval, next_tick, period_start};
 
 #[allow(deprecated, reason = "released names keep their paths")]
 pub use crate::deprecated::{words, words_of};

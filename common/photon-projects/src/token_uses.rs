@@ -14,7 +14,7 @@ use metadata_store::{
     Commit, Credentials, Entity, MetadataConfig, MetadataStore, Namespace, StoreError, Write, open_shared,
 };
 use photon_records::unix_ms;
-use photon_runtime::{BoxError, errors::chain};
+use photon_runtime::{BoxError, errors::chain, next_tick};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -63,7 +63,7 @@ impl Recorder {
     pub(crate) async fn write_periodically(&self, config: &MetadataConfig, credentials: &Credentials) {
         let mut store = None;
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             let now = Instant::now();
             let due = self.due(now);
             if due.is_empty() {

@@ -83,6 +83,7 @@ pub use health::{Condition, Health};
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use open_port::{OpenPort, OpenTls, Origin, TlsVersion, common_name};
+pub use photon_dial::{aligned_interval, next_tick, period_start};
 pub use principal::{MemberRole, Principal, Role, UserRef, principal};
 pub use process::{Process, StopError};
 pub use run::{ServeArgs, run, run_with};

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tokio::time::sleep;
+use photon_dial::next_tick;
 
 /// How often files are checked. A revoked credential stays valid for up to this long.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ pub(crate) async fn watch_files(files: &[&Path], mut reload: impl FnMut()) {
             previous = current;
             reload();
         }
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

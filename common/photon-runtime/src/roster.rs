@@ -13,11 +13,9 @@ use std::{
     time::Duration,
 };
 
+use photon_dial::next_tick;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::timeout};
 
 use crate::{
     config::ConfigError,
@@ -108,7 +106,7 @@ fn ensure_not_removed(roster: &Path) -> Result<(), ConfigError> {
 pub(crate) async fn fail_on_removal(roster: PathBuf) -> Result<(), ConfigError> {
     loop {
         ensure_not_removed(&roster)?;
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

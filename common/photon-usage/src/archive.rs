@@ -13,11 +13,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use photon_runtime::Condition;
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use photon_runtime::{Condition, next_tick};
+use tokio::{task::spawn_blocking, time::timeout};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -82,7 +79,7 @@ impl Archive {
         let periodic = async {
             let mut is_failing = false;
             for check in 1.. {
-                sleep(CHECK_INTERVAL).await;
+                next_tick(CHECK_INTERVAL).await;
                 let subjects_max = if is_failing || check % CHECKS_PER_FLUSH == 0 { usize::MAX } else { 1 };
                 let flushed = timeout(FLUSH_TIMEOUT, self.flush_first(subjects_max)).await;
                 let result = flushed.unwrap_or_else(|_elapsed| Err(ErrorKind::TimedOut.into()));

@@ -6,12 +6,12 @@
 use std::{sync::Arc, time::Duration};
 
 use flaredb_raft::Group;
-use photon_runtime::Condition;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use photon_runtime::{Condition, aligned_interval};
+use tokio::time::{Instant, timeout};
 
 use crate::hub::Hub;
 
-/// Also the interval at which watchers receive progress notifications.
+/// Also the longest delay before a watcher learns that its namespace has a new revision.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A slower probe marks the node as not ready.
@@ -32,8 +32,7 @@ const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node 
 /// Probes the replica's freshness and updates `hub` and `ready`. Never returns.
 pub(crate) async fn monitor(group: Group, hub: Arc<Hub>, ready: Condition) {
     ready.not_ready("no leader has contacted this node yet");
-    let mut tick = interval(PROBE_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = aligned_interval(PROBE_INTERVAL);
     loop {
         tick.tick().await;
         let probe_start = Instant::now();

@@ -60,9 +60,16 @@ pub async fn promote(group: &Group, id: u64, timeout: Duration) -> Result<(), Pr
 
 /// Whenever this node leads, promotes the learners that were added to become voters. Never returns.
 pub(crate) async fn finish_promotions(group: Group) {
+    let mut applied = group.watch_applied();
     let mut goal = 0;
     for round in (0..ROUNDS_PER_GOAL).cycle() {
-        if round == 0 {
+        applied.mark_unchanged();
+        let is_idle = group.status().members.iter().all(|member| member.voter);
+        if is_idle {
+            // A learner is added by a log entry. The channel closes only when the replica has stopped.
+            applied.changed().await.ok();
+        }
+        if round == 0 || is_idle {
             goal = group.status().last_log_index;
         }
         sleep(AUTO_PROMOTION_INTERVAL).await;

@@ -26,11 +26,8 @@ use std::{
 
 use flaredb_engine::Region;
 use flaredb_raft::{Group, Role, Space};
-use photon_runtime::Condition;
-use tokio::{
-    task::{JoinHandle, spawn_blocking},
-    time::{MissedTickBehavior, interval},
-};
+use photon_runtime::{Condition, next_tick};
+use tokio::task::{JoinHandle, spawn_blocking};
 
 pub use self::free_space::{FreeSpace, SpaceError};
 use self::{
@@ -40,6 +37,10 @@ use self::{
 use crate::metrics::Metrics;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval while no member is short of space, and this disk has [`AMPLE_BYTES`] above its reserve.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// More than a disk can write between two slow polls.
+const AMPLE_BYTES: u64 = 8 << 30;
 /// Polls between two attempts to transfer leadership.
 const POLLS_PER_TRANSFER_ATTEMPT: u32 = 10;
 /// After this many attempts, clients get an out-of-space error instead of being sent to another leader.
@@ -119,6 +120,10 @@ impl Disk {
         self.usage().is_ok_and(|usage| usage.free_bytes < needed)
     }
 
+    fn has_ample_space(&self) -> bool {
+        self.usage().is_ok_and(|usage| usage.free_bytes.saturating_sub(self.low_bytes) >= AMPLE_BYTES)
+    }
+
     /// Whether the disk is short of space. Recovery requires 25% more free space (hysteresis).
     fn is_short(&self, free_bytes: u64, was_short: bool) -> bool {
         free_bytes < if was_short { self.recovery_bytes() } else { self.low_bytes }
@@ -149,14 +154,11 @@ pub(crate) struct SpaceMonitor {
 impl SpaceMonitor {
     /// Polls the disk and reacts to shortages. Never returns.
     pub(crate) async fn watch(self) {
-        let mut tick = interval(POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_short = false;
         let mut transfer = LeaderTransfer::default();
         let mut ballast = Ballast::new(&self.disk.dir, self.disk.ballast_bytes());
         let mut compactor = Compactor::default();
         loop {
-            tick.tick().await;
             let was_held = ballast.is_held();
             ballast = self.adjust_ballast(ballast).await;
             // Space released from the ballast must not be used for new writes.
@@ -177,6 +179,9 @@ impl SpaceMonitor {
                 Decision::HandOver { to, reason } => transfer.tick(&self.group, to, reason).await,
             };
             self.free_space.set_rejection(rejection);
+            let is_any_short = is_short || status.members.iter().any(|member| member.short_of_space);
+            let is_ample = !is_any_short && self.disk.has_ample_space();
+            next_tick(if is_ample { SLOW_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 

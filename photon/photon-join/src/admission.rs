@@ -113,7 +113,7 @@ impl Joining for Admission {
         let nodes = nodes.map_err(|error| Status::unavailable(chain(&error).to_string()))?;
         let node = nodes.iter().find(|node| node.keys.get(NODE_KEY) == key_hashes.get(NODE_KEY));
         let node = node.ok_or_else(|| Status::permission_denied(crate::server::NODE_REMOVED))?;
-        let mut files = vec![file(ROSTER, build_roster(nodes.iter()).text())];
+        let mut files = vec![file(ROSTER, self.records.roster_text(&nodes))];
         files.extend(self.credential_store.authority_pem().map(|pem| file(CA_CERT_FILE, pem)));
         files.extend(self.credential_store.notices_file());
         files.extend(self.renew_credentials(node, &keys).map_err(|error| credential_error_status(&error))?);

@@ -23,11 +23,11 @@ use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 use parking_lot::{Mutex, RwLock};
 use photon_projects::Projects;
 use photon_records::steady_clock;
-use photon_runtime::{Budget, Context, Health};
+use photon_runtime::{Budget, Context, Health, next_tick};
 use tokio::{
     sync::{Semaphore, watch},
     task::spawn_blocking,
-    time::{Instant, sleep},
+    time::Instant,
 };
 
 use self::{collector::Collector, index::Index, journal::Journal};
@@ -108,7 +108,7 @@ impl Audit {
             let journal = Arc::clone(&journal);
             let result = spawn_blocking(move || audit.update(&mut journal.lock(), is_expiry_due)).await;
             notice.report(result.unwrap_or_else(|error| Err(error.into())));
-            sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
         }
     }
 

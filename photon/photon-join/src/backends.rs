@@ -14,9 +14,8 @@ use metadata_store::{
     Backend, Cause, Credentials, MetadataConfig, Namespace, SERVICES,
     maintenance::{ChainFireAdmin, GateState},
 };
-use photon_runtime::errors::chain;
+use photon_runtime::{errors::chain, next_tick};
 use serde::Deserialize;
-use tokio::time::sleep;
 
 use crate::{CredentialError, CredentialStore, JoinConfig};
 
@@ -117,7 +116,7 @@ impl MigrationWatcher {
     pub(crate) async fn run(mut self) {
         let mut last_error = None;
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             let error = self.poll().await.err().map(|error| chain(&*error).to_string());
             if error.is_some() && error != last_error {
                 tracing::warn!(error, "could not check for completed migrations");

@@ -1,6 +1,7 @@
 //! A node's credential directory.
 
 mod issue;
+mod parse_cache;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use photon_runtime::{
 
 pub use self::issue::is_host_name;
 pub(crate) use self::issue::is_renewal_due;
+use self::parse_cache::ParseCache;
 
 /// Maximum size of a join or refresh response.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -71,18 +73,22 @@ pub enum CredentialError {
 
 /// The directory that holds a node's certificates, keys and shared secrets.
 #[derive(Debug, Clone)]
-pub struct CredentialStore(PathBuf);
+pub struct CredentialStore {
+    dir: PathBuf,
+    certificates: ParseCache<Certified>,
+    rosters: ParseCache<Roster>,
+}
 
 impl CredentialStore {
     /// Returns a store for the credentials in `dir`.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self(dir.into())
+        Self { dir: dir.into(), certificates: ParseCache::default(), rosters: ParseCache::default() }
     }
 
     /// Returns the path of the CA's private key. A node that has this file is a voter or is about to become
     /// one.
     pub fn authority_key(&self) -> PathBuf {
-        self.0.join(CA_KEY_FILE)
+        self.dir.join(CA_KEY_FILE)
     }
 
     /// Writes files received from the cloud, each one atomically.
@@ -108,11 +114,12 @@ impl CredentialStore {
     /// # Errors
     /// If the file exists but cannot be read or parsed.
     pub fn roster(&self) -> Result<Roster, CredentialError> {
-        let file = self.0.join(ROSTER);
+        let file = self.dir.join(ROSTER);
         if !file.exists() {
             return Ok(Roster::default());
         }
-        Roster::parse(&read(&file)?)
+        self.rosters
+            .parse(ROSTER, read(&file)?, Roster::parse)
             .map_err(|error| CredentialError::Unreadable { file, source: io::Error::other(error) })
     }
 
@@ -149,12 +156,13 @@ impl CredentialStore {
 
     /// Returns every certificate except the CA's, with its file stem. Skips `.crt` files that do not parse.
     pub(crate) fn certificates(&self) -> Result<Vec<(String, Certified)>, CredentialError> {
-        let unreadable = |source| CredentialError::Unreadable { file: self.0.clone(), source };
+        let unreadable = |source| CredentialError::Unreadable { file: self.dir.clone(), source };
         let mut certificates = Vec::new();
-        for entry in fs::read_dir(&self.0).map_err(unreadable)? {
+        for entry in fs::read_dir(&self.dir).map_err(unreadable)? {
             let file = entry.map_err(unreadable)?.file_name().to_string_lossy().into_owned();
             if let Some(name) = file.strip_suffix(".crt").filter(|_| file != CA_CERT_FILE)
-                && let Ok(certificate) = Certified::of_pem(&self.read_text(&file)?)
+                && let Ok(certificate) =
+                    self.certificates.parse(&file, self.read_text(&file)?, Certified::of_pem)
             {
                 certificates.push((name.to_owned(), certificate));
             }
@@ -168,7 +176,8 @@ impl CredentialStore {
 
     /// Whether the CA certificate is valid at this time. OpenSSL checks that, although rustls does not.
     pub(crate) fn is_authority_valid(&self, now_s: u64) -> Result<bool, CredentialError> {
-        Ok(Certified::of_pem(&self.authority_pem()?)?.is_valid_at(now_s))
+        let certificate = self.certificates.parse(CA_CERT_FILE, self.authority_pem()?, Certified::of_pem)?;
+        Ok(certificate.is_valid_at(now_s))
     }
 
     pub(crate) fn node_private_key(&self) -> Result<String, CredentialError> {
@@ -176,7 +185,7 @@ impl CredentialStore {
     }
 
     pub(crate) fn read_text(&self, name: &str) -> Result<String, CredentialError> {
-        read(&self.0.join(name))
+        read(&self.dir.join(name))
     }
 
     /// Atomically writes a file, unless it already has these contents.
@@ -184,7 +193,7 @@ impl CredentialStore {
         if Path::new(name).file_name().is_none_or(|base_name| base_name != name) {
             return Err(CredentialError::Name(name.to_owned()));
         }
-        let file = self.0.join(name);
+        let file = self.dir.join(name);
         if fs::read(&file).is_ok_and(|current| current == contents) {
             return Ok(());
         }

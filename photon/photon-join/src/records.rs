@@ -12,14 +12,18 @@ use photon_runtime::roster::{Roster, RosterNode};
 pub(crate) struct Records {
     pub(crate) editor: Editor,
     cache: Arc<Mutex<NodeCache>>,
+    roster: Arc<Mutex<RosterCache>>,
 }
 
 /// The cached node records, and a version that they are at least as new as.
 type NodeCache = Option<(Version, Arc<[Machine]>)>;
 
+/// The text of the roster, and the records that it was built from.
+type RosterCache = Option<(Arc<[Machine]>, String)>;
+
 impl Records {
     pub(crate) fn new(editor: Editor) -> Self {
-        Self { editor, cache: Arc::default() }
+        Self { editor, cache: Arc::default(), roster: Arc::default() }
     }
 
     /// Returns all nodes, reflecting every change acknowledged before the call.
@@ -32,6 +36,14 @@ impl Records {
         let nodes: Arc<[Machine]> = self.editor.machines().await?.into();
         *self.cache.lock() = Some((version, Arc::clone(&nodes)));
         Ok(nodes)
+    }
+
+    /// Returns the roster file for a result of [`Records::nodes`]. Every worker requests it once a second.
+    pub(crate) fn roster_text(&self, nodes: &Arc<[Machine]>) -> String {
+        let mut cached = self.roster.lock();
+        cached.take_if(|(source, _)| !Arc::ptr_eq(source, nodes));
+        let (_, text) = cached.get_or_insert_with(|| (Arc::clone(nodes), build_roster(nodes.iter()).text()));
+        text.clone()
     }
 }
 

@@ -24,10 +24,11 @@ use photon_join_proto::v1::{
 use photon_runtime::{
     ClientTls, Condition,
     errors::chain,
+    next_tick,
     pki::sha256_hex,
     roster::{REMOVED_FILE, Roster, RosterNode},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::{CredentialError, CredentialStore, join_service_address};
@@ -89,7 +90,7 @@ pub(crate) async fn watch(credential_store: CredentialStore, condition: Conditio
             }
             Err(error) => condition.not_ready(chain(&error).to_string()),
         }
-        sleep(POLL_INTERVAL).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }
 

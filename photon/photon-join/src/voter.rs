@@ -9,14 +9,13 @@ use std::{
 use futures::FutureExt as _;
 use metadata_store::{Credentials, LazyStore, OpenError};
 use photon_projects::{EditError, JoiningNode, Machine, NAMESPACE, credentials};
-use photon_runtime::{Condition, Context, StartError, errors::chain};
-use tokio::time::sleep;
+use photon_runtime::{Condition, Context, StartError, errors::chain, next_tick};
 
 use crate::{
     config::{Config, JoinConfig},
     credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER},
     promotion::obtain_votes,
-    records::{Records, build_roster},
+    records::Records,
     removals,
     server::{NODE_REMOVED, spawn_until_shutdown},
 };
@@ -87,7 +86,7 @@ pub(crate) fn start(
                     Ok(()) => condition.ok(),
                     Err(error) => condition.not_ready(chain(&error).to_string()),
                 }
-                sleep(ROSTER_SYNC_INTERVAL).await;
+                next_tick(ROSTER_SYNC_INTERVAL).await;
             }
         };
         shutdown.run_until_cancelled(sync_loop).await.unwrap_or(Ok::<(), OpenError>(()))
@@ -114,9 +113,9 @@ async fn renew_periodically(
             Err(error) => condition.not_ready(chain(&error).to_string()),
         }
         // The wait uses the wall clock, so that a step in either direction ends it.
-        sleep(CLOCK_POLL_INTERVAL).await;
+        next_tick(CLOCK_POLL_INTERVAL).await;
         while checked_at.elapsed().is_ok_and(|elapsed| elapsed < interval) {
-            sleep(CLOCK_POLL_INTERVAL).await;
+            next_tick(CLOCK_POLL_INTERVAL).await;
         }
     }
 }
@@ -149,6 +148,6 @@ async fn sync_roster(
         records.editor.set_machine_keys(own_record.number, &keys).await?;
         nodes = records.nodes().await?;
     }
-    let contents = build_roster(nodes.iter()).text();
+    let contents = records.roster_text(&nodes);
     Ok(credential_store.write(ROSTER, contents.as_bytes())?)
 }

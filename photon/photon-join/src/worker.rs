@@ -8,7 +8,7 @@ use std::{
 
 use photon_join_proto::v1::{File, Key, RefreshRequest, joining_client::JoiningClient};
 use photon_records::unix_ms;
-use photon_runtime::{ClientTls, Condition, client::ClientError, errors::chain, pki::prove};
+use photon_runtime::{ClientTls, Condition, client::ClientError, errors::chain, next_tick, pki::prove};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
@@ -100,7 +100,7 @@ impl Worker {
                 Ok(()) => condition.ok(),
                 Err(error) => condition.not_ready(chain(&error).to_string()),
             }
-            sleep(REFRESH_INTERVAL).await;
+            next_tick(REFRESH_INTERVAL).await;
         }
     }
 

@@ -7,7 +7,10 @@ use std::{
     ffi::OsStr,
     fs::{self, File},
     io,
-    os::unix::process::CommandExt as _,
+    os::{
+        fd::{AsFd as _, BorrowedFd, OwnedFd},
+        unix::process::CommandExt as _,
+    },
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     time::{Duration, Instant},
@@ -21,6 +24,7 @@ use nix::{
     },
     unistd::Pid,
 };
+use rustix::process::{PidfdFlags, pidfd_open};
 
 /// How long a process may take to exit after SIGTERM.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,6 +37,8 @@ const LOG_TAIL_LINES: usize = 8;
 pub struct Process {
     name: String,
     child: Child,
+    /// `None` if the kernel or a sandbox refuses `pidfd_open`.
+    pidfd: Option<OwnedFd>,
     log: PathBuf,
 }
 
@@ -48,12 +54,18 @@ impl Process {
         let child = configure_child_signals(&mut command)
             .spawn()
             .with_context(|| format!("{program} cannot be started"))?;
-        Ok(Self { name: program.to_owned(), child, log: log.to_owned() })
+        let pidfd = pidfd_open(rustix::process::Pid::from_child(&child), PidfdFlags::empty()).ok();
+        Ok(Self { name: program.to_owned(), child, pidfd, log: log.to_owned() })
     }
 
     /// Returns the process ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Returns a descriptor that becomes readable when the process exits.
+    pub(crate) fn exit_event(&self) -> Option<BorrowedFd<'_>> {
+        self.pidfd.as_ref().map(OwnedFd::as_fd)
     }
 
     /// Kills the process with SIGKILL, so it cannot drain or flush, and waits for it to exit.

@@ -2,16 +2,25 @@
 //! of killing this process.
 
 use std::{
+    io::{Read as _, Write as _},
+    os::{
+        fd::{AsFd as _, BorrowedFd},
+        unix::net::UnixStream,
+    },
     sync::{
         OnceLock,
         atomic::{AtomicBool, Ordering},
         mpsc::{Receiver, sync_channel},
     },
     thread,
+    time::Duration,
 };
 
 use anyhow::Result;
-use nix::sys::signal::{SigSet, Signal};
+use nix::{
+    poll::{PollFd, PollFlags, PollTimeout, poll},
+    sys::signal::{SigSet, Signal},
+};
 
 /// Stops the services, and leaves the guests running.
 pub(crate) const KEEP_GUESTS: Signal = Signal::SIGUSR1;
@@ -20,6 +29,20 @@ const RELOAD: Signal = Signal::SIGUSR2;
 
 static IS_RELOAD_PENDING: AtomicBool = AtomicBool::new(false);
 static FIRST_SIGNAL: OnceLock<Signal> = OnceLock::new();
+/// Receives a byte after each signal.
+static SIGNAL_EVENTS: OnceLock<UnixStream> = OnceLock::new();
+
+/// Blocks until a signal has been received, one of `events` is readable, or `timeout` has elapsed. May return
+/// early.
+pub(crate) fn wait(events: &[BorrowedFd<'_>], timeout: Duration) {
+    let all_events = events.iter().copied().chain(SIGNAL_EVENTS.get().map(UnixStream::as_fd));
+    let mut descriptors: Vec<_> = all_events.map(|event| PollFd::new(event, PollFlags::POLLIN)).collect();
+    match poll(&mut descriptors, PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX)) {
+        Ok(0) => {}
+        Ok(_) => drop(SIGNAL_EVENTS.get().map(|mut stream| stream.read(&mut [0; 64]))),
+        Err(_) => thread::sleep(timeout),
+    }
+}
 
 /// Whether a reload was requested since the last call.
 pub(crate) fn take_reload() -> bool {
@@ -50,16 +73,22 @@ pub(crate) fn listen() -> Result<Receiver<Signal>> {
     }
     set.thread_block()?;
     let (sender, receiver) = sync_channel(4);
+    let (mut event_writer, event_reader) = UnixStream::pair()?;
+    event_writer.set_nonblocking(true)?;
+    event_reader.set_nonblocking(true)?;
+    SIGNAL_EVENTS.get_or_init(|| event_reader);
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         while let Ok(signal) = set.wait() {
             if signal == RELOAD {
                 IS_RELOAD_PENDING.store(true, Ordering::Relaxed);
-                continue;
+            } else {
+                FIRST_SIGNAL.get_or_init(|| signal);
+                if sender.send(signal).is_err() {
+                    return;
+                }
             }
-            FIRST_SIGNAL.get_or_init(|| signal);
-            if sender.send(signal).is_err() {
-                return;
-            }
+            // If the socket is full, it is readable already.
+            event_writer.write_all(&[0]).ok();
         }
     })?;
     Ok(receiver)

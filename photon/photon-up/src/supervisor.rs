@@ -3,7 +3,7 @@
 use std::{
     path::{Path, PathBuf},
     process::ExitStatus,
-    sync::mpsc::{Receiver, RecvTimeoutError},
+    sync::mpsc::{Receiver, TryRecvError},
     time::{Duration, Instant},
 };
 
@@ -18,7 +18,10 @@ use crate::{
     process::Process,
 };
 
+/// The interval while a restart is pending, or a process's exit causes no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval for the files that announce this node's promotion or removal.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Restarts allowed during startup. A store that detects corruption exits, and rebuilds itself when
 /// restarted.
 const STORE_RESTARTS_MAX: u32 = 2;
@@ -111,10 +114,11 @@ impl Supervisor {
         should_return: impl Fn() -> bool,
     ) -> Result<bool> {
         while !should_return() {
-            match signals.recv_timeout(POLL_INTERVAL) {
+            self.wait_for_event();
+            match signals.try_recv() {
                 Ok(_) => return Ok(false),
-                Err(RecvTimeoutError::Disconnected) => bail!("the signal thread exited"),
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(TryRecvError::Disconnected) => bail!("the signal thread exited"),
+                Err(TryRecvError::Empty) => {}
             }
             self.ensure_not_removed()?;
             let is_reload = crate::signals::take_reload();
@@ -129,6 +133,23 @@ impl Supervisor {
             ensure!(!all_failed, "all processes have exited");
         }
         Ok(true)
+    }
+
+    /// Blocks until a process exits, a signal arrives, or the next poll is due.
+    fn wait_for_event(&self) {
+        let mut exits = Vec::new();
+        let mut interval = SLOW_POLL_INTERVAL;
+        for child in &self.children {
+            match &child.state {
+                State::Running(process) => match process.exit_event() {
+                    Some(exit) => exits.push(exit),
+                    None => interval = POLL_INTERVAL,
+                },
+                State::Backoff(_) => interval = POLL_INTERVAL,
+                State::Failed => {}
+            }
+        }
+        crate::signals::wait(&exits, interval);
     }
 
     /// Restarts exited processes during the startup of an existing cloud, and returns the names of the

@@ -12,13 +12,11 @@ use photon_records::Machines;
 use photon_runtime::{
     Condition, Context,
     feature_level::{DISASTER_RECOVERY, FeatureGate},
+    next_tick,
 };
 use prismnet_fabric::reserved::NAT_NETWORK;
 use prismnet_proto::hosts::alias_interface;
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{task::spawn_blocking, time::timeout};
 
 use self::firewall::Firewall;
 use crate::{
@@ -53,7 +51,7 @@ pub(crate) fn start(node: &NodeDiagnostics, nodes: Machines<NodeStatusRecord>, c
     };
     let probes = async move {
         loop {
-            sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
             let plan = Arc::clone(&monitor.node.plans.borrow());
             monitor.check_overlay(&plan).await;
             monitor.check_host(plan).await;

@@ -25,11 +25,11 @@ use std::{future::pending, io, mem, sync::Arc, time::Duration};
 use metadata_store::Version;
 use photon_records::Informer;
 use photon_registry::Verdicts;
-use photon_runtime::{Context, StartError, Takeover};
+use photon_runtime::{Context, StartError, Takeover, aligned_interval};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinError, spawn_blocking},
-    time::{Interval, MissedTickBehavior, interval, timeout},
+    time::{Interval, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -220,8 +220,7 @@ struct Triggers {
 
 impl Triggers {
     fn new(trace_requests: mpsc::Receiver<TraceJob>) -> Self {
-        let mut ticks = interval(RECONCILE_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut ticks = aligned_interval(RECONCILE_INTERVAL);
         let link_monitor = LinkMonitor::open().inspect_err(log_link_monitor_error).ok();
         Self { ticks, link_monitor, link_events: LinkEvents::default(), trace_requests, trace_request: None }
     }

@@ -6,7 +6,8 @@ use std::{
 };
 
 use chainfire_proto::etcdserverpb::{MemberListRequest, cluster_client::ClusterClient};
-use tokio::{runtime::Handle, task::JoinSet, time::sleep};
+use photon_dial::next_tick;
+use tokio::{runtime::Handle, task::JoinSet};
 
 use super::{CallOptions, Client, Shared};
 
@@ -39,7 +40,7 @@ impl Client {
 
 async fn run_member_discovery(shared: Weak<Shared>) {
     loop {
-        sleep(MEMBER_REFRESH_INTERVAL).await;
+        next_tick(MEMBER_REFRESH_INTERVAL).await;
         let Some(shared) = shared.upgrade() else { return };
         Client { shared }.refresh_members().await;
     }

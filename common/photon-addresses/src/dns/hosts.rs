@@ -1,8 +1,8 @@
 //! Reserves load balancers' host names in FlashDNS, so that one project's zone cannot take another's name.
 
 use flashdns_proto::v1::{CheckAcmeDomainRequest, ProjectHostNames, SetHostNamesRequest};
-use photon_runtime::Context;
-use tokio::time::{Instant, sleep};
+use photon_runtime::{Context, next_tick};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{Hosts, POLL_INTERVAL, Publisher, RESYNC_INTERVAL};
@@ -46,7 +46,7 @@ impl Publisher {
             let mut reported = None;
             let mut reported_at = Instant::now();
             loop {
-                sleep(POLL_INTERVAL).await;
+                next_tick(POLL_INTERVAL).await;
                 let Some(hosts) = desired().await else { continue };
                 if reported.as_ref() == Some(&hosts) && reported_at.elapsed() < RESYNC_INTERVAL {
                     continue;

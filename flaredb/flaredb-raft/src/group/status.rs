@@ -175,6 +175,9 @@ async fn forward_changes(replica: &Replica, changes: watch::Sender<Leadership>) 
             if membership_log_id != *metrics.membership_config.log_id() {
                 membership_log_id = *metrics.membership_config.log_id();
                 replica.network.peers.update_membership(&metrics.membership_config);
+                // The only member of a region has no recipient for heartbeats, and needs no timer for them.
+                let has_peers = metrics.membership_config.nodes().any(|(id, _)| *id != replica.node_id);
+                replica.raft.runtime_config().heartbeat(has_peers || membership_log_id.is_none());
             }
             (leadership(&metrics), metrics.running_state.clone())
         };

@@ -7,10 +7,10 @@ use std::{collections::HashMap, net::SocketAddr, time::Duration};
 use photon_join_proto::cloud::{
     ReadAuditRecordsRequest, ReadAuditRecordsResponse, audit_peers_client::AuditPeersClient,
 };
-use photon_runtime::{BoxError, ClientTls, roster::RosterNode};
+use photon_runtime::{BoxError, ClientTls, next_tick, roster::RosterNode};
 use tokio::{
     task::{AbortHandle, JoinSet, spawn_blocking},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use super::{
@@ -47,7 +47,7 @@ pub(super) async fn run(audit: Audit, credential_store: CredentialStore, own_nam
                 .retain(|name| roster.machines.iter().any(|node| node.name == *name));
         }
         while tasks.try_join_next().is_some() {}
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 }
 
@@ -58,7 +58,7 @@ async fn follow(audit: Audit, credential_store: CredentialStore, node: RosterNod
         if audit.0.unreachable_nodes.lock().insert(node.name.clone()) {
             tracing::info!(node = node.name, %error, "cannot copy audit entries");
         }
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 }
 
@@ -87,7 +87,7 @@ async fn copy(
         *cursor = response.cursor;
         if !response.has_more {
             audit.0.unreachable_nodes.lock().remove(&node.name);
-            sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
         }
     }
 }

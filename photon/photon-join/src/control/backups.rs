@@ -28,8 +28,8 @@ use photon_runtime::{
     Context, SealingKeys,
     errors::chain,
     feature_level::{DISASTER_RECOVERY, FeatureGate},
+    next_tick,
 };
-use tokio::time::sleep;
 use tonic::Status;
 
 pub use self::spec::validate_backup_name;
@@ -238,7 +238,7 @@ impl Backups {
                     self.timers.lock().restart_lease();
                 }
             }
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
         }
     }
 

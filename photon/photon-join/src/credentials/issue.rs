@@ -81,7 +81,7 @@ impl CredentialStore {
         is_due: impl Fn(&Certified, u64) -> bool,
     ) -> Result<Vec<String>, CredentialError> {
         // Under systemd, all units do this at the same time. Each write is atomic even without the lock.
-        let _lock = fs::File::open(&self.0).and_then(|dir| dir.lock().map(|()| dir));
+        let _lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
         let now_s = unix_ms() / 1_000;
         let mut renewed = Vec::new();
         if !self.is_authority_valid(now_s)? {
@@ -175,7 +175,7 @@ impl CredentialStore {
 
     /// Returns the current gossip keys of the local ChainFire member, falling back to the initial key.
     fn gossip_keys(&self) -> Result<String, CredentialError> {
-        let entries = fs::read_dir(self.0.join("gossip")).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.dir.join("gossip")).into_iter().flatten().flatten();
         match entries
             .map(|entry| entry.path())
             .find(|file| file.extension().is_some_and(|extension| extension == "keys"))

@@ -6,10 +6,8 @@ use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Durat
 
 use futures::FutureExt as _;
 use photon_records::unix_ms;
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use photon_runtime::next_tick;
+use tokio::{task::JoinSet, time::timeout};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -98,7 +96,7 @@ impl Reconciler {
         let mut backups = JoinSet::<String>::new();
         let mut busy_projects = BTreeSet::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             while let Some(Ok(project)) = backups.try_join_next() {
                 busy_projects.remove(&project);
             }

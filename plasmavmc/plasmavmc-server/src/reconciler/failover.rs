@@ -10,11 +10,8 @@ use metadata_store::{
     Commit, Event, Follow, MetadataStore as _, Page, Record, Revision, StoreError, Update, Version, decode,
     encode,
 };
-use photon_runtime::errors::chain;
-use tokio::{
-    task::JoinSet,
-    time::{MissedTickBehavior, interval, sleep},
-};
+use photon_runtime::{aligned_interval, errors::chain};
+use tokio::{task::JoinSet, time::sleep};
 
 use super::{backoff::Failure, job::NodeServices};
 use crate::{
@@ -53,8 +50,7 @@ impl FailoverController {
     /// Runs until cancelled.
     pub(super) async fn run(mut self) {
         let mut follow = Follow::new(Arc::new(self.services.editor.store().clone()), keys::LEASES);
-        let mut ticks = interval(POLL_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = aligned_interval(POLL_INTERVAL);
         loop {
             tokio::select! {
                 update = follow.next() => self.handle_update(update),

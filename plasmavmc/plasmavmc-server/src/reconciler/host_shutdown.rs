@@ -10,11 +10,12 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::sleep};
+use photon_runtime::next_tick;
+use tokio::sync::watch;
 
 const REQUEST_FILE: &str = "stop-guests";
 const ACK_FILE: &str = "stopping-guests";
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Tracks whether guests must be stopped for a host shutdown.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl HostShutdown {
                 request_path.exists() && fs::rename(&request_path, &ack_path).is_ok() || ack_path.exists();
             self.is_requested
                 .send_if_modified(|current| std::mem::replace(current, is_requested) != is_requested);
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
         }
     }
 

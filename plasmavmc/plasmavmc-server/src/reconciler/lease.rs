@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, encode};
 use parking_lot::Mutex;
-use photon_runtime::errors::chain;
+use photon_runtime::{errors::chain, next_tick};
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -99,7 +99,7 @@ pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<A
                     tracing::warn!(%error, "cannot determine whether a guest's guard is running");
                 }
             }
-            sleep(GUARD_CHECK_INTERVAL).await;
+            next_tick(GUARD_CHECK_INTERVAL).await;
         }
     });
     tasks

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use photon_runtime::{Condition, Context};
+use photon_runtime::{Condition, Context, next_tick};
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::time::sleep;
 
 use super::Reconciler;
 use crate::plan::Instance;
@@ -60,7 +59,7 @@ impl Reconciler {
         loop {
             self.check_instances();
             self.check_fencing_time();
-            sleep(CHECK_INTERVAL).await;
+            next_tick(CHECK_INTERVAL).await;
         }
     }
 

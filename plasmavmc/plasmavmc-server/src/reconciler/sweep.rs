@@ -12,6 +12,7 @@ use std::{
 
 use metadata_store::{MetadataStore as _, Page, Scan, StoreError, Version};
 use photon_records::unix_ms;
+use photon_runtime::aligned_interval;
 use tokio::{
     sync::{mpsc, watch},
     time::{MissedTickBehavior, interval},
@@ -83,8 +84,7 @@ impl Sweeper {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut seen_deletions = BTreeSet::new();
         let mut released = BTreeMap::new();
-        let mut reviews = interval(REVIEW_INTERVAL);
-        reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut reviews = aligned_interval(REVIEW_INTERVAL);
         loop {
             let is_sweep_due = tokio::select! {
                 _ = ticks.tick() => true,

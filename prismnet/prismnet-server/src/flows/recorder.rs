@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::executor::block_on;
 use nix::time::{ClockId, clock_gettime};
 use photon_records::unix_ms;
 use photon_runtime::errors::chain;
@@ -21,6 +22,7 @@ use prismnet_ebpf::{Kernel, Record, Records};
 use prismnet_fabric::rows::RuleNumber;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{FlowLog, Line, files::Writer, line::Owner};
@@ -43,6 +45,8 @@ pub(crate) struct Recorder {
     plans: watch::Receiver<Arc<Plan>>,
     /// The writer thread, with a sender that stops it when dropped.
     worker: Option<(SyncSender<()>, JoinHandle<()>)>,
+    /// Ends the writer thread's wait for a first guest.
+    stopping: CancellationToken,
     /// The last value seen of the kernel's counter of lost records.
     kernel_lost: u64,
 }
@@ -69,7 +73,7 @@ impl Recorder {
         guests: watch::Receiver<Arc<GuestDirectory>>,
         plans: watch::Receiver<Arc<Plan>>,
     ) -> Self {
-        Self { log, guests, plans, worker: None, kernel_lost: 0 }
+        Self { log, guests, plans, worker: None, stopping: CancellationToken::new(), kernel_lost: 0 }
     }
 
     /// Starts the writer thread, unless the ring buffer was already taken.
@@ -91,7 +95,10 @@ impl Recorder {
             is_failing: false,
         };
         let (stop, stop_signal) = sync_channel(0);
-        let result = thread::Builder::new().name("flows".to_owned()).spawn(move || writer.run(&stop_signal));
+        let stopping = self.stopping.clone();
+        let result = thread::Builder::new()
+            .name("flows".to_owned())
+            .spawn(move || writer.run(&stop_signal, &stopping));
         match result {
             Ok(thread) => self.worker = Some((stop, thread)),
             Err(error) => warn_write_failed(&error.to_string()),
@@ -109,15 +116,20 @@ impl Drop for Recorder {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.worker.take() {
             drop(stop);
+            self.stopping.cancel();
             drop(thread.join());
         }
     }
 }
 
 impl FlowWriter {
-    fn run(mut self, stop_signal: &Receiver<()>) {
+    fn run(mut self, stop_signal: &Receiver<()>, stopping: &CancellationToken) {
         while stop_signal.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             self.drain();
+            if self.recent_guests.is_empty() {
+                // Without ports there are no flows. An error means that the process is exiting.
+                block_on(stopping.run_until_cancelled(self.guests.clone().changed()));
+            }
         }
         self.drain();
     }

@@ -3,8 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
-use photon_runtime::{Takeover, errors::chain};
-use tokio::time::sleep;
+use photon_runtime::{Takeover, errors::chain, next_tick};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -37,7 +36,7 @@ pub(super) async fn publish(
             {
                 tracing::warn!(error = %chain(&error), "could not publish this node's tunnel address");
             }
-            sleep(REFRESH_INTERVAL).await;
+            next_tick(REFRESH_INTERVAL).await;
         }
     };
     draining.run_until_cancelled(refresh_loop).await;

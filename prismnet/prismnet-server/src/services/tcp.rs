@@ -6,6 +6,7 @@ use axum::body::Body;
 use http::Request;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use photon_runtime::next_tick;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -78,7 +79,7 @@ where
 /// Polls, because waking every connection at each change of the directory would cost more.
 async fn until_unplugged(context: ServiceContext, interface: u32) {
     while context.directory().guest(interface).is_some() {
-        sleep(PORT_CHECK_INTERVAL).await;
+        next_tick(PORT_CHECK_INTERVAL).await;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use chainfire_store::internal::{Caller, Free, command::Request as Proposal};
-use tokio::time::{MissedTickBehavior, interval};
+use photon_runtime::aligned_interval;
 use tonic::Status;
 
 use super::compactor;
@@ -24,8 +24,7 @@ pub(crate) async fn run_maintenance(node: Arc<Node>, retention: Retention) {
 }
 
 async fn collect_garbage(api: &Api) {
-    let mut tick = interval(GC_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = aligned_interval(GC_INTERVAL);
     loop {
         tick.tick().await;
         if let Err(status) = free_all(api).await {

@@ -7,9 +7,8 @@ use std::{
 };
 
 use photon_records::unix_ms;
-use photon_runtime::Condition;
+use photon_runtime::{Condition, next_tick};
 use serde::Deserialize;
-use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const RECENT_S: u64 = 3_600;
@@ -33,7 +32,7 @@ pub(crate) async fn report(dir: PathBuf, notice: Condition) {
             true => notice.ok(),
             false => notice.warn(crashes.join("; "), "on that node: photon logs SERVICE"),
         }
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
     }
 }
 

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures::future::{join, join_all};
-use photon_runtime::{Condition, Context};
+use photon_runtime::{Condition, Context, next_tick};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
     metrics::{MetricType, gauge::ConstGauge},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{PoolDirectory, PoolProblem, Pools, Usage};
 use crate::{
@@ -88,7 +88,7 @@ impl Pools {
                 }
             };
             self.set_state(&directory.pool, result.unwrap_or_else(|error| Err(error.into())));
-            sleep(PROBE_INTERVAL).await;
+            next_tick(PROBE_INTERVAL).await;
         }
     }
 
@@ -113,7 +113,7 @@ impl Pools {
             {
                 tracing::warn!(pool = directory.pool, %error, "could not remove the files of deleted volumes yet");
             }
-            sleep(PROBE_INTERVAL).await;
+            next_tick(PROBE_INTERVAL).await;
         }
     }
 
@@ -129,7 +129,7 @@ impl Pools {
                 Some(fix) => notice.warn(problems.join(", "), fix),
                 None => notice.ok(),
             }
-            sleep(PROBE_INTERVAL).await;
+            next_tick(PROBE_INTERVAL).await;
         }
     }
 
