@@ -32,6 +32,7 @@ Ctrl-C stops everything, and the next `photon up` continues with the same data. 
 const STATUS_EXAMPLES: &str = "Examples:
   photon status
   photon status --wait-s 60
+  photon status --processes
   photon --context work --output json status
 
 Exits with 5 when a process is not ready or does not answer.";
@@ -195,6 +196,10 @@ enum Command {
         /// Seconds to wait for all processes to become ready.
         #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=3_600))]
         wait_s: u64,
+        /// List every process. Otherwise a cloud of more than seven nodes has a row per node, and rows only for
+        /// the processes with problems. JSON always lists every process.
+        #[arg(long)]
+        processes: bool,
     },
     /// Show ChainFire members and registered services.
     #[command(subcommand, after_help = CLUSTER_EXAMPLES)]
@@ -320,9 +325,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         }
         Command::Console => block_on(console::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
         Command::Doctor => block_on(doctor::run(cli.context.as_deref(), cli.output, cli.timeout_s)),
-        Command::Status { wait_s } => {
+        Command::Status { wait_s, processes } => {
             let wait = Duration::from_secs(wait_s);
-            block_on(status::run(cli.context.as_deref(), cli.output, cli.timeout_s, wait))
+            block_on(status::run(cli.context.as_deref(), cli.output, cli.timeout_s, wait, processes))
         }
         Command::Cluster(command) => {
             block_on(cluster::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))

@@ -1,4 +1,4 @@
-//! `photon status`: lists every process of the cloud with its role and health, then the cloud's problems.
+//! `photon status`: lists the processes or nodes of the cloud with their role and health, then its problems.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 pub(crate) use photon_join::problems::role_in_chainfire;
 use photon_join::{
     cloud::ListProblemsResponse,
-    problems::{self, Prober, ProcessRow, Quorum},
+    problems::{self, NodeRow, Prober, ProcessRow, Quorum},
 };
 use photon_runtime::operator;
 use photon_up::exits::{self, ExitHistory};
@@ -17,15 +17,23 @@ use crate::{
     connect::{context_error, failover},
     context::{self, Context},
     failure::{Misuse, Unhealthy},
-    output::{Output, remark},
+    output::{Output, line, remark},
 };
 
 /// The delay between probes while waiting for processes to become ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The largest cloud whose table has a row per process.
+const DETAILED_NODES_MAX: usize = 7;
 
-/// Prints every process of a context, once all are ready or `wait` has elapsed. Fails after printing if any
-/// process is not ready.
-pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, wait: Duration) -> Result<()> {
+/// Prints the status of a context once all processes are ready or `wait` has elapsed. Fails after printing if
+/// any process is not ready.
+pub(crate) async fn run(
+    context: Option<&str>,
+    output: Output,
+    timeout_s: u64,
+    wait: Duration,
+    lists_processes: bool,
+) -> Result<()> {
     let context = context::load(context)?;
     let timeout = Duration::from_secs(timeout_s);
     let deadline = Instant::now() + wait;
@@ -42,7 +50,12 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
         }
         sleep(POLL_INTERVAL).await;
     };
-    output.rows(&rows)?;
+    let nodes = NodeRow::summarize(&rows);
+    if output == Output::Table && !lists_processes && nodes.len() > DETAILED_NODES_MAX {
+        print_nodes(&nodes, &rows)?;
+    } else {
+        output.rows(&rows)?;
+    }
     if output == Output::Table {
         print_problems(&prober(&context, timeout)?, &context, &rows).await;
     }
@@ -50,6 +63,17 @@ pub(crate) async fn run(context: Option<&str>, output: Output, timeout_s: u64, w
         0 => Ok(()),
         unready_count => Err(Unhealthy { not_ready: unready_count, total: rows.len() }.into()),
     }
+}
+
+/// Prints the nodes, and below them the processes with problems.
+fn print_nodes(nodes: &[NodeRow], processes: &[ProcessRow]) -> Result<()> {
+    Output::Table.rows(nodes)?;
+    let details: Vec<_> = processes.iter().filter(|process| process.needs_details()).cloned().collect();
+    if !details.is_empty() {
+        line("")?;
+        Output::Table.rows(&details)?;
+    }
+    Ok(())
 }
 
 /// Prints the failure tolerance and the problems.

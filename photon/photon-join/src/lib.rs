@@ -63,7 +63,7 @@ pub mod problems {
     pub use crate::control::problems::{
         error, is_error,
         prober::Prober,
-        processes::{ProcessRow, role_in_chainfire},
+        processes::{NodeRow, ProcessRow, role_in_chainfire},
         quorum::Quorum,
         rules::{notices, skipped},
         warning,

@@ -4,6 +4,7 @@
 //! their cluster members, so members that are missing from the context are included.
 
 mod discovery;
+mod nodes;
 mod probe;
 mod report;
 
@@ -17,8 +18,8 @@ use photon_join_proto::cloud::Process;
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-pub use self::probe::role_in_chainfire;
 use self::probe::{Kind, ProbeResult};
+pub use self::{nodes::NodeRow, probe::role_in_chainfire};
 use super::prober::{API_PORT, Prober, url};
 
 /// The status of one process, as `photon status` prints it.
@@ -128,6 +129,11 @@ impl ProcessRow {
     /// Whether the process is ready.
     pub fn is_ready(&self) -> bool {
         self.health == Health::Ready
+    }
+
+    /// Whether a [`NodeRow`] omits something of this process that an operator should see.
+    pub fn needs_details(&self) -> bool {
+        !self.is_ready() || !self.why.is_empty() || self.node.is_none()
     }
 }
 
