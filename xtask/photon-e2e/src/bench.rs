@@ -8,6 +8,7 @@ mod chainfire;
 mod dns;
 mod etcd;
 mod flaredb;
+mod idle;
 mod load;
 mod networks;
 mod plasmavmc;
@@ -31,7 +32,8 @@ use crate::{process::install_hint, proxies::envoy};
 /// What to measure.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Compare FlareDB with etcd: durable puts, linearizable gets, compare-and-swap.
+    /// Compare FlareDB with the etcd in PATH: durable puts, linearizable gets, compare-and-swap. Also
+    /// measures what unrelated watches add to a put.
     Flaredb(Options),
     /// Compare ChainFire with etcd: puts, linearizable gets, transactions and watch fan-out.
     Chainfire(Options),
@@ -55,6 +57,9 @@ pub(crate) enum Bench {
     /// Compare PlasmaVMC with plain QEMU and libvirt: starting, cloning, and listing 100 instances. Needs
     /// root and takes several minutes.
     Plasmavmc(Options),
+    /// Measure the CPU time and memory of idle nodes, in a cloud of one node and of thirty. Needs root and takes
+    /// several minutes.
+    Idle(idle::Options),
 }
 
 /// The nodes that etcd clients connect to. Our own client always knows every node and sends reads and writes
@@ -106,6 +111,7 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
         Bench::Fiberlb(options) => (balancing::measure(&options).await?, options),
         Bench::Prismnet(options) => (networks::measure(&options).await?, options),
         Bench::Plasmavmc(options) => (plasmavmc::measure(&options).await?, options),
+        Bench::Idle(options) => return idle::run(options).await,
     };
     ensure!(!rows.is_empty(), "no operation's name contains {:?}", options.filter);
     print(&rows);

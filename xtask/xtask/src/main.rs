@@ -95,7 +95,7 @@ enum Command {
     },
     /// Benchmark a service against its peers in the same run: `flaredb` and `chainfire` (etcd), `dns` (NSD,
     /// Knot, BIND), `lightningstor` (Ceph), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
-    /// or `plasmavmc` (plain QEMU, libvirt).
+    /// or `plasmavmc` (plain QEMU, libvirt). `idle` measures the CPU time and memory of nodes at rest.
     ///
     /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT.
     Bench {

@@ -1,6 +1,11 @@
 //! Runs shell-script scenarios, each in private namespaces.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 
@@ -15,13 +20,22 @@ use crate::{cloud::binary, isolated::Isolated, namespace::Namespace};
 /// Runs the script at `path`, relative to `src/scenarios`, and reports the lines that it writes to the file
 /// `notes`.
 pub(super) async fn script(run: Run, path: &'static str) -> Result<()> {
+    run_script(run.dir.clone(), path, Vec::new()).await
+}
+
+/// Like [`script`], in the directory `dir` and with further environment variables.
+pub(crate) async fn run_script(
+    dir: PathBuf,
+    path: &'static str,
+    variables: Vec<(&'static str, String)>,
+) -> Result<()> {
     let work = move || async move {
         let _processes = ProcessCleanup::new(vec![Namespace::current()?])?;
         mount_private_bpffs()?;
         mount_private_netns_dir()?;
         let script = format!("{}/src/scenarios/{path}", env!("CARGO_MANIFEST_DIR"));
-        run_in_dir(&run.dir, Command::new("bash").arg(script).env("PHOTON", binary("photon")?))?;
-        for line in fs::read_to_string(run.dir.join("notes")).unwrap_or_default().lines() {
+        run_in_dir(&dir, Command::new("bash").arg(script).env("PHOTON", binary("photon")?).envs(variables))?;
+        for line in fs::read_to_string(dir.join("notes")).unwrap_or_default().lines() {
             super::print_note(line);
         }
         Ok(())
