@@ -11,10 +11,12 @@ use rocksdb::WriteBatch;
 use crate::{
     Engine, EngineError, NamespaceId, NamespaceInfo, Span,
     engine::{CAS, FAMILIES, HIST, META, RAW},
+    gaps::Gaps,
     keys,
     namespace::Table,
     planted,
     recent::{Current, RecentWrites},
+    subscriptions::ChangedKey,
     versions::{self, OwnedVersion, VersionReader},
     visit::{PendingWrites, RecordView},
 };
@@ -29,6 +31,7 @@ const ROW_OVERHEAD_BYTES: usize = 16;
 pub(crate) struct Batch<'a> {
     engine: &'a Engine,
     recent_writes: &'a mut RecentWrites,
+    pub(crate) gaps: &'a Gaps,
     /// Opened on the first miss in the recent-writes cache.
     version_reader: Option<VersionReader<'a>>,
     /// The version and value of each Strong record written in this batch, or `None` if it was deleted.
@@ -43,6 +46,10 @@ pub(crate) struct Batch<'a> {
     pub(crate) table: Table,
     changed: BTreeSet<NamespaceId>,
     removed: BTreeSet<NamespaceId>,
+    /// The keys of this batch's events, in order.
+    pub(crate) changed_keys: Vec<ChangedKey>,
+    /// The namespaces with changes that their events do not describe.
+    pub(crate) rewritten: BTreeSet<NamespaceId>,
 }
 
 pub(crate) struct CommittedBatch {
@@ -50,13 +57,21 @@ pub(crate) struct CommittedBatch {
     pub(crate) table: Table,
     /// The namespaces that were changed or removed.
     pub(crate) touched: Vec<NamespaceId>,
+    pub(crate) changed_keys: Vec<ChangedKey>,
+    pub(crate) rewritten: BTreeSet<NamespaceId>,
 }
 
 impl<'a> Batch<'a> {
-    pub(crate) fn new(engine: &'a Engine, recent_writes: &'a mut RecentWrites, table: Table) -> Self {
+    pub(crate) fn new(
+        engine: &'a Engine,
+        recent_writes: &'a mut RecentWrites,
+        gaps: &'a Gaps,
+        table: Table,
+    ) -> Self {
         Self {
             engine,
             recent_writes,
+            gaps,
             version_reader: None,
             records: BTreeMap::new(),
             versions: Vec::new(),
@@ -65,6 +80,8 @@ impl<'a> Batch<'a> {
             table,
             changed: BTreeSet::new(),
             removed: BTreeSet::new(),
+            changed_keys: Vec::new(),
+            rewritten: BTreeSet::new(),
         }
     }
 
@@ -267,6 +284,7 @@ impl<'a> Batch<'a> {
     /// Inserts or replaces a namespace's metadata.
     pub(crate) fn update(&mut self, info: NamespaceInfo) {
         self.changed.insert(info.id);
+        self.rewritten.insert(info.id);
         self.table.insert(info);
     }
 
@@ -282,6 +300,7 @@ impl<'a> Batch<'a> {
         self.table.remove(id);
         self.changed.remove(&id);
         self.removed.insert(id);
+        self.rewritten.insert(id);
     }
 
     /// Writes the batch atomically. `namespace_key` gives the key of a namespace's metadata row, and
@@ -302,11 +321,23 @@ impl<'a> Batch<'a> {
         }
         // Sort for locality: versions of one record, and records with similar keys, become adjacent.
         self.versions.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+        self.gaps.cut_out(self.put_versions());
         let result = self.engine.write(self.build_write_batch()?);
+        if !self.rewritten.is_empty() {
+            self.gaps.start_epoch();
+        }
         self.update_cache(result.is_ok());
         result?;
         let touched = self.changed.union(&self.removed).copied().collect();
-        Ok(CommittedBatch { table: self.table, touched })
+        let Self { table, changed_keys, rewritten, .. } = self;
+        Ok(CommittedBatch { table, touched, changed_keys, rewritten })
+    }
+
+    /// The `cas` keys of all puts in this batch, including restored ones.
+    fn put_versions(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let overlay = self.overlays.get(CAS).into_iter().flatten();
+        let overlay = overlay.filter_map(|(row, value)| value.is_some().then_some(row));
+        overlay.chain(self.versions.iter().map(|(row, _)| row)).filter(|row| keys::is_put(row))
     }
 
     fn build_write_batch(&self) -> Result<WriteBatch, EngineError> {

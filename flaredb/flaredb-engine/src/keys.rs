@@ -79,6 +79,11 @@ pub(crate) fn versions_from(prefix: &[u8], version: u64) -> Vec<u8> {
     [prefix, &(!version).to_be_bytes()].concat()
 }
 
+/// Like [`versions_start`], for a record's key prefix.
+pub(crate) fn versions_first(prefix: &[u8]) -> Vec<u8> {
+    [prefix, &[0; VERSION_BYTES]].concat()
+}
+
 /// A key that sorts after all versions of a record and before the next record.
 pub(crate) fn versions_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
@@ -86,6 +91,11 @@ pub(crate) fn versions_end(prefix: &[u8]) -> Vec<u8> {
         *last = 2;
     }
     end
+}
+
+/// Whether a `cas` key belongs to a put rather than a tombstone.
+pub(crate) fn is_put(row: &[u8]) -> bool {
+    row.last() == Some(&1)
 }
 
 /// Decodes the version and the put flag of a `cas` key.

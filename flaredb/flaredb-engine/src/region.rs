@@ -1,7 +1,7 @@
 //! A region: the part of the state that one consensus group replicates.
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicU32, AtomicU64, Ordering},
@@ -17,10 +17,13 @@ use crate::{
     batch::Batch,
     codec::take_u64,
     engine::META,
-    format, install,
+    format,
+    gaps::{Gaps, Report},
+    install,
     namespace::Table,
     recent::{RecentWrites, VersionCache},
     revision_skip,
+    subscriptions::Subscriptions,
     transaction::Transaction,
 };
 
@@ -67,6 +70,8 @@ struct Inner {
     version_cache: Arc<VersionCache>,
     /// Serializes writers and holds the recent-writes cache.
     writer: Mutex<RecentWrites>,
+    gaps: Gaps,
+    subscriptions: Arc<Subscriptions>,
     listener: RwLock<Option<Listener>>,
 }
 
@@ -150,6 +155,8 @@ impl Region {
             installs: AtomicU64::new(0),
             version_cache: Arc::clone(&recent_writes.strong),
             writer: Mutex::new(recent_writes),
+            gaps: Gaps::default(),
+            subscriptions: Arc::default(),
             listener: RwLock::new(None),
             engine,
             id,
@@ -194,7 +201,9 @@ impl Region {
         if applied.index < applied_index {
             return Ok(entries.iter().map(|_| None).collect());
         }
-        let batch = Batch::new(&self.0.engine, &mut recent_writes, self.table());
+        let table = self.table();
+        self.0.gaps.accept_reports(&self.0.engine, &table);
+        let batch = Batch::new(&self.0.engine, &mut recent_writes, &self.0.gaps, table);
         let mut transaction = Transaction { batch, region: self.0.id, format: self.format() };
         let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -210,12 +219,13 @@ impl Region {
         let format = transaction.format;
         let key_for = |id| namespace_key(self.0.id, id);
         let committed = transaction.batch.commit(key_for, applied_row(self.0.id, &applied))?;
-        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = committed.table;
+        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = committed.table.clone();
         self.0.format.store(format, Ordering::Release);
         if self.0.engine.durability == Durability::Synced {
             self.0.flushed.store(applied.index, Ordering::Release);
         }
         *self.0.applied.write().unwrap_or_else(PoisonError::into_inner) = applied;
+        self.0.subscriptions.publish(&committed.changed_keys, &committed.rewritten, &committed.table);
         self.notify_listener(&committed.touched);
         Ok(responses)
     }
@@ -368,6 +378,24 @@ impl Region {
         &self.0.version_cache
     }
 
+    pub(crate) fn subscriptions(&self) -> &Arc<Subscriptions> {
+        &self.0.subscriptions
+    }
+
+    pub(crate) fn gaps(&self) -> &Gaps {
+        &self.0.gaps
+    }
+
+    /// Adds the gaps that a scan found. A scan never waits for the writer, which otherwise adds them later.
+    pub(crate) fn report_gaps(&self, report: Report) {
+        self.0.gaps.report(report);
+        if let Ok(_writer) = self.0.writer.try_lock()
+            && self.installs().is_multiple_of(2)
+        {
+            self.0.gaps.accept_reports(&self.0.engine, &self.table());
+        }
+    }
+
     pub(crate) fn id(&self) -> RegionId {
         self.0.id
     }
@@ -391,15 +419,18 @@ impl Region {
         let table = read_table(&self.0.engine, self.0.id)?;
         let applied = read_applied(&self.0.engine, self.0.id)?;
         self.0.format.store(format::read(&self.0.engine, self.0.id)?, Ordering::Release);
-        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        let mut recent_writes = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        recent_writes.clear();
+        self.0.gaps.clear();
+        drop(recent_writes);
         let old_table = self.table();
-        let touched: BTreeMap<_, _> =
-            old_table.iter().chain(table.iter()).map(|info| (info.id, ())).collect();
-        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = table;
+        let touched: BTreeSet<_> = old_table.iter().chain(table.iter()).map(|info| info.id).collect();
+        *self.0.table.write().unwrap_or_else(PoisonError::into_inner) = table.clone();
         self.0.flushed.store(applied.index, Ordering::Release);
         *self.0.applied.write().unwrap_or_else(PoisonError::into_inner) = applied;
         self.0.installs.fetch_add(1, Ordering::AcqRel);
-        self.notify_listener(&touched.into_keys().collect::<Vec<_>>());
+        self.0.subscriptions.publish(&[], &touched, &table);
+        self.notify_listener(&touched.into_iter().collect::<Vec<_>>());
         Ok(())
     }
 }

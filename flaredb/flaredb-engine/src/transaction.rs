@@ -21,6 +21,7 @@ use crate::{
     planted::{self, Bug},
     recent::Current,
     region,
+    subscriptions::ChangedKey,
 };
 
 /// Read-write access to a region's state, including the changes of earlier commands in the batch.
@@ -105,6 +106,7 @@ impl Transaction<'_> {
     /// Advances the namespace to `revision`, such as one from another store, without recording events. Never
     /// moves it back.
     pub fn skip_to(&mut self, namespace: NamespaceId, revision: u64) {
+        self.batch.rewritten.insert(namespace);
         self.batch.change(namespace, |info| info.revision = info.revision.max(revision));
     }
 
@@ -121,6 +123,7 @@ impl Transaction<'_> {
 
     /// Inserts a new record at a past version, without recording an event.
     pub(crate) fn import_record(&mut self, namespace: NamespaceId, key: &[u8], value: Bytes, version: u64) {
+        self.batch.rewritten.insert(namespace);
         let mut growth = Growth::default();
         growth.add(None, Some(key.len() + value.len()));
         self.batch.add_version(namespace, key, version, Some(value));
@@ -148,6 +151,7 @@ impl Transaction<'_> {
         let event = Event { put: value.is_some(), previous_version, superseded_bytes, key: key.clone() };
         revision.history_bytes += event.history_bytes();
         self.batch.add_event(keys::event(namespace, number, revision.position), event.encode());
+        self.batch.changed_keys.push(ChangedKey { namespace, revision: number, key: event.key });
         revision.position += 1;
         if value.is_none() && planted::has(Bug::NoTombstone) {
             return;

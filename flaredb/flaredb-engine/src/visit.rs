@@ -1,7 +1,4 @@
 //! Iterates over a key range without copying values, at the current revision or a retained one.
-//!
-//! Each key resolves to its newest version at or below that revision. Versions are stored newest first, and
-//! long runs of unwanted versions are skipped with a seek.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -10,19 +7,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, ReadOptions};
 
 use crate::{
-    Engine, EngineError, NamespaceId, NamespaceInfo, ReadError, Region, Transaction,
-    batch::Batch,
-    engine::CAS,
-    keys,
-    read::namespace_in,
-    versions::{self, Version},
+    Engine, EngineError, NamespaceId, NamespaceInfo, ReadError, Region, Transaction, batch::Batch,
+    cursor::RecordCursor, engine::CAS, gaps::Report, keys, read::namespace_in,
 };
-
-/// The number of `next` calls to try before a seek, which costs about as much.
-const STEPS_MAX: usize = 8;
 
 /// A key range at a revision.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -78,11 +67,18 @@ impl Region {
         span: &Span,
         visitor: &mut SeekingVisitor<'_>,
     ) -> Result<u64, ReadError> {
-        self.guarded_read(|| {
+        let epoch = self.gaps().epoch();
+        let (revision, gaps) = self.guarded_read(|| {
             let view = self.engine().db.snapshot();
             let info = namespace_in(&view, self, namespace)?;
-            visit_seeking_in(self.engine(), &view, &info, span, visitor)
-        })
+            let cursor = cursor_in(self.engine(), &view, &info, span)?;
+            let cursor = RecordCursor { gaps: Some((self.gaps(), epoch)), ..cursor };
+            Ok((cursor.revision, cursor.visit(visitor)?))
+        })?;
+        if !gaps.is_empty() {
+            self.report_gaps(Report { namespace, revision, epoch, gaps });
+        }
+        Ok(revision)
     }
 }
 
@@ -94,20 +90,26 @@ pub(crate) fn visit_in(
     span: &Span,
     visitor: &mut Visitor<'_>,
 ) -> Result<u64, ReadError> {
-    visit_seeking_in(engine, view, info, span, &mut |record| visitor(record).map_continue(|()| None))
+    let cursor = cursor_in(engine, view, info, span)?;
+    cursor.visit(&mut |record| visitor(record).map_continue(|()| None))?;
+    Ok(cursor.revision)
 }
 
-fn visit_seeking_in(
-    engine: &Engine,
-    view: &rocksdb::Snapshot<'_>,
+fn cursor_in<'a>(
+    engine: &'a Engine,
+    view: &'a rocksdb::Snapshot<'a>,
     info: &NamespaceInfo,
-    span: &Span,
-    visitor: &mut SeekingVisitor<'_>,
-) -> Result<u64, ReadError> {
-    let revision = resolve_revision(info, span.revision)?;
-    let rows = view.raw_iterator_cf_opt(engine.family(CAS)?, read_options(info.id, span));
-    RecordCursor { rows, namespace: info.id, revision }.visit(span, visitor)?;
-    Ok(revision)
+    span: &'a Span,
+) -> Result<RecordCursor<'a>, ReadError> {
+    Ok(RecordCursor {
+        engine,
+        view: Some(view),
+        gaps: None,
+        namespace: info.id,
+        span,
+        revision: resolve_revision(info, span.revision)?,
+        oldest_revision: info.oldest_revision,
+    })
 }
 
 impl Transaction<'_> {
@@ -140,14 +142,24 @@ impl Batch<'_> {
         let pending = self.pending_writes(namespace, span);
         let mut pending = PendingCursor { rows: pending.into_iter().peekable(), done: false };
         if !self.in_removed_namespace(CAS, &keys::record(namespace, &[])) {
-            let engine = self.engine();
-            let rows = engine.db.raw_iterator_cf_opt(engine.family(CAS)?, read_options(namespace, span));
-            let revision = span.revision.unwrap_or(u64::MAX);
+            let cursor = RecordCursor {
+                engine: self.engine(),
+                view: None,
+                gaps: Some((self.gaps, self.gaps.epoch())),
+                namespace,
+                span,
+                revision: span.revision.unwrap_or(u64::MAX),
+                oldest_revision: self.table.get(namespace).map_or(u64::MAX, |info| info.oldest_revision),
+            };
             let mut visit_stored = |record: RecordView<'_>| match self.has_compacted(namespace, record) {
                 true => Continue(None),
                 false => pending.visit_through(record, visitor).map_continue(|()| None),
             };
-            RecordCursor { rows, namespace, revision }.visit(span, &mut visit_stored)?;
+            let gaps = cursor.visit(&mut visit_stored)?;
+            // No put is stored after the newest revision, and this batch's puts are cut out when it commits.
+            if span.revision.is_none() && !gaps.is_empty() {
+                self.gaps.add(gaps, &[]);
+            }
         }
         pending.visit_remaining(visitor);
         Ok(())
@@ -204,14 +216,6 @@ impl PendingCursor {
     }
 }
 
-fn read_options(namespace: NamespaceId, span: &Span) -> ReadOptions {
-    let end = span.end.as_ref().map(|end| keys::versions_start(namespace, end));
-    let mut options = Engine::total_order_before(end.unwrap_or_else(|| keys::namespace_end(namespace)));
-    // An explicit revision suggests a later page of a long scan, which would evict hot blocks.
-    options.fill_cache(span.revision.is_none());
-    options
-}
-
 /// Returns the revision to read at, or an error if it is not readable.
 fn resolve_revision(info: &NamespaceInfo, revision: Option<u64>) -> Result<u64, ReadError> {
     match revision {
@@ -227,54 +231,5 @@ fn resolve_revision(info: &NamespaceInfo, revision: Option<u64>) -> Result<u64, 
             Some(oldest) => Err(ReadError::TooOld { requested, oldest }),
             None => Ok(requested),
         },
-    }
-}
-
-/// An iterator over a namespace's stored records as of `revision`.
-struct RecordCursor<'a> {
-    rows: DBRawIterator<'a>,
-    namespace: NamespaceId,
-    revision: u64,
-}
-
-impl RecordCursor<'_> {
-    fn visit(&mut self, span: &Span, visitor: &mut SeekingVisitor<'_>) -> Result<(), EngineError> {
-        self.rows.seek(keys::versions_start(self.namespace, &span.start));
-        while let Some(row) = self.rows.key() {
-            let key = keys::record_key(row)?;
-            let prefix = keys::record_prefix(row).to_vec();
-            self.advance_to(&keys::versions_from(&prefix, self.revision));
-            let next = match self.current_put(&prefix)? {
-                Some((version, value)) => visitor(RecordView { key: &key, value, version }),
-                None => Continue(None),
-            };
-            match next {
-                Break(()) => return Ok(()),
-                Continue(None) => self.advance_to(&keys::versions_end(&prefix)),
-                Continue(Some(key)) => self.advance_to(&keys::versions_start(self.namespace, &key)),
-            }
-        }
-        Ok(self.rows.status()?)
-    }
-
-    /// Returns the current row's version and value, if it is a put of the record with this prefix.
-    fn current_put(&self, prefix: &[u8]) -> Result<Option<(u64, &[u8])>, EngineError> {
-        let Some((row, value)) = self.rows.item().filter(|(row, _)| keys::record_prefix(row) == prefix)
-        else {
-            return Ok(None);
-        };
-        let Version { number, value } = versions::decode(row, value)?;
-        Ok(value.map(|value| (number, value)))
-    }
-
-    /// Advances to the first row at or after `target`.
-    fn advance_to(&mut self, target: &[u8]) {
-        for _ in 0..STEPS_MAX {
-            if self.rows.key().is_none_or(|row| row >= target) {
-                return;
-            }
-            self.rows.next();
-        }
-        self.rows.seek(target);
     }
 }

@@ -112,7 +112,7 @@ fn import_revision(
     if transaction.namespace(info.id).is_none_or(|info| number <= info.revision) {
         return Ok(());
     }
-    let steps = strong::plan_writes(&mut transaction.batch, info, writes)?;
+    let steps = strong::plan_writes(&mut transaction.batch, info, writes, &strong::ComparedRecords::new())?;
     let open_revision = transaction.begin_at(info, number);
     strong::write_revision(transaction, open_revision, steps);
     transaction.batch.change(info.id, |info| info.revision = number);

@@ -1,7 +1,7 @@
 //! Commands for Strong namespaces: evaluate the compares, apply the writes at one new revision, and record
 //! its history.
 
-use std::ops::ControlFlow::Break;
+use std::{collections::BTreeMap, ops::ControlFlow::Break};
 
 use bytes::Bytes;
 use flaredb_proto::{
@@ -21,6 +21,9 @@ use crate::{
     NamespaceId, NamespaceInfo, Revision, Span, batch::Batch, growth::Growth, recent::Current,
     transaction::Transaction,
 };
+
+/// The records that a command's compares have read, so that its writes need not read them again.
+pub(super) type ComparedRecords<'a> = BTreeMap<&'a [u8], Option<Current>>;
 
 /// One write of a batch, with the record's current state.
 pub(super) struct PlannedWrite {
@@ -75,8 +78,8 @@ fn compare_and_write(
     if info.blocking_move().is_some() {
         return Err(rejection(Reason::Moved, info.name.clone()));
     }
-    check_compares(batch, format, &info, compares)?;
-    let steps = plan_writes(batch, &info, writes)?;
+    let compared = check_compares(batch, format, &info, compares)?;
+    let steps = plan_writes(batch, &info, writes, &compared)?;
     if steps.is_empty() {
         return Ok(Outcome::Done(info.revision));
     }
@@ -110,18 +113,19 @@ pub(super) fn write_revision(
     revision.number()
 }
 
-fn check_compares(
+fn check_compares<'a>(
     batch: &mut Batch<'_>,
     format: u32,
     info: &NamespaceInfo,
-    compares: &[Compare],
-) -> Result<(), CommandError> {
+    compares: &'a [Compare],
+) -> Result<ComparedRecords<'a>, CommandError> {
+    let mut compared = ComparedRecords::new();
     let mut conflicts = Vec::new();
     let mut bytes = 0;
     for compare in compares {
         // Format 1 has no prefix compares and treats them as record compares.
         let conflict = match compare.nothing_under.is_empty() || format < 2 {
-            true => compare_record(batch, info, compare)?,
+            true => compare_record(batch, info, compare, &mut compared)?,
             false => compare_prefix(batch, info, &compare.nothing_under)?,
         };
         if let Some(mut conflict) = conflict {
@@ -132,18 +136,20 @@ fn check_compares(
             conflicts.push(conflict);
         }
     }
-    if conflicts.is_empty() { Ok(()) } else { Err(CommandError::Conflicts(conflicts)) }
+    if conflicts.is_empty() { Ok(compared) } else { Err(CommandError::Conflicts(conflicts)) }
 }
 
-fn compare_record(
+fn compare_record<'a>(
     batch: &mut Batch<'_>,
     info: &NamespaceInfo,
-    compare: &Compare,
+    compare: &'a Compare,
+    compared: &mut ComparedRecords<'a>,
 ) -> Result<Option<Conflict>, CommandError> {
     check_key_prefix(info, &compare.key)?;
     let current = batch.current(info.id, &compare.key)?;
     let actual = current.map_or(0, |current| current.version);
     if actual == compare.version {
+        compared.insert(&compare.key, current);
         return Ok(None);
     }
     let value = current.map(|current| batch.value(info.id, &compare.key, current)).transpose()?;
@@ -176,6 +182,7 @@ pub(super) fn plan_writes(
     batch: &mut Batch<'_>,
     info: &NamespaceInfo,
     writes: Vec<Write>,
+    compared: &ComparedRecords<'_>,
 ) -> Result<Vec<PlannedWrite>, CommandError> {
     let mut steps: Vec<PlannedWrite> = Vec::with_capacity(writes.len());
     for write in writes {
@@ -185,7 +192,10 @@ pub(super) fn plan_writes(
             Some(Op::Delete(_)) => None,
             None => return Err(rejection(Reason::Invalid, "a write that neither puts nor deletes")),
         };
-        let previous = batch.current(info.id, &write.key)?;
+        let previous = match compared.get(&write.key[..]) {
+            Some(current) => *current,
+            None => batch.current(info.id, &write.key)?,
+        };
         if value.is_some() || previous.is_some() {
             steps.push(PlannedWrite { key: write.key, value, previous });
         }

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod compaction;
+mod deleted_records;
 mod formats;
 mod full_disk;
 mod guarantees;
@@ -14,4 +15,5 @@ mod moves;
 mod restart;
 mod restores;
 mod store;
+mod subscriptions;
 mod transactions;

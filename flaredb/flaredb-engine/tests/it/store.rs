@@ -75,6 +75,19 @@ impl Store {
         responses.into_iter().map(|response| response.outcome.unwrap()).collect()
     }
 
+    /// Replaces the state with a snapshot of `source`.
+    pub(crate) fn install_from(&self, source: &Self) {
+        let snapshot = source.region.snapshot().unwrap();
+        let mut install = self.region.install().unwrap();
+        let mut cursor = Some(Vec::new());
+        while let Some(position) = cursor {
+            let chunk = snapshot.read(&position, 1 << 20).unwrap();
+            install.write(&chunk.data).unwrap();
+            cursor = chunk.next;
+        }
+        install.finish(snapshot.applied().clone()).unwrap();
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<(String, u64)> {
         let (record, _) = self.region.get(NamespaceId(1), key.as_bytes()).unwrap();
         record.map(|record| (String::from_utf8(record.value.to_vec()).unwrap(), record.version))
