@@ -1,8 +1,9 @@
 //! Pipelines the batches of many callers over one stream to a node.
 //!
 //! On both client and server, a unary RPC costs more than a small write. Concurrent batches to a node
-//! therefore share a `KvCas.CommitEach` stream, which is opened once several are in flight. If the stream is
-//! full or not open, a batch uses a unary RPC, so opening a stream never delays a write.
+//! therefore share a `KvCas.CommitEach` stream, which is opened once several are in flight or many follow
+//! each other closely. If the stream is full or not open, a batch uses a unary RPC, so opening a stream never
+//! delays a write.
 //!
 //! Callers get the same results as from a unary RPC. A node responds in request order, and if it closes the
 //! stream cleanly it has accepted nothing after its last response. So a batch without a response was not
@@ -36,6 +37,10 @@ const STREAM_CAPACITY: usize = 64;
 /// Delay before the next attempt after a stream fails to open.
 const REOPEN_DELAY: Duration = Duration::from_secs(1);
 
+/// A caller that sends this many unary writes within [`BURST_PERIOD`] gets a stream.
+const BURST_WRITES: u32 = 32;
+const BURST_PERIOD: Duration = Duration::from_secs(1);
+
 type CommitResult = Result<Response<CommitResponse>, Status>;
 
 /// The commit pipeline to one node.
@@ -44,6 +49,8 @@ pub(crate) struct Pipeline {
     /// Batches in flight to the node, streamed or unary.
     in_flight: AtomicUsize,
     state: Arc<Mutex<StreamState>>,
+    /// The start of the current [`BURST_PERIOD`], and the unary writes since.
+    burst: Mutex<Option<(Instant, u32)>>,
     /// The tasks of the current stream and of streams that are still closing.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -112,17 +119,35 @@ impl RdbClient {
         batch: CommitRequest,
         timeout: Option<Duration>,
     ) -> CommitResult {
+        let unary =
+            |batch| async move { cas_client(node.channel()).commit(self.request(batch, timeout)).await };
+        self.stream_or(node, batch, |response| response, unary).await
+    }
+
+    /// Commits a batch through the node's stream and converts its response. Without a usable stream, calls
+    /// `unary`, which must have the same effect.
+    pub(crate) async fn stream_or<R, F>(
+        &self,
+        node: &Node,
+        batch: CommitRequest,
+        convert: fn(CommitResponse) -> R,
+        unary: impl FnOnce(CommitRequest) -> F,
+    ) -> Result<Response<R>, Status>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
         let is_concurrent = node.own.batches.in_flight.fetch_add(1, Ordering::Relaxed) > 0;
         let _in_flight = InFlight(&node.own.batches.in_flight);
         match self.try_enqueue(node, batch, is_concurrent) {
             // The reply channel is dropped only if the stream closed before sending the batch.
-            Ok(reply_rx) => reply_rx.await.unwrap_or_else(|_dropped| Err(not_accepted())),
-            Err(batch) => cas_client(node.channel()).commit(self.request(batch, timeout)).await,
+            Ok(reply_rx) => Ok(reply_rx.await.map_err(|_dropped| not_accepted())??.map(convert)),
+            // Boxed so that the futures of streamed batches do not include this large one.
+            Err(batch) => Box::pin(unary(batch)).await,
         }
     }
 
     /// Queues a batch on the node's stream, or returns it to be sent as a unary RPC. If there is no stream
-    /// and other batches are in flight, starts opening one for later batches.
+    /// and the node is in heavy use, starts opening one for later batches.
     fn try_enqueue(
         &self,
         node: &Node,
@@ -141,7 +166,8 @@ impl RdbClient {
             },
             StreamState::Opening => {}
             StreamState::Backoff(until) if *until > Instant::now() => {}
-            StreamState::Closed | StreamState::Backoff(_) if !is_concurrent => {}
+            StreamState::Closed | StreamState::Backoff(_)
+                if !is_concurrent && !node.own.batches.is_in_burst() => {}
             StreamState::Closed | StreamState::Backoff(_) => {
                 *state = StreamState::Opening;
                 node.own.batches.open(node.channel(), self.request((), None));
@@ -152,6 +178,15 @@ impl RdbClient {
 }
 
 impl Pipeline {
+    /// Counts a unary write. Returns true if it is one of many in quick succession.
+    fn is_in_burst(&self) -> bool {
+        let mut burst = lock(&self.burst);
+        let current = burst.filter(|(start, _)| start.elapsed() < BURST_PERIOD);
+        let (start, writes) = current.unwrap_or_else(|| (Instant::now(), 0));
+        *burst = Some((start, writes + 1));
+        writes >= BURST_WRITES
+    }
+
     fn open(&self, channel: Channel, request: Request<()>) {
         let mut tasks = lock(&self.tasks);
         while tasks.try_join_next().is_some() {}

@@ -1,16 +1,16 @@
 //! Operations on Strong namespaces: linearizable reads and compare-and-swap writes of versioned records.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use flaredb_proto::{
     v1::{
-        CasDeleteRequest, CasRequest, CommitRequest, CommitResponse, Conflict, GetRequest, GetResponse,
-        Record, ScanRequest, ScanResponse, kv_cas_client::KvCasClient,
+        CasDeleteRequest, CasRequest, CommitRequest, CommitResponse, Compare, Conflict, GetRequest,
+        GetResponse, Record, ScanRequest, ScanResponse, Write, kv_cas_client::KvCasClient, write::Op,
     },
     validate,
 };
-use tonic::transport::Channel;
+use tonic::{Response, Status, transport::Channel};
 
 use crate::{
     Error, IntoBytes, RdbClient, check,
@@ -94,7 +94,7 @@ impl RdbClient {
     /// [`Swap::Conflict`], not an error.
     ///
     /// The request has no idempotency id, so an unknown outcome is returned to the caller.
-    /// [`RdbClient::commit`] can resolve it by retrying.
+    /// [`RdbClient::commit`] can resolve it by retrying. Concurrent swaps share a stream, as batches do.
     pub async fn cas_put(
         &self,
         namespace: &str,
@@ -111,9 +111,16 @@ impl RdbClient {
         };
         check::sizes(&request.key, &request.value)?;
         check::from_validation(validate::cas(&request))?;
-        let send = |channel, request| async move { cas_client(channel).compare_and_swap(request).await };
-        let response = self.call(CallPolicy::ONCE, request, send).await?;
-        Ok(to_swap(response.success, response.new_version, response.current_version, response.current_value))
+        let write = Write { key: request.key.clone(), op: Some(Op::Put(request.value.clone())) };
+        let unary = |channel, timeout| {
+            let request = self.request(request.clone(), timeout);
+            async move {
+                let response = cas_client(channel).compare_and_swap(request).await?;
+                Ok(response
+                    .map(|cas| to_swap(cas.success, cas.new_version, cas.current_version, cas.current_value)))
+            }
+        };
+        self.swap(namespace, write, expected, unary).await
     }
 
     /// Creates a record and returns its version.
@@ -151,9 +158,43 @@ impl RdbClient {
         };
         check::sizes(&request.key, b"")?;
         check::from_validation(validate::cas_delete(&request))?;
-        let send = |channel, request| async move { cas_client(channel).compare_and_delete(request).await };
-        let response = self.call(CallPolicy::ONCE, request, send).await?;
-        Ok(to_swap(response.success, response.revision, response.current_version, response.current_value))
+        let write = Write { key: request.key.clone(), op: Some(Op::Delete(true)) };
+        let unary = |channel, timeout| {
+            let request = self.request(request.clone(), timeout);
+            async move {
+                let response = cas_client(channel).compare_and_delete(request).await?;
+                Ok(response
+                    .map(|cas| to_swap(cas.success, cas.revision, cas.current_version, cas.current_value)))
+            }
+        };
+        self.swap(namespace, write, expected, unary).await
+    }
+
+    /// Sends a conditional write as a batch if the leader's stream is open, and otherwise through `unary`.
+    async fn swap<F>(
+        &self,
+        namespace: &str,
+        write: Write,
+        expected: u64,
+        unary: impl Fn(Channel, Option<Duration>) -> F,
+    ) -> Result<Swap, Error>
+    where
+        F: Future<Output = Result<Response<Swap>, Status>>,
+    {
+        let unary = &unary;
+        let attempt = |node: Arc<Node>, timeout| {
+            let batch = CommitRequest {
+                namespace: namespace.to_owned(),
+                compares: vec![Compare { key: write.key.clone(), version: expected, ..Compare::default() }],
+                writes: vec![write.clone()],
+                ..CommitRequest::default()
+            };
+            async move {
+                self.stream_or(&node, batch, batch_to_swap, |_batch| unary(node.channel(), timeout)).await
+            }
+        };
+        let (_node, swap) = self.call_with_retries(CallPolicy::ONCE, attempt).await?;
+        Ok(swap)
     }
 
     /// Applies a batch of writes atomically if all compares succeed, and returns its revision.
@@ -200,6 +241,12 @@ pub(crate) fn committed_revision(response: CommitResponse) -> Result<u64, Error>
     } else {
         Err(Error::Conflict { conflicts: response.conflicts })
     }
+}
+
+/// Converts the response to a batch with one compare.
+fn batch_to_swap(response: CommitResponse) -> Swap {
+    let conflict = response.conflicts.into_iter().next().unwrap_or_default();
+    to_swap(response.success, response.revision, conflict.actual, conflict.actual_value)
 }
 
 fn to_swap(success: bool, revision: u64, version: u64, value: Bytes) -> Swap {

@@ -3,9 +3,21 @@
 //! A write that exceeds the concurrency limit queues briefly. Rejecting it immediately would make the caller
 //! back off and retry, which costs both sides more than the write itself. The wait is bounded because an
 //! error is more useful to the caller than a long delay.
+//!
+//! Namespaces share the log fairly. The queue in front of Raft is first in, first out, so each namespace may
+//! have only a small *window* of writes in it, and the rest wait in that namespace's own queue. When busy
+//! namespaces have used up the node's limits, one with few writes is admitted from a *reserve*.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
+use flaredb_engine::NamespaceId;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
     time::timeout,
@@ -14,6 +26,20 @@ use tokio::{
 use crate::metrics::Metrics;
 
 const KIB: u64 = 1 << 10;
+
+/// The size of a namespace's window. It is about two of the batches in which entries are applied, so that
+/// replication and apply still overlap.
+const WINDOW_KIB: u32 = 2 << 10;
+/// The least that a write takes of its window, since an entry has a cost regardless of its size.
+const WINDOW_WEIGHT_MIN_KIB: u32 = 2;
+/// How long a write may wait for its window.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(5);
+/// The reserve is this fraction of each limit, in addition to it.
+const RESERVE_DIVISOR: u32 = 4;
+/// A namespace may use the reserve while it has at most this fraction of each limit.
+const LIGHT_DIVISOR: u32 = 16;
+/// Beyond this many shares, those without writes are dropped.
+const IDLE_SHARES_MAX: usize = 256;
 
 /// An admission limit was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -75,6 +101,28 @@ impl Admission {
         self.semaphore.try_acquire_many(weight.min(self.limit)).map_err(|_full| self.busy())
     }
 
+    /// Like [`Admission::try_acquire_weighted`], but falls back to `reserve`.
+    fn try_acquire_or<'a>(
+        &'a self,
+        weight: u32,
+        reserve: Option<&'a Self>,
+    ) -> Result<SemaphorePermit<'a>, Busy> {
+        let from_reserve = |busy| reserve.and_then(|pool| pool.try_acquire_weighted(weight).ok()).ok_or(busy);
+        self.try_acquire_weighted(weight).or_else(from_reserve)
+    }
+
+    /// Queues for `weight` permits.
+    async fn wait(
+        &self,
+        weight: u32,
+        wait_max: Duration,
+        metrics: &Metrics,
+    ) -> Result<SemaphorePermit<'_>, Busy> {
+        let _gauge_guard = metrics.waiting();
+        let result = timeout(wait_max, self.semaphore.acquire_many(weight)).await;
+        result.ok().and_then(Result::ok).ok_or_else(|| self.busy())
+    }
+
     fn busy(&self) -> Busy {
         Busy { what: self.resource, limit: self.limit }
     }
@@ -85,7 +133,26 @@ impl Admission {
 pub(crate) struct WriteAdmission {
     in_flight: Admission,
     kib: Admission,
+    reserved_slots: Admission,
+    reserved_kib: Admission,
+    shares: Mutex<HashMap<NamespaceId, Arc<Share>>>,
     wait_timeout: Duration,
+}
+
+/// The writes of one namespace.
+#[derive(Debug)]
+pub(crate) struct Share {
+    window: Admission,
+    /// The number and size of the writes that are admitted or ask for admission.
+    writes: AtomicU64,
+    kib: AtomicU64,
+}
+
+/// Counts a write in its namespace's [`Share`].
+#[derive(Debug)]
+struct ShareUse<'a> {
+    share: &'a Share,
+    kib: u64,
 }
 
 /// The permits held by an in-flight write.
@@ -93,6 +160,7 @@ pub(crate) struct WriteAdmission {
 pub(crate) struct WritePermit<'a> {
     _memory: SemaphorePermit<'a>,
     _slot: SemaphorePermit<'a>,
+    _share: Option<(ShareUse<'a>, SemaphorePermit<'a>)>,
 }
 
 impl WriteAdmission {
@@ -101,31 +169,95 @@ impl WriteAdmission {
         Self {
             in_flight: Admission::new("writes", config.proposals_max),
             kib: Admission::new("KiB of writes", kib),
+            reserved_slots: Admission::new("writes", config.proposals_max.div_ceil(RESERVE_DIVISOR)),
+            reserved_kib: Admission::new("KiB of writes", kib.div_ceil(RESERVE_DIVISOR)),
+            shares: Mutex::default(),
             wait_timeout: config.proposal_wait,
         }
     }
 
-    /// Admits a write, waiting briefly for a slot. Fails immediately if the byte limit is reached.
-    pub(crate) async fn acquire(&self, bytes: usize, metrics: &Metrics) -> Result<WritePermit<'_>, Busy> {
-        let kib = u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX);
-        let memory = self.kib.try_acquire_weighted(kib)?;
-        let slot = match self.in_flight.semaphore.try_acquire() {
-            Ok(slot) => slot,
-            Err(_full) => self.wait_for_slot(metrics).await?,
-        };
-        Ok(WritePermit { _memory: memory, _slot: slot })
+    /// Returns a namespace's share, for [`WriteAdmission::acquire_for`].
+    pub(crate) fn share(&self, namespace: NamespaceId) -> Arc<Share> {
+        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(share) = shares.get(&namespace) {
+            return Arc::clone(share);
+        }
+        if shares.len() >= IDLE_SHARES_MAX {
+            shares.retain(|_, share| Arc::strong_count(share) > 1);
+        }
+        let window = Admission::new("KiB of this namespace's writes", WINDOW_KIB);
+        let share = Arc::new(Share { window, writes: AtomicU64::new(0), kib: AtomicU64::new(0) });
+        shares.insert(namespace, Arc::clone(&share));
+        share
     }
 
-    async fn wait_for_slot(&self, metrics: &Metrics) -> Result<SemaphorePermit<'_>, Busy> {
-        let _gauge_guard = metrics.waiting();
-        let result = timeout(self.wait_timeout, self.in_flight.semaphore.acquire()).await;
-        result.ok().and_then(Result::ok).ok_or_else(|| self.in_flight.busy())
+    /// Admits a write that belongs to no namespace, waiting briefly for a slot. Fails immediately if the byte
+    /// limit is reached.
+    pub(crate) async fn acquire(&self, bytes: usize, metrics: &Metrics) -> Result<WritePermit<'_>, Busy> {
+        self.acquire_limits(to_kib(bytes), false, metrics).await
     }
+
+    /// Like [`WriteAdmission::acquire`], for a write to a namespace. Also waits for the namespace's window.
+    pub(crate) async fn acquire_for<'a>(
+        &'a self,
+        share: &'a Share,
+        bytes: usize,
+        metrics: &Metrics,
+    ) -> Result<WritePermit<'a>, Busy> {
+        let kib = to_kib(bytes);
+        let share_use = ShareUse::new(share, kib.into());
+        let is_within = |used: &AtomicU64, of: &Admission| {
+            used.load(Ordering::Relaxed) <= u64::from(of.limit.div_ceil(LIGHT_DIVISOR))
+        };
+        let is_light = is_within(&share.writes, &self.in_flight) && is_within(&share.kib, &self.kib);
+        let permit = self.acquire_limits(kib, is_light, metrics).await?;
+        // Two of the largest writes fit, so that one is replicated while the other is applied.
+        let weight = kib.clamp(WINDOW_WEIGHT_MIN_KIB, WINDOW_KIB / 2);
+        let window = match share.window.try_acquire_weighted(weight) {
+            Ok(window) => window,
+            Err(_full) => share.window.wait(weight, WINDOW_TIMEOUT, metrics).await?,
+        };
+        Ok(WritePermit { _share: Some((share_use, window)), ..permit })
+    }
+
+    async fn acquire_limits(
+        &self,
+        kib: u32,
+        may_use_reserve: bool,
+        metrics: &Metrics,
+    ) -> Result<WritePermit<'_>, Busy> {
+        let memory = self.kib.try_acquire_or(kib, may_use_reserve.then_some(&self.reserved_kib))?;
+        let slot = match self.in_flight.try_acquire_or(1, may_use_reserve.then_some(&self.reserved_slots)) {
+            Ok(slot) => slot,
+            Err(_full) => self.in_flight.wait(1, self.wait_timeout, metrics).await?,
+        };
+        Ok(WritePermit { _memory: memory, _slot: slot, _share: None })
+    }
+}
+
+impl<'a> ShareUse<'a> {
+    fn new(share: &'a Share, kib: u64) -> Self {
+        share.writes.fetch_add(1, Ordering::Relaxed);
+        share.kib.fetch_add(kib, Ordering::Relaxed);
+        Self { share, kib }
+    }
+}
+
+impl Drop for ShareUse<'_> {
+    fn drop(&mut self) {
+        self.share.writes.fetch_sub(1, Ordering::Relaxed);
+        self.share.kib.fetch_sub(self.kib, Ordering::Relaxed);
+    }
+}
+
+fn to_kib(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
+    use futures::{FutureExt as _, future::BoxFuture};
+    use tokio::task::unconstrained;
 
     use super::*;
 
@@ -152,6 +284,56 @@ mod tests {
         let _first = writes.acquire(100, &metrics).await.unwrap();
         let error = writes.acquire(100, &metrics).await.unwrap_err();
         assert_eq!(error.to_string(), "1 writes are already in progress; try again in a moment");
+    }
+
+    /// Starts writes of `bytes` until one is rejected. Returns those that were proposed, and the queued ones.
+    fn saturate<'a>(
+        writes: &'a WriteAdmission,
+        share: &'a Share,
+        bytes: usize,
+        metrics: &'a Metrics,
+    ) -> (Vec<WritePermit<'a>>, Vec<BoxFuture<'a, Result<WritePermit<'a>, Busy>>>) {
+        let mut proposed = Vec::new();
+        let mut queued = Vec::new();
+        loop {
+            let mut write = unconstrained(writes.acquire_for(share, bytes, metrics)).boxed();
+            match write.as_mut().now_or_never() {
+                Some(Ok(permit)) => proposed.push(permit),
+                Some(Err(_busy)) => return (proposed, queued),
+                None => queued.push(write),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn saturating_namespace_neither_delays_nor_blocks_another() {
+        for (bulk_bytes, proposed_max) in [(8 << 20, 2), (64 << 10, 32), (300, 1_024)] {
+            let writes = writes(4_096, 3_600_000, 64 << 20);
+            let metrics = Metrics::default();
+            let bulk = writes.share(NamespaceId(1));
+            let leases = writes.share(NamespaceId(2));
+            let (proposed, _queued) = saturate(&writes, &bulk, bulk_bytes, &metrics);
+
+            let small_write = || writes.acquire_for(&leases, 300, &metrics).now_or_never()?.ok();
+            let small_writes: Option<Vec<_>> = (0..100).map(|_| small_write()).collect();
+
+            assert_eq!(proposed.len(), proposed_max, "bulk writes ahead in the log");
+            assert!(small_writes.is_some(), "beside writes of {bulk_bytes} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn write_beyond_window_is_proposed_when_one_completes() {
+        let writes = writes(4_096, 1, 64 << 20);
+        let metrics = Metrics::default();
+        let bulk = writes.share(NamespaceId(1));
+        let (mut proposed, mut queued) = saturate(&writes, &bulk, 1 << 20, &metrics);
+        assert_eq!(proposed.len() + queued.len(), 64, "a busy namespace gets none of the reserve");
+
+        proposed.pop();
+
+        let _next = queued.remove(0).await.unwrap();
+        assert!(queued[0].as_mut().now_or_never().is_none());
     }
 
     #[tokio::test]

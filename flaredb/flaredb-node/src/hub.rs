@@ -2,21 +2,27 @@
 //!
 //! The engine calls the hub on the apply thread after each apply, so the hub only wakes tasks. It queues no
 //! events. Each watcher reads the engine's history at its own pace, so it can neither lose an event nor block
-//! other tasks.
+//! other tasks. A watcher of a prefix uses [`flaredb_engine::Region::subscribe`] for changes, and the hub only
+//! for freshness.
 
 use std::{
     collections::BTreeMap,
-    sync::{PoisonError, RwLock},
+    sync::{Mutex, PoisonError, RwLock},
+    time::Duration,
 };
 
 use flaredb_engine::NamespaceId;
 use tokio::{sync::watch, time::Instant};
+
+/// Watchers are woken for a confirmation at most this often. Every new watch and many reads cause one.
+const CONTACT_SIGNAL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The subscriptions of one region.
 #[derive(Debug, Default)]
 pub struct Hub {
     namespaces: RwLock<BTreeMap<NamespaceId, watch::Sender<()>>>,
     contact: watch::Sender<Option<Instant>>,
+    contact_signalled_at: Mutex<Option<Instant>>,
 }
 
 /// The receivers held by one watcher.
@@ -43,6 +49,11 @@ impl Hub {
         Subscription { changes, contact: self.contact.subscribe() }
     }
 
+    /// Subscribes to confirmations only. See [`Subscription::contact`].
+    pub fn contact(&self) -> watch::Receiver<Option<Instant>> {
+        self.contact.subscribe()
+    }
+
     /// Wakes the subscribers of the `changed` namespaces.
     pub fn wake(&self, changed: &[NamespaceId]) {
         let namespaces = self.namespaces.read().unwrap_or_else(PoisonError::into_inner);
@@ -53,8 +64,16 @@ impl Hub {
 
     /// Records that this replica has applied a read index that it requested at `requested_at`.
     pub fn confirm(&self, requested_at: Instant) {
-        // Confirmations can arrive out of order, so keep the latest.
-        self.contact.send_modify(|latest| *latest = (*latest).max(Some(requested_at)));
+        self.contact.send_if_modified(|latest| {
+            // Confirmations can arrive out of order, so keep the latest.
+            *latest = (*latest).max(Some(requested_at));
+            let mut signalled_at = self.contact_signalled_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_due = signalled_at.is_none_or(|time| time.elapsed() >= CONTACT_SIGNAL_INTERVAL);
+            if is_due {
+                *signalled_at = Some(Instant::now());
+            }
+            is_due
+        });
     }
 
     /// Returns the latest instant such that this replica holds all writes acknowledged before it. Returns
@@ -85,6 +104,23 @@ mod tests {
         hub.wake(&[one]);
         subscription_one.changes.changed().await.unwrap();
         assert!(!subscription_two.changes.has_changed().unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn frequent_confirmations_are_recorded_but_signalled_once() {
+        let hub = Hub::new();
+        let mut contact = hub.contact();
+        hub.confirm(Instant::now());
+        contact.changed().await.unwrap();
+
+        tokio::time::advance(CONTACT_SIGNAL_INTERVAL / 2).await;
+        hub.confirm(Instant::now());
+        assert!(!contact.has_changed().unwrap());
+        assert_eq!(hub.confirmed(), Some(Instant::now()));
+
+        tokio::time::advance(CONTACT_SIGNAL_INTERVAL / 2).await;
+        hub.confirm(Instant::now());
+        assert!(contact.has_changed().unwrap());
     }
 
     #[test]

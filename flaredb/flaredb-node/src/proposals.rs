@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flaredb_engine::NamespaceId;
 use flaredb_raft::{Group, ProposeError};
 
 use crate::{
-    admission::{Busy, WriteAdmission, WritePermit},
+    admission::{Busy, Share, WriteAdmission, WritePermit},
     metrics::{GaugeGuard, Metrics},
     quarantine::Quarantine,
     space::{FreeSpace, SpaceError},
@@ -55,7 +56,7 @@ impl Proposals {
         bytes: usize,
         encode: impl FnOnce() -> Bytes,
     ) -> Result<Bytes, NotProposed> {
-        let _in_flight = self.admit(frees_space, bytes).await?;
+        let _in_flight = self.admit(None, frees_space, bytes).await?;
         Ok(self.group.propose(encode()).await?)
     }
 
@@ -66,20 +67,50 @@ impl Proposals {
         bytes: usize,
         encode: impl FnOnce() -> Bytes,
     ) -> Result<Bytes, NotProposed> {
-        let _in_flight = self.admit(frees_space, bytes).await?;
+        let _in_flight = self.admit(None, frees_space, bytes).await?;
         Ok(self.group.propose_anywhere(encode()).await?)
     }
 
-    async fn admit(
+    /// Like [`Proposals::propose`], within the fair share of `namespace`.
+    pub async fn propose_for(
         &self,
+        namespace: NamespaceId,
         frees_space: bool,
         bytes: usize,
-    ) -> Result<(WritePermit<'_>, GaugeGuard), NotProposed> {
+        encode: impl FnOnce() -> Bytes,
+    ) -> Result<Bytes, NotProposed> {
+        let share = self.writes.share(namespace);
+        let _in_flight = self.admit(Some(&share), frees_space, bytes).await?;
+        Ok(self.group.propose(encode()).await?)
+    }
+
+    /// Like [`Proposals::propose_anywhere`], within the fair share of `namespace`.
+    pub async fn propose_anywhere_for(
+        &self,
+        namespace: NamespaceId,
+        frees_space: bool,
+        bytes: usize,
+        encode: impl FnOnce() -> Bytes,
+    ) -> Result<Bytes, NotProposed> {
+        let share = self.writes.share(namespace);
+        let _in_flight = self.admit(Some(&share), frees_space, bytes).await?;
+        Ok(self.group.propose_anywhere(encode()).await?)
+    }
+
+    async fn admit<'a>(
+        &'a self,
+        share: Option<&'a Share>,
+        frees_space: bool,
+        bytes: usize,
+    ) -> Result<(WritePermit<'a>, GaugeGuard), NotProposed> {
         if self.quarantine.is_active() {
             return Err(NotProposed::Quarantined);
         }
         self.free_space.admit(frees_space).inspect_err(|_full| self.metrics.refused_for_space())?;
-        let permit = self.writes.acquire(bytes, &self.metrics).await;
+        let permit = match share {
+            Some(share) => self.writes.acquire_for(share, bytes, &self.metrics).await,
+            None => self.writes.acquire(bytes, &self.metrics).await,
+        };
         let permit = permit.inspect_err(|_busy| self.metrics.refused_as_busy())?;
         Ok((permit, self.metrics.proposal()))
     }

@@ -7,6 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use flaredb_engine::{NamespaceId, NamespaceInfo, Region};
@@ -26,6 +27,10 @@ const HEADROOM_BYTES_MAX: u64 = 512 << 20;
 const BOOKKEEPING_BYTES: usize = 2 << 10;
 /// Bytes that an update of an existing record may add to a namespace whose growth is blocked.
 const UPDATE_BYTES: usize = 256;
+/// With this much spare space, no namespace is near its headroom.
+const AMPLE_BYTES: u64 = 4 * HEADROOM_BYTES_MAX;
+/// How long writes rely on a finding of ample space, instead of each querying the file system.
+const AMPLE_TTL: Duration = Duration::from_millis(100);
 
 /// Limits the disk space that namespaces may use on a node.
 #[derive(Debug)]
@@ -39,6 +44,8 @@ pub(crate) struct Budget {
     /// The size at which each namespace's growth was blocked. A namespace may grow back to that size, because
     /// deleted records free their space only when later writes trigger a RocksDB compaction.
     blocked_at_bytes: Mutex<HashMap<u32, u64>>,
+    /// When the disk last had [`AMPLE_BYTES`] to spare.
+    ample_at: Mutex<Option<Instant>>,
 }
 
 impl Budget {
@@ -49,6 +56,7 @@ impl Budget {
             namespace_bytes_max,
             peers_free_bytes: AtomicU64::new(0),
             blocked_at_bytes: Mutex::default(),
+            ample_at: Mutex::default(),
         }
     }
 
@@ -100,7 +108,13 @@ impl Budget {
             });
         }
         let headroom = headroom(*bytes);
-        let spare = if headroom == 0 { 0 } else { self.spare_bytes() };
+        if headroom == 0 || self.ample_at.lock().is_some_and(|time| time.elapsed() < AMPLE_TTL) {
+            return Ok(());
+        }
+        let spare = self.spare_bytes();
+        if spare >= AMPLE_BYTES {
+            *self.ample_at.lock() = Some(Instant::now());
+        }
         if spare >= headroom {
             return Ok(());
         }

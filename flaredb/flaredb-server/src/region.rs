@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
-use flaredb_engine::{Applied, EngineError, Entry, NamespaceInfo, REUSED_IDEMPOTENCY_ID};
+use flaredb_engine::{Applied, EngineError, Entry, NamespaceId, NamespaceInfo, REUSED_IDEMPOTENCY_ID};
 use flaredb_node::{Commands, Host, Hosted, NotProposed, SpaceError};
 use flaredb_proto::{
     DEFAULT_NAMESPACE,
@@ -142,7 +142,8 @@ impl Region {
 
     /// Like [`Region::propose`], by the given route.
     pub(crate) async fn propose_via(&self, route: Route, command: Command) -> Result<Outcome, RequestError> {
-        self.submit(route, reclaims_space(&command), command).await
+        // Commands of the node and the operator have a share of their own, so that bulk writes cannot block them.
+        self.submit(route, PLACEHOLDER, reclaims_space(&command), command).await
     }
 
     async fn propose_in(
@@ -156,12 +157,13 @@ impl Region {
         if admission.is_err() && route == Route::Local {
             self.check_leader()?;
         }
-        self.submit(route, admission?, command).await
+        self.submit(route, namespace.id, admission?, command).await
     }
 
     async fn submit(
         &self,
         route: Route,
+        share: NamespaceId,
         frees_space: bool,
         command: Command,
     ) -> Result<Outcome, RequestError> {
@@ -169,8 +171,10 @@ impl Region {
         let bytes = request.encoded_len();
         let encode = || request.encode_to_vec().into();
         let response = match route {
-            Route::Local => self.proposals.propose(frees_space, bytes, encode).await?,
-            Route::Forward => Box::pin(self.proposals.propose_anywhere(frees_space, bytes, encode)).await?,
+            Route::Local => self.proposals.propose_for(share, frees_space, bytes, encode).await?,
+            Route::Forward => {
+                Box::pin(self.proposals.propose_anywhere_for(share, frees_space, bytes, encode)).await?
+            }
         };
         let response =
             FlareResponse::decode(response).map_err(|error| RequestError::Storage(Box::new(error)))?;

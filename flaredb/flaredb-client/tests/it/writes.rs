@@ -124,6 +124,37 @@ async fn batch_without_id_is_retried_after_clean_stream_close() {
 }
 
 #[tokio::test]
+async fn swaps_use_an_open_stream() {
+    let node = Node::start([]).await;
+    let conflicts = vec![Conflict { key: "k".into(), expected: 3, actual: 6, actual_value: "x".into() }];
+    let conflict =
+        CommitOutcome { outcome: Some(Outcome::Answer(CommitResponse { conflicts, ..Default::default() })) };
+    let outcomes = vec![outcome(5), outcome(6), conflict, outcome(7)];
+    let (client, _hung_commit) = client_with_open_stream(&node, outcomes, None).await;
+
+    assert_eq!(client.cas_put("n", "k", "x", 3).await.unwrap(), Swap::Done(6));
+    assert_eq!(
+        client.cas_put("n", "k", "y", 3).await.unwrap(),
+        Swap::Conflict { version: 6, value: "x".into() }
+    );
+    assert_eq!(client.cas_delete("n", "k", 6).await.unwrap(), Swap::Done(7));
+}
+
+#[tokio::test]
+async fn sequential_writer_gets_a_stream() {
+    let node = Node::start([Step::CommitEach(vec![outcome(5)], None)]).await;
+    let client = client(&[&node]);
+    for _ in 0..10_000 {
+        node.add_steps([commit_success(3)]);
+        if client.commit(batch(bytes::Bytes::new())).await.unwrap() == 5 {
+            assert!(unary_commit_count(&node) > 32);
+            return;
+        }
+    }
+    panic!("no batch used the stream");
+}
+
+#[tokio::test]
 async fn commits_fall_back_to_unary_without_stream() {
     let node = Node::start([]).await;
     let (client, _hung_commit) = client_with_hung_commit(&node).await;

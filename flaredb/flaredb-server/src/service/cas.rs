@@ -98,7 +98,7 @@ impl KvCas for Api {
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let caller = principal(&request)?.clone();
         let client = self.clients.classify_commit(&request);
-        let audit = self.audit_commit(&request);
+        let audit = self.audit_commit(&request, request.get_ref());
         let mut request = request.into_inner();
         let region = audit.check(self.authorize_commit(&caller, &mut request))?;
         let route = client.route(region).await?;
@@ -115,7 +115,7 @@ impl KvCas for Api {
         let region = self.regions.first()?;
         region.check_leader().inspect_err(|_| self.clients.record_redirected_stream(&request))?;
         let client = ClientKind::from_request(&request);
-        Ok(Response::new(self.open_commits(caller, client, request.into_inner())))
+        Ok(Response::new(self.open_commits(caller, client, request)))
     }
 
     async fn watch(&self, mut request: Request<WatchRequest>) -> Result<Response<Watch>, Status> {

@@ -15,7 +15,7 @@ use flaredb_proto::v1::{
 use futures::{Stream, StreamExt as _};
 use photon_runtime::Principal;
 use prost::Message as _;
-use tonic::{Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{Api, clients::ClientKind};
 use crate::region::Route;
@@ -26,34 +26,42 @@ const IN_FLIGHT_MAX: usize = 64;
 /// The response stream of `CommitEach`.
 pub(crate) type Commits = Pin<Box<dyn Stream<Item = Result<CommitOutcome, Status>> + Send>>;
 
+/// The parts of a `CommitEach` call that its batches share.
+struct StreamCall {
+    api: Api,
+    caller: Principal,
+    client: ClientKind,
+    head: Request<()>,
+}
+
 impl Api {
     /// Commits incoming batches until the client closes the stream or this node shuts down.
     pub(super) fn open_commits(
         &self,
         caller: Principal,
         client: ClientKind,
-        requests: Streaming<CommitRequest>,
+        request: Request<Streaming<CommitRequest>>,
     ) -> Commits {
-        let api = self.clone();
-        let caller = Arc::new(caller);
+        let (metadata, extensions, requests) = request.into_parts();
+        let head = Request::from_parts(metadata, extensions, ());
+        let call = Arc::new(StreamCall { api: self.clone(), caller, client, head });
         let shutdown = self.stop.clone().cancelled_owned();
         let commit = move |request: Result<CommitRequest, Status>| {
-            let api = api.clone();
-            let caller = Arc::clone(&caller);
-            async move { Ok(outcome(api.commit_streamed(&caller, client, request?).await)) }
+            let call = Arc::clone(&call);
+            async move { Ok(outcome(call.commit(request?).await)) }
         };
         Box::pin(requests.take_until(shutdown).map(commit).buffered(IN_FLIGHT_MAX))
     }
+}
 
+impl StreamCall {
     /// A stream's batches are never forwarded: its client must learn that the leader has changed.
-    async fn commit_streamed(
-        &self,
-        caller: &Principal,
-        client: ClientKind,
-        mut request: CommitRequest,
-    ) -> Result<CommitResponse, Status> {
-        let region = self.authorize_commit(caller, &mut request)?;
-        self.commit_one(region, client, Route::Local, request).await
+    async fn commit(&self, mut request: CommitRequest) -> Result<CommitResponse, Status> {
+        let audit = self.api.audit_commit(&self.head, &request);
+        let region = audit.check(self.api.authorize_commit(&self.caller, &mut request))?;
+        audit.announce();
+        let result = self.api.commit_one(region, self.client, Route::Local, request).await;
+        audit.finish(result, |response| response.success).await.map(Response::into_inner)
     }
 }
 

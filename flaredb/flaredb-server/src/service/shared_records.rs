@@ -29,12 +29,13 @@ struct Change<'a> {
 }
 
 impl Api {
-    pub(super) fn audit_commit(&self, request: &Request<CommitRequest>) -> AuditedWrite {
-        let writes = request.get_ref().writes.iter().map(|write| match &write.op {
+    /// `call` is the RPC that carries the batch.
+    pub(super) fn audit_commit<T>(&self, call: &Request<T>, batch: &CommitRequest) -> AuditedWrite {
+        let writes = batch.writes.iter().map(|write| match &write.op {
             Some(Op::Put(value)) => (&write.key[..], Some(&value[..])),
             _ => (&write.key[..], None),
         });
-        self.audit_writes(request, &request.get_ref().namespace, writes)
+        self.audit_writes(call, &batch.namespace, writes)
     }
 
     pub(super) fn audit_writes<'a, T>(

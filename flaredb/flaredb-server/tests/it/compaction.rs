@@ -44,6 +44,35 @@ async fn compacted_revisions_are_too_old_and_records_remain() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_watch_reports_progress_and_survives_compaction() {
+    let cloud = Cloud::new();
+    let node = start_with_frequent_compaction(&cloud, |config| {
+        config.storage.history_revisions_max = 5;
+        config.storage.history_age_min_ms = 0;
+    })
+    .await;
+    let client = cloud.client([&node]);
+    create_namespace(&client, "notes", NamespaceMode::Strong).await;
+    let mut watch = client.watch("notes", "/quiet/", 1).await.unwrap();
+    assert_eq!(watch.try_next().await.unwrap().unwrap().revision, 0);
+    // Enough swaps for the client to move them to a stream.
+    for version in 0..100 {
+        assert_eq!(client.cas_put("notes", "/busy", "v", version).await.unwrap(), Swap::Done(version + 1));
+    }
+    wait_for("history is compacted", async || {
+        (client.namespaces().describe("notes").await.unwrap().oldest_revision == 96).then_some(())
+    })
+    .await;
+    while watch.try_next().await.unwrap().unwrap().revision < 100 {}
+
+    client.create("notes", "/quiet/1", "v").await.unwrap();
+
+    let mut changes = watch.try_filter(|response| std::future::ready(!response.events.is_empty()));
+    assert_eq!(changes.try_next().await.unwrap().unwrap().revision, 101);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_is_bounded_by_bytes_and_idempotency_ids_outlive_it() {
     let cloud = Cloud::new();
     let node =
