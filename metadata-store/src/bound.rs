@@ -106,6 +106,10 @@ impl<S: NamespaceOwner, B: ClusterBackend> MetadataStore for BoundStore<S, B> {
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         self.store.watch(prefix, from).await
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        self.store.size_bytes().await
+    }
 }
 
 #[cfg(test)]

@@ -174,4 +174,8 @@ impl MetadataStore for EmbeddedStore {
         check::prefix(&self.0.namespace, prefix)?;
         watch::open(Arc::clone(&self.0), prefix.to_owned(), from).await
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.0.region.namespace(self.0.namespace.name).map(|info| info.bytes))
+    }
 }

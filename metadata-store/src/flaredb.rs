@@ -259,6 +259,11 @@ impl MetadataStore for FlareDbStore {
         let revisions = revisions.map(|next| next.map_err(read_error).and_then(revision));
         Ok(wire::watch(revisions))
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        let info = self.client.namespaces().describe(self.namespace.name).await.map_err(read_error)?;
+        Ok(Some(info.bytes))
+    }
 }
 
 #[cfg(test)]

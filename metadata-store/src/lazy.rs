@@ -93,6 +93,10 @@ impl MetadataStore for LazyStore {
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError> {
         self.backend()?.watch(prefix, from).await
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        self.backend()?.size_bytes().await
+    }
 }
 
 impl fmt::Debug for LazyStore {

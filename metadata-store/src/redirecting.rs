@@ -282,6 +282,10 @@ impl MetadataStore for RedirectingStore {
         let state = RedirectingWatch { store: self.clone(), prefix: prefix.to_owned(), next: from, watch };
         Ok(stream::unfold(Some(state), step).boxed())
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        self.with_redirects(|cluster| async move { cluster.store.size_bytes().await }).await
+    }
 }
 
 /// A watch that resumes on the new cluster after a migration.

@@ -43,6 +43,14 @@ pub trait MetadataStore: Send + Sync {
     /// next revision. The latter means that the store was restored from a backup.
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError>;
 
+    /// Returns the total size of the service's keys and values, or `None` if the backend does not track it.
+    ///
+    /// # Errors
+    /// A backend error.
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        Ok(None)
+    }
+
     /// Returns one page of the records under `prefix` (which must end with `/`), with full values.
     ///
     /// # Errors

@@ -1,14 +1,15 @@
-//! Watches of the embedded store. They read from the engine's history, and the writer wakes them.
+//! Watches of the embedded store. They read from the engine's history when a write under their prefix wakes
+//! them.
 //!
 //! A watch buffers at most one bounded batch. A slow watch catches up from history, and fails if the
 //! revisions it needs have been compacted.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use flaredb_engine::{EventBatch, EventLimits, EventRecord, RevisionEvents, ScanRange};
+use flaredb_engine::{EventBatch, EventLimits, EventRecord, PrefixSubscription, RevisionEvents, ScanRange};
 use futures::{StreamExt as _, stream};
 use tokio::{
-    sync::watch::Receiver,
+    sync::{Notify, watch::Receiver},
     time::{Instant, timeout_at},
 };
 
@@ -27,6 +28,8 @@ struct WatchState {
     /// The first revision that was not read.
     next: u64,
     newest: Receiver<Version>,
+    subscription: PrefixSubscription,
+    changed: Arc<Notify>,
     batch: VecDeque<RevisionEvents>,
     /// When to send the next progress notification, once the watch has caught up.
     progress_at: Instant,
@@ -38,8 +41,12 @@ pub(super) async fn open(store: Arc<Inner>, prefix: String, from: Version) -> Re
     let newest = store.writer.newest();
     let next = if from == Version(0) { newest.borrow().next().0 } else { from.0 };
     let is_published = next <= newest.borrow().next().0;
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    let subscription = store.region.subscribe(store.id, prefix.as_bytes(), move || notifier.notify_one());
+    let batch = VecDeque::new();
     let mut state =
-        WatchState { store, prefix, next, newest, batch: VecDeque::new(), progress_at: Instant::now() };
+        WatchState { store, prefix, next, newest, subscription, changed, batch, progress_at: Instant::now() };
     if !is_published {
         check::watch_start(from, state.engine_revision().await?)?;
     }
@@ -54,15 +61,16 @@ impl WatchState {
                 self.progress_at = Instant::now() + PROGRESS_INTERVAL;
                 return Ok(Some((convert_revision(revision)?, self)));
             }
-            let newest = *self.newest.borrow_and_update();
-            if self.next <= newest.0 {
+            if self.subscription.advance(&mut self.next) {
                 self.read().await?;
             } else if self.progress_at <= Instant::now() {
                 self.progress_at = Instant::now() + PROGRESS_INTERVAL;
-                let version = newest.min(Version(self.next.saturating_sub(1)));
+                // The channel closes if the writer thread has died.
+                self.newest.has_changed().map_err(StoreError::unavailable)?;
+                let version = Version(self.next.saturating_sub(1));
                 return Ok(Some((Revision { version, events: Vec::new() }, self)));
-            } else if let Ok(changed) = timeout_at(self.progress_at, self.newest.changed()).await {
-                changed.map_err(StoreError::unavailable)?;
+            } else {
+                let _elapsed = timeout_at(self.progress_at, self.changed.notified()).await;
             }
         }
     }
@@ -82,7 +90,7 @@ impl WatchState {
         let read = move || store.region.events(store.id, prefix.as_bytes(), from, LIMITS);
         let EventBatch { revisions, next } = self.store.reads.run(read).await?;
         self.batch.extend(revisions);
-        self.next = next;
+        self.next = self.next.max(next);
         Ok(())
     }
 }

@@ -203,4 +203,9 @@ impl MetadataStore for ServedStore {
             if generation.load(Ordering::SeqCst) == initial { revision } else { Err(fenced_error()) }
         })))
     }
+
+    async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
+        let _guard = self.shared.admit().await?;
+        self.shared.store.size_bytes().await
+    }
 }

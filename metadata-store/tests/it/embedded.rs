@@ -41,6 +41,33 @@ async fn reopened_store_keeps_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn idle_watch_survives_compaction_of_unrelated_revisions() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
+    let mut watch = store.watch("/suite/quiet/", Version(0)).await.unwrap();
+    assert!(watch.next().await.unwrap().unwrap().events.is_empty());
+    store.create("/suite/busy/1", Bytes::new()).await.unwrap();
+    let unrelated = store.create("/suite/busy/2", Bytes::new()).await.unwrap();
+    store.compact(unrelated).await.unwrap();
+
+    let version = store.create("/suite/quiet/1", Bytes::new()).await.unwrap();
+
+    let revision = watch.next().await.unwrap().unwrap();
+    assert_eq!((revision.version, revision.events.len()), (version, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn size_counts_keys_and_values() {
+    let dir = TempDir::new().unwrap();
+    let config = MetadataConfig { data_dir: Some(dir.path().to_owned()), ..MetadataConfig::default() };
+    let store = open(&config, NAMESPACE, Credentials::default()).await.unwrap();
+
+    store.create("/suite/x", Bytes::from_static(b"{}")).await.unwrap();
+
+    assert_eq!(store.size_bytes().await.unwrap(), Some(10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn locked_or_foreign_directory_is_rejected() {
     let dir = TempDir::new().unwrap();
     let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
