@@ -10,7 +10,7 @@ use anyhow::Result;
 
 use super::{
     Measurement, Options, Row,
-    etcd::EtcdConnector,
+    etcd::{EtcdConnector, peer_name},
     load, watchers,
     workload::{Operation, Round, usage},
 };
@@ -80,7 +80,7 @@ impl Comparison {
             peer_samples.push(self.run_round(&self.etcd, operation, clients, number).await?);
             our_samples.push(self.run_round(&self.chainfire, operation, clients, number).await?);
         }
-        Ok(Row::from_rounds(name, "etcd", clients, &our_samples, &peer_samples))
+        Ok(Row::from_rounds(name, &peer_name()?, clients, &our_samples, &peer_samples))
     }
 
     async fn run_round(

@@ -1,6 +1,6 @@
 //! Load clients for the etcd v3 API, used against both etcd and ChainFire.
 
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use super::{
         BATCH, CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key,
     },
 };
-use crate::etcd::Etcd;
+use crate::{etcd::Etcd, process::install_hint};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of concurrent batch writes while the keys are preloaded.
@@ -37,6 +37,15 @@ pub(super) struct EtcdConnector {
     pub(super) credentials: ClientTls,
     /// The nodes to use when there are several clients.
     pub(super) endpoints: EndpointSelection,
+}
+
+/// Returns the name and version of the `etcd` in `PATH`, for the result rows.
+pub(super) fn peer_name() -> Result<String> {
+    let output = Command::new("etcd").arg("--version").output();
+    let output = output.with_context(|| format!("cannot run etcd{}", install_hint("etcd")))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+    Ok(format!("etcd {}", version.context("etcd --version printed no version")?))
 }
 
 /// Returns the first key of each batch needed to write the whole key space.

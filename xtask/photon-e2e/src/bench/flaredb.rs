@@ -6,6 +6,8 @@
 //! process, share at most 16 connections and know every node. `flaredb-client` sends requests to the leader,
 //! while etcd clients are spread over all nodes, as etcd's own client does. Every get reads an existing
 //! record.
+//!
+//! One row has no peer: it compares FlareDB's puts beside many unrelated watches with its puts beside none.
 
 use std::path::{Path, PathBuf};
 
@@ -14,6 +16,7 @@ use bytes::Bytes;
 use flaredb_client::{RdbClient, Swap};
 use flaredb_proto::v1::{CommitRequest, Write, write::Op as WriteOp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::task::JoinSet;
 
 use super::{
     Measurement, Options, Row,
@@ -41,6 +44,9 @@ const OPERATIONS: [(Operation, &str); 5] = [
     (Operation::Batch, "batch of 32 puts"),
 ];
 
+const UNRELATED_WATCHES: usize = 1_000;
+const PUT_BESIDE_WATCHES: &str = "put beside 1,000 unrelated watches";
+
 struct Comparison {
     flaredb: Cloud,
     etcd: Etcd,
@@ -60,12 +66,16 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let selected = OPERATIONS.iter().filter(|(_, name)| name.contains(&options.filter));
     let selected: Vec<_> =
         selected.flat_map(|row| options.clients.iter().map(move |clients| (row, *clients))).collect();
-    if selected.is_empty() {
+    let measures_watches = PUT_BESIDE_WATCHES.contains(&options.filter);
+    if selected.is_empty() && !measures_watches {
         return Ok(rows);
     }
     let comparison = Comparison::start(dir.path(), options).await?;
     for ((operation, name), clients) in selected {
         rows.push(comparison.measure_row(*operation, name, clients, options.rounds).await?);
+    }
+    for clients in options.clients.iter().filter(|_| measures_watches) {
+        rows.push(comparison.measure_watches_row(*clients, options.rounds).await?);
     }
     Ok(rows)
 }
@@ -93,7 +103,44 @@ impl Comparison {
             peer_samples.push(self.run_etcd_round(round).await?);
             our_samples.push(self.run_flaredb_round(round).await?);
         }
-        Ok(Row::from_rounds(name, "etcd", clients, &our_samples, &peer_samples))
+        Ok(Row::from_rounds(name, &etcd::peer_name()?, clients, &our_samples, &peer_samples))
+    }
+
+    async fn measure_watches_row(&self, clients: u32, rounds: u32) -> Result<Row> {
+        let mut with_watches = Vec::new();
+        let mut without_watches = Vec::new();
+        for number in 0..rounds {
+            tracing::info!(op = PUT_BESIDE_WATCHES, clients, round = number, "measuring");
+            let round = Round { operation: Operation::Put, clients, number };
+            without_watches.push(self.run_flaredb_round(round).await?);
+            let mut watches = self.open_unrelated_watches().await?;
+            with_watches.push(self.run_flaredb_round(round).await?);
+            if let Some(result) = watches.try_join_next() {
+                result??;
+                bail!("a watch ended during the round");
+            }
+            watches.shutdown().await;
+        }
+        Ok(Row::from_rounds(PUT_BESIDE_WATCHES, "no watches", clients, &with_watches, &without_watches))
+    }
+
+    /// Opens watches on prefixes that the workload never writes. Each task reads one's progress notifications.
+    async fn open_unrelated_watches(&self) -> Result<JoinSet<Result<()>>> {
+        let mut connections = Vec::new();
+        for _ in 0..CONNECTIONS {
+            connections.push(self.flaredb.rdb().await?);
+        }
+        let mut tasks = JoinSet::new();
+        for (number, client) in connections.iter().cycle().take(UNRELATED_WATCHES).enumerate() {
+            let mut watch = client.watch(NAMESPACE, format!("/watched/{number}/"), 0).await?;
+            tasks.spawn(async move {
+                while let Some(response) = watch.try_next().await? {
+                    ensure!(response.events.is_empty(), "an unrelated watch received an event");
+                }
+                Ok(())
+            });
+        }
+        Ok(tasks)
     }
 
     /// Writes every key of the workload to both clusters.

@@ -13,7 +13,7 @@ use flaredb_proto::v1::{CommitRequest, kv_cas_client::KvCasClient};
 
 use super::{
     Measurement, Row,
-    etcd::EtcdLoadClient,
+    etcd::{EtcdLoadClient, peer_name},
     flaredb::{NAMESPACE, put},
     workload::VALUE_BYTES,
 };
@@ -42,7 +42,7 @@ pub(super) async fn measure(dir: &Path, rounds: u32) -> Result<Row> {
         peer_samples.push(measure_etcd(&cloud, &dir).await?);
         our_samples.push(measure_flaredb(&mut cloud).await?);
     }
-    Ok(Row::from_rounds(NAME, "etcd", 1, &our_samples, &peer_samples))
+    Ok(Row::from_rounds(NAME, &peer_name()?, 1, &our_samples, &peer_samples))
 }
 
 async fn measure_etcd(cloud: &Cloud, dir: &Path) -> Result<Measurement> {
