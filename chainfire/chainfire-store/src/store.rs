@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{AlarmMember, AlarmType};
-use flaredb_engine::{Applied, Engine, EngineError, Entry, NamespaceInfo, Region, RegionId};
+use flaredb_engine::{
+    Applied, Engine, EngineError, Entry, NamespaceInfo, PrefixSubscription, Region, RegionId,
+};
 use prost::Message as _;
 
 use crate::{
@@ -111,6 +113,16 @@ impl Store {
     /// block.
     pub fn set_listener(&self, listener: Box<dyn Fn() + Send + Sync>) {
         self.region().set_listener(Box::new(move |_| listener()));
+    }
+
+    /// Subscribes to the keys under `prefix`, as [`Region::subscribe`] does. Returns `None` until the first
+    /// command has been applied.
+    pub fn subscribe(
+        &self,
+        prefix: &[u8],
+        wake: impl Fn() + Send + Sync + 'static,
+    ) -> Option<PrefixSubscription> {
+        Some(self.region().subscribe(self.namespace()?.id, prefix, wake))
     }
 
     /// The revision of the last change, or 1 for an empty store.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,7 +16,7 @@ use chainfire_proto::{
 use chainfire_store::{StoreError, refusal, refusal::Refusal};
 use flaredb_node::GaugeGuard;
 use tokio::{
-    sync::{OwnedSemaphorePermit, watch},
+    sync::{Notify, OwnedSemaphorePermit, watch},
     time::{Instant, Interval, MissedTickBehavior, interval_at},
 };
 use tonic::{Code, Status, Streaming};
@@ -49,7 +50,11 @@ pub(super) struct Session {
     requests: Option<Streaming<WatchRequest>>,
     watches: BTreeMap<i64, OpenWatch>,
     next_id: i64,
+    /// Notified of changes in the watched ranges.
+    changed: Arc<Notify>,
+    /// Signals every change. Awaited only during a progress request, or while the store is empty.
     changes: watch::Receiver<()>,
+    are_all_subscribed: bool,
     leader: LeaderRequirement,
     ready: VecDeque<WatchResponse>,
     /// The revision that all watches must reach before a progress request is answered.
@@ -77,7 +82,9 @@ impl Session {
             requests: Some(requests),
             watches: BTreeMap::new(),
             next_id: 0,
+            changed: Arc::default(),
             changes: api.changes.subscribe(),
+            are_all_subscribed: true,
             leader,
             ready: VecDeque::new(),
             pending_progress: None,
@@ -108,9 +115,17 @@ impl Session {
         }
     }
 
+    fn skip_unrelated(&mut self) {
+        self.are_all_subscribed = true;
+        for watch in self.watches.values_mut() {
+            self.are_all_subscribed &= watch.watcher.skip_unrelated(&self.api.store, &self.changed);
+        }
+    }
+
     /// Reads the next batch for the watches that are furthest behind. Returns whether it made progress.
     async fn read(&mut self) -> Result<bool, Status> {
         let revision = self.api.store.revision();
+        self.skip_unrelated();
         let oldest_next = self.watches.values().map(|watch| watch.watcher.next()).min();
         let Some(from) = oldest_next.filter(|next| *next <= revision) else {
             self.cancel_rolled_back()?;
@@ -182,7 +197,8 @@ impl Session {
     /// Waits for the next event. With `busy`, it only polls, so that client requests are not starved by
     /// constant writes.
     async fn wait(&mut self, busy: bool) -> Result<Wake, Status> {
-        let Self { api, requests, changes, leader, progress, .. } = self;
+        let needs_all_changes = self.pending_progress.is_some() || !self.are_all_subscribed;
+        let Self { api, requests, changed, changes, leader, progress, .. } = self;
         tokio::select! {
             biased;
             () = api.node.stop.cancelled() => Err(status::refused(refusal::STOPPED)),
@@ -190,7 +206,8 @@ impl Session {
             _tick = progress.tick() => Ok(Wake::Progress),
             error = leader.leader_lost() => Err(error),
             () = std::future::ready(()), if busy => Ok(Wake::Changed),
-            _changed = changes.changed() => Ok(Wake::Changed),
+            () = changed.notified() => Ok(Wake::Changed),
+            _changed = changes.changed(), if needs_all_changes => Ok(Wake::Changed),
         }
     }
 
@@ -296,6 +313,7 @@ impl Session {
     /// Sends a progress notification to each watch that was idle for a whole interval. Under constant writes,
     /// its revision may trail the store's.
     fn report_progress(&mut self) {
+        self.skip_unrelated();
         let latest = self.api.latest_visible_revision();
         for (id, watch) in &mut self.watches {
             if watch.watcher.progress_is_due() {

@@ -10,7 +10,9 @@ use chainfire_proto::{
     mvccpb::{Event, event::EventType},
 };
 use chainfire_store::{Revision, Store, StoreError};
+use flaredb_engine::PrefixSubscription;
 use prost::Message as _;
+use tokio::sync::Notify;
 use tonic::Status;
 
 use crate::{api::Api, revision_cache::Batch};
@@ -19,6 +21,10 @@ use crate::{api::Api, revision_cache::Batch};
 #[derive(Debug)]
 pub(super) struct Watcher {
     range: KeyRange,
+    /// A prefix of every key in the range.
+    prefix: Vec<u8>,
+    /// `None` while the store is empty.
+    subscription: Option<PrefixSubscription>,
     puts: bool,
     deletions: bool,
     previous: bool,
@@ -28,6 +34,20 @@ pub(super) struct Watcher {
     next: i64,
     /// Whether events were sent since the last progress check.
     sent_events: bool,
+}
+
+/// Returns a prefix that all keys of an etcd range share.
+fn covering_prefix<'a>(key: &'a [u8], range_end: &[u8]) -> &'a [u8] {
+    match range_end {
+        [] => key,
+        [0] => &[],
+        _ => {
+            let common_len = key.iter().zip(range_end).take_while(|(start, end)| start == end).count();
+            let successor = key.get(common_len).and_then(|byte| byte.checked_add(1));
+            let is_prefix_range = successor.is_some_and(|byte| range_end[common_len..] == [byte]);
+            &key[..common_len + usize::from(is_prefix_range)]
+        }
+    }
 }
 
 /// A matching event, as its revision and its index in that revision.
@@ -40,6 +60,8 @@ impl Watcher {
         // As in etcd, an empty key means the smallest key.
         let key = if request.key.is_empty() { vec![0].into() } else { request.key.clone() };
         Self {
+            prefix: covering_prefix(&key, &request.range_end).to_vec(),
+            subscription: None,
             range: KeyRange::new(key, request.range_end.clone()),
             puts: !is_filtered(FilterType::Noput),
             deletions: !is_filtered(FilterType::Nodelete),
@@ -59,6 +81,21 @@ impl Watcher {
     /// The first undelivered revision.
     pub(super) fn next(&self) -> i64 {
         self.next
+    }
+
+    /// Skips the revisions that changed nothing in the range. From then on, `changed` is notified of the
+    /// others, unless this returns false.
+    pub(super) fn skip_unrelated(&mut self, store: &Store, changed: &Arc<Notify>) -> bool {
+        if self.subscription.is_none() {
+            let changed = Arc::clone(changed);
+            self.subscription = store.subscribe(&self.prefix, move || changed.notify_one());
+        }
+        let Some(subscription) = &self.subscription else { return false };
+        let mut next = self.next.cast_unsigned();
+        // The session compares the position with the store's revision instead.
+        let _has_news = subscription.advance(&mut next);
+        self.next = next.cast_signed();
+        true
     }
 
     /// Whether the watch requested progress notifications and has sent no events since the last call.

@@ -104,6 +104,34 @@ async fn compacted_watch_is_cancelled_with_compact_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_watches_skip_compacted_revisions_and_get_their_events() {
+    let cloud = Cloud::new();
+    let node = cloud.single().await;
+    let mut streams = Vec::new();
+    for (key, end) in [("k/5", ""), ("k/", "k0"), ("k/1", "k/9"), ("k/4z", "k/5a"), ("j", "l"), ("c", "\0")] {
+        let mut responses = open(&node, vec![RequestUnion::CreateRequest(prefix(key, end))]).await;
+        assert!(next(&mut responses).await.created);
+        streams.push(responses);
+    }
+    let first = node.put("k/5", "1").await.unwrap();
+    for responses in &mut streams {
+        assert_eq!(next(responses).await.events[0].kv.as_ref().unwrap().mod_revision, first);
+    }
+    // The ranges that share no prefix read every revision, so they could fall behind.
+    streams.truncate(4);
+    node.put("b", "1").await.unwrap();
+    let unrelated = node.put("b", "2").await.unwrap();
+    node.kv().compact(CompactionRequest { revision: unrelated, physical: true }).await.unwrap();
+
+    let second = node.put("k/5", "2").await.unwrap();
+
+    for responses in &mut streams {
+        assert_eq!(next(responses).await.events[0].kv.as_ref().unwrap().mod_revision, second);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_response_follows_pending_events() {
     let cloud = Cloud::new();
     let node = cloud.single().await;
