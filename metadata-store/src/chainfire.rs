@@ -147,11 +147,23 @@ pub(crate) async fn connect(
     timeout: Duration,
     credentials: Credentials,
 ) -> Result<Client, OpenError> {
+    Client::connect(client_config(endpoints, timeout, credentials)).await.map_err(connect_error)
+}
+
+/// Returns a client for service discovery. It connects lazily, and the whole process shares its connection.
+pub(crate) fn registry_client(
+    endpoints: Vec<String>,
+    timeout: Duration,
+    credentials: Credentials,
+) -> Result<Client, OpenError> {
+    Client::shared(client_config(endpoints, timeout, credentials)).map_err(connect_error)
+}
+
+fn client_config(endpoints: Vec<String>, timeout: Duration, credentials: Credentials) -> ClientConfig {
     let Credentials { ca_pem, identity_pem, password, .. } = credentials;
     let tls = ca_pem.and_then(|ca| Tls { ca, identity: identity_pem }.for_endpoints(&endpoints));
     let user = password.map(|(name, password)| User { name, password });
-    let config = ClientConfig { endpoints, tls, user, request_timeout: timeout, ..ClientConfig::default() };
-    Client::connect(config).await.map_err(connect_error)
+    ClientConfig { endpoints, tls, user, request_timeout: timeout, ..ClientConfig::default() }
 }
 
 /// Converts a connection error. Before a node is reached, only the configuration can be invalid.

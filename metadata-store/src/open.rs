@@ -98,7 +98,7 @@ pub async fn open(
         let cluster = ClusterStore { location, store, credentials };
         return Ok(Arc::new(RedirectingStore::new(cluster, namespace, timeout, redirect_credentials)));
     }
-    let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
+    let chainfire = chainfire::registry_client(config.registry.clone(), timeout, credentials.clone())?;
     let chainfire_records = discovery::count_records(&chainfire, namespace).await?;
     let location = Location {
         backend: Backend::Flaredb,
@@ -142,7 +142,7 @@ pub async fn open_shared(
     if config.registry.is_empty() {
         return Ok(Arc::new(open(config.endpoints.clone()).await?));
     }
-    let chainfire = chainfire::connect(config.registry.clone(), timeout, credentials.clone()).await?;
+    let chainfire = chainfire::registry_client(config.registry.clone(), timeout, credentials.clone())?;
     let endpoints = discovery::flaredb_endpoints(chainfire.clone()).await?;
     let store = open(endpoints).await?;
     Ok(Arc::new(store.with_discovery(chainfire)))
@@ -155,7 +155,7 @@ async fn open_shared_from_chainfire(
 ) -> Result<Arc<dyn MetadataStore>, OpenError> {
     let configured = own_credentials.clone().with_overrides(config)?;
     let timeout = Duration::from_millis(config.timeout_ms);
-    let chainfire = chainfire::connect(config.endpoints.clone(), timeout, configured.clone()).await?;
+    let chainfire = chainfire::registry_client(config.endpoints.clone(), timeout, configured.clone())?;
     let Some(endpoints) = discovery::known_flaredb(&chainfire).await? else {
         let problem = "ChainFire knows of no FlareDB cluster".to_owned();
         return Err(OpenError::Namespace { name: namespace.name.to_owned(), problem });

@@ -15,6 +15,7 @@
 //! Streams and calls make progress only while they are polled. Background tasks only drive the RPCs that
 //! concurrent batches and reads share, and stop when the client is dropped.
 
+mod burst;
 mod check;
 mod client;
 mod clock;
@@ -30,6 +31,7 @@ mod namespaces;
 mod outcome;
 mod pipeline;
 mod raw;
+mod read_streams;
 mod reads;
 mod scan;
 mod sessions;

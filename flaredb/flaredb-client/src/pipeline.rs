@@ -28,7 +28,7 @@ use tokio::{
 };
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
-use crate::{RdbClient, client::Node, commits, strong::cas_client};
+use crate::{RdbClient, burst::Burst, client::Node, commits, strong::cas_client};
 
 /// Maximum batches in a stream, equal to the number a node processes concurrently. Further batches use unary
 /// RPCs, which an overloaded node can reject, whereas a stream would only queue them.
@@ -36,10 +36,6 @@ const STREAM_CAPACITY: usize = 64;
 
 /// Delay before the next attempt after a stream fails to open.
 const REOPEN_DELAY: Duration = Duration::from_secs(1);
-
-/// A caller that sends this many unary writes within [`BURST_PERIOD`] gets a stream.
-const BURST_WRITES: u32 = 32;
-const BURST_PERIOD: Duration = Duration::from_secs(1);
 
 type CommitResult = Result<Response<CommitResponse>, Status>;
 
@@ -49,8 +45,7 @@ pub(crate) struct Pipeline {
     /// Batches in flight to the node, streamed or unary.
     in_flight: AtomicUsize,
     state: Arc<Mutex<StreamState>>,
-    /// The start of the current [`BURST_PERIOD`], and the unary writes since.
-    burst: Mutex<Option<(Instant, u32)>>,
+    unary_calls: Burst,
     /// The tasks of the current stream and of streams that are still closing.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -167,7 +162,7 @@ impl RdbClient {
             StreamState::Opening => {}
             StreamState::Backoff(until) if *until > Instant::now() => {}
             StreamState::Closed | StreamState::Backoff(_)
-                if !is_concurrent && !node.own.batches.is_in_burst() => {}
+                if !is_concurrent && !node.own.batches.unary_calls.count_call() => {}
             StreamState::Closed | StreamState::Backoff(_) => {
                 *state = StreamState::Opening;
                 node.own.batches.open(node.channel(), self.request((), None));
@@ -178,15 +173,6 @@ impl RdbClient {
 }
 
 impl Pipeline {
-    /// Counts a unary write. Returns true if it is one of many in quick succession.
-    fn is_in_burst(&self) -> bool {
-        let mut burst = lock(&self.burst);
-        let current = burst.filter(|(start, _)| start.elapsed() < BURST_PERIOD);
-        let (start, writes) = current.unwrap_or_else(|| (Instant::now(), 0));
-        *burst = Some((start, writes + 1));
-        writes >= BURST_WRITES
-    }
-
     fn open(&self, channel: Channel, request: Request<()>) {
         let mut tasks = lock(&self.tasks);
         while tasks.try_join_next().is_some() {}

@@ -3,7 +3,8 @@
 //! On both client and server, an RPC costs more than reading a record, so concurrent reads share a
 //! `KvCas.GetMany` call. If no other read is in flight, a read is sent immediately as a plain `Get`.
 //! Otherwise it joins its namespace's queue. A queue has one call in flight, and reads that arrive meanwhile
-//! form the next batch. There is no batching delay.
+//! form the next batch. There is no batching delay. Frequent calls of either kind use a
+//! [stream](crate::read_streams).
 //!
 //! A call is sent only after all its reads were issued, so each read sees every write acknowledged before it.
 //! Callers keep their own deadlines and retries, and get the same result as from a plain `Get`. If a shared
@@ -27,7 +28,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use photon_dial::is_local;
 use tokio::{
     sync::{mpsc, oneshot},
-    task::{AbortHandle, JoinSet},
+    task::{AbortHandle, JoinSet, yield_now},
     time::{sleep, timeout},
 };
 use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::Channel};
@@ -36,6 +37,7 @@ use crate::{
     RdbClient,
     client::Node,
     pipeline::{InFlight, lock},
+    read_streams::ReadStreams,
     strong::cas_client,
 };
 
@@ -67,6 +69,7 @@ pub(crate) struct ReadQueues {
     /// Reads in flight to the node, queued or not.
     in_flight: AtomicUsize,
     open: Mutex<OpenQueues>,
+    streams: Arc<ReadStreams>,
 }
 
 #[derive(Debug, Default)]
@@ -100,6 +103,7 @@ struct BatchReader {
     /// The caller's credentials.
     metadata: MetadataMap,
     namespace: String,
+    streams: Arc<ReadStreams>,
 }
 
 impl RdbClient {
@@ -122,11 +126,18 @@ impl RdbClient {
             }
         }
         // Boxed so that the futures of queued reads do not include this large fallback future.
-        let unbatched_get = async {
-            let rpc_request = self.request(request.clone(), rpc_timeout);
-            cas_client(node.channel()).get(rpc_request).await
-        };
-        Box::pin(unbatched_get).await
+        Box::pin(self.get_alone(node, request, rpc_timeout)).await
+    }
+
+    async fn get_alone(&self, node: &Node, request: &GetRequest, rpc_timeout: Option<Duration>) -> GetResult {
+        let batch =
+            || GetManyRequest { namespace: request.namespace.clone(), keys: vec![request.key.clone()] };
+        let connect = || (node.channel(), self.request((), None));
+        let streamed = node.own.reads.streams.read(batch, connect).await.transpose()?;
+        match streamed.and_then(|response| response.reads.into_iter().next()) {
+            Some(response) => Ok(Response::new(response)),
+            None => cas_client(node.channel()).get(self.request(request.clone(), rpc_timeout)).await,
+        }
     }
 
     /// Returns a namespace's queue, creating it if needed. `None` if batching is disabled or there are too
@@ -144,7 +155,9 @@ impl RdbClient {
         }
         let (sender, reads) = mpsc::channel(QUEUE_CAPACITY);
         let (metadata, ..) = self.request((), None).into_parts();
-        let reader = BatchReader { channel: node.channel(), metadata, namespace: namespace.to_owned() };
+        let streams = Arc::clone(&node.own.reads.streams);
+        let reader =
+            BatchReader { channel: node.channel(), metadata, namespace: namespace.to_owned(), streams };
         let task = open.tasks.spawn(run_queue(Arc::new(reader), reads));
         open.queues.push(ReadQueue { namespace: namespace.to_owned(), sender: sender.clone(), task });
         Some(sender)
@@ -172,7 +185,11 @@ async fn send_batches(reader: Arc<BatchReader>, reads: &mut mpsc::Receiver<Queue
         let is_supported = tokio::select! {
             count = reads.recv_many(&mut batch, GET_KEYS_MAX), if running.len() < CALLS_MAX => count > 0,
             Some(result) = running.next() => match result {
-                Ok(is_supported) => is_supported,
+                Ok(is_supported) => {
+                    // Let the callers that just got a response add their next reads to the batch.
+                    yield_now().await;
+                    is_supported
+                }
                 Err(call) => {
                     slow.push(call);
                     true
@@ -205,14 +222,6 @@ impl BatchReader {
     async fn read_batch(self: Arc<Self>, mut reads: Vec<QueuedRead>) -> bool {
         // Skip reads whose caller has cancelled.
         reads.retain(|read| !read.reply_tx.is_closed());
-        if reads.len() < 2 {
-            if let Some(QueuedRead { key, rpc_timeout, reply_tx }) = reads.pop() {
-                let request = GetRequest { key, namespace: self.namespace.clone() };
-                let result = cas_client(self.channel.clone()).get(self.request(request, rpc_timeout)).await;
-                drop(reply_tx.send(result));
-            }
-            return true;
-        }
         let mut remaining = reads.into_iter();
         while !remaining.as_slice().is_empty() {
             match self.get_many(remaining.as_slice()).await {
@@ -224,7 +233,7 @@ impl BatchReader {
                     }
                 }
                 Err(status) if status.code() == Code::Unimplemented => return false,
-                Err(status) if affects_all_reads(&status) => {
+                Err(status) if remaining.len() == 1 || affects_all_reads(&status) => {
                     for read in remaining {
                         drop(read.reply_tx.send(Err(status.clone())));
                     }
@@ -236,12 +245,26 @@ impl BatchReader {
         true
     }
 
-    /// Calls `GetMany`. The responses may cover only a prefix of `reads`.
+    /// Reads the keys in one call. The responses may cover only a prefix of `reads`.
     async fn get_many(&self, reads: &[QueuedRead]) -> Result<Vec<GetResponse>, Status> {
-        let keys = reads.iter().map(|read| read.key.clone()).collect();
         let rpc_timeout = reads.iter().filter_map(|read| read.rpc_timeout).max();
-        let request = GetManyRequest { namespace: self.namespace.clone(), keys };
-        let response = cas_client(self.channel.clone()).get_many(self.request(request, rpc_timeout)).await?;
+        let batch = || GetManyRequest {
+            namespace: self.namespace.clone(),
+            keys: reads.iter().map(|read| read.key.clone()).collect(),
+        };
+        let streamed = self.streams.read(batch, || (self.channel.clone(), self.request((), None)));
+        let streamed = timeout(rpc_timeout.unwrap_or(Duration::MAX), streamed).await;
+        if let Some(result) =
+            streamed.map_err(|_elapsed| Status::deadline_exceeded("no response to a read"))?
+        {
+            return result.map(|response| response.reads);
+        }
+        let mut client = cas_client(self.channel.clone());
+        if let [read] = reads {
+            let request = GetRequest { key: read.key.clone(), namespace: self.namespace.clone() };
+            return Ok(vec![client.get(self.request(request, rpc_timeout)).await?.into_inner()]);
+        }
+        let response = client.get_many(self.request(batch(), rpc_timeout)).await?;
         Ok(response.into_inner().reads)
     }
 

@@ -70,6 +70,7 @@ impl RdbClient {
             prefix: prefix.into_bytes(),
             from_revision: from,
             fragment: false,
+            sparse_progress: true,
         };
         check::from_validation(validate::watch(&request))?;
         if from == 0 {

@@ -78,6 +78,7 @@ impl<'a> RecordCursor<'a> {
         let mut since = self.oldest_revision.saturating_sub(1);
         let mut known_end = position.clone();
         let mut found = None;
+        let mut first_later_write = None;
         while found.is_none() && position[..] < *end {
             let limit = match self.gaps.and_then(|(gaps, epoch)| gaps.next(epoch, &position)) {
                 Some(gap) if gap.since > self.revision => gap.end,
@@ -97,12 +98,15 @@ impl<'a> RecordCursor<'a> {
             let mut rows = self.open(limit.clone(), 0)?;
             let has_record = rows.find(&position, usize::MAX)? == Found::Record;
             since = since.max(rows.newest_deletion);
+            first_later_write = first_later_write.or_else(|| rows.first_later_write.take());
             let row = rows.iterator.key().filter(|_| has_record);
             position = row.map_or(limit, |row| keys::versions_first(keys::record_prefix(row)));
             found = has_record.then_some(rows);
         }
-        if position > known_end {
-            new_gaps.push(Gap { start: start.to_vec(), end: position, since });
+        // An import may have stored a later version without an event, so a gap never includes one.
+        let gap_end = first_later_write.unwrap_or(position);
+        if gap_end > known_end {
+            new_gaps.push(Gap { start: start.to_vec(), end: gap_end, since });
         }
         Ok(found)
     }
@@ -118,7 +122,13 @@ impl<'a> RecordCursor<'a> {
             Some(view) => view.raw_iterator_cf_opt(family, options),
             None => self.engine.db.raw_iterator_cf_opt(family, options),
         };
-        Ok(Rows { iterator, revision: self.revision, needs_seek: true, newest_deletion: 0 })
+        Ok(Rows {
+            iterator,
+            revision: self.revision,
+            needs_seek: true,
+            newest_deletion: 0,
+            first_later_write: None,
+        })
     }
 }
 
@@ -139,6 +149,8 @@ struct Rows<'a> {
     needs_seek: bool,
     /// The highest version of the tombstones that were skipped.
     newest_deletion: u64,
+    /// The start of the first record that was seen to have a version after the revision.
+    first_later_write: Option<Vec<u8>>,
 }
 
 impl Rows<'_> {
@@ -158,7 +170,10 @@ impl Rows<'_> {
             };
             let prefix = keys::record_prefix(row);
             let target = match keys::version_of(row)? {
-                (version, _) if version > self.revision => keys::versions_from(prefix, self.revision),
+                (version, _) if version > self.revision => {
+                    self.first_later_write.get_or_insert_with(|| keys::versions_first(prefix));
+                    keys::versions_from(prefix, self.revision)
+                }
                 (_, true) => return Ok(Found::Record),
                 (version, false) => {
                     self.newest_deletion = self.newest_deletion.max(version);

@@ -211,7 +211,10 @@ fn family_options(name: &str, cache: &Cache, small_disk: bool) -> rocksdb::Optio
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(BLOCK_BYTES);
-    blocks.set_bloom_filter(BLOOM_BITS, false);
+    // History is read by range, which a filter cannot help.
+    if name != HIST {
+        blocks.set_bloom_filter(BLOOM_BITS, false);
+    }
     // Outside the cache, index and filter memory would grow with the data.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);

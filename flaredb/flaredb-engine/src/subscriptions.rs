@@ -105,8 +105,8 @@ impl PrefixSubscription {
             subscribers.by_prefix.get_mut(&self.prefix).and_then(|group| group.get_mut(&self.id));
         let Some(subscriber) = subscriber else { return true };
         subscriber.unread = subscriber.unread.filter(|(_, last)| *last >= *next);
-        let first_unread =
-            subscriber.unread.map_or(subscribers.revision.saturating_add(1), |(first, _)| first);
+        let first_unpublished = subscribers.revision.saturating_add(1);
+        let first_unread = subscriber.unread.map_or(first_unpublished, |(first, _)| first);
         *next = first_unread.max(*next);
         std::mem::take(&mut subscriber.must_read) || subscriber.unread.is_some()
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, btree_map},
     iter::Peekable,
-    ops::ControlFlow::{self, Break, Continue},
+    ops::ControlFlow::{self, Continue},
 };
 
 use bytes::Bytes;

@@ -7,8 +7,10 @@
 pub(crate) mod catch_ups;
 pub(crate) mod channels;
 pub(crate) mod client;
+mod commit_notices;
 pub(crate) mod followers;
 pub(crate) mod forward;
+mod heartbeats;
 pub(crate) mod incoming;
 mod optional_peers;
 pub(crate) mod outgoing;

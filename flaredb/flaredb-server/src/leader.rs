@@ -10,7 +10,8 @@ use flaredb_engine::{NamespaceId, NamespaceInfo, TombstonePage};
 use flaredb_proto::v1::{
     CollectTombstones, CompactHistory, NamespaceMode, flare_request::Command, flare_response::Outcome,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use photon_runtime::aligned_interval;
+use tokio::time::Instant;
 
 use crate::{
     config::StorageConfig,
@@ -30,8 +31,7 @@ const EXPIRED_IDS_MIN: u64 = 1_000;
 /// Periodically compacts history and collects tombstones while this node leads `region`. Runs until the
 /// future is dropped.
 pub(crate) async fn run_compaction(node: Arc<Node>, region: Arc<Region>, config: StorageConfig) {
-    let mut tick = interval(Duration::from_millis(config.history_check_ms));
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = aligned_interval(Duration::from_millis(config.history_check_ms));
     let mut leader = LeaderState::new(&config);
     loop {
         tick.tick().await;

@@ -24,10 +24,12 @@ use crate::{
     capacity, cluster_time, config::Config, leader, metrics::NamespaceSizes, node::Node, service::Api,
 };
 
-/// RPCs that are exempt from the request deadline. A watch is long-lived, and a snapshot's duration depends
-/// on its size. `AddMember` and `StateHash` also scale with the data, and have their own timeouts.
+/// RPCs that are exempt from the request deadline. Watches and read streams are long-lived, and a snapshot's
+/// duration depends on its size. `AddMember` and `StateHash` also scale with the data, and have their own
+/// timeouts.
 const STREAMS: &[&str] = &[
     "/photon.flaredb.v1.KvCas/Watch",
+    "/photon.flaredb.v1.KvCas/GetEach",
     "/photon.flaredb.v1.Maintenance/SaveSnapshot",
     "/photon.flaredb.v1.Maintenance/RestoreSnapshot",
     "/photon.flaredb.v1.Cluster/AddMember",

@@ -32,6 +32,8 @@ pub(crate) enum Step {
     CasDelete(CasDeleteResponse),
     Get(GetResponse),
     GetMany(Result<GetManyResponse, Status>),
+    /// One item per request, then a clean close.
+    GetEach(Vec<Result<GetManyResponse, Status>>),
     Scan(ScanResponse),
     Commit(CommitResponse),
     /// One outcome per batch, then an error status, or a clean close if `None`.
@@ -55,6 +57,7 @@ pub(crate) enum Rpc {
     CasDelete(CasDeleteRequest),
     Get(GetRequest),
     GetMany(GetManyRequest),
+    GetEach,
     Scan(ScanRequest),
     Commit(CommitRequest),
     CommitEach,
@@ -229,13 +232,15 @@ impl Script {
         let fallback = state.fallback.clone();
         // The client opens commit streams in the background, at unpredictable times.
         let is_stream = *state.requests.last().unwrap() == Rpc::CommitEach;
-        // The client also decides which reads to batch, so these two RPCs match their steps out of order.
+        // The client also decides which reads to batch, so these RPCs match their steps out of order.
         let is_get_many = matches!(state.requests.last(), Some(Rpc::GetMany(_)));
+        let is_get_each = state.requests.last() == Some(&Rpc::GetEach);
         let matches_rpc = |step: &Step| match step {
             Step::CommitEach(..) => is_stream,
             Step::GetMany(_) => is_get_many,
+            Step::GetEach(_) => is_get_each,
             Step::Fail(_) => true,
-            _ => !is_stream && !is_get_many,
+            _ => !is_stream && !is_get_many && !is_get_each,
         };
         let next = state.script.iter().position(matches_rpc);
         // An exhausted script is a bug in the test, so the default status must not be retryable.
@@ -262,6 +267,7 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[tonic::async_trait]
 impl KvCas for Script {
     type CommitEachStream = ResponseStream<CommitOutcome>;
+    type GetEachStream = ResponseStream<GetManyResponse>;
     type WatchStream = ResponseStream<WatchResponse>;
 
     async fn compare_and_swap(&self, request: Request<CasRequest>) -> Result<Response<CasResponse>, Status> {
@@ -284,6 +290,17 @@ impl KvCas for Script {
             Step::GetMany(result) => result.map(Response::new),
             step => unexpected_step(step),
         }
+    }
+
+    async fn get_each(
+        &self,
+        request: Request<Streaming<GetManyRequest>>,
+    ) -> Result<Response<Self::GetEachStream>, Status> {
+        let Ok(Step::GetEach(responses)) = self.next(&request, Rpc::GetEach).await else {
+            return Err(Status::unimplemented(""));
+        };
+        let next = |responses: &mut std::vec::IntoIter<_>, _request| std::future::ready(responses.next());
+        Ok(Response::new(Box::pin(request.into_inner().scan(responses.into_iter(), next))))
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {

@@ -96,3 +96,42 @@ async fn cancelled_read_is_omitted_from_batch() {
     assert_eq!((first.unwrap().record.unwrap().version, others), (1, vec![3, 4]));
     assert_eq!(batched_keys(&node), [["c", "d"]]);
 }
+
+/// Reads sequentially until the node has received a `GetEach`. Unary reads find version 1.
+async fn read_until_stream(node: &Node, client: &RdbClient) -> u64 {
+    loop {
+        node.add_steps([Step::Get(get_response(1))]);
+        let version = versions(client, &["a"]).await[0];
+        if node.requests().contains(&Rpc::GetEach) {
+            return version;
+        }
+    }
+}
+
+#[tokio::test]
+async fn frequent_reads_use_a_stream_until_it_fails() {
+    let response = |versions: &[u64]| {
+        Ok(GetManyResponse { reads: versions.iter().copied().map(get_response).collect() })
+    };
+    let responses = vec![response(&[2]), response(&[3]), Err(Status::unauthenticated("expired"))];
+    let node = Node::start([Step::GetEach(responses)]).await;
+    let client = client(&[&node]);
+
+    assert_eq!(read_until_stream(&node, &client).await, 2);
+    assert_eq!(versions(&client, &["a"]).await, [3]);
+    assert_eq!(versions(&client, &["a"]).await, [1], "the failed read is repeated as a unary call");
+}
+
+#[tokio::test]
+async fn unimplemented_get_each_is_tried_once() {
+    let node = Node::start([]).await;
+    let client = client(&[&node]);
+    assert_eq!(read_until_stream(&node, &client).await, 1);
+
+    for _ in 0..100 {
+        node.add_steps([Step::Get(get_response(1))]);
+        assert_eq!(versions(&client, &["a"]).await, [1]);
+    }
+
+    assert_eq!(node.requests().iter().filter(|rpc| **rpc == Rpc::GetEach).count(), 1);
+}

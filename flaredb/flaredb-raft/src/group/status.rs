@@ -6,6 +6,7 @@
 use std::{
     fmt,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use openraft::{Instant as _, ServerState, async_runtime::watch::WatchReceiver as _};
@@ -204,7 +205,10 @@ impl Group {
     /// Returns this replica's view of its region.
     pub fn status(&self) -> GroupStatus {
         let metrics = current_metrics(&self.0.raft);
-        let quorum_acked_ms = metrics.last_quorum_acked.map(|acked| millis(acked.elapsed()));
+        // The only voter is its own quorum, and sends no heartbeats that would refresh the metrics.
+        let is_own_quorum = metrics.membership_config.voter_ids().eq([self.0.node_id]);
+        let age_ms = |acked: Duration| if is_own_quorum { 0 } else { millis(acked) };
+        let quorum_acked_ms = metrics.last_quorum_acked.map(|acked| age_ms(acked.elapsed()));
         GroupStatus {
             region_id: self.0.region_id,
             node_id: self.0.node_id,

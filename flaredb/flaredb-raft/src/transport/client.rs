@@ -26,8 +26,9 @@ use super::{
     AppendEntries, AppendError, AppendResult,
     catch_ups::CatchUps,
     channels::{Channels, Client, Lane, PeerStates},
-    decode_result, encode_append,
+    commit_notices, decode_result, encode_append,
     followers::InFlightRequests,
+    heartbeats::Heartbeats,
     optional_peers::Heartbeat,
     outgoing,
     revocable::{Revoker, make_revocable},
@@ -72,7 +73,9 @@ impl Network {
 
     fn peer(&self, target: u64, node: &MemberNode, purpose: Purpose) -> Peer {
         let snapshot_backoff = SNAPSHOT_BACKOFF_RANGE.0;
-        Peer { network: self.clone(), target, endpoint: node.addr.clone(), purpose, snapshot_backoff }
+        let endpoint = node.addr.clone();
+        let heartbeats = Heartbeats::default();
+        Peer { network: self.clone(), target, endpoint, purpose, snapshot_backoff, heartbeats }
     }
 
     /// Records whether a peer responded, and logs only changes.
@@ -149,6 +152,7 @@ pub(crate) struct Peer {
     purpose: Purpose,
     /// The delay after the next failed snapshot transfer.
     snapshot_backoff: Duration,
+    heartbeats: Heartbeats,
 }
 
 fn unreachable(reason: impl ToString) -> RpcError {
@@ -196,20 +200,35 @@ impl Peer {
     }
 
     async fn heartbeat(&self, rpc: AppendEntries, timeout: Duration) -> Result<AppendResult, RpcError> {
-        let mut client = self.client(Lane::Control)?;
         let term = rpc.vote.leader_id.term;
         // A heartbeat carries the last log ID that the follower acknowledged, including through a snapshot.
         self.network.peers.reversions.acknowledge(self.target, term, position(rpc.prev_log_id.as_ref()));
-        let message = encode_append(rpc, Some(self.route()));
-        let send = |request| async move { client.heartbeat(request).await };
         let sent_at = Instant::now();
-        let response = self.call(RPCTypes::AppendEntries, timeout, message, send).await;
-        let result = response.and_then(|response| {
-            self.network.peers.set_short_of_space(self.target, response.short_of_space);
-            self.handle_append_response(response, term, Some(sent_at))
-        });
+        let response = self.send_heartbeat(encode_append(rpc, None), timeout).await;
+        let result = response.and_then(|response| self.handle_append_response(response, term, Some(sent_at)));
         self.network.record_reachability(self.target, result.as_ref().err());
         result
+    }
+
+    async fn send_heartbeat(
+        &self,
+        message: v1::AppendRequest,
+        timeout: Duration,
+    ) -> Result<v1::AppendResponse, RpcError> {
+        let connect = || Some((self.client(Lane::Control).ok()?, self.route()));
+        let streamed = self.heartbeats.send(&message, self.network.timing.heartbeat / 2, connect);
+        let streamed = tokio::time::timeout(timeout, streamed).await;
+        if let Some(response) =
+            streamed.map_err(|_elapsed| self.timeout_error(RPCTypes::AppendEntries, timeout))?
+        {
+            return Ok(response);
+        }
+        let mut client = self.client(Lane::Control)?;
+        let message = v1::AppendRequest { route: Some(self.route()), ..message };
+        let send = |request| async move { client.heartbeat(request).await };
+        let response = self.call(RPCTypes::AppendEntries, timeout, message, send).await?;
+        self.network.peers.set_short_of_space(self.target, response.short_of_space);
+        Ok(response)
     }
 
     /// Sends a heartbeat, and delays returning its result if reads can reach a quorum without this peer.
@@ -291,7 +310,7 @@ impl Peer {
 
     async fn open_stream<S>(&self, term: u64, input: S) -> Result<AppendResponses, RpcError>
     where
-        S: Stream<Item = AppendEntries> + OptionalSend + Unpin + 'static,
+        S: Stream<Item = AppendEntries> + OptionalSend + 'static,
     {
         let mut client = self.client(Lane::Log)?;
         let in_flight = InFlightRequests::default();
@@ -463,7 +482,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     // openraft backs off by delaying the first request, so do not connect before it arrives.
                     let first = input.next().await?;
                     let term = first.vote.leader_id.term;
-                    match peer.open_stream(term, stream::iter([first]).chain(input)).await {
+                    let requests = stream::iter([first]).chain(commit_notices::coalesce(input));
+                    match peer.open_stream(term, requests).await {
                         Ok(responses) => Box::new(responses),
                         Err(error) => return Some((Err(error), AppendStreamState::Closed)),
                     }

@@ -1,6 +1,6 @@
 //! `KvCas`: linearizable, versioned records of Strong namespaces.
 
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc};
 
 use flaredb_engine::{Fold, NamespaceInfo, ScanPage, ScanRange};
 use flaredb_proto::{
@@ -13,6 +13,7 @@ use flaredb_proto::{
     },
     validate,
 };
+use futures::{Stream, StreamExt as _};
 use photon_runtime::{Action, Principal, principal};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -32,6 +33,7 @@ const READS_PER_YIELD: usize = 16;
 #[tonic::async_trait]
 impl KvCas for Api {
     type CommitEachStream = Commits;
+    type GetEachStream = Pin<Box<dyn Stream<Item = Result<GetManyResponse, Status>> + Send>>;
     type WatchStream = Watch;
 
     async fn compare_and_swap(
@@ -59,15 +61,25 @@ impl KvCas for Api {
         Ok(Response::new(get(region, &request).await?))
     }
 
-    async fn get_many(
+    async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
+        let (metadata, extensions, batch) = request.into_parts();
+        let head = Request::from_parts(metadata, extensions, ());
+        Ok(Response::new(self.read_batch(principal(&head)?, batch).await?))
+    }
+
+    async fn get_each(
         &self,
-        mut request: Request<GetManyRequest>,
-    ) -> Result<Response<GetManyResponse>, Status> {
-        resolve(&mut request.get_mut().namespace);
-        let region = self.authorize_namespace(&request, Action::Read, &request.get_ref().namespace)?;
-        let request = request.into_inner();
-        validate::get_many(&request).map_err(RequestError::from)?;
-        Ok(Response::new(get_many(region, &request).await?))
+        request: Request<Streaming<GetManyRequest>>,
+    ) -> Result<Response<Self::GetEachStream>, Status> {
+        let call = Arc::new((self.clone(), principal(&request)?.clone()));
+        let responses = request.into_inner().then(move |batch| {
+            let call = Arc::clone(&call);
+            async move {
+                let (api, caller) = &*call;
+                api.read_batch(caller, batch?).await
+            }
+        });
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn scan(&self, mut request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
@@ -129,6 +141,17 @@ impl KvCas for Api {
 }
 
 impl Api {
+    async fn read_batch(
+        &self,
+        caller: &Principal,
+        mut batch: GetManyRequest,
+    ) -> Result<GetManyResponse, Status> {
+        resolve(&mut batch.namespace);
+        let region = self.authorize_principal(caller, Action::Read, &batch.namespace)?;
+        validate::get_many(&batch).map_err(RequestError::from)?;
+        Ok(get_many(region, &batch).await?)
+    }
+
     async fn propose_cas_put(
         &self,
         region: &Region,

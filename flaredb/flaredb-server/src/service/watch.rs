@@ -39,8 +39,8 @@ use crate::{
 /// node.
 const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A progress notification that repeats the previous one's revision is sent this often, to all watchers at
-/// once. It is shorter than the clients' keep-alive interval, which saves their pings.
+/// With sparse progress, a notification that repeats the previous one's revision is sent this often, to all
+/// watchers at once. It is shorter than the clients' keep-alive interval, which saves their pings.
 const REPEATED_PROGRESS_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The limits of a single history read.
@@ -95,6 +95,7 @@ impl Api {
             name: request.namespace,
             prefix: request.prefix,
             fragment: request.fragment,
+            sparse_progress: request.sparse_progress,
             next,
             opened_at: requested_at,
             ready: VecDeque::new(),
@@ -133,6 +134,7 @@ struct Watcher {
     prefix: Bytes,
     /// Whether the client accepts a revision in several responses.
     fragment: bool,
+    sparse_progress: bool,
     /// The first revision that has not been delivered.
     next: u64,
     opened_at: Instant,
@@ -217,7 +219,7 @@ impl Watcher {
         let revision = self.next.saturating_sub(1);
         let period_start = photon_runtime::period_start(Instant::now(), REPEATED_PROGRESS_INTERVAL);
         let is_recent = |(sent, time): (u64, Instant)| sent == revision && time >= period_start;
-        if self.last_progress.is_some_and(is_recent) {
+        if self.sparse_progress && self.last_progress.is_some_and(is_recent) {
             return None;
         }
         self.last_progress = Some((revision, Instant::now()));

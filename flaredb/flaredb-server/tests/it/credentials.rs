@@ -76,6 +76,16 @@ fn get(namespace: &str) -> GetRequest {
     GetRequest { namespace: namespace.to_owned(), key: "k".into() }
 }
 
+/// Reads from two namespaces over one stream, and returns the result of the second read.
+async fn read_from_stream(caller: &Caller, namespaces: [&str; 2]) -> Result<(), Status> {
+    let requests =
+        namespaces.map(|name| GetManyRequest { namespace: name.to_owned(), keys: vec!["k".into()] });
+    let responses = KvCasClient::new(caller.clone()).get_each(futures::stream::iter(requests)).await;
+    let mut responses = responses.unwrap().into_inner();
+    assert!(responses.message().await.unwrap().unwrap().reads[0].found);
+    responses.message().await.map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn service_can_access_only_its_own_namespace() {
     let cloud = Cloud::new();
@@ -96,6 +106,7 @@ async fn service_can_access_only_its_own_namespace() {
         cas.get_many(GetManyRequest { namespace: "flashdns".to_owned(), keys: vec!["k".into()] })
             .await
             .map(drop),
+        read_from_stream(&fiberlb, ["fiberlb", "flashdns"]).await,
         cas.get(get("fiberlb2")).await.map(drop),
         namespaces
             .create_namespace(CreateNamespaceRequest { name: "fiberlb2".to_owned(), ..request })

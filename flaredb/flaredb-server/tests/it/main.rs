@@ -4,6 +4,7 @@
 
 #[path = "../../../flaredb-node/tests/support/altered.rs"]
 mod altered;
+mod audit_log;
 mod audits;
 mod checks;
 mod cli;

@@ -9,6 +9,8 @@
 //!
 //! One row has no peer: it compares FlareDB's puts beside many unrelated watches with its puts beside none.
 
+mod sync_latency;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
@@ -16,7 +18,7 @@ use bytes::Bytes;
 use flaredb_client::{RdbClient, Swap};
 use flaredb_proto::v1::{CommitRequest, Write, write::Op as WriteOp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, block_in_place};
 
 use super::{
     Measurement, Options, Row,
@@ -70,6 +72,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     if selected.is_empty() && !measures_watches {
         return Ok(rows);
     }
+    block_in_place(|| sync_latency::measure(dir.path(), options.nodes))?;
     let comparison = Comparison::start(dir.path(), options).await?;
     for ((operation, name), clients) in selected {
         rows.push(comparison.measure_row(*operation, name, clients, options.rounds).await?);

@@ -41,7 +41,7 @@ impl Feed for RawWatchFeed {
             namespace: STRONG.to_owned(),
             prefix: history.prefix.clone().into(),
             from_revision: history.next_revision(),
-            fragment: false,
+            ..WatchRequest::default()
         };
         let channel: Channel = self.endpoints.get(slot)?.connect().await.ok()?;
         let service = InterceptedService::new(channel, self.token.clone());
