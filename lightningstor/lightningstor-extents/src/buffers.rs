@@ -7,7 +7,10 @@
 
 use std::{
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -28,7 +31,11 @@ const SPARE_BYTES_MAX: usize = 20 << 20;
 pub(crate) static BUFFER_POOL: BufferPool = BufferPool::new();
 
 /// Idle buffers, by size class. The mutexes are `std`'s, so that [`Buffer`] stays `UnwindSafe`.
-pub(crate) struct BufferPool([Mutex<Vec<Vec<u8>>>; SIZE_CLASSES.len()]);
+pub(crate) struct BufferPool {
+    free_lists: [Mutex<Vec<Vec<u8>>>; SIZE_CLASSES.len()],
+    /// Whether each class was requested since the last call of `release_unused`.
+    was_used: [AtomicBool; SIZE_CLASSES.len()],
+}
 
 /// A buffer that returns to the pool when dropped.
 pub struct Buffer {
@@ -47,13 +54,19 @@ fn size_class(bytes: usize) -> Option<usize> {
 
 impl BufferPool {
     const fn new() -> Self {
-        Self([const { Mutex::new(Vec::new()) }; SIZE_CLASSES.len()])
+        Self {
+            free_lists: [const { Mutex::new(Vec::new()) }; SIZE_CLASSES.len()],
+            was_used: [const { AtomicBool::new(false) }; SIZE_CLASSES.len()],
+        }
     }
 
     /// Returns a buffer of length `bytes` with arbitrary contents.
     pub(crate) fn take(&'static self, bytes: usize) -> Buffer {
         let class = size_class(bytes);
-        let spare = class.and_then(|class| self.free_list(class).pop());
+        let spare = class.and_then(|class| {
+            self.was_used[class].store(true, Ordering::Relaxed);
+            self.free_list(class).pop()
+        });
         let size = class.map_or(bytes, |class| SIZE_CLASSES[class]);
         let memory = spare.unwrap_or_else(|| vec![0; size + PAGE_BYTES]);
         // Callers that must detect the end of the data request one extra byte, which stays unused.
@@ -62,8 +75,16 @@ impl BufferPool {
         Buffer { memory, start, bytes, pool: self }
     }
 
+    fn release_unused(&self) {
+        for (class, was_used) in self.was_used.iter().enumerate() {
+            if !was_used.swap(false, Ordering::Relaxed) {
+                self.free_list(class).clear();
+            }
+        }
+    }
+
     fn free_list(&self, class: usize) -> MutexGuard<'_, Vec<Vec<u8>>> {
-        self.0[class].lock().unwrap_or_else(PoisonError::into_inner)
+        self.free_lists[class].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -72,6 +93,11 @@ impl Buffer {
     /// its last byte, is written to disk without a copy.
     pub fn new(bytes: usize) -> Self {
         BUFFER_POOL.take(bytes)
+    }
+
+    /// Frees the pooled buffers of each size that was not requested since the previous call.
+    pub fn release_unused() {
+        BUFFER_POOL.release_unused();
     }
 
     /// The capacity, excluding the page reserved for alignment.
@@ -170,6 +196,18 @@ mod tests {
             drop(buffers);
             assert_eq!(POOL.free_list(class).len(), SPARE_BYTES_MAX / size);
         }
+    }
+
+    #[test]
+    fn unused_size_class_is_released() {
+        static POOL: BufferPool = BufferPool::new();
+        drop(SIZE_CLASSES.map(|size| POOL.take(size)));
+        POOL.release_unused();
+        drop(POOL.take(SIZE_CLASSES[0]));
+
+        POOL.release_unused();
+
+        assert_eq!([0, 1].map(|class| POOL.free_list(class).len()), [1, 0]);
     }
 
     #[test]

@@ -248,6 +248,11 @@ impl Disk {
         })
     }
 
+    /// A number that grows whenever a block is written, even if its writer has cancelled.
+    pub fn write_count(&self) -> u64 {
+        self.index().put_count
+    }
+
     /// Live bytes per block class, which is the top four bits of the block index.
     pub fn class_bytes(&self) -> [u64; 16] {
         self.index().class_bytes

@@ -63,6 +63,7 @@ pub(crate) struct Index {
     pub(crate) class_bytes: [u64; 16],
     /// Files with content that is not recognized.
     pub(crate) damaged_files: Vec<PathBuf>,
+    pub(crate) put_count: u64,
 }
 
 impl Index {
@@ -76,6 +77,7 @@ impl Index {
 
     /// Records a block's location. Its previous record, if any, becomes dead.
     pub(crate) fn put(&mut self, id: BlockId, location: BlockLocation) {
+        self.put_count += 1;
         self.class_bytes[class(id)] += u64::from(location.bytes);
         if let Some(previous) = self.blocks.insert(id, location) {
             self.mark_dead(id, previous);

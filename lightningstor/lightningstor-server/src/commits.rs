@@ -15,6 +15,7 @@ use metadata_store::{
 };
 use tokio::{
     sync::{mpsc, oneshot},
+    task::yield_now,
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
@@ -178,6 +179,11 @@ impl Committer {
                 next = self.receiver.recv(), if is_open && queue.len() < QUEUE_MAX => match next {
                     Some(pending) => {
                         queue.push(pending);
+                        // One disk sync releases several uploads, but the first wakes this task before the
+                        // others run.
+                        if queue.len() == 1 {
+                            yield_now().await;
+                        }
                         while queue.len() < QUEUE_MAX && let Ok(pending) = self.receiver.try_recv() {
                             queue.push(pending);
                         }

@@ -9,10 +9,10 @@ use lightningstor_proto::{
     v1::{
         access_keys_server::AccessKeysServer, buckets_server::BucketsServer, budgets_server::BudgetsServer,
         disks_server::DisksServer, doctor_server::DoctorServer, key_imports_server::KeyImportsServer,
-        peers_server::PeersServer, projects_server::ProjectsServer, protection_server::ProtectionServer,
-        recovery_server::RecoveryServer, replications_server::ReplicationsServer,
-        sessions_server::SessionsServer, system_storage_server::SystemStorageServer,
-        webhooks_server::WebhooksServer,
+        peer_reports_server::PeerReportsServer, peers_server::PeersServer, projects_server::ProjectsServer,
+        protection_server::ProtectionServer, recovery_server::RecoveryServer,
+        replications_server::ReplicationsServer, sessions_server::SessionsServer,
+        system_storage_server::SystemStorageServer, webhooks_server::WebhooksServer,
     },
 };
 use metadata_store::StoreGuard;
@@ -55,7 +55,7 @@ use crate::{
     storage::{
         blocks::Blocks,
         cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController},
-        data::DataStore,
+        data::{DataStore, InlineLimit},
         disks::{Disks, LocalDisk, Peers, PeersApi},
         hashing::Hashing,
     },
@@ -132,7 +132,12 @@ impl Service for LightningStor {
             store: store.clone(),
             catalog: Catalog::new(store.clone(), sealing),
             quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
-            data: DataStore::new(blocks.clone(), commits.clone(), Hashing::start()?),
+            data: DataStore::new(
+                blocks.clone(),
+                commits.clone(),
+                Hashing::start()?,
+                InlineLimit::new(store.clone()),
+            ),
             commits,
             applications_gate: context.feature_gate(APPLICATIONS),
         };
@@ -156,7 +161,11 @@ impl Service for LightningStor {
         };
         let system = SystemApi::new(Arc::new(buckets), context.tasks.clone());
         let recovery = RecoveryApi { objects: objects.clone(), projects: projects.clone(), doctor };
-        let peers = PeersApi { disks: local_disks, leader_contact: peer_reached };
+        let peers = PeersApi {
+            disks: local_disks,
+            peers: blocks.disks().peers().clone(),
+            leader_contact: peer_reached,
+        };
         let grpc = grpc_server(
             Arc::new(api),
             system,
@@ -384,6 +393,7 @@ fn grpc_server(
     message_bytes_max: usize,
 ) -> GrpcServer {
     let doctor = DoctorApi::new(recovery.doctor.clone(), recovery.objects.clone());
+    let peers = Arc::new(peers);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
         .service(AccessKeysServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
@@ -407,7 +417,8 @@ fn grpc_server(
         ])
         .service(DoctorServer::new(doctor).max_decoding_message_size(message_bytes_max))
         .service(RecoveryServer::new(recovery).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
-        .internal(PeersServer::new(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
+        .internal(PeerReportsServer::from_arc(Arc::clone(&peers)))
+        .internal(PeersServer::from_arc(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
 }
 
 /// Builds the server for the S3 API, with request metrics.

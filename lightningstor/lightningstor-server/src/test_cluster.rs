@@ -31,7 +31,7 @@ use crate::{
     storage::{
         blocks::{Block, Blocks},
         cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController, View},
-        data::DataStore,
+        data::{DataStore, InlineLimit},
         disks::{Disks, LocalDisk, Peers},
         hashing::Hashing,
     },
@@ -151,7 +151,9 @@ impl TestCluster {
         let commits = self.commits.clone();
         let catalog = Catalog::new(store.clone(), sealing);
         let quota_usage = QuotaUsage::new(store.clone(), commits.clone());
-        let data = DataStore::new(self.blocks.clone(), commits.clone(), Hashing::start().unwrap());
+        let hashing = Hashing::start().unwrap();
+        let data =
+            DataStore::new(self.blocks.clone(), commits.clone(), hashing, InlineLimit::new(store.clone()));
         let budgets = Arc::new(Budgets::new(store.clone(), Defaults::from(&Config::default()), gate.clone()));
         Objects { store, catalog, quota_usage, budgets, commits, data, applications_gate: gate }
     }

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use metadata_store::{Compare, MetadataStore as _, Record, Write};
+use photon_dial::next_tick;
 use photon_runtime::errors::chain;
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -29,7 +30,7 @@ pub(crate) async fn delete(objects: &Objects, entry: Record) -> Result<(), Commi
 }
 
 pub(crate) async fn expire(objects: Objects, leadership: watch::Receiver<bool>, stop: CancellationToken) {
-    while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
+    while stop.run_until_cancelled(next_tick(INTERVAL)).await.is_some() {
         let is_leader = *leadership.borrow();
         if is_leader && let Some(Err(error)) = stop.run_until_cancelled(delete_expired(&objects)).await {
             tracing::warn!(error = %chain(&error), "could not delete expired access keys");

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lightningstor_extents::DiskId;
+use photon_dial::next_tick;
 use photon_runtime::Health;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -66,7 +66,7 @@ pub(crate) async fn report(
             remarks if remarks.is_empty() => condition.ok(),
             remarks => condition.ok_with(remarks),
         }
-        stop.run_until_cancelled(sleep(INTERVAL)).await;
+        stop.run_until_cancelled(next_tick(INTERVAL)).await;
     }
 }
 

@@ -17,6 +17,7 @@ use futures::{TryStreamExt as _, stream};
 use lightningstor_extents::{BlockId, DiskId};
 use metadata_store::StoreError;
 use parking_lot::Mutex;
+use photon_dial::next_tick;
 use photon_runtime::errors::chain;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -111,15 +112,16 @@ impl Repair {
         let mut last_full_pass = Instant::now();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
+            let write_count = self.disk.disk().write_count();
             let work = async {
                 let repair_result = self.repair_pass(&view, &pending).await;
                 // Trim even after an error: it frees the space that a full disk needs for repair.
                 let trim_result = self.trim(&view).await;
                 repair_result.and(trim_result)
             };
-            match stop.run_until_cancelled(work).await {
+            let is_trimmed = match stop.run_until_cancelled(work).await {
                 None => return,
-                Some(Ok(())) => pending = RepairWork::default(),
+                Some(Ok(is_trimmed)) => is_trimmed,
                 Some(Err(error)) => {
                     tracing::info!(disk = %self.disk.id(), error = %chain(&error), "disk repair is incomplete");
                     tokio::select! {
@@ -129,10 +131,9 @@ impl Repair {
                     pending.add(self.disk.repair_queue().take());
                     continue;
                 }
-            }
-            // Views are also published when nothing in them has changed.
-            let differs =
-                |latest: &Arc<View>| !Arc::ptr_eq(&latest.map, &view.map) || latest.disks != view.disks;
+            };
+            pending = RepairWork::default();
+            let differs = |latest: &Arc<View>| !latest.has_same_records(&view);
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.until_recoding(last_full_pass + backoff) => {
@@ -151,8 +152,17 @@ impl Repair {
                     pending = all_groups();
                     last_full_pass = Instant::now();
                 }
-                () = sleep(TRIM_INTERVAL) => {}
+                () = self.until_trim(is_trimmed.then_some(write_count)) => {}
             }
+        }
+    }
+
+    /// Waits until the disk may have misplaced blocks, because a trim reads its whole index. `trimmed_at` is
+    /// the disk's write count before a trim that found none.
+    async fn until_trim(&self, trimmed_at: Option<u64>) {
+        sleep(TRIM_INTERVAL).await;
+        while trimmed_at == Some(self.disk.disk().write_count()) {
+            next_tick(TRIM_INTERVAL).await;
         }
     }
 
@@ -171,7 +181,7 @@ impl Repair {
             {
                 return;
             }
-            sleep(RETRY_DELAY).await;
+            next_tick(RETRY_DELAY).await;
         }
     }
 
@@ -324,17 +334,19 @@ impl Repair {
     ///
     /// Missing blocks are copied first, because a writer with a stale map may have stored the only copy here.
     /// A disk marked offline hands off nothing, since it may hold deleted data. Blocks whose new disk is full
-    /// or unresponsive are kept for a later pass.
-    async fn trim(&self, view: &View) -> Result<(), RepairError> {
+    /// or unresponsive are kept for a later pass. Returns true if every block belonged on the disk as it is.
+    async fn trim(&self, view: &View) -> Result<bool, RepairError> {
         if view.disks.get(&self.disk.id()).is_some_and(|info| info.record.state == DiskState::Away) {
-            return Ok(());
+            return Ok(false);
         }
+        let mut is_trimmed = Recoding::assess(self.blocks.disks()).bytes_on(&self.disk.usage()) == 0;
         let mut after = None;
         let skipped = SkippedErrors::default();
         loop {
             let blocks = self.disk.disk().blocks(after, TRIM_BATCH_MAX);
-            let Some(last) = blocks.last() else { return skipped.into_result() };
+            let Some(last) = blocks.last() else { return skipped.into_result().map(|()| is_trimmed) };
             after = Some(*last);
+            is_trimmed &= blocks.iter().all(|block| self.is_assigned(view, *block));
             let mut blocks_by_holder: BTreeMap<DiskId, Vec<BlockId>> = BTreeMap::new();
             let mut misplaced = Vec::new();
             for block in self.drop_recoded(view, blocks).await? {
@@ -384,6 +396,14 @@ impl Repair {
             }
         }
         Ok(not_copied)
+    }
+
+    fn is_assigned(&self, view: &View, block: BlockId) -> bool {
+        let Some(shard) = ShardId::from_block_id(block) else { return true };
+        view.map.groups()[shard.group()].iter().enumerate().any(|(slot_index, slot)| {
+            slot.is_some_and(|slot| slot.disk == self.disk.id())
+                && shard.code.shard_of(slot_index) == Some(shard.shard)
+        })
     }
 
     /// Returns the disks assigned a shard that this disk should not have. Empty while the group is

@@ -20,10 +20,11 @@ mod uploads;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use lightningstor_extents::{DataId, Disk, DiskId, WriteError};
+use lightningstor_extents::{Buffer, DataId, Disk, DiskId, WriteError};
 use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Version, Write};
+use photon_dial::next_tick;
 use photon_runtime::errors::chain;
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::retention::Retention;
@@ -69,7 +70,7 @@ struct Targets {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum SweepError {
+pub(crate) enum SweepError {
     #[error("could not list deleted data")]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -96,7 +97,8 @@ impl Sweeper {
                     self.retention.reset().await;
                 }
                 self.compact().await;
-                sleep(SWEEP_INTERVAL).await;
+                Buffer::release_unused();
+                next_tick(SWEEP_INTERVAL).await;
             }
         };
         stop.run_until_cancelled(work).await;

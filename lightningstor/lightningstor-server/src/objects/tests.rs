@@ -428,7 +428,7 @@ async fn lifecycle_deletes_only_the_evaluated_version() {
     assert!(matches!(result, Err(ObjectError::PreconditionFailed)), "{result:?}");
     // The delete marker and the object that replaces it both have the ID `null`.
     objects.delete(test_bucket.clone(), "a", &Condition::None).await.unwrap();
-    let marker = objects.find_delete_marker(&test_bucket, "a", None).await.unwrap().unwrap();
+    let marker = objects.version_or_marker(&test_bucket, "a", None).await.unwrap().summary;
     put(&objects, "a", 2).await;
     objects.delete_expired_version(&test_bucket, "a", &marker, &Evidence::default()).await.unwrap();
     assert_eq!(objects.head(&test_bucket, "a").await.unwrap().inline[0], 2);
@@ -446,7 +446,7 @@ async fn lifecycle_deletes_only_the_evaluated_version() {
     // The marker is noncurrent when it is evaluated, and then becomes the latest version again.
     put(&objects, "c", 1).await;
     objects.delete(test_bucket.clone(), "c", &Condition::None).await.unwrap();
-    let marker = objects.find_delete_marker(&test_bucket, "c", None).await.unwrap().unwrap();
+    let marker = objects.version_or_marker(&test_bucket, "c", None).await.unwrap().summary;
     let newest = put(&objects, "c", 2).await;
     objects.delete_version(&test_bucket, "c", newest, false, &Condition::None).await.unwrap();
     objects.delete_expired_version(&test_bucket, "c", &marker, &Evidence::default()).await.unwrap();
@@ -488,7 +488,8 @@ async fn fast_clock_does_not_expire_retention() {
         Disks::new(cluster.disks().to_vec(), cluster.blocks.disks().cluster().clone(), Peers::new(None));
     let blocks = Blocks::new(disks.clone(), ErasureCode::Copies);
     let hashing = Hashing::start().unwrap();
-    objects.data = DataStore::new(blocks, objects.commits.clone(), hashing);
+    let inline_limit = crate::storage::data::InlineLimit::new(objects.store.clone());
+    objects.data = DataStore::new(blocks, objects.commits.clone(), hashing, inline_limit);
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, true).await.unwrap();
     let test_bucket = bucket(&objects).await;
     let version = put(&objects, "a", 1).await;

@@ -44,27 +44,40 @@ impl Objects {
         key: &str,
         version: Option<VersionId>,
     ) -> Result<Head, ObjectError> {
-        let Some(version) = version else { return self.head(bucket, key).await };
-        let target = Box::pin(self.find_version(bucket, key, version)).await?;
-        let (_, head) = target.ok_or(ObjectError::NoVersion)?.record;
+        if version.is_none() {
+            return self.head(bucket, key).await;
+        }
+        let head = self.version_or_marker(bucket, key, version).await?;
         if head.summary.is_marker { Err(ObjectError::DeleteMarker) } else { Ok(head) }
     }
 
-    /// Returns the given version, or the latest one, if it is a delete marker.
-    pub(crate) async fn find_delete_marker(
+    /// Like [`Self::version`], but also returns a delete marker.
+    pub(crate) async fn version_or_marker(
         &self,
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
-    ) -> Result<Option<HeadSummary>, ObjectError> {
-        let head = match version {
-            Some(version) => self.find_version(bucket, key, version).await?.map(|target| target.record.1),
-            None => {
-                let mut newest = Snapshot::new(&self.store).noncurrent(bucket.record.id, key, 1).await?;
-                newest.pop().map(|(_, (_, head))| head)
+    ) -> Result<Head, ObjectError> {
+        if let Some(version) = version {
+            let target = Box::pin(self.find_version(bucket, key, version)).await?;
+            return Ok(target.ok_or(ObjectError::NoVersion)?.record.1);
+        }
+        match self.head(bucket, key).await {
+            Err(ObjectError::NoObject) if bucket.record.versioning.is_some() => {
+                Box::pin(self.latest_version(bucket, key)).await
             }
-        };
-        Ok(head.map(|head| head.summary).filter(|summary| summary.is_marker))
+            result => result,
+        }
+    }
+
+    /// Reads the current object, or else the delete marker that hides it, at one revision.
+    async fn latest_version(&self, bucket: &Bucket, key: &str) -> Result<Head, ObjectError> {
+        let mut snapshot = Snapshot::new(&self.store);
+        if let Some((_, head)) = snapshot.head(&keys::object(bucket.record.id, key)).await? {
+            return Ok(head);
+        }
+        let newest = snapshot.noncurrent(bucket.record.id, key, 1).await?.pop();
+        newest.map(|(_, (_, head))| head).filter(|head| head.summary.is_marker).ok_or(ObjectError::NoObject)
     }
 
     /// Finds a version or delete marker. `None` means that it did not exist at one moment during the call.

@@ -55,8 +55,8 @@ struct VerifyingBody {
     /// The number of decoded bytes still expected, if known.
     remaining_bytes: Option<u64>,
     outcome: Outcome,
-    /// Fires after [`IDLE_TIMEOUT`] without data.
-    idle: Pin<Box<Sleep>>,
+    /// Fires after [`IDLE_TIMEOUT`] without data. Created when the body first has to wait.
+    idle: Option<Pin<Box<Sleep>>>,
 }
 
 impl Payload {
@@ -86,14 +86,13 @@ impl Payload {
             return Ok((s3s::Body::empty(), outcome));
         }
         let decoder = Some(self.decoder);
-        let idle = Box::pin(sleep(IDLE_TIMEOUT));
         let verifying = VerifyingBody {
             body,
             decoder,
             buffer: Bytes::new(),
             remaining_bytes: bytes,
             outcome: outcome.clone(),
-            idle,
+            idle: None,
         };
         Ok((s3s::Body::http_body_unsync(verifying), outcome))
     }
@@ -173,10 +172,13 @@ impl HttpBody for VerifyingBody {
                 }
             }
             let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
-                ready!(this.idle.as_mut().poll(context));
+                let idle = this.idle.get_or_insert_with(|| Box::pin(sleep(IDLE_TIMEOUT)));
+                ready!(idle.as_mut().poll(context));
                 return Poll::Ready(Some(Err(this.fail(PayloadError::Idle))));
             };
-            this.idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
+            if let Some(idle) = &mut this.idle {
+                idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
+            }
             match frame {
                 Some(Ok(frame)) => this.buffer = frame.into_data().unwrap_or_default(),
                 Some(Err(status)) => {

@@ -2,6 +2,7 @@
 
 mod join;
 mod placement_controller;
+mod prober;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,6 +56,10 @@ pub(crate) struct KnownDisk {
 }
 
 impl View {
+    pub(crate) fn has_same_records(&self, other: &Self) -> bool {
+        self.placement_version == other.placement_version && self.disks == other.disks
+    }
+
     /// The disks as input for the placement planner.
     pub(crate) fn members(&self) -> Vec<Member<DiskId>> {
         let member = |(disk, info): (&DiskId, &KnownDisk)| Member {
@@ -170,6 +175,8 @@ impl Cluster {
         loop {
             versions.borrow_and_update();
             match build_view(&self.0.records.snapshot(), &self.view()) {
+                // The cache's version also advances with writes to other prefixes.
+                Ok(view) if view.has_same_records(&self.view()) => {}
                 Ok(view) => drop(self.0.view.send_replace(Arc::new(view))),
                 Err(error) => tracing::error!(error = %chain(&error), "the records of disks cannot be read"),
             }

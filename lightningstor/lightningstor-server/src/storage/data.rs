@@ -1,6 +1,7 @@
 //! Streams object data to and from disks. Uploads are in `ingest`.
 
 mod ingest;
+mod inline_limit;
 mod intents;
 mod manifest;
 mod memory_budget;
@@ -15,13 +16,14 @@ use metadata_store::Write;
 use sync_wrapper::SyncStream;
 
 pub(crate) use self::intents::INTENT_TTL_S;
+pub(crate) use self::{
+    inline_limit::InlineLimit,
+    manifest::{MANIFEST_BLOCK_NUMBER, Manifest},
+    raw::Reservation,
+};
 use self::{
     intents::{WriteIntent, WriteIntents},
     memory_budget::MemoryBudget,
-};
-pub(crate) use self::{
-    manifest::{MANIFEST_BLOCK_NUMBER, Manifest},
-    raw::Reservation,
 };
 use crate::{
     clock,
@@ -40,7 +42,7 @@ use crate::{
     },
 };
 
-/// Data up to this size is stored inline in the head.
+/// Data up to this size is stored inline in the head, unless [`InlineLimit`] is lower.
 pub(crate) const INLINE_BYTES_MAX: usize = 8 << 10;
 /// The inline limit of the system project. It has no metadata budget, and tenants decide how small their
 /// backup chunks are.
@@ -60,6 +62,7 @@ pub(crate) struct DataStore {
     intents: WriteIntents,
     hashing: Hashing,
     inline_bytes_max: usize,
+    inline_limit: InlineLimit,
     upload_memory: MemoryBudget,
     download_memory: MemoryBudget,
 }
@@ -97,12 +100,13 @@ pub(crate) enum ReceiveError<E> {
 }
 
 impl DataStore {
-    pub(crate) fn new(blocks: Blocks, commits: Commits, hashing: Hashing) -> Self {
+    pub(crate) fn new(blocks: Blocks, commits: Commits, hashing: Hashing, inline_limit: InlineLimit) -> Self {
         Self {
             blocks,
             intents: WriteIntents::new(commits),
             hashing,
             inline_bytes_max: INLINE_BYTES_MAX,
+            inline_limit,
             upload_memory: MemoryBudget::default(),
             download_memory: MemoryBudget::default(),
         }

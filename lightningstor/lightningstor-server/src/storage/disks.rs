@@ -1,6 +1,7 @@
 //! Uniform access to all disks of the cluster: local disks directly, remote ones through their process.
 
 mod error;
+mod leader_report;
 mod local;
 mod peers;
 mod readers;
@@ -15,6 +16,7 @@ use lightningstor_proto::v1;
 
 pub(crate) use self::{
     error::DiskError,
+    leader_report::LeaderReport,
     local::{LocalDisk, RepairWork},
     peers::Peers,
     service::PeersApi,

@@ -7,6 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use metadata_store::{Entity, MetadataStore as _, Scan, StoreError, Version, encode};
+use photon_dial::next_tick;
 use photon_projects::SYSTEM_PROJECT;
 use photon_records::scan_all;
 use photon_runtime::{Condition, Context};
@@ -78,7 +79,7 @@ impl Budgets {
                 }
             }
             tokio::select! {
-                () = sleep(REFRESH_INTERVAL) => {}
+                () = next_tick(REFRESH_INTERVAL) => {}
                 () = self.gate.opened(), if !was_open => {}
             }
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use lightningstor_proto::v1::UnreadableObject;
 use metadata_store::StoreError;
+use photon_dial::next_tick;
 use photon_runtime::{errors::chain, health::Condition};
 use tokio::{
     sync::watch,
@@ -46,7 +47,7 @@ impl Doctor {
         let mut checked_at = Instant::now();
         let mut is_pending = false;
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_tick(POLL_INTERVAL).await;
             let view = self.disks.cluster().view();
             if view.disks.is_empty() {
                 continue;

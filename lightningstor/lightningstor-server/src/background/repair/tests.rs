@@ -180,6 +180,21 @@ async fn offline_disk_does_not_hand_off_blocks() {
     assert!(cluster.disks()[holder].has(block), "the block was handed off");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn trim_finds_nothing_on_settled_disks() {
+    let cluster = TestCluster::new(4, ErasureCode::Copies).await;
+    cluster.settled().await;
+    let write_count = || cluster.disks().iter().map(|disk| disk.disk().write_count()).sum::<u64>();
+    assert_eq!(write_count(), 0);
+    cluster.write(20_000).await;
+    assert!(write_count() >= 3);
+    for disk in cluster.disks() {
+        let throttle = Arc::new(Throttle::new(u64::MAX));
+        let repair = Repair { disk: disk.clone(), blocks: cluster.blocks.clone(), throttle };
+        assert!(repair.trim(&cluster.blocks.disks().cluster().view()).await.unwrap());
+    }
+}
+
 /// Simulates blocks that were written with a stale map.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_does_not_block_handoff_to_other_disks() {
@@ -214,7 +229,7 @@ async fn full_disk_does_not_block_handoff_to_other_disks() {
     let disk = cluster.disks()[source].clone();
     let blocks = cluster.blocks.clone();
     let repair = Repair { disk, blocks, throttle: Arc::new(Throttle::new(u64::MAX)) };
-    repair.trim(&view).await.unwrap();
+    assert!(!repair.trim(&view).await.unwrap(), "misplaced blocks remain");
     for (block, should_remain) in written_blocks {
         let presence: Vec<_> = cluster.disks().iter().map(|disk| disk.has(block)).collect();
         assert_eq!(presence[source], should_remain, "{block} is on {presence:?}");

@@ -2,8 +2,9 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use metadata_store::{MetadataStore as _, Write};
+use metadata_store::{Cache, CacheLimits, MetadataStore as _, Write};
 use parking_lot::Mutex;
+use photon_dial::next_tick;
 use photon_runtime::{
     errors::chain,
     health::{Condition, Health},
@@ -12,7 +13,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
-    time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -39,6 +39,12 @@ pub(crate) struct Supervisor {
     workers: HashMap<Uuid, (Target, AbortHandle)>,
 }
 
+/// Whether the store has to be read, because the cache has records or is not current.
+fn may_have_records(cache: &Cache) -> bool {
+    let staleness = cache.staleness();
+    staleness.fresh_at.is_none() || staleness.problem.is_some() || !cache.snapshot().is_empty()
+}
+
 impl Supervisor {
     pub(crate) fn new(objects: Objects, health: &Health) -> Self {
         Self {
@@ -54,16 +60,23 @@ impl Supervisor {
     }
 
     pub(crate) async fn run(mut self, leadership: watch::Receiver<bool>, stop: CancellationToken) {
-        while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
+        let mut cache: Option<Cache> = None;
+        while stop.run_until_cancelled(next_tick(INTERVAL)).await.is_some() {
             let is_leader = *leadership.borrow();
-            if let Some(Err(error)) = stop.run_until_cancelled(self.reconcile(is_leader)).await {
+            let start_cache = || {
+                Cache::start(Arc::new(self.objects.store.clone()), keys::REPLICATIONS, CacheLimits::default())
+            };
+            cache = cache.filter(|_| is_leader).or_else(|| is_leader.then(start_cache));
+            let has_work = cache.as_ref().is_some_and(may_have_records);
+            if let Some(Err(error)) = stop.run_until_cancelled(self.reconcile(has_work)).await {
                 tracing::debug!(error = %chain(&error), "could not read the replicated buckets");
             }
         }
     }
 
-    async fn reconcile(&mut self, is_leader: bool) -> Result<(), ReplicationError> {
-        let records = if is_leader { list(&self.objects.store).await? } else { Vec::new() };
+    /// Without `has_work`, stops all workers.
+    async fn reconcile(&mut self, has_work: bool) -> Result<(), ReplicationError> {
+        let records = if has_work { list(&self.objects.store).await? } else { Vec::new() };
         let mut active = Vec::new();
         for record in records {
             let bucket = self.objects.catalog.fetch_bucket(&record.bucket).await?;

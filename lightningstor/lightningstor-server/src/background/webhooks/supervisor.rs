@@ -192,7 +192,7 @@ impl Supervisor {
                 }
             }
         }
-        Err(StoreError::unavailable("the watch has ended"))
+        Err(StoreError::unavailable("the watch stream closed"))
     }
 
     /// Makes the workers match the webhooks. A worker with changed settings is replaced.

@@ -12,7 +12,7 @@ use crate::{
         sweep::{Retention, Sweeper},
     },
     metrics::SweepMetrics,
-    storage::data::ReceivedData,
+    storage::data::{InlineLimit, ReceivedData},
 };
 
 async fn start() -> (TestCluster, Objects, Bucket) {
@@ -59,8 +59,8 @@ async fn complete(objects: &Objects, bucket: &Bucket, id: &str, parts: u16) {
         .unwrap();
 }
 
-async fn sweep(cluster: &TestCluster) {
-    let sweeper = Sweeper {
+fn sweeper(cluster: &TestCluster) -> Sweeper {
+    Sweeper {
         store: cluster.store.clone(),
         commits: cluster.commits.clone(),
         disks: cluster.blocks.disks().clone(),
@@ -68,8 +68,59 @@ async fn sweep(cluster: &TestCluster) {
         grace_s: 0,
         retention: Retention::new(10),
         metrics: SweepMetrics::default(),
-    };
+    }
+}
+
+async fn sweep(cluster: &TestCluster) {
+    sweeper(cluster).sweep_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sweep_does_not_recreate_usage_of_deleted_bucket() {
+    let (cluster, objects, bucket) = start().await;
+    let upload = objects.begin_upload(&bucket, new_upload("a")).await.unwrap();
+    store_part(&objects, &bucket, &upload.to_string(), 1, 60).await.unwrap();
+    objects.abort(&bucket, "a", &upload.to_string()).await.unwrap();
+    let sweeper = sweeper(&cluster);
+    let stale_guards = sweeper.bucket_guards().await.unwrap();
+
+    objects.delete_bucket(bucket.clone()).await.unwrap();
+    sweeper.sweep_parts(upload, &[], &stale_guards).await.unwrap_err();
     sweeper.sweep_all().await;
+
+    for prefix in [keys::usage(bucket.record.id), keys::parts(upload)] {
+        assert!(cluster.store.scan(&prefix, 0, None).await.unwrap().records.is_empty(), "{prefix}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_objects_on_disks_survive_a_lost_disk_and_are_collected() {
+    for (disk_count, code) in [(3, ErasureCode::Copies), (6, ErasureCode::FourAndTwo)] {
+        let cluster = TestCluster::new(disk_count, code).await;
+        cluster.settled().await;
+        let mut objects = cluster.objects();
+        let inline_limit = InlineLimit::with_threshold(cluster.store.clone(), 1);
+        let hashing = Hashing::start().unwrap();
+        objects.data = DataStore::new(cluster.blocks.clone(), cluster.commits.clone(), hashing, inline_limit);
+        objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
+        let bucket = bucket(&objects).await;
+        for bytes in [257, 4_096, 8_192] {
+            store(&objects, &bucket, "a", bytes).await.unwrap();
+            let head = objects.head(&bucket, "a").await.unwrap();
+            let (data, _) = head.stored().next().unwrap();
+            let lost_disk = &cluster.disks()[0];
+            lost_disk.remove(lost_disk.disk().blocks_of(data)).await.unwrap();
+
+            let pieces: Vec<Bytes> = objects.read(&head, 0..bytes as u64, None).try_collect().await.unwrap();
+
+            assert!(head.inline.is_empty());
+            assert_eq!(pieces.concat(), vec![7; bytes]);
+            assert_eq!(objects.data.read_manifest(data).await.unwrap().key, "a");
+        }
+        objects.delete(bucket, "a", &Condition::None).await.unwrap();
+        sweep(&cluster).await;
+        assert!(cluster.disks().iter().all(|disk| disk.disk().blocks(None, 1).is_empty()));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

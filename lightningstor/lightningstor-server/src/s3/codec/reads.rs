@@ -272,6 +272,7 @@ pub(super) async fn get_object(
         checksum.set_on_get(&mut output);
     }
     let key = codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
+    let range_bytes = range.end - range.start;
     let mut data = Box::pin(codec.objects.read(&head, range, key));
     // Read the first chunk now: once the status is sent, a read error can only be reported by closing the
     // connection.
@@ -279,8 +280,12 @@ pub(super) async fn get_object(
     if !bucket.record.subscriptions.is_empty() {
         Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::GET, &head)).await?;
     }
-    let body = stream::iter(first.map(Ok)).chain(data).map_err(failure::log_stream_error);
-    output.body = Some(StreamingBlob::wrap(body));
+    output.body = Some(match first {
+        Some(whole) if whole.len() as u64 == range_bytes => s3s::Body::from(whole).into(),
+        first => {
+            StreamingBlob::wrap(stream::iter(first.map(Ok)).chain(data).map_err(failure::log_stream_error))
+        }
+    });
     let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
     response.headers.extend(encryption::response_headers(head.details.encryption.as_ref(), &request.headers));
     Ok(response)

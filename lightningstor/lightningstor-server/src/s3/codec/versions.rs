@@ -63,19 +63,13 @@ pub(super) async fn head(
     version: Option<&str>,
 ) -> S3Result<Head> {
     let version = parse_id(version)?;
-    let error = match objects.version(bucket, key, version).await {
-        Ok(head) => return Ok(head),
-        Err(error) => error,
-    };
-    let may_be_deleted = matches!(error, ObjectError::DeleteMarker | ObjectError::NoObject);
-    let marker = match bucket.record.versioning.filter(|_| may_be_deleted) {
-        Some(_) => Box::pin(objects.find_delete_marker(bucket, key, version)).await?,
-        None => None,
-    };
-    let mut error = S3Error::from(error);
-    if let Some(marker) = marker {
-        error.set_headers(delete_marker_headers(&marker, version.is_some()));
+    let head = objects.version_or_marker(bucket, key, version).await?;
+    if !head.summary.is_marker {
+        return Ok(head);
     }
+    let mut error =
+        S3Error::from(if version.is_some() { ObjectError::DeleteMarker } else { ObjectError::NoObject });
+    error.set_headers(delete_marker_headers(&head.summary, version.is_some()));
     Err(error)
 }
 

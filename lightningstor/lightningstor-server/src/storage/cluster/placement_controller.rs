@@ -1,8 +1,8 @@
 //! The placement controller, which assigns disks to placement groups.
 //!
-//! Every process pings its peers, and the responsive process with the lowest address leads. The leader marks
-//! unreachable disks offline and unwritable ones failed, and reassigns their groups. Two processes may both
-//! act as leader; their writes use compare-and-swap, so one of them retries.
+//! The responsive process with the lowest address leads. The leader marks unreachable disks offline and
+//! unwritable ones failed, and reassigns their groups. Two processes may both act as leader; their writes use
+//! compare-and-swap, so one of them retries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,23 +11,17 @@ use std::{
 };
 
 use crate::storage::placement::next_map;
-use futures::future::join_all;
 use lightningstor_extents::DiskId;
 use metadata_store::StoreError;
 use photon_runtime::errors::chain;
-use tokio::{
-    sync::{Notify, watch},
-    time::sleep,
-};
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::View;
+use super::{View, prober::Prober};
 use crate::{
     metadata::records::{DiskRecord, DiskState},
     storage::blocks::Blocks,
 };
-
-const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct PlacementController {
@@ -45,6 +39,7 @@ pub(crate) struct PlacementController {
 impl PlacementController {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
+        let mut prober = Prober::new(self.blocks.disks().clone(), Arc::clone(&self.own_address));
         // The last view whose map needed no change.
         let mut converged_view = Arc::new(View::default());
         // When each disk's failure was first observed.
@@ -55,7 +50,7 @@ impl PlacementController {
             for disk in view.disks.keys().filter(|disk| view.has_failed(**disk)) {
                 failed_since.entry(*disk).or_insert_with(Instant::now);
             }
-            match self.reconcile(&view, &converged_view, &failed_since).await {
+            match self.reconcile(&mut prober, &view, &converged_view, &failed_since).await {
                 Ok(true) => converged_view = view,
                 Ok(false) => {}
                 Err(error) => {
@@ -65,7 +60,7 @@ impl PlacementController {
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = views.changed() => {}
-                () = sleep(PING_INTERVAL) => {}
+                () = prober.wait() => {}
             }
         }
     }
@@ -74,27 +69,16 @@ impl PlacementController {
     /// converged.
     async fn reconcile(
         &self,
+        prober: &mut Prober,
         view: &Arc<View>,
         converged_view: &Arc<View>,
         failed_since: &BTreeMap<DiskId, Instant>,
     ) -> Result<bool, StoreError> {
         let disks = self.blocks.disks();
-        let addresses: BTreeSet<_> = view.disks.values().map(|info| &info.address).collect();
-        let others = addresses.iter().filter(|address| ***address != self.own_address);
         let was_leader = *self.leadership.borrow();
-        let ping = async |address: &&Arc<str>| {
-            disks
-                .peers()
-                .ping(address, was_leader)
-                .await
-                .map(|clock_lag_ms| (Arc::clone(address), clock_lag_ms))
-        };
-        let responses = join_all(others.map(ping)).await;
-        let max_clock_lag = responses.iter().flatten().map(|(_, clock_lag_ms)| *clock_lag_ms).max();
-        disks.peers().set_clock_lag(max_clock_lag.unwrap_or_default());
+        let reachable = prober.probe(view, was_leader).await;
         self.blocks.send_repair_hints().await;
-        let reachable: Vec<_> = responses.iter().flatten().map(|(address, _)| address).collect();
-        let has_lowest_address = reachable.iter().all(|address| **address > self.own_address);
+        let has_lowest_address = reachable.iter().all(|address| *address > self.own_address);
         let is_leader = has_lowest_address && !view.disks.is_empty();
         self.leadership.send_if_modified(|current| std::mem::replace(current, is_leader) != is_leader);
         if !is_leader {
@@ -106,7 +90,7 @@ impl PlacementController {
         let members = view.disks.values().filter(|info| info.record.state != DiskState::Away);
         let members: BTreeSet<_> = members.map(|info| &info.address).collect();
         let is_reachable =
-            |address: &&&Arc<str>| ***address == self.own_address || reachable.contains(address);
+            |address: &&&Arc<str>| ***address == self.own_address || reachable.contains(**address);
         let has_majority = members.iter().filter(is_reachable).count() * 2 > members.len();
         if has_majority && self.evict_disks(view, failed_since).await? {
             return Ok(false);

@@ -1,6 +1,6 @@
 //! Receives uploads. Small data is stored inline in the head; larger data is written to disks block by block.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 use lightningstor_extents::{BLOCK_BYTES_MAX, Buffer};
 
@@ -26,16 +26,33 @@ struct BodyReader<S> {
 }
 
 impl<S: Stream<Item = Result<Bytes, E>> + Unpin, E> BodyReader<S> {
+    /// Returns up to `bytes_max` further bytes, or `None` at the end of the body.
+    async fn next_piece(&mut self, bytes_max: usize) -> Result<Option<Bytes>, ReceiveError<E>> {
+        if self.rest.is_empty() {
+            let Some(chunk) = self.body.next().await else { return Ok(None) };
+            self.rest = chunk.map_err(ReceiveError::Sender)?;
+            self.digests.update(&self.rest);
+        }
+        Ok(Some(self.rest.split_to(self.rest.len().min(bytes_max))))
+    }
+
+    /// Reads `bytes_max` bytes, or the whole body if it is shorter.
+    async fn read_prefix(&mut self, bytes_max: usize) -> Result<Bytes, ReceiveError<E>> {
+        let mut prefix = BytesMut::new();
+        while prefix.len() < bytes_max
+            && let Some(piece) = self.next_piece(bytes_max - prefix.len()).await?
+        {
+            prefix.extend_from_slice(&piece);
+        }
+        Ok(prefix.freeze())
+    }
+
     /// Reads until `buf` is full or the body ends. Returns the number of bytes read.
     async fn fill(&mut self, buf: &mut [u8]) -> Result<usize, ReceiveError<E>> {
         let mut filled = 0;
-        while filled < buf.len() {
-            if self.rest.is_empty() {
-                let Some(chunk) = self.body.next().await else { break };
-                self.rest = chunk.map_err(ReceiveError::Sender)?;
-                self.digests.update(&self.rest);
-            }
-            let bytes = self.rest.split_to(self.rest.len().min(buf.len() - filled));
+        while filled < buf.len()
+            && let Some(bytes) = self.next_piece(buf.len() - filled).await?
+        {
             buf[filled..filled + bytes.len()].copy_from_slice(&bytes);
             filled += bytes.len();
         }
@@ -74,11 +91,11 @@ impl DataStore {
         sealer: Option<Sealer>,
     ) -> Result<ReceivedData, ReceiveError<E>> {
         let mut reader = BodyReader { body, rest: Bytes::new(), digests };
-        let mut first = Buffer::new(self.inline_bytes_max + 1);
-        let filled = reader.fill(first.as_mut()).await?;
-        if filled <= self.inline_bytes_max {
-            first.truncate(filled);
-            return receive_inline(&first.freeze(), reader.digests, sealer);
+        let inline_bytes_max = self.inline_limit.bytes_max(declared_bytes).await.min(self.inline_bytes_max);
+        let first = reader.read_prefix(inline_bytes_max + 1).await?;
+        let filled = first.len();
+        if filled <= inline_bytes_max {
+            return receive_inline(&first, reader.digests, sealer);
         }
         let mut guard = self.intents.guard(self.intents.take().await?);
         let data = guard.intent.data;
@@ -101,7 +118,7 @@ impl DataStore {
             .and_then(|declared_bytes| usize::try_from(declared_bytes).ok())
             .unwrap_or(usize::MAX);
         let mut buffer = Buffer::new(expected.saturating_add(1).clamp(filled + 1, block_bytes));
-        buffer.as_mut()[..filled].copy_from_slice(first.as_ref());
+        buffer.as_mut()[..filled].copy_from_slice(&first);
         let mut filled = filled;
         drop(first);
         loop {

@@ -65,6 +65,31 @@ async fn data_round_trips_regardless_of_declared_length() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn small_data_goes_to_disks_once_metadata_is_large() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    cluster.settled().await;
+    let tiny = inline_limit::REDUCED_INLINE_BYTES_MAX;
+    for (large_bytes, bytes, is_inline) in [(1 << 30, 4_096, true), (1, 4_096, false), (1, tiny, true)] {
+        let inline_limit = InlineLimit::with_threshold(cluster.store.clone(), large_bytes);
+        // The first small upload of a process queries the size.
+        inline_limit.bytes_max(None).await;
+        let data = DataStore { inline_limit, ..cluster.objects().data };
+        let body = Bytes::from(vec![7; bytes]);
+        let pieces = stream::iter([Ok::<_, std::io::Error>(body.clone())]);
+
+        let upload = data.receive(pieces, Some(bytes as u64), Digests::new(None, None), None).await.unwrap();
+
+        assert_eq!(upload.stored.is_none(), is_inline, "{large_bytes}, {bytes}");
+        let stored = upload.stored.map(|uncommitted| uncommitted.stored).into_iter().collect();
+        let details = Details { stored, ..Details::default() };
+        let head = Head { summary: HeadSummary::default(), details, inline: upload.inline };
+        let mut pieces: Vec<Bytes> = data.read(&head, 0..bytes as u64, None).try_collect().await.unwrap();
+        pieces.push(head.inline.clone());
+        assert_eq!(pieces.concat(), body);
+    }
+}
+
 #[test]
 fn pieces_end_on_chunk_boundaries() {
     for (block_bytes, piece_bytes) in

@@ -9,17 +9,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lightningstor_proto::v1::{DiskUsage, PingRequest, peers_client::PeersClient};
+use lightningstor_proto::v1::{
+    DiskUsage, PingRequest, PingResponse, ReportRequest, peer_reports_client::PeerReportsClient,
+    peers_client::PeersClient,
+};
 use parking_lot::Mutex;
 use photon_dial::Dialer;
 use photon_runtime::Tls;
-use tonic::{Response, Status, transport::Channel};
+use tokio::sync::watch;
+use tonic::{Code, Response, Status, transport::Channel};
 
-use super::DiskError;
+use super::{DiskError, LeaderReport};
 use crate::clock;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// A peer is in use, and its connection stays open, for this long after a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A larger clock skew is logged, because it delays garbage collection by as much.
 const CLOCK_SKEW_WARN_MS: u64 = 60_000;
 
@@ -33,13 +39,19 @@ struct Inner {
     states: Mutex<HashMap<Arc<str>, PeerState>>,
     /// How far the slowest responsive peer's clock lags this process's.
     clock_lag_ms: AtomicU64,
+    report: watch::Sender<Option<Arc<LeaderReport>>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PeerState {
-    channel: Channel,
+    /// The connection, and when it was last used.
+    channel: Option<(Channel, Instant)>,
+    /// The time of the last request other than a ping.
+    requested_at: Option<Instant>,
+    /// Whether the leader's last report listed the peer.
+    is_listed: bool,
     unresponsive_since: Option<Instant>,
-    /// The disk usage in the peer's last ping response, if any.
+    /// The disk usage in the peer's last ping response or the leader's report, if any.
     disks: Option<Vec<DiskUsage>>,
 }
 
@@ -61,48 +73,93 @@ impl Peers {
             identity: Some((local_tls.cert_pem().to_vec(), local_tls.key_pem().to_vec())),
         });
         let dialer = Dialer::new(tls.as_ref(), None, false, CONNECT_TIMEOUT);
-        Self(Arc::new(Inner { dialer, states: Mutex::default(), clock_lag_ms: AtomicU64::new(0) }))
+        Self(Arc::new(Inner {
+            dialer,
+            states: Mutex::default(),
+            clock_lag_ms: AtomicU64::new(0),
+            report: watch::Sender::default(),
+        }))
     }
 
-    /// Returns a client for the peer at `address`.
+    /// Returns a client for requests to the peer at `address`, which is then in use.
     pub(super) fn client(&self, address: &Arc<str>) -> Result<Peer, DiskError> {
-        let channel = {
-            let mut states = self.0.states.lock();
-            match states.get(address) {
-                Some(state) => state.channel.clone(),
-                None => {
-                    let endpoint = self.0.dialer.endpoint(address);
-                    let endpoint = endpoint.map_err(|error| DiskError::Failed(error.to_string()))?;
-                    let channel = endpoint.connect_lazy();
-                    states.insert(
-                        Arc::clone(address),
-                        PeerState { channel: channel.clone(), unresponsive_since: None, disks: None },
-                    );
-                    channel
-                }
-            }
-        };
+        let channel = self.channel(address, true)?;
         let client = PeersClient::new(channel).max_decoding_message_size(Self::MESSAGE_BYTES_MAX);
         Ok(Peer { address: Arc::clone(address), client, peers: self.clone() })
     }
 
-    /// Pings a peer. Returns how many milliseconds its clock lags this process's, or `None` if it does not
-    /// respond.
-    pub(crate) async fn ping(&self, address: &Arc<str>, is_leader: bool) -> Option<u64> {
-        let peer = self.client(address).ok()?;
-        let ping = peer.call(async move |peer| peer.ping(PingRequest { is_acting: is_leader }).await);
-        match tokio::time::timeout(PING_TIMEOUT, ping).await {
-            Ok(response) => {
-                let response = response.ok()?;
-                self.0.states.lock().get_mut(address)?.disks = Some(response.disks);
-                let peer_unix_ms = Some(response.unix_ms).filter(|peer_unix_ms| *peer_unix_ms > 0);
-                Some(peer_unix_ms.map_or(0, |peer_unix_ms| clock::unix_ms().saturating_sub(peer_unix_ms)))
+    fn channel(&self, address: &Arc<str>, is_request: bool) -> Result<Channel, DiskError> {
+        let now = Instant::now();
+        let mut states = self.0.states.lock();
+        let state = states.entry(Arc::clone(address)).or_default();
+        let channel = match state.channel.take() {
+            Some((channel, _)) => channel,
+            None => {
+                let endpoint = self.0.dialer.endpoint(address);
+                endpoint.map_err(|error| DiskError::Failed(error.to_string()))?.connect_lazy()
             }
-            Err(_elapsed) => {
-                self.record_liveness(address, false);
-                None
-            }
+        };
+        state.channel = Some((channel.clone(), now));
+        if is_request {
+            state.requested_at = Some(now);
         }
+        Ok(channel)
+    }
+
+    /// Closes the connections that are no longer used, because each has keep-alive timers and buffers.
+    pub(crate) fn close_idle_connections(&self) {
+        for state in self.0.states.lock().values_mut() {
+            state.channel.take_if(|(_, used_at)| used_at.elapsed() >= IDLE_TIMEOUT);
+        }
+    }
+
+    /// Pings a peer. Returns how many milliseconds its clock lags this process's, or `None` if it does not
+    /// respond. Only the leader has a `report`.
+    pub(crate) async fn ping(
+        &self,
+        address: &Arc<str>,
+        is_leader: bool,
+        report: Option<&ReportRequest>,
+    ) -> Option<u64> {
+        let channel = self.channel(address, false).ok()?;
+        let result = tokio::time::timeout(PING_TIMEOUT, send_ping(channel, is_leader, report)).await;
+        let result = result.ok().map(|result| result.map_err(DiskError::from));
+        self.record_liveness(address, !matches!(result, None | Some(Err(DiskError::Unreachable(_)))));
+        let response = result?.ok()?.into_inner();
+        self.0.states.lock().get_mut(address)?.disks = Some(response.disks);
+        let peer_unix_ms = Some(response.unix_ms).filter(|peer_unix_ms| *peer_unix_ms > 0);
+        Some(peer_unix_ms.map_or(0, |peer_unix_ms| clock::unix_ms().saturating_sub(peer_unix_ms)))
+    }
+
+    /// Stores the report that the leader has just sent.
+    pub(super) fn receive_report(&self, request: ReportRequest) {
+        let report = LeaderReport::new(request, tokio::time::Instant::now(), clock::unix_ms());
+        self.0.report.send_replace(Some(Arc::new(report)));
+    }
+
+    /// Subscribes to the leader's reports.
+    pub(crate) fn reports(&self) -> watch::Receiver<Option<Arc<LeaderReport>>> {
+        self.0.report.subscribe()
+    }
+
+    /// Adopts what the leader reports about a peer. A peer that it stops listing is unresponsive until it
+    /// responds to this process. Returns false if the peer needs a ping in any case: it is unresponsive, or in
+    /// use, so that the path to it matters.
+    pub(crate) fn adopt_report(&self, address: &Arc<str>, report: &LeaderReport) -> bool {
+        let mut states = self.0.states.lock();
+        let state = states.entry(Arc::clone(address)).or_default();
+        let disks = report.disks(address);
+        let was_listed = std::mem::replace(&mut state.is_listed, disks.is_some());
+        let is_in_use = state.requested_at.is_some_and(|requested_at| requested_at.elapsed() < IDLE_TIMEOUT);
+        match disks {
+            _ if is_in_use => {}
+            Some(disks) => state.disks = Some(disks.to_vec()),
+            None if was_listed => {
+                state.unresponsive_since.get_or_insert_with(Instant::now);
+            }
+            None => {}
+        }
+        !is_in_use && state.unresponsive_since.is_none()
     }
 
     /// Whether a peer responds and runs a release without replication.
@@ -126,7 +183,7 @@ impl Peers {
     }
 
     /// The disk usage that a peer last reported.
-    pub(super) fn disks(&self, address: &str) -> Option<Vec<DiskUsage>> {
+    pub(crate) fn disks(&self, address: &str) -> Option<Vec<DiskUsage>> {
         self.0.states.lock().get(address)?.disks.clone()
     }
 
@@ -159,5 +216,66 @@ impl Peer {
         let response = request(&mut self.client).await.map(Response::into_inner).map_err(DiskError::from);
         self.peers.record_liveness(&self.address, !matches!(response, Err(DiskError::Unreachable(_))));
         response
+    }
+}
+
+async fn send_ping(
+    channel: Channel,
+    is_leader: bool,
+    report: Option<&ReportRequest>,
+) -> Result<Response<PingResponse>, Status> {
+    if let Some(report) = report {
+        match PeerReportsClient::new(channel.clone()).report(report.clone()).await {
+            // The peer runs an earlier release.
+            Err(status) if status.code() == Code::Unimplemented => {}
+            result => return result,
+        }
+    }
+    PeersClient::new(channel).ping(PingRequest { is_acting: is_leader }).await
+}
+
+#[cfg(test)]
+mod tests {
+    use lightningstor_proto::v1::PeerReport;
+
+    use super::*;
+
+    fn report(addresses: &[&Arc<str>]) -> LeaderReport {
+        let disks = vec![DiskUsage { free_bytes: 7, ..DiskUsage::default() }];
+        let peer = |address: &&Arc<str>| PeerReport { address: address.to_string(), disks: disks.clone() };
+        let request =
+            ReportRequest { peers: addresses.iter().map(peer).collect(), ..ReportRequest::default() };
+        LeaderReport::new(request, tokio::time::Instant::now(), 0)
+    }
+
+    #[tokio::test]
+    async fn idle_peer_follows_the_reports() {
+        let peers = Peers::new(None);
+        let address: Arc<str> = "http://127.0.0.1:1".into();
+
+        assert!(peers.adopt_report(&address, &report(&[&address])));
+        assert_eq!(peers.disks(&address).unwrap()[0].free_bytes, 7);
+        assert!(!peers.adopt_report(&address, &report(&[])));
+        assert!(peers.is_unresponsive(&address));
+
+        // Only the leader's path to the peer is broken.
+        peers.record_liveness(&address, true);
+        peers.adopt_report(&address, &report(&[]));
+        assert!(!peers.is_unresponsive(&address));
+
+        // Only this process's path is broken.
+        peers.record_liveness(&address, false);
+        assert!(!peers.adopt_report(&address, &report(&[&address])));
+        assert!(peers.is_unresponsive(&address));
+    }
+
+    #[tokio::test]
+    async fn peer_in_use_is_pinged_directly() {
+        let peers = Peers::new(None);
+        let address: Arc<str> = "http://127.0.0.1:1".into();
+
+        peers.client(&address).unwrap();
+
+        assert!(!peers.adopt_report(&address, &report(&[&address])));
     }
 }

@@ -7,7 +7,8 @@ use lightningstor_extents::{DataId, DiskId};
 use lightningstor_proto::v1::{
     CheckGroupsRequest, CheckGroupsResponse, DeleteDataRequest, DeleteDataResponse, FindBlocksRequest,
     FindBlocksResponse, ListBlocksRequest, ListBlocksResponse, PingRequest, PingResponse, ReadBlockRequest,
-    ReadBlockResponse, WriteBlockRequest, WriteBlockResponse, peers_server::Peers,
+    ReadBlockResponse, ReportRequest, WriteBlockRequest, WriteBlockResponse,
+    peer_reports_server::PeerReports, peers_server::Peers,
 };
 use photon_runtime::{Action, Resource, authorize, principal};
 use tokio::sync::Notify;
@@ -16,10 +17,11 @@ use tonic::{Request, Response, Status};
 use super::{DiskError, LocalDisk, block_id, block_message, parse_id};
 use crate::{clock, metadata::NAMESPACE};
 
-/// Implements the `Peers` gRPC service, which only other LightningSTOR processes may call.
+/// Implements the `Peers` and `PeerReports` gRPC services, which only other LightningSTOR processes may call.
 #[derive(Debug)]
 pub(crate) struct PeersApi {
     pub(crate) disks: Vec<LocalDisk>,
+    pub(crate) peers: super::Peers,
     /// Notified whenever the leader pings this process.
     pub(crate) leader_contact: Arc<Notify>,
 }
@@ -28,6 +30,14 @@ impl PeersApi {
     fn disk(&self, id: &Bytes) -> Result<&LocalDisk, DiskError> {
         let id = DiskId(parse_id(id)?);
         self.disks.iter().find(|disk| disk.id() == id).ok_or(DiskError::Unknown(id))
+    }
+
+    fn ping_response(&self) -> Response<PingResponse> {
+        Response::new(PingResponse {
+            unix_ms: clock::unix_ms(),
+            supports_replication: true,
+            disks: self.disks.iter().map(LocalDisk::usage).collect(),
+        })
     }
 }
 
@@ -46,16 +56,21 @@ fn missing(field: &str) -> Status {
 }
 
 #[tonic::async_trait]
+impl PeerReports for PeersApi {
+    async fn report(&self, request: Request<ReportRequest>) -> Result<Response<PingResponse>, Status> {
+        self.peers.receive_report(authorize_peer(request)?);
+        self.leader_contact.notify_one();
+        Ok(self.ping_response())
+    }
+}
+
+#[tonic::async_trait]
 impl Peers for PeersApi {
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {
         if authorize_peer(request)?.is_acting {
             self.leader_contact.notify_one();
         }
-        Ok(Response::new(PingResponse {
-            unix_ms: clock::unix_ms(),
-            supports_replication: true,
-            disks: self.disks.iter().map(LocalDisk::usage).collect(),
-        }))
+        Ok(self.ping_response())
     }
 
     async fn write_block(
