@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use flaredb_raft::{ChangeError, Group, MemberStatus, Role};
+use photon_runtime::next_tick;
 use tokio::time::{Instant, interval, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const AUTO_PROMOTION_INTERVAL: Duration = Duration::from_millis(200);
+/// Under load, the membership is checked for learners this often.
+const LEARNER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The index to reach is kept for several rounds, because a distant learner always trails a busy leader.
 const ROUNDS_PER_GOAL: u32 = 10;
 
@@ -60,16 +63,10 @@ pub async fn promote(group: &Group, id: u64, timeout: Duration) -> Result<(), Pr
 
 /// Whenever this node leads, promotes the learners that were added to become voters. Never returns.
 pub(crate) async fn finish_promotions(group: Group) {
-    let mut applied = group.watch_applied();
     let mut goal = 0;
     for round in (0..ROUNDS_PER_GOAL).cycle() {
-        applied.mark_unchanged();
-        let is_idle = group.status().members.iter().all(|member| member.voter);
-        if is_idle {
-            // A learner is added by a log entry. The channel closes only when the replica has stopped.
-            applied.changed().await.ok();
-        }
-        if round == 0 || is_idle {
+        let has_waited = wait_for_learner(&group).await;
+        if round == 0 || has_waited {
             goal = group.status().last_log_index;
         }
         sleep(AUTO_PROMOTION_INTERVAL).await;
@@ -82,6 +79,21 @@ pub(crate) async fn finish_promotions(group: Group) {
             Err(error) => tracing::debug!(%error, "a promotion failed; retrying"),
         }
     }
+}
+
+/// Waits until the region has a learner. Returns false if it already has one.
+async fn wait_for_learner(group: &Group) -> bool {
+    let mut applied = group.watch_applied();
+    let has_learner = || group.status().members.iter().any(|member| !member.voter);
+    let mut has_waited = false;
+    while !has_learner() {
+        if std::mem::replace(&mut has_waited, true) {
+            next_tick(LEARNER_CHECK_INTERVAL).await;
+        }
+        // A learner is added by a log entry. The channel closes only when the replica has stopped.
+        applied.changed().await.ok();
+    }
+    has_waited
 }
 
 fn behind_error(member: &MemberStatus, goal: u64) -> PromoteError {
