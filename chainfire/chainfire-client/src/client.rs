@@ -1,11 +1,12 @@
 //! [`Client`] and the retry and authentication path shared by all calls.
 
 mod members;
+mod sharing;
 
 use std::{
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -33,12 +34,16 @@ const TOKENS_MAX: u32 = 3;
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
+    request_timeout: Duration,
 }
 
 struct Shared {
     pool: Pool<()>,
     session: Session,
-    request_timeout: Duration,
+    /// Set if [`Client::shared`] may hand out this state again.
+    sharing_key: Option<sharing::Key>,
+    /// When a lease renewal last listed the voters.
+    voters_listed_at: Mutex<Option<Instant>>,
     /// The member discovery task, if started. Aborted when the last clone is dropped.
     member_discovery: OnceLock<JoinSet<()>>,
 }
@@ -93,13 +98,20 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`] if the configuration is invalid.
     pub fn new(config: ClientConfig) -> Result<Self, Error> {
+        Self::with_sharing_key(config, None)
+    }
+
+    fn with_sharing_key(config: ClientConfig, sharing_key: Option<sharing::Key>) -> Result<Self, Error> {
         let preferred_node: u16 = rand::random();
         let pool = Pool::new(config.dialer(), &config.endpoints, preferred_node.into())?;
-        let session = Session::new(config.user);
-        let request_timeout = config.request_timeout;
-        Ok(Self {
-            shared: Arc::new(Shared { pool, session, request_timeout, member_discovery: OnceLock::new() }),
-        })
+        let shared = Shared {
+            pool,
+            session: Session::new(config.user),
+            sharing_key,
+            voters_listed_at: Mutex::default(),
+            member_discovery: OnceLock::new(),
+        };
+        Ok(Self { shared: Arc::new(shared), request_timeout: config.request_timeout })
     }
 
     /// Creates a client and connects to a node.
@@ -108,12 +120,12 @@ impl Client {
     /// [`Error::Invalid`] if the configuration is invalid, [`Error::Unavailable`] if no node is reachable.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let client = Self::new(config)?;
-        let connected = client.shared.pool.connect(client.shared.request_timeout).await;
+        let connected = client.shared.pool.connect(client.request_timeout).await;
         connected.map(|()| client).map_err(|source| Error::Unavailable { source })
     }
 
     pub(crate) fn request_timeout(&self) -> Duration {
-        self.shared.request_timeout
+        self.request_timeout
     }
 
     /// Avoids `node` until the other nodes have been tried.
@@ -146,7 +158,7 @@ impl Client {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let deadline = Instant::now() + options.timeout.unwrap_or(self.shared.request_timeout);
+        let deadline = Instant::now() + options.timeout.unwrap_or(self.request_timeout);
         let mut tokens_tried = 0;
         loop {
             let token = self.token(deadline).await?;

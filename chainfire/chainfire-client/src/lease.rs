@@ -67,8 +67,8 @@ impl KeepAlive {
 
     async fn renew_with_timeout(&self, timeout: Duration) -> Result<Duration, Error> {
         let options = CallOptions::READ.streaming().with_timeout(timeout);
-        let response =
-            self.client.call(options, LeaseKeepAliveRequest { id: self.id }, send_keep_alive).await?;
+        let send = |channel, request| send_keep_alive(&self.client, channel, request);
+        let response = self.client.call(options, LeaseKeepAliveRequest { id: self.id }, send).await?;
         let ttl_s = u64::try_from(response.ttl).unwrap_or(0);
         if ttl_s == 0 {
             return Err(Error::NotFound {
@@ -105,11 +105,14 @@ impl KeepAlive {
 
 /// Opens a keep-alive stream for a single renewal and reads the response.
 async fn send_keep_alive(
+    client: &Client,
     channel: Channel,
     request: Request<LeaseKeepAliveRequest>,
 ) -> Result<Response<LeaseKeepAliveResponse>, Status> {
-    let stream_request = request.map(|request| stream::iter([request]));
-    let mut responses = LeaseClient::new(channel).lease_keep_alive(stream_request).await?.into_inner();
-    let response = responses.message().await?;
+    let mut stream_request = request.map(|request| stream::iter([request]));
+    client.request_voters(stream_request.metadata_mut());
+    let responses = LeaseClient::new(channel).lease_keep_alive(stream_request).await?;
+    client.learn_voters(responses.metadata());
+    let response = responses.into_inner().message().await?;
     response.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without a response"))
 }

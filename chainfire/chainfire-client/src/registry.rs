@@ -10,6 +10,7 @@
 //! and a [`Resolver`] stays current while [`Resolver::keep`] is awaited.
 
 mod catalog;
+mod follow;
 mod instance;
 mod keys;
 mod registration;
@@ -19,7 +20,6 @@ mod verdict;
 use std::time::Duration;
 
 use chainfire_proto::KeyRange;
-use photon_dial::next_tick;
 
 pub use self::{
     catalog::Catalog,
@@ -69,28 +69,6 @@ impl Registry {
         let revision = self.read(&mut catalog, keys::service_range(service), 0).await?;
         self.read(&mut catalog, keys::verdicts(), revision).await?;
         Ok((catalog, revision))
-    }
-
-    /// Reads only the verdicts, with one request.
-    ///
-    /// # Errors
-    /// Any [`Error`] of a read.
-    pub async fn verdicts(&self) -> Result<Vec<Verdict>, Error> {
-        let mut catalog = Catalog::default();
-        self.read(&mut catalog, keys::verdicts(), 0).await?;
-        Ok(catalog.verdicts().cloned().collect())
-    }
-
-    /// Calls `learn` once per `period` with each instance of `service` that reports itself healthy, even if its
-    /// node is marked down. Skips the rounds in which the registry cannot be read, and never returns.
-    pub async fn poll_instances(&self, service: &str, period: Duration, learn: impl Fn(&Instance)) {
-        loop {
-            next_tick(period).await;
-            let mut catalog = Catalog::default();
-            if self.read(&mut catalog, keys::service_range(service), 0).await.is_ok() {
-                catalog.available().for_each(&learn);
-            }
-        }
     }
 
     /// Creates a resolver that tracks the service's instances while [`Resolver::keep`] is awaited.

@@ -23,10 +23,10 @@ use chainfire_proto::{
     },
 };
 use futures::{Stream, StreamExt as _, stream};
-use photon_dial::{Node, describe_status, pause};
+use photon_dial::{Node, describe_status, pause, period_start};
 use tokio::{
     sync::mpsc,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
@@ -61,6 +61,15 @@ pub struct WatchRequest {
     pub prev_kv: bool,
 }
 
+/// How a watch that ends with its connection checks that connection.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Liveness {
+    /// The period of progress requests while the watch is idle.
+    pub(crate) interval: Duration,
+    /// How long the node has to respond to one.
+    pub(crate) timeout: Duration,
+}
+
 /// A stream of revisions. While idle, it yields a revision without events every few seconds, meaning that
 /// everything up to it has been delivered.
 ///
@@ -88,11 +97,21 @@ impl Client {
     /// [`Error::TooOld`], here or in the stream, if the start revision has been compacted. Otherwise any
     /// [`Error`] except [`Error::Indeterminate`].
     pub async fn watch(&self, request: WatchRequest) -> Result<Watch, Error> {
+        self.open_watch(request, None).await
+    }
+
+    /// With `liveness`, the watch does not reconnect but ends with an error.
+    pub(crate) async fn open_watch(
+        &self,
+        request: WatchRequest,
+        liveness: Option<Liveness>,
+    ) -> Result<Watch, Error> {
         // Fix the start revision now, so that it survives a connection that fails before its first response.
         let from = if request.from > 0 { request.from } else { self.revision_at(&request.range).await? + 1 };
         let mut state = WatchState {
             client: self.clone(),
             request,
+            liveness,
             assembler: RevisionAssembler::starting_at(from),
             ready: VecDeque::new(),
             connection: None,
@@ -114,6 +133,7 @@ struct WatchConnection {
 struct WatchState {
     client: Client,
     request: WatchRequest,
+    liveness: Option<Liveness>,
     assembler: RevisionAssembler,
     ready: VecDeque<Revision>,
     connection: Option<WatchConnection>,
@@ -143,10 +163,13 @@ impl WatchState {
                 return Ok(revision);
             }
             let Some(connection) = &mut self.connection else {
+                if self.liveness.is_some() {
+                    return Err(Error::NotNow { message: "the watch lost its connection".to_owned() });
+                }
                 self.reconnect().await?;
                 continue;
             };
-            match connection.next().await {
+            match connection.next(self.liveness).await {
                 ConnectionEvent::Response(response) => {
                     self.failures = 0;
                     connection.unanswered = 0;
@@ -191,7 +214,8 @@ impl WatchState {
 
     fn request_progress(&mut self) -> Result<(), Error> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
-        if connection.unanswered >= UNANSWERED_REQUESTS_MAX {
+        let unanswered_max = if self.liveness.is_some() { 1 } else { UNANSWERED_REQUESTS_MAX };
+        if connection.unanswered >= unanswered_max {
             return self.handle_disconnect(&Status::unavailable("the stream timed out"));
         }
         connection.unanswered += 1;
@@ -261,9 +285,15 @@ impl WatchState {
 }
 
 impl WatchConnection {
-    async fn next(&mut self) -> ConnectionEvent {
+    async fn next(&mut self, liveness: Option<Liveness>) -> ConnectionEvent {
         loop {
-            match timeout(PROGRESS_REQUEST_INTERVAL, self.responses.message()).await {
+            let now = Instant::now();
+            let idle_at = match liveness {
+                None => now + PROGRESS_REQUEST_INTERVAL,
+                Some(Liveness { timeout, .. }) if self.unanswered > 0 => now + timeout,
+                Some(Liveness { interval, .. }) => period_start(now, interval) + interval,
+            };
+            match timeout_at(idle_at, self.responses.message()).await {
                 Ok(Ok(Some(response))) if self.is_for_this_watch(&response) => {
                     return ConnectionEvent::Response(response);
                 }

@@ -76,6 +76,8 @@ pub struct Gossip {
     effects: AccumulatingRuntime<Identity>,
     link: Link,
     timers: Timers<TimerEvent>,
+    /// The timers of the gossip period while they have nothing to do. Probes continue meanwhile.
+    parked_timers: Vec<TimerEvent>,
     health: LocalHealth,
     roster: Roster,
     rumors: Rumors,
@@ -125,6 +127,7 @@ impl Gossip {
             effects: AccumulatingRuntime::new(),
             link: Link::new(identity.addr, keyring, rng.random()),
             timers: Timers::default(),
+            parked_timers: Vec::new(),
             health: LocalHealth::default(),
             roster: Roster::new(identity.node),
             rumors: Rumors::default(),
@@ -192,6 +195,7 @@ impl Gossip {
         self.apply_effects(now, change_result, None, out);
         let leave_result = self.swim.leave_cluster(&mut self.effects);
         self.apply_effects(now, leave_result, None, out);
+        self.resume_parked_timers(now);
     }
 
     /// Increments this node's metadata version and queues the record for broadcast.

@@ -86,6 +86,11 @@ impl Roster {
         Self { local_node, members: BTreeMap::new() }
     }
 
+    /// Whether the metadata of an active member is missing or stale.
+    pub(crate) fn lacks_metadata(&self) -> bool {
+        self.members.values().any(|member| member.is_active() && member.has_stale_metadata())
+    }
+
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }

@@ -17,6 +17,10 @@ mod range;
 
 pub use range::KeyRange;
 
+/// A metadata key, and an extension of etcd's API. If a `LeaseKeepAlive` request has it, the response has it
+/// too, with the voters' client URLs separated by spaces.
+pub const VOTERS_METADATA: &str = "chainfire-voters";
+
 /// Suffix of a migration gate key, which marks the keys under its prefix as moved to another store. While the
 /// gate exists, only transactions that compare it may write under that prefix.
 pub const GATE: &str = ".photon-moved";

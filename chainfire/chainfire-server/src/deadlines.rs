@@ -132,6 +132,16 @@ impl Deadlines {
         self.scan_cursor
     }
 
+    /// The earliest deadline of a lease whose expiry has not been proposed.
+    pub(crate) fn next_expiry(&self) -> Option<Duration> {
+        self.queue.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// When the next checkpoint is due.
+    pub(crate) fn next_checkpoint(&self) -> Option<Duration> {
+        self.checkpoint_queue.first().map(|(due_at, _)| *due_at)
+    }
+
     /// Tracks the leases that a scan found after [`Deadlines::scan_cursor`], in grant order. Returns whether
     /// the cursor advanced.
     ///

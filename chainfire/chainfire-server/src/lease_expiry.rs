@@ -19,6 +19,7 @@ use chainfire_store::{
 };
 use futures::future::join;
 use parking_lot::Mutex;
+use photon_runtime::next_tick;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout},
@@ -33,6 +34,11 @@ use crate::{
 
 /// Interval between checks for new and expired leases.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval while no expiry or checkpoint is near.
+const SLOW_TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// A slow tick needs all deadlines to be this far away. A pause that it overlooks is shorter than
+/// `SLOW_TICK_INTERVAL` plus `STALL_THRESHOLD`, and so leaves clients a second to renew.
+const SLOW_TICK_MARGIN: Duration = Duration::from_millis(2_500);
 /// A longer gap between ticks means that the process was paused.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// How long a keep-alive waits for a new leader to initialize or for an in-flight expiry.
@@ -47,8 +53,8 @@ pub(crate) struct LeaseExpiry {
     leader_state: Mutex<Option<LeaderState>>,
     /// Signalled when a term begins or ends, and when a lease proposal completes.
     updates: watch::Sender<()>,
-    /// Wakes the expiry task when a keep-alive is waiting for a commit.
-    renewal_waiting: Notify,
+    /// Wakes the expiry task when a keep-alive is waiting for a commit, or a lease was granted.
+    work_added: Notify,
     /// The last checkpoint's number.
     checkpoint: AtomicU64,
     start: Instant,
@@ -65,7 +71,7 @@ impl LeaseExpiry {
         Self {
             leader_state: Mutex::new(None),
             updates: watch::Sender::new(()),
-            renewal_waiting: Notify::new(),
+            work_added: Notify::new(),
             checkpoint: AtomicU64::new(0),
             start: Instant::now(),
         }
@@ -93,7 +99,7 @@ impl LeaseExpiry {
             match self.renew(api, id).map_err(status::unreadable)? {
                 Some(Renewal::Renewed { ttl_s }) => return Ok(ttl_s),
                 Some(Renewal::Unknown) => return Ok(0),
-                Some(Renewal::Pending) => self.renewal_waiting.notify_one(),
+                Some(Renewal::Pending) => self.work_added.notify_one(),
                 None => {}
             }
             // The sender lives as long as `self`, so this cannot fail.
@@ -148,7 +154,17 @@ impl LeaseExpiry {
             if advanced != Some(true) {
                 return Ok(());
             }
+            self.work_added.notify_one();
         }
+    }
+
+    /// Whether nothing falls due before the next slow tick.
+    fn is_idle(&self, term: u64) -> bool {
+        let is_idle = self.in_term(term, |deadlines, now| {
+            deadlines.next_expiry().is_none_or(|deadline| deadline > now + SLOW_TICK_MARGIN)
+                && deadlines.next_checkpoint().is_none_or(|due_at| due_at > now + SLOW_TICK_INTERVAL)
+        });
+        is_idle.unwrap_or(false)
     }
 
     fn begin(&self, term: u64) {
@@ -275,11 +291,12 @@ async fn run_grant_scanner(api: &Api, term: u64) {
 async fn run_expiry_loop(leader: &impl Leader, term: u64, stall_detector: &mut StallDetector) {
     let mut more_is_due = false;
     while leader.leads_in(term) {
+        let is_idle = leader.lease_expiry().is_idle(term);
         tokio::select! {
             biased;
             () = std::future::ready(()), if more_is_due => {}
-            () = stall_detector.tick() => {}
-            () = leader.lease_expiry().renewal_waiting.notified() => {}
+            () = stall_detector.next_round(is_idle) => {}
+            () = leader.lease_expiry().work_added.notified() => {}
         }
         let cutoff = extend_leases_if_stalled(leader.lease_expiry(), term, stall_detector);
         let round = join(expire_leases(leader, term, cutoff), checkpoint_leases(leader, term, cutoff));
@@ -376,11 +393,24 @@ impl StallDetector {
         self.last = Instant::now();
     }
 
+    /// Waits for a tick, or for a slow tick if `is_idle`. [`StallDetector::check`] must follow.
+    async fn next_round(&mut self, is_idle: bool) {
+        if !is_idle {
+            return self.tick().await;
+        }
+        let slow_tick = next_tick(SLOW_TICK_INTERVAL);
+        self.stalled |= self.last.elapsed() > STALL_THRESHOLD;
+        // The intended wait is no part of a pause.
+        self.last = slow_tick.deadline();
+        slow_tick.await;
+    }
+
     /// Awaits `work` while continuing to tick.
     async fn tick_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
+                biased;
                 result = &mut work => return result,
                 () = self.tick() => {}
             }
@@ -390,7 +420,8 @@ impl StallDetector {
     /// Returns the current time and whether the process was paused since the last check.
     fn check(&mut self) -> (Instant, bool) {
         let now = Instant::now();
-        let stalled = std::mem::take(&mut self.stalled) || now - self.last > STALL_THRESHOLD;
+        let stalled =
+            std::mem::take(&mut self.stalled) || now.saturating_duration_since(self.last) > STALL_THRESHOLD;
         self.last = now;
         (now, stalled)
     }

@@ -114,7 +114,8 @@ pub fn open(endpoints: Vec<String>, credentials: &ClientTls, timeout: Duration) 
     Ok(Registry::new(client(endpoints, credentials, timeout)?))
 }
 
-/// Creates a ChainFire client that also discovers members that join later.
+/// Creates a ChainFire client that also discovers members that join later. Clients with the same endpoints and
+/// credentials share their connections.
 ///
 /// # Errors
 /// If the endpoints or credentials are invalid.
@@ -127,7 +128,7 @@ pub fn client(endpoints: Vec<String>, credentials: &ClientTls, timeout: Duration
         request_timeout: timeout,
         ..ClientConfig::default()
     };
-    Ok(Client::new(config)?.following_members())
+    Ok(Client::shared(config)?.following_members())
 }
 
 #[cfg(test)]

@@ -5,12 +5,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use photon_runtime::{Context, StartError, Tls, errors::chain, next_tick};
+use photon_runtime::{Context, StartError, Tls, errors::chain};
 use tokio::sync::watch;
 
 use crate::{RegistryConfig, open};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gossip names of the nodes that are marked down. Clones share the same set.
@@ -18,7 +17,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Verdicts(watch::Receiver<BTreeSet<String>>);
 
 impl Verdicts {
-    /// Starts polling the registry, if one is configured. `service` is the caller's own service name.
+    /// Starts watching the registry, if one is configured. `service` is the caller's own service name.
     ///
     /// # Errors
     /// If the configuration is invalid.
@@ -36,10 +35,10 @@ impl Verdicts {
         let stopping = context.tasks.shutdown();
         context.tasks.spawn("verdicts", async move {
             let mut was_reachable = true;
-            while let Some(result) = stopping.run_until_cancelled(registry.verdicts()).await {
-                match &result {
-                    Ok(verdicts) => {
-                        sender.send_replace(verdicts.iter().map(|verdict| verdict.node.clone()).collect());
+            let follow = registry.follow_verdicts(|result| {
+                match result {
+                    Ok(catalog) => {
+                        sender.send_replace(catalog.verdicts().map(|verdict| verdict.node.clone()).collect());
                     }
                     // Log only the first of consecutive failures.
                     Err(error) if was_reachable => {
@@ -48,8 +47,8 @@ impl Verdicts {
                     Err(_) => {}
                 }
                 was_reachable = result.is_ok();
-                stopping.run_until_cancelled(next_tick(POLL_INTERVAL)).await;
-            }
+            });
+            stopping.run_until_cancelled(follow).await;
         });
         Ok(Self(receiver))
     }

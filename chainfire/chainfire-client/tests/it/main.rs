@@ -9,5 +9,6 @@ mod cloud;
 mod connections;
 mod leases;
 mod passwords;
+mod registry;
 #[path = "../../../chainfire-server/tests/it/users.rs"]
 mod users;

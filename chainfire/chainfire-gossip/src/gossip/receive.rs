@@ -28,6 +28,7 @@ impl Gossip {
             Err(error) => self.handle_rejected_packet(now, error, path, out),
         }
         self.scratch = plaintext;
+        self.resume_parked_timers(now);
     }
 
     fn handle_rejected_packet(&mut self, now: Duration, error: PacketError, path: Path, out: &mut Outbox) {

@@ -9,8 +9,7 @@ fn identity(node: u64) -> Identity {
     Identity::new(NodeId(node), ([10, 0, 0, 1], u16::try_from(node).unwrap()).into(), 1)
 }
 
-/// Node 1, which knows that node 2 is suspected.
-fn gossip(out: &mut Outbox) -> Gossip {
+fn lone_node() -> Gossip {
     let start = Start {
         config: Config::default(),
         identity: identity(1),
@@ -19,7 +18,12 @@ fn gossip(out: &mut Outbox) -> Gossip {
         keyring: Keyring::new(Key::new([1; 32])),
         entropy: [1; 32],
     };
-    let mut gossip = Gossip::new(start, Metrics::default()).unwrap();
+    Gossip::new(start, Metrics::default()).unwrap()
+}
+
+/// Node 1, which knows that node 2 is suspected.
+fn gossip(out: &mut Outbox) -> Gossip {
+    let mut gossip = lone_node();
     let suspected = std::iter::once(Member::new(identity(2), 0, State::Suspect));
     let result = gossip.swim.apply_many(suspected, true, &mut gossip.effects);
     gossip.apply_effects(Duration::ZERO, result, None, out);
@@ -52,6 +56,23 @@ fn suspicion_of_new_incarnation_restarts_timeout() {
     let new_suspects = BTreeSet::from([(identity(2), 1)]);
     gossip.notify_suspects(suspicion_timeout * 3, &new_suspects, &mut out);
     assert_eq!(out.events, []);
+}
+
+#[test]
+fn lone_node_wakes_only_to_join_until_it_has_work() {
+    let mut out = Outbox::default();
+    let mut gossip = lone_node();
+    gossip.begin(Duration::ZERO, &mut out);
+    let mut now = Duration::ZERO;
+    for _ in 0..10 {
+        now = gossip.wake_at().unwrap();
+        gossip.wake(now, &mut out);
+    }
+    assert_eq!(now, 9 * gossip.config.join_period);
+
+    gossip.leave(now, &mut out);
+
+    assert!(gossip.wake_at().unwrap() < now + gossip.config.gossip_period);
 }
 
 #[test]

@@ -32,12 +32,44 @@ impl Gossip {
         self.detect_stall(now);
         while let Some(event) = self.timers.pop_due(now) {
             match event {
+                TimerEvent::Swim(Timer::PeriodicGossip(_)) if self.is_quiet() => {
+                    self.parked_timers.push(event)
+                }
                 TimerEvent::Swim(timer) => self.swim_timer(now, timer, out),
-                TimerEvent::Tick => self.tick(now, out),
+                TimerEvent::Tick => {
+                    self.tick(now, out);
+                    match self.is_quiet() {
+                        true => self.parked_timers.push(event),
+                        false => self.timers.schedule(now, self.config.gossip_period, event),
+                    }
+                }
                 TimerEvent::Join => {
                     self.timers.schedule(now, self.config.join_period, TimerEvent::Join);
                     self.join(now, out);
+                    // A parked tick still has to drop the members that foca has forgotten.
+                    if self.parked_timers.iter().any(|event| matches!(event, TimerEvent::Tick)) {
+                        self.tick(now, out);
+                    }
                 }
+            }
+        }
+        self.resume_parked_timers(now);
+    }
+
+    /// Whether there is no update to spread, no suspicion to follow and no metadata to request.
+    fn is_quiet(&self) -> bool {
+        let has_updates = self.swim.updates_backlog() > 0 && self.swim.num_members() > 0;
+        let has_suspects = !self.suspected_since.is_empty()
+            || !self.own_suspects.is_empty()
+            || self.swim.iter_membership_state().any(|member| member.state() == State::Suspect);
+        !(self.leaving || has_updates || has_suspects || self.roster.lacks_metadata())
+    }
+
+    /// Restarts the parked timers if they have work. Half a period is the mean wait for a running timer.
+    pub(super) fn resume_parked_timers(&mut self, now: Duration) {
+        if !self.parked_timers.is_empty() && !self.is_quiet() {
+            for event in self.parked_timers.drain(..) {
+                self.timers.schedule(now, self.config.gossip_period / 2, event);
             }
         }
     }
@@ -72,7 +104,6 @@ impl Gossip {
     }
 
     fn tick(&mut self, now: Duration, out: &mut Outbox) {
-        self.timers.schedule(now, self.config.gossip_period, TimerEvent::Tick);
         if self.leaving {
             let result = self.swim.gossip(&mut self.effects);
             self.apply_effects(now, result, None, out);

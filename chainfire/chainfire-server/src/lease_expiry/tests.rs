@@ -43,6 +43,30 @@ async fn lease_expires_under_regular_ticks() {
     assert!((100..110).contains(&ticks), "{ticks}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn ticks_are_slow_until_a_deadline_is_near() {
+    let (lease_expiry, mut stall_detector) = with_a_lease();
+    let mut rounds = 0;
+    while lease_expiry.is_idle(TERM) {
+        stall_detector.next_round(true).await;
+        assert!(!stall_detector.check().1);
+        rounds += 1;
+    }
+    // The first checkpoint is due after half of the TTL.
+    assert!((9..=10).contains(&rounds), "{rounds}");
+    assert!(lease_expiry.now() <= Duration::from_millis(5_001));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_during_slow_tick_is_detected() {
+    let mut stall_detector = StallDetector::new();
+    let pause = advance(SLOW_TICK_INTERVAL + STALL_THRESHOLD + TICK_INTERVAL);
+
+    tokio::join!(biased; stall_detector.next_round(true), pause);
+
+    assert!(stall_detector.check().1);
+}
+
 /// A leader whose every commit takes as long as on a busy spinning disk.
 struct SlowLeader {
     lease_expiry: LeaseExpiry,

@@ -195,7 +195,7 @@ impl Api {
     }
 
     /// This node's view of the member list.
-    fn members(&self) -> Result<Vec<Member>, Status> {
+    pub(super) fn members(&self) -> Result<Vec<Member>, Status> {
         let own = self.attributes();
         let mut attributes = self.store.members().map_err(status::unreadable)?;
         // This node's attributes may not be in the store yet.

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 
 use chainfire_proto::{
-    KeyRange,
+    KeyRange, VOTERS_METADATA,
     etcdserverpb::{
         LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
         LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
@@ -16,7 +16,7 @@ use chainfire_store::{
     refusal,
 };
 use futures::{Stream, StreamExt as _, stream};
-use tonic::{Request, Response, Status, Streaming, transport::Channel};
+use tonic::{Request, Response, Status, Streaming, metadata::AsciiMetadataValue, transport::Channel};
 
 use crate::{
     api::{Api, LeaderRequirement, Origin, StreamCaller},
@@ -29,6 +29,13 @@ const ID_ATTEMPTS_MAX: usize = 5;
 const PAGE: usize = 10_000;
 
 type KeepAliveResponses = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+
+/// Without this list, the client requests the members separately.
+fn voter_urls(api: &Api) -> Option<AsciiMetadataValue> {
+    let voters = api.members().ok()?.into_iter().filter(|member| !member.is_learner);
+    let urls: Vec<_> = voters.flat_map(|member| member.client_ur_ls).collect();
+    urls.join(" ").parse().ok()
+}
 
 #[tonic::async_trait]
 impl Lease for Api {
@@ -67,8 +74,13 @@ impl Lease for Api {
     ) -> Result<Response<KeepAliveResponses>, Status> {
         let holder = self.stream_caller(&request)?;
         let leader = LeaderRequirement::new(self, &request);
+        let voters = request.metadata().get(VOTERS_METADATA).and_then(|_| voter_urls(self));
         let session = KeepAliveSession { api: self.clone(), holder, leader, requests: request.into_inner() };
-        Ok(Response::new(stream::unfold(Some(session), step).fuse().boxed()))
+        let mut response = Response::new(stream::unfold(Some(session), step).fuse().boxed());
+        if let Some(voters) = voters {
+            response.metadata_mut().insert(VOTERS_METADATA, voters);
+        }
+        Ok(response)
     }
 
     async fn lease_time_to_live(
