@@ -118,6 +118,12 @@ impl Projects {
         record.map(|record| Project::new(id, record))
     }
 
+    /// Returns [`Editor::machines_version`](crate::Editor::machines_version) as of the cache, which may lag.
+    pub fn machines_version(&self) -> Version {
+        let CacheState::Records(records) = self.0.state.borrow().clone() else { return Version::ABSENT };
+        records.cache.snapshot().get(records::NODE_COUNTER).map_or(Version::ABSENT, |record| record.version)
+    }
+
     /// Looks up a project by id or name in the database, so a newly created project is found too.
     ///
     /// # Errors

@@ -99,6 +99,15 @@ impl<M: Machine> Machines<M> {
         Ok(nodes)
     }
 
+    /// Returns the name of the first of [`Machines::living`], and decodes no record after it.
+    pub async fn first_living(&self) -> Result<Option<String>, StoreError> {
+        until_known(&self.records).await?;
+        let records = self.records.snapshot();
+        let mut statuses =
+            records.under(self.prefix).filter_map(|record| decode_status::<M>(self.prefix, record));
+        Ok(statuses.find(|(_, status)| !(self.is_dead)(status.node())).map(|(name, _)| name))
+    }
+
     /// Waits until all live nodes have applied `version` or `time_limit` elapses, and returns the progress.
     ///
     /// # Errors

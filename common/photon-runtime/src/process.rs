@@ -237,18 +237,27 @@ impl Prepared {
                 false => Ok(()),
             }
         });
-        if let Some(file) = common.auth.tokens_file.clone() {
-            context.spawn_watcher("tokens", authenticator.clone().watch_tokens_file(file));
-        }
-        if let Some(tls) = context.tls.clone() {
-            context.spawn_watcher("certificate", tls.reload_on_change(common.tls.clone()));
-        }
-        if let Some(keys) = keys.clone() {
-            context.spawn_watcher("machines", keys.reload_on_change());
-        }
-        if let Some(roster) = common.auth.machines_file.clone() {
-            let removal = context.tasks.shutdown().run_until_cancelled_owned(fail_on_removal(roster));
-            context.tasks.spawn_critical("membership", async move { removal.await.unwrap_or(Ok(())) });
+        let tokens =
+            common.auth.tokens_file.clone().map(|file| authenticator.clone().watch_tokens_file(file));
+        let certificate = context.tls.clone().map(|tls| tls.reload_on_change(common.tls.clone()));
+        let trusted_keys = keys.clone().map(TrustedKeys::reload_on_change);
+        // One task does all of this, because several would wake several threads at each check.
+        let reloads = async move {
+            tokio::join!(run_if_some(tokens), run_if_some(certificate), run_if_some(trusted_keys));
+            std::future::pending::<()>().await;
+        };
+        match common.auth.machines_file.clone() {
+            Some(roster) => {
+                let stopping = context.shutdown.stopping();
+                context.tasks.spawn_critical("membership", async move {
+                    tokio::select! {
+                        () = stopping.cancelled() => Ok(()),
+                        () = reloads => Ok(()),
+                        result = fail_on_removal(roster) => result,
+                    }
+                });
+            }
+            None => context.spawn_watcher("files", reloads),
         }
         Ok(Self { server, authenticator, keys, grpc, admin_address, process_info, serving, context })
     }
@@ -389,5 +398,11 @@ async fn stop_tasks(context: &Context, timeout: Duration) {
     let unfinished = context.tasks.join(timeout).await;
     if !unfinished.is_empty() {
         tracing::warn!(tasks = unfinished.join(", "), "tasks did not stop in time");
+    }
+}
+
+async fn run_if_some(work: Option<impl Future<Output = ()>>) {
+    if let Some(work) = work {
+        work.await;
     }
 }

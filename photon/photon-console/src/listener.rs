@@ -22,7 +22,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig};
+use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig, aligned_interval};
 use rustls::{
     ServerConfig,
     crypto::ring::default_provider,
@@ -32,7 +32,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     task::JoinSet,
-    time::{interval, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -67,6 +67,10 @@ impl Identity {
         Ok(Self { cert, key })
     }
 
+    fn read_files(&self) -> Option<[Vec<u8>; 2]> {
+        Some([std::fs::read(&self.cert).ok()?, std::fs::read(&self.key).ok()?])
+    }
+
     fn load(&self) -> Result<TlsAcceptor, StartError> {
         let read = || -> Result<_, BoxError> {
             let chain = CertificateDer::pem_file_iter(&self.cert)?.collect::<Result<_, _>>()?;
@@ -96,13 +100,20 @@ pub(crate) async fn start(
     let shutdown = tasks.shutdown();
     tasks.spawn("console", async move {
         let mut connections = JoinSet::new();
-        let mut reload = interval(RELOAD_INTERVAL);
+        let mut reload = aligned_interval(RELOAD_INTERVAL);
+        let mut loaded_files = None;
         let clients = Budget::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
-                // Keep the previous certificate if loading fails, e.g. while the files are being replaced.
-                _ = reload.tick() => tls = identity.as_ref().and_then(|files| files.load().ok()).or(tls),
+                _ = reload.tick(), if identity.is_some() => {
+                    let files = identity.as_ref().and_then(Identity::read_files);
+                    // Keep the previous certificate if loading fails, e.g. while the files are being replaced.
+                    if files != loaded_files && let Some(Ok(acceptor)) = identity.as_ref().map(Identity::load) {
+                        tls = Some(acceptor);
+                        loaded_files = files;
+                    }
+                }
                 Some(ended) = connections.join_next() => tracing::debug!(?ended, "console connection ended"),
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                     Ok((stream, peer)) => match clients.try_acquire_share(peer.ip(), CONNECTIONS_MAX) {

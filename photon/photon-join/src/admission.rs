@@ -22,7 +22,7 @@ use crate::{
     backends::{self, CHAINFIRE_SERVICES_FILE, SUPPORT_HEADER},
     credentials::{CA_CERT_FILE, CredentialError, CredentialStore, NODE_KEY, ROSTER, file, is_renewal_due},
     records::{Records, build_roster},
-    worker::message_to_sign,
+    worker::{ROSTER_HASH_HEADER, message_to_sign},
 };
 
 /// Maximum clock skew between nodes. With more, one node's certificates would not be valid on another.
@@ -31,6 +31,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a join waits for the cloud's first start. It is below the server's request timeout.
 const FIRST_START_TIMEOUT: Duration = Duration::from_secs(8);
 const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Refreshes within this time share one read. It matters only if the watch of the node records is broken.
+const NODES_AGE_MAX: Duration = Duration::from_millis(750);
 
 /// Handles join and refresh requests from other nodes.
 #[derive(Debug)]
@@ -100,6 +102,7 @@ impl Joining for Admission {
     }
 
     async fn refresh(&self, request: Request<RefreshRequest>) -> Result<Response<RefreshResponse>, Status> {
+        let stored_roster_hash = request.metadata().get(ROSTER_HASH_HEADER).cloned();
         let RefreshRequest { keys, unix_ms: peer_ms, signature } = request.into_inner();
         check_clock(peer_ms, unix_ms())?;
         let key_hashes = hash_keys(&keys)?;
@@ -109,11 +112,27 @@ impl Joining for Admission {
         if !keys.iter().any(has_signed) {
             return Err(Status::permission_denied("the request is not signed by the node's key"));
         }
-        let nodes = self.records.nodes().await;
-        let nodes = nodes.map_err(|error| Status::unavailable(chain(&error).to_string()))?;
-        let node = nodes.iter().find(|node| node.keys.get(NODE_KEY) == key_hashes.get(NODE_KEY));
+        let is_due = |key: &Key| is_renewal_due(key.expires_unix_s, unix_ms() / 1_000, self.lifetime);
+        let is_caller = |node: &Machine| node.keys.get(NODE_KEY) == key_hashes.get(NODE_KEY);
+        // Credentials are issued, and a caller is refused, only after a read.
+        let needs_only_roster = |node: &Machine| is_caller(node) && !node.voter && !keys.iter().any(is_due);
+        let nodes = match self
+            .records
+            .recent_nodes(NODES_AGE_MAX)
+            .filter(|nodes| nodes.iter().any(needs_only_roster))
+        {
+            Some(nodes) => nodes,
+            None => {
+                self.records.nodes().await.map_err(|error| Status::unavailable(chain(&error).to_string()))?
+            }
+        };
+        let node = nodes.iter().find(|node| is_caller(node));
         let node = node.ok_or_else(|| Status::permission_denied(crate::server::NODE_REMOVED))?;
-        let mut files = vec![file(ROSTER, self.records.roster_text(&nodes))];
+        let roster = self.records.roster_file(&nodes);
+        let mut files = Vec::new();
+        if stored_roster_hash.is_none_or(|hash| hash != roster.sha256) {
+            files.push(file(ROSTER, roster.text.clone()));
+        }
         files.extend(self.credential_store.authority_pem().map(|pem| file(CA_CERT_FILE, pem)));
         files.extend(self.credential_store.notices_file());
         files.extend(self.renew_credentials(node, &keys).map_err(|error| credential_error_status(&error))?);

@@ -23,7 +23,7 @@ use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 use parking_lot::{Mutex, RwLock};
 use photon_projects::Projects;
 use photon_records::steady_clock;
-use photon_runtime::{Budget, Context, Health, next_tick};
+use photon_runtime::{Budget, Context, Health, Shutdown, next_tick};
 use tokio::{
     sync::{Semaphore, watch},
     task::spawn_blocking,
@@ -52,6 +52,10 @@ struct Shared {
     index: RwLock<Index>,
     collector: Mutex<Collector>,
     is_loaded: watch::Sender<bool>,
+    /// The cursor after the newest record, as of the last periodic collection.
+    cursor: watch::Sender<String>,
+    collected_at: Mutex<Instant>,
+    shutdown: Shutdown,
     is_voter: bool,
     projects: Arc<Projects>,
     unreachable_nodes: Mutex<BTreeSet<String>>,
@@ -79,6 +83,9 @@ impl Audit {
             index: RwLock::new(Index::new(if is_voter { VOTER_BYTES_MAX } else { WORKER_BYTES_MAX })),
             collector: Mutex::new(Collector::new(config)),
             is_loaded: watch::Sender::new(false),
+            cursor: watch::Sender::default(),
+            collected_at: Mutex::new(Instant::now()),
+            shutdown: context.shutdown.clone(),
             is_voter,
             projects,
             unreachable_nodes: Mutex::default(),
@@ -123,6 +130,9 @@ impl Audit {
             journal.request_rewrite();
         }
         is_loaded.send_replace(true);
+        let cursor = replication::end_cursor(&index.read());
+        self.0.cursor.send_if_modified(|current| std::mem::replace(current, cursor.clone()) != cursor);
+        *self.0.collected_at.lock() = Instant::now();
         journal.save(index).and(collected)
     }
 

@@ -106,11 +106,13 @@ pub(crate) struct MigrationWatcher {
     endpoints: Vec<String>,
     credentials: Credentials,
     clients: BTreeMap<&'static str, ChainFireAdmin>,
+    /// The texts of the configuration files when they were last found to use no ChainFire.
+    unaffected_configs: Option<Vec<Option<Vec<u8>>>>,
 }
 
 impl MigrationWatcher {
     pub(crate) fn new(join: JoinConfig, endpoints: Vec<String>, credentials: Credentials) -> Self {
-        Self { join, endpoints, credentials, clients: BTreeMap::new() }
+        Self { join, endpoints, credentials, clients: BTreeMap::new(), unaffected_configs: None }
     }
 
     pub(crate) async fn run(mut self) {
@@ -126,8 +128,16 @@ impl MigrationWatcher {
     }
 
     async fn poll(&mut self) -> Result<(), Cause> {
+        let read_config =
+            |service: &Namespace| fs::read(config_file(&self.join.config_dir, service.name)).ok();
+        let configs = Some(SERVICES.iter().map(read_config).collect());
+        if configs == self.unaffected_configs {
+            return Ok(());
+        }
+        let services = services_on_chainfire(&self.join.config_dir)?;
+        self.unaffected_configs = configs.filter(|_| services.is_empty());
         let mut migrated = Vec::new();
-        for service in services_on_chainfire(&self.join.config_dir)? {
+        for service in services {
             let client = match self.clients.entry(service.name) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {

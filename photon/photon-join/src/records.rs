@@ -1,49 +1,81 @@
-//! Cached access to the node records in FlareDB. A lookup costs one read while no record changes.
+//! Cached access to the node records in FlareDB. A lookup costs at most one read while no record changes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use parking_lot::Mutex;
-use photon_projects::{EditError, Editor, Machine};
-use photon_runtime::roster::{Roster, RosterNode};
+use photon_projects::{EditError, Editor, Machine, Projects};
+use photon_runtime::{
+    pki::sha256_hex,
+    roster::{Roster, RosterNode},
+};
+use tokio::time::Instant;
 
 /// Reads the node records. Clones share one cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Records {
     pub(crate) editor: Editor,
-    cache: Arc<Mutex<NodeCache>>,
-    roster: Arc<Mutex<RosterCache>>,
+    /// Watches the same namespace.
+    projects: Projects,
+    cache: Arc<Mutex<Option<CachedNodes>>>,
+    roster: Arc<Mutex<Option<Arc<RosterFile>>>>,
 }
 
-/// The cached node records, and a version that they are at least as new as.
-type NodeCache = Option<(Version, Arc<[Machine]>)>;
+#[derive(Debug, Clone)]
+struct CachedNodes {
+    nodes: Arc<[Machine]>,
+    /// The records are at least as new as this.
+    version: Version,
+    /// When the last read that confirmed the version began.
+    read_at: Instant,
+}
 
-/// The text of the roster, and the records that it was built from.
-type RosterCache = Option<(Arc<[Machine]>, String)>;
+/// The roster in the form in which nodes store it.
+#[derive(Debug)]
+pub(crate) struct RosterFile {
+    source: Arc<[Machine]>,
+    pub(crate) text: String,
+    pub(crate) sha256: String,
+}
 
 impl Records {
-    pub(crate) fn new(editor: Editor) -> Self {
-        Self { editor, cache: Arc::default(), roster: Arc::default() }
+    pub(crate) fn new(editor: Editor, projects: Projects) -> Self {
+        Self { editor, projects, cache: Arc::default(), roster: Arc::default() }
     }
 
     /// Returns all nodes, reflecting every change acknowledged before the call.
     pub(crate) async fn nodes(&self) -> Result<Arc<[Machine]>, EditError> {
+        let read_at = Instant::now();
         let version = self.editor.machines_version().await?;
         let cached = self.cache.lock().clone();
-        if let Some((_, nodes)) = cached.filter(|(cached_version, _)| *cached_version == version) {
-            return Ok(nodes);
+        let nodes = match cached.filter(|cached| cached.version == version) {
+            Some(cached) => cached.nodes,
+            None => self.editor.machines().await?.into(),
+        };
+        let mut cache = self.cache.lock();
+        if cache.as_ref().is_none_or(|cached| cached.read_at <= read_at) {
+            *cache = Some(CachedNodes { nodes: Arc::clone(&nodes), version, read_at });
         }
-        let nodes: Arc<[Machine]> = self.editor.machines().await?.into();
-        *self.cache.lock() = Some((version, Arc::clone(&nodes)));
         Ok(nodes)
     }
 
-    /// Returns the roster file for a result of [`Records::nodes`]. Every worker requests it once a second.
-    pub(crate) fn roster_text(&self, nodes: &Arc<[Machine]>) -> String {
+    /// Returns the nodes without a read, if they were read within `age_max` and the watch has seen no change
+    /// since.
+    pub(crate) fn recent_nodes(&self, age_max: Duration) -> Option<Arc<[Machine]>> {
+        let cached = self.cache.lock().clone()?;
+        let is_recent =
+            cached.read_at.elapsed() < age_max && self.projects.machines_version() == cached.version;
+        is_recent.then_some(cached.nodes)
+    }
+
+    /// Returns the roster file for these nodes. Every worker asks for it once a second.
+    pub(crate) fn roster_file(&self, nodes: &Arc<[Machine]>) -> Arc<RosterFile> {
         let mut cached = self.roster.lock();
-        cached.take_if(|(source, _)| !Arc::ptr_eq(source, nodes));
-        let (_, text) = cached.get_or_insert_with(|| (Arc::clone(nodes), build_roster(nodes.iter()).text()));
-        text.clone()
+        cached.take_if(|roster| !Arc::ptr_eq(&roster.source, nodes));
+        Arc::clone(cached.get_or_insert_with(|| {
+            let text = build_roster(nodes.iter()).text();
+            Arc::new(RosterFile { source: Arc::clone(nodes), sha256: sha256_hex(text.as_bytes()), text })
+        }))
     }
 }
 

@@ -76,6 +76,7 @@ impl Service for PhotonJoin {
         spawn_until_shutdown(&context, "migrations", watcher.run());
         let histories = config.join.credentials.with_file_name("ends");
         spawn_until_shutdown(&context, "crashes", crashes::report(histories, context.health.notice("crash")));
+        let watched_projects = Projects::clone(&projects);
         let serve = |records, control| {
             let api = Api::new(records, control, &config.join, Projects::clone(&projects), console, &context);
             let logins = api.logins();
@@ -93,7 +94,7 @@ impl Service for PhotonJoin {
             return Ok(started.open(port, join_server));
         }
         let store = LazyStore::default();
-        let records = Records::new(Editor::new(Arc::new(store.clone())));
+        let records = Records::new(Editor::new(Arc::new(store.clone())), watched_projects);
         let control = Control::start(records.editor.clone(), &config, &context)?;
         let (started, logins) = serve(Some(records.clone()), Some(control));
         let join = config.join.clone();

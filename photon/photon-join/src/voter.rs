@@ -2,6 +2,7 @@
 //! from FlareDB.
 
 use std::{
+    fs,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -21,6 +22,8 @@ use crate::{
 };
 
 const ROSTER_SYNC_INTERVAL: Duration = Duration::from_millis(500);
+/// While nothing changes, the only voter reads the node records this often. Its watch is served locally.
+const SOLE_VOTER_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
@@ -81,13 +84,8 @@ pub(crate) fn start(
                 condition.ok();
                 return std::future::pending().await;
             }
-            loop {
-                match sync_roster(&join, &credential_store, &records).await {
-                    Ok(()) => condition.ok(),
-                    Err(error) => condition.not_ready(chain(&error).to_string()),
-                }
-                next_tick(ROSTER_SYNC_INTERVAL).await;
-            }
+            sync_periodically(&join, &credential_store, &records, &condition).await;
+            Ok(())
         };
         shutdown.run_until_cancelled(sync_loop).await.unwrap_or(Ok::<(), OpenError>(()))
     });
@@ -120,12 +118,46 @@ async fn renew_periodically(
     }
 }
 
-/// Updates this node's record with its local keys, then rewrites the roster from all node records.
+/// Keeps the roster in sync, and never returns.
+async fn sync_periodically(
+    join: &JoinConfig,
+    credential_store: &CredentialStore,
+    records: &Records,
+    condition: &Condition,
+) {
+    // Credential files are replaced by renaming, which modifies their directory.
+    let dir_modified = || fs::metadata(&join.credentials).and_then(|dir| dir.modified()).ok();
+    let mut previous_modified = None;
+    loop {
+        let modified = dir_modified();
+        let result = sync_roster(join, credential_store, records).await;
+        match &result {
+            Ok(_) => condition.ok(),
+            Err(error) => condition.not_ready(chain(error).to_string()),
+        }
+        // File times are coarse, so one proves nothing until it has lasted for a round.
+        let is_settled = modified.is_some() && modified == previous_modified;
+        previous_modified = modified;
+        let synced =
+            result.ok().filter(|nodes| is_settled && nodes.iter().filter(|node| node.voter).count() == 1);
+        let is_unchanged = |synced: &Arc<[Machine]>| {
+            let recent = records.recent_nodes(SOLE_VOTER_SYNC_INTERVAL);
+            recent.is_some_and(|recent| Arc::ptr_eq(&recent, synced)) && dir_modified() == modified
+        };
+        next_tick(ROSTER_SYNC_INTERVAL).await;
+        while synced.as_ref().is_some_and(is_unchanged) {
+            next_tick(ROSTER_SYNC_INTERVAL).await;
+        }
+    }
+}
+
+/// Updates this node's record with its local keys, then rewrites the roster from all node records, which it
+/// returns.
 async fn sync_roster(
     join: &JoinConfig,
     credential_store: &CredentialStore,
     records: &Records,
-) -> Result<(), SyncError> {
+) -> Result<Arc<[Machine]>, SyncError> {
     let keys = credential_store.keys()?;
     let find_own_record = |nodes: &Arc<[Machine]>| {
         nodes.iter().find(|node| node.keys.get(NODE_KEY) == keys.get(NODE_KEY)).cloned()
@@ -148,6 +180,6 @@ async fn sync_roster(
         records.editor.set_machine_keys(own_record.number, &keys).await?;
         nodes = records.nodes().await?;
     }
-    let contents = records.roster_text(&nodes);
-    Ok(credential_store.write(ROSTER, contents.as_bytes())?)
+    credential_store.write(ROSTER, records.roster_file(&nodes).text.as_bytes())?;
+    Ok(nodes)
 }

@@ -8,15 +8,24 @@ use std::{
 
 use photon_join_proto::v1::{File, Key, RefreshRequest, joining_client::JoiningClient};
 use photon_records::unix_ms;
-use photon_runtime::{ClientTls, Condition, client::ClientError, errors::chain, next_tick, pki::prove};
+use photon_runtime::{
+    ClientTls, Condition,
+    client::ClientError,
+    errors::chain,
+    next_tick,
+    pki::{prove, sha256_hex},
+};
 use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
+use tonic::{Request, transport::Channel};
 
 use crate::{
     SERVICES,
-    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, RESPONSE_BYTES_MAX},
+    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, RESPONSE_BYTES_MAX, ROSTER},
     join_service_address,
 };
+
+/// The SHA-256 of the caller's roster file. A voter omits an equal roster, whose size grows with the cloud.
+pub(crate) const ROSTER_HASH_HEADER: &str = "photon-roster-sha256";
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a voter before trying the next one.
@@ -134,6 +143,11 @@ impl Worker {
 
     async fn send_refresh(&self, channel: Channel, request: RefreshRequest) -> Result<Vec<File>, String> {
         let mut client = JoiningClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let mut request = Request::new(request);
+        let roster = self.credential_store.read_text(ROSTER).unwrap_or_default();
+        if let Ok(hash) = sha256_hex(roster.as_bytes()).parse() {
+            request.metadata_mut().insert(ROSTER_HASH_HEADER, hash);
+        }
         let response = timeout(REFRESH_TIMEOUT, client.refresh(request)).await;
         let response = response.map_err(|_elapsed| "the request timed out".to_owned())?;
         Ok(response.map_err(|status| self.tls.explain(&status))?.into_inner().files)

@@ -53,6 +53,11 @@ impl Bucket {
 }
 
 impl Refusals {
+    /// Whether all buckets are full. A refusal can then be omitted only after another was recorded.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// Whether a refusal of this entry's caller would be recorded.
     pub(super) fn has_capacity(&self, entry: &Entry) -> bool {
         self.0.lock().get_mut(&Source::of(entry)).is_none_or(|bucket| bucket.refill() >= 1.0)

@@ -36,6 +36,8 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval for retries and for summaries of omitted entries.
 const TICK: Duration = Duration::from_secs(2);
+/// The tick while there is nothing to retry or to summarize.
+const IDLE_TICK: Duration = Duration::from_secs(30);
 
 type Message = (Entry, Option<oneshot::Sender<()>>);
 
@@ -129,7 +131,9 @@ impl Writer {
     fn run(mut self, receiver: &Receiver<Message>, refusals: &Refusals) {
         let mut ticked_at = Instant::now();
         loop {
-            let first = match receiver.recv_timeout(TICK) {
+            let is_idle =
+                self.backlog.is_empty() && refusals.is_empty() && !self.shared.is_degraded.load(Relaxed);
+            let first = match receiver.recv_timeout(if is_idle { IDLE_TICK } else { TICK }) {
                 Err(RecvTimeoutError::Disconnected) => return,
                 result => result.ok(),
             };

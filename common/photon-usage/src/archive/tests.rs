@@ -192,7 +192,7 @@ async fn hung_disk_raises_a_notice_and_blocks_neither_samples_nor_shutdown() {
     let stop = CancellationToken::new();
     let observe = async {
         (0..1_000).for_each(|tick| record(&archive, START_S + 10 * tick, 1.0));
-        sleep(2 * (CHECK_INTERVAL + FLUSH_TIMEOUT)).await;
+        tokio::time::sleep(2 * (CHECK_INTERVAL + FLUSH_TIMEOUT)).await;
         stop.cancel();
     };
 

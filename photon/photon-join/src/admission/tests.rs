@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use metadata_store::EmbeddedStore;
-use photon_projects::{Editor, JoinTokenSpec, NAMESPACE};
+use photon_projects::{Editor, JoinTokenSpec, NAMESPACE, Projects};
 use photon_runtime::pki::{self, Validity};
 use tempfile::TempDir;
 use tonic::Code;
@@ -24,10 +24,11 @@ async fn test_admission() -> (TempDir, Admission) {
         .write_files(&[&files[..], &[file("ca.crt", ca.cert_pem), file("ca.key", ca.key_pem)]].concat())
         .unwrap();
     let config_dir = dir.path().to_owned();
+    let store = Arc::new(store);
     (
         dir,
         Admission {
-            records: Records::new(Editor::new(Arc::new(store))),
+            records: Records::new(Editor::new(Arc::<EmbeddedStore>::clone(&store)), Projects::over(store)),
             credential_store,
             lifetime: HOUR,
             config_dir,
@@ -73,6 +74,29 @@ async fn refresh(admission: &Admission, keys: Vec<Key>, signer: &str) -> Result<
     let response = admission.refresh(Request::new(RefreshRequest { keys, unix_ms: now_ms, signature })).await;
     let files = response.map_err(|status| status.code())?.into_inner().files;
     Ok(files.into_iter().map(|file| file.name).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refresh_sends_roster_only_if_it_differs() {
+    let (_dir, admission) = test_admission().await;
+    let node_key = join(&admission, 1, false).await;
+    let fetch_roster = async |stored: &[u8]| {
+        let now_ms = unix_ms();
+        let keys =
+            vec![Key { expires_unix_s: now_ms / 1_000 + HOUR.as_secs(), ..key("photon-join", &node_key) }];
+        let signature = pki::prove(&node_key, &message_to_sign(now_ms)).unwrap().into();
+        let mut request = Request::new(RefreshRequest { keys, unix_ms: now_ms, signature });
+        request.metadata_mut().insert(ROSTER_HASH_HEADER, sha256_hex(stored).parse().unwrap());
+        let files = admission.refresh(request).await.unwrap().into_inner().files;
+        files.into_iter().find(|file| file.name == ROSTER).map(|file| file.contents)
+    };
+    let first = fetch_roster(b"").await.unwrap();
+    assert_eq!(fetch_roster(&first).await, None);
+
+    join(&admission, 2, false).await;
+
+    let second = photon_testkit::wait_for("the roster changes", async || fetch_roster(&first).await).await;
+    assert!(second.len() > first.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -132,7 +132,11 @@ impl AuditPeers for Audit {
         if !matches!(principal(&request)?, Principal::Operator { .. }) {
             return Err(Status::permission_denied("this call needs an operator's token"));
         }
+        let may_wait = request.metadata().contains_key(replication::WAIT_HEADER);
         let cursor = request.into_inner().cursor;
+        if may_wait && replication::stays_at(self, &cursor).await {
+            return Ok(Response::new(ReadAuditRecordsResponse { cursor, ..Default::default() }));
+        }
         self.read(move |audit| replication::read(&audit.0.index.read(), &cursor)).await.map(Response::new)
     }
 }

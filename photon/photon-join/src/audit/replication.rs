@@ -1,6 +1,8 @@
 //! Copies the entries of every other node to this voter.
 //!
 //! Voters are copied too, so a new or rebuilt voter also receives the entries of nodes that no longer exist.
+//!
+//! A node that has no new entries holds a request for a few seconds, and responds as soon as it collects one.
 
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
@@ -10,8 +12,9 @@ use photon_join_proto::cloud::{
 use photon_runtime::{BoxError, ClientTls, next_tick, roster::RosterNode};
 use tokio::{
     task::{AbortHandle, JoinSet, spawn_blocking},
-    time::timeout,
+    time::{Instant, sleep_until, timeout},
 };
+use tonic::{Request, metadata::MetadataValue};
 
 use super::{
     Audit, INTERVAL,
@@ -20,9 +23,13 @@ use super::{
 };
 use crate::CredentialStore;
 
+/// Allows the node to hold a request. An older node ignores it, and is then polled once per `INTERVAL`.
+pub(super) const WAIT_HEADER: &str = "photon-audit-wait";
+
 /// The port of every node's control API.
 const API_PORT: u16 = 7206;
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(4);
+const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 /// Keeps a response below tonic's limit of 4 MiB.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
@@ -76,8 +83,15 @@ async fn copy(
     };
     let endpoint = tls.endpoint(&format!("https://{}", SocketAddr::new(node.address, API_PORT)))?;
     let mut client = AuditPeersClient::with_interceptor(endpoint.connect_lazy(), tls.bearer());
+    // The first response shows at once that the node is reachable.
+    let mut may_wait = false;
     loop {
-        let call = client.read_audit_records(ReadAuditRecordsRequest { cursor: cursor.clone() });
+        let sent_at = Instant::now();
+        let mut request = Request::new(ReadAuditRecordsRequest { cursor: cursor.clone() });
+        if may_wait {
+            request.metadata_mut().insert(WAIT_HEADER, MetadataValue::from_static("true"));
+        }
+        let call = client.read_audit_records(request);
         let response = timeout(CALL_TIMEOUT, call).await??.into_inner();
         if !response.records.is_empty() {
             let audit = audit.clone();
@@ -87,7 +101,8 @@ async fn copy(
         *cursor = response.cursor;
         if !response.has_more {
             audit.0.unreachable_nodes.lock().remove(&node.name);
-            next_tick(INTERVAL).await;
+            may_wait = true;
+            sleep_until(sent_at + INTERVAL).await;
         }
     }
 }
@@ -98,6 +113,29 @@ pub(super) fn store(index: &mut Index, source: &RosterNode, lines: &[String]) {
     records
         .filter(|record| source.voter || record.field(Field::Node) == source.name)
         .for_each(|record| index.insert(record));
+}
+
+/// Returns the cursor after the newest record.
+pub(super) fn end_cursor(index: &Index) -> String {
+    format!("{:x}-{}", index.epoch, index.last_sequence())
+}
+
+/// Waits up to `WAIT_MAX` for a record after `cursor`. Returns true if there is still none.
+pub(super) async fn stays_at(audit: &Audit, cursor: &str) -> bool {
+    // A slow disk delays the periodic collection. Each request then has to collect by itself.
+    let is_collecting = || audit.0.collected_at.lock().elapsed() < 2 * INTERVAL;
+    if !is_collecting() {
+        return false;
+    }
+    let mut end_cursor = audit.0.cursor.subscribe();
+    let draining = audit.0.shutdown.draining();
+    tokio::select! {
+        biased;
+        _ = end_cursor.wait_for(|end_cursor| end_cursor != cursor) => false,
+        () = draining.cancelled() => false,
+        // The requests of all voters end in one wake-up.
+        () = next_tick(WAIT_MAX) => is_collecting(),
+    }
 }
 
 /// Returns the records after a cursor.

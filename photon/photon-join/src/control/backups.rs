@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use metadata_store::{MetadataStore, StoreError, Version, encode};
+use metadata_store::{Cache, CacheLimits, MetadataStore, StoreError, Version, encode};
 use parking_lot::Mutex;
 use photon_join_proto::cloud::{
     BackupSchedule, BackupStatus, BackupTarget, BeginBackupRunRequest, Problem, PutBackupScheduleRequest,
@@ -43,6 +43,8 @@ pub const LOCAL_SCHEDULE_FILE: &str = "backup-schedule.json";
 
 const KEY: &str = "/control/backups/state";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the records are read while no backup runs and their watch reports no change.
+const IDLE_READ_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a due backup is signalled again while it does not start.
 const SIGNAL_INTERVAL: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: usize = 8;
@@ -65,6 +67,12 @@ pub(crate) struct Backups {
     gate: FeatureGate,
     timers: Arc<Mutex<Timers>>,
     evidence: Arc<Mutex<Option<Evidence>>>,
+}
+
+struct LastRead {
+    state: State,
+    version: Version,
+    read_at: Instant,
 }
 
 impl Backups {
@@ -220,8 +228,11 @@ impl Backups {
 
     async fn watch(self, state_dir: PathBuf) {
         let mut last_signal: Option<Instant> = None;
+        let cache = Cache::start(Arc::clone(&self.store), KEY, CacheLimits::default());
+        let mut last_read = None;
         loop {
-            match self.poll().await {
+            let poll = async { self.evaluate(self.read_if_changed(&cache, &mut last_read).await?).await };
+            match poll.await {
                 Ok(true) if last_signal.is_some_and(|time| time.elapsed() < SIGNAL_INTERVAL) => {}
                 Ok(true) => {
                     last_signal = Some(Instant::now());
@@ -242,9 +253,29 @@ impl Backups {
         }
     }
 
+    /// Returns the state of `last_read` if it has no run and is recent, and `cache` has the same version.
+    async fn read_if_changed(
+        &self,
+        cache: &Cache,
+        last_read: &mut Option<LastRead>,
+    ) -> Result<State, Status> {
+        let watched_version = cache.snapshot().get(KEY).map_or(Version::ABSENT, |record| record.version);
+        last_read.take_if(|last| {
+            last.version != watched_version
+                || last.state.run.is_some()
+                || last.read_at.elapsed() >= IDLE_READ_INTERVAL
+                || cache.staleness().problem.is_some()
+        });
+        if let Some(last) = last_read {
+            return Ok(last.state.clone());
+        }
+        let (state, version) = self.read_versioned().await?;
+        *last_read = Some(LastRead { state: state.clone(), version, read_at: Instant::now() });
+        Ok(state)
+    }
+
     /// Ends an expired run and updates the evidence. Returns true if this node should start a backup.
-    async fn poll(&self) -> Result<bool, Status> {
-        let state = self.read().await?;
+    async fn evaluate(&self, state: State) -> Result<bool, Status> {
         let now = Instant::now();
         let mut problems = self.timers.lock().problems(&state, now);
         problems.extend(self.local_schedule_problem());

@@ -12,7 +12,9 @@ use futures::future::join_all;
 use metadata_store::MetadataStore;
 use photon_join_proto::cloud::Problem;
 use photon_records::unix_ms;
-use photon_runtime::{BoxError, Condition, Context, WholeFile, errors::chain, operator::Contexts};
+use photon_runtime::{
+    BoxError, Condition, Context, WholeFile, errors::chain, operator::Contexts, period_start,
+};
 use tokio::{
     sync::{Notify, watch},
     task::spawn_blocking,
@@ -162,7 +164,7 @@ impl Evaluator {
             }
             previous_start = started_at;
             sleep(PAUSE_MIN).await;
-            timeout_at(started_at + INTERVAL, refresh.notified()).await.ok();
+            timeout_at(period_start(started_at, INTERVAL) + INTERVAL, refresh.notified()).await.ok();
         }
     }
 
