@@ -6,13 +6,16 @@
 
 use std::time::Duration;
 
-use photon_runtime::Condition;
+use photon_runtime::{Condition, next_tick};
 use tokio_util::sync::CancellationToken;
 
 use crate::serving_status::{Freshness, ServingStatus};
 
 /// How often readiness is evaluated if no revision arrives.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// An idle watch confirms the zones every few seconds, so a shorter silence is no sign of an outage.
+const SILENCE_MIN: Duration = Duration::from_secs(6);
 
 /// Keeps `condition` up to date until `shutdown`.
 pub(crate) async fn report(
@@ -34,7 +37,12 @@ pub(crate) async fn report(
             Staleness::Stale(note) => condition.ok_with(note),
             Staleness::TooStale(reason) => condition.not_ready(reason),
         }
-        let changed = async { drop(tokio::time::timeout(POLL_INTERVAL, status.changed()).await) };
+        let changed = async {
+            tokio::select! {
+                _ = status.changed() => {}
+                () = next_tick(if was_ready { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }) => {}
+            }
+        };
         if shutdown.run_until_cancelled(changed).await.is_none() {
             return;
         }
@@ -55,6 +63,7 @@ fn classify(freshness: &Freshness, stale_max: Duration) -> Staleness {
     };
     let message =
         format!("zones are as of {} s ago, the metadata store is unreachable{cause}", age.as_secs());
+    let stale_max = if freshness.error.is_some() { stale_max } else { stale_max.max(SILENCE_MIN) };
     match &freshness.error {
         _ if age > stale_max || !freshness.reached => Staleness::TooStale(message),
         Some(_) => Staleness::Stale(message),
@@ -72,6 +81,20 @@ mod tests {
         let age = stale_s.map(Duration::from_secs);
         let error = error.map(str::to_owned);
         classify(&Freshness { age, reached: true, error }, MAX)
+    }
+
+    #[test]
+    fn short_limit_tolerates_an_idle_watch_but_no_error() {
+        let classify = |age_s, error: Option<&str>| {
+            let age = Some(Duration::from_secs(age_s));
+            classify(
+                &Freshness { age, reached: true, error: error.map(str::to_owned) },
+                Duration::from_secs(1),
+            )
+        };
+        assert_eq!(classify(5, None), Staleness::Fresh);
+        assert!(matches!(classify(7, None), Staleness::TooStale(_)));
+        assert!(matches!(classify(2, Some("no route")), Staleness::TooStale(_)));
     }
 
     #[test]

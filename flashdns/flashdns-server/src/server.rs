@@ -4,13 +4,7 @@
 //! then connects to the metadata store in the background. A restarted server therefore answers at once, even
 //! if the store is down.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use flashdns_proto::{
     FILE_DESCRIPTOR_SET,
@@ -149,7 +143,7 @@ fn serve_dns(
     let Listeners { tcp, udp, udp_config } = listeners;
     tracing::info!(addresses = ?udp_config.addresses, workers = udp_config.workers, "serving DNS");
     let counters = CounterRegistry::default();
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = Arc::new(udp::Stop::new()?);
     let (deferred, task) =
         udp::deferred::Queue::new(primary.clone(), udp_config.payload_max, counters.register_worker("udp"));
     context.tasks.spawn("dns udp deferred", task);
@@ -169,7 +163,7 @@ fn serve_dns(
 /// Waits for the UDP workers to exit, and stops them on `shutdown`.
 async fn join_workers(
     workers: udp::Workers,
-    stop: Arc<AtomicBool>,
+    stop: Arc<udp::Stop>,
     shutdown: CancellationToken,
 ) -> Result<(), BoxError> {
     let stop = StopOnDrop(stop);
@@ -182,11 +176,11 @@ async fn join_workers(
 }
 
 /// Stops the worker threads when their task is dropped. They would otherwise outlive the runtime.
-struct StopOnDrop(Arc<AtomicBool>);
+struct StopOnDrop(Arc<udp::Stop>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.set();
     }
 }
 

@@ -7,18 +7,9 @@
 mod batch;
 pub(crate) mod deferred;
 mod socket;
+mod stop;
 
-use std::{
-    io,
-    net::SocketAddr,
-    os::fd::AsFd,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, os::fd::AsFd, sync::Arc, thread, time::Duration};
 
 use flashdns_core::{Lookahead, Outcome, Transport, message::Message};
 use nix::{
@@ -26,6 +17,7 @@ use nix::{
     unistd::Pid,
 };
 
+pub(crate) use self::stop::Stop;
 use self::{
     batch::{BATCH_SIZE, Batch},
     socket::BoundSocket,
@@ -64,7 +56,7 @@ struct Worker {
     deferred: deferred::Queue,
     responder: Responder,
     counters: Arc<Counters>,
-    stop: Arc<AtomicBool>,
+    stop: Arc<Stop>,
     payload_max: u16,
     core: Option<usize>,
 }
@@ -91,7 +83,7 @@ pub(crate) fn start(
     sockets: Sockets,
     responder: &Responder,
     deferred: &deferred::Queue,
-    stop: &Arc<AtomicBool>,
+    stop: &Arc<Stop>,
     mut counters: impl FnMut() -> Arc<Counters>,
 ) -> io::Result<Workers> {
     let cores = if config.pin { allowed_cores() } else { Vec::new() };
@@ -141,13 +133,19 @@ impl Worker {
         let mut batch = Batch::new(usize::from(self.payload_max), self.bound.packet_info);
         let mut lookahead = Lookahead::new(BATCH_SIZE);
         let mut failures = 0;
-        while !self.stop.load(Ordering::Relaxed) {
+        while !self.stop.is_set() {
             match batch.receive(self.bound.socket.as_fd()) {
                 Ok(received) => {
                     failures = 0;
                     self.answer(&mut batch, &mut lookahead, received);
                 }
-                Err(error) if is_idle(&error) => (),
+                // An idle worker sleeps without a timeout. A busy one makes no extra system call.
+                Err(error) if is_idle(&error) => {
+                    if let Err(error) = self.stop.wait_for_datagram(self.bound.socket.as_fd()) {
+                        failures += 1;
+                        self.handle_receive_error(failures, error)?;
+                    }
+                }
                 Err(error) => {
                     failures += 1;
                     self.handle_receive_error(failures, error)?;
@@ -183,7 +181,7 @@ impl Worker {
         tracing::warn!(%error, failures, "UDP receive failed");
         if failures >= FAILURES_MAX {
             // The error is reported only once all workers are joined, so stop the others too.
-            self.stop.store(true, Ordering::Relaxed);
+            self.stop.set();
             return Err(error);
         }
         thread::sleep(Duration::from_millis(10));

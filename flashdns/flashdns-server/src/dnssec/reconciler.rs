@@ -5,6 +5,7 @@
 
 use std::{collections::HashMap, ops::ControlFlow, path::PathBuf, time::Duration};
 
+use photon_runtime::next_tick;
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep},
@@ -78,7 +79,7 @@ impl KeyReconciler {
             waits.update(updated_at.elapsed(), signed);
             updated_at = Instant::now();
             waits.save_if_due(&self.waits_file).await;
-            let mut delay = PERIOD;
+            let mut has_failed = false;
             for zone in &zones {
                 match self.advance(zone, &waits, &mut not_before).await {
                     Ok(ControlFlow::Continue(())) => {}
@@ -89,12 +90,30 @@ impl KeyReconciler {
                             error = status.message(),
                             "DNSSEC maintenance failed; retrying"
                         );
-                        delay = RETRY_AFTER;
+                        has_failed = true;
                     }
                 }
             }
-            sleep(delay).await;
+            if has_failed {
+                sleep(RETRY_AFTER).await;
+            }
+            drop(zones);
+            if self.wait_for_pass().await {
+                updated_at = Instant::now();
+            }
         }
+    }
+
+    /// Waits for the next period. While no zone is signed, it then waits for a change of the zones, and returns
+    /// true.
+    async fn wait_for_pass(&self) -> bool {
+        let change_count = self.directory.change_count();
+        let is_idle = self.directory.all().iter().all(|zone| zone.current.settings.dnssec.is_none());
+        next_tick(PERIOD).await;
+        if is_idle {
+            self.directory.changed_since(change_count).await;
+        }
+        is_idle
     }
 
     /// Takes the zone's next step. Ends the pass if the other nodes have not confirmed this node's clock.
@@ -191,7 +210,7 @@ impl KeyReconciler {
                     log_lookup_failure(&zone, &error);
                 }
             }
-            sleep(PERIOD).await;
+            self.wait_for_pass().await;
         }
     }
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use photon_runtime::Condition;
-use tokio::time::sleep;
+use photon_runtime::{Condition, next_tick};
 use tokio_util::sync::CancellationToken;
 
 use super::BACKDATE_S;
@@ -15,7 +14,7 @@ const REMAINING_S_MIN: u64 = 14 * 86_400;
 const FIX: &str = "correct the nodes' clocks; if they are right, see: photon dns dnssec show ZONE";
 
 pub(crate) async fn report(directory: Directory, notice: Condition, shutdown: CancellationToken) {
-    while shutdown.run_until_cancelled(sleep(PERIOD)).await.is_some() {
+    while shutdown.run_until_cancelled(next_tick(PERIOD)).await.is_some() {
         let zones = directory.all();
         let now_s = clock::unix_s();
         let faults = zones.iter().filter_map(|zone| {

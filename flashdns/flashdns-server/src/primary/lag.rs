@@ -11,7 +11,7 @@ use std::{
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use photon_runtime::{Condition, Context, errors::chain};
+use photon_runtime::{Condition, Context, errors::chain, next_tick};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric as _},
@@ -104,7 +104,7 @@ impl LagMonitor {
             let poll = |index: usize| self.poll(&primary, &sources, due[index].0, due[index].1);
             futures::stream::iter(0..due.len()).for_each_concurrent(IN_FLIGHT_MAX, poll).await;
             self.report(&zones, &notice);
-            tokio::time::sleep(PERIOD).await;
+            next_tick(PERIOD).await;
         }
     }
 

@@ -53,14 +53,21 @@ impl Notifier {
         let mut in_flight = FuturesUnordered::new();
         let mut tick = tokio::time::interval(PERIOD);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The directory's change count when it was last found to have no secondaries.
+        let mut idle_at = None;
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
+                () = primary.directory.changed_since(idle_at.unwrap_or_default()), if idle_at.is_some() => {
+                    idle_at = None;
+                }
                 Some(()) = in_flight.next() => (),
-                _ = tick.tick() => {
+                _ = tick.tick(), if idle_at.is_none() => {
+                    let change_count = primary.directory.change_count();
                     for (zone, target) in self.due(&primary, IN_FLIGHT_MAX - in_flight.len()) {
                         in_flight.push(self.send(&primary, &sources, zone, target));
                     }
+                    idle_at = self.0.lock().is_empty().then_some(change_count);
                 }
             }
         }
