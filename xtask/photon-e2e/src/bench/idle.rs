@@ -3,12 +3,13 @@
 //! Memory is summed over a node's processes. They share one executable, whose pages RSS counts in each process,
 //! and PSS once. With several nodes on this host, PSS also divides those pages among the nodes.
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
+use super::results::Figure;
 use crate::scenarios::scripts::run_script;
 
 /// The first nodes of a cloud are its voters.
@@ -17,9 +18,6 @@ const VOTERS: usize = 3;
 /// Options of the idle benchmark.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Write the figures of every node as JSON to this file as well.
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
     /// The sizes at which the growing cloud is measured, at most 30.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 30], value_parser = clap::value_parser!(u8).range(1..=30))]
     nodes: Vec<u8>,
@@ -31,14 +29,13 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize)]
 struct CloudCost {
     nodes: Vec<NodeCost>,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize)]
 struct NodeCost {
-    name: String,
     /// The share of one core.
     cpu_percent: f64,
     wake_ups_per_s: f64,
@@ -46,11 +43,10 @@ struct NodeCost {
     rss_mib: f64,
 }
 
-/// Measures each size and prints the table.
-pub(super) async fn run(mut options: Options) -> Result<()> {
-    options.nodes.sort_unstable();
-    options.nodes.dedup();
-    let sizes: Vec<_> = options.nodes.iter().map(u8::to_string).collect();
+/// Measures each size, prints a table, and returns the main figures.
+pub(super) async fn measure(options: &Options) -> Result<Vec<Figure>> {
+    let sizes: BTreeSet<_> = options.nodes.iter().collect();
+    let sizes: Vec<_> = sizes.into_iter().map(u8::to_string).collect();
     let variables = vec![
         ("SIZES", sizes.join(" ")),
         ("SETTLE_SECONDS", options.settle_seconds.to_string()),
@@ -69,18 +65,35 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
             print_mean(nodes.len(), "workers", &nodes[VOTERS..]);
         }
     }
-    let Some(path) = options.json else { return Ok(()) };
-    let text = serde_json::to_string_pretty(&serde_json::json!({ "clouds": clouds }))?;
-    fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+    Ok(clouds.iter().flat_map(|cloud| figures(&cloud.nodes)).collect())
+}
+
+fn figures(nodes: &[NodeCost]) -> Vec<Figure> {
+    let cpu_percent = mean(nodes, |node| node.cpu_percent);
+    match nodes {
+        [node] => vec![
+            Figure::new("CPU of one node", cpu_percent, "% of a core"),
+            Figure::new("memory of one node, PSS", node.pss_mib, "MiB"),
+            Figure::new("memory of one node, sum of RSS", node.rss_mib, "MiB"),
+        ],
+        _ => vec![Figure::new(
+            format!("mean CPU of each of {} nodes", nodes.len()),
+            cpu_percent,
+            "% of a core",
+        )],
+    }
+}
+
+fn mean(nodes: &[NodeCost], figure: fn(&NodeCost) -> f64) -> f64 {
+    nodes.iter().map(figure).sum::<f64>() / nodes.len() as f64
 }
 
 fn print_mean(size: usize, label: &str, nodes: &[NodeCost]) {
-    let mean = |figure: fn(&NodeCost) -> f64| nodes.iter().map(figure).sum::<f64>() / nodes.len() as f64;
     println!(
         "{size:>5}  {label:<9}  {:>11.2}  {:>10.0}  {:>7.0}  {:>7.0}",
-        mean(|node| node.cpu_percent),
-        mean(|node| node.wake_ups_per_s),
-        mean(|node| node.pss_mib),
-        mean(|node| node.rss_mib),
+        mean(nodes, |node| node.cpu_percent),
+        mean(nodes, |node| node.wake_ups_per_s),
+        mean(nodes, |node| node.pss_mib),
+        mean(nodes, |node| node.rss_mib),
     );
 }
