@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
+use sha_crypt::Params;
 use subtle::ConstantTimeEq as _;
 
 use self::crypt::ShaVariant;
@@ -27,7 +28,7 @@ const UNSUPPORTED: &str = "a bcrypt, MD5, SHA-1, SHA-256 or SHA-512 hash, as `ht
 enum Hash<'a> {
     Bcrypt,
     Md5 { magic: &'a str, salt: &'a str, checksum: &'a str },
-    Sha { variant: ShaVariant, rounds: u32, salt: &'a str, checksum: &'a str },
+    Sha { variant: ShaVariant, rounds: Params, salt: &'a str, checksum: &'a str },
     Sha1(Vec<u8>),
 }
 
@@ -85,9 +86,8 @@ fn parse_sha<'a>(id: &str, rounds: u32, salt: &'a str, checksum: &'a str) -> Res
     if salt.len() > 16 {
         return Err(UNSUPPORTED);
     }
-    if !SHA_ROUNDS.contains(&rounds) {
-        return Err("1,000 to 1,000,000 rounds");
-    }
+    let params = Params::new(rounds).ok().filter(|_| SHA_ROUNDS.contains(&rounds));
+    let rounds = params.ok_or("1,000 to 1,000,000 rounds")?;
     Ok(Hash::Sha { variant, rounds, salt, checksum })
 }
 

@@ -1,7 +1,9 @@
 //! MD5-crypt and SHA-crypt, the formats `$1$`, `$apr1$`, `$5$` and `$6$` of crypt(5). Pure.
+//!
+//! The `sha-crypt` crate computes the SHA digests. They are encoded here, like those of MD5.
 
 use md5::{Digest as _, Md5};
-use ring::digest::{SHA256, SHA512, digest};
+use sha_crypt::{Params, sha256_crypt, sha512_crypt};
 
 const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 const MD5_ROUNDS: u32 = 1_000;
@@ -30,51 +32,26 @@ pub(super) fn is_checksum(text: &str, length: usize) -> bool {
 
 /// Returns the encoded checksum. `magic` is the format's prefix, such as `$apr1$`.
 pub(super) fn md5(password: &[u8], magic: &[u8], salt: &[u8]) -> Vec<u8> {
-    let hash = |input: &[u8]| Md5::digest(input).to_vec();
-    let alternate = hash(&[password, salt, password].concat());
-    let mut input = [password, magic, salt, &cycle(&alternate, password.len())].concat();
+    let alternate = Md5::digest([password, salt, password].concat());
+    let mut input = [password, magic, salt].concat();
+    input.extend(alternate.iter().cycle().take(password.len()));
     input.extend(bits(password.len()).map(|is_set| if is_set { 0 } else { password[0] }));
-    let stretched = stretch(hash, hash(&input), password, salt, MD5_ROUNDS);
-    encode(&stretched, &MD5_ORDER)
+    let mut state = Md5::digest(&input);
+    for round in 0..MD5_ROUNDS {
+        let (first, last) = if round % 2 == 1 { (password, &state[..]) } else { (&state[..], password) };
+        let unless_multiple = |divisor, part| if round.is_multiple_of(divisor) { &[][..] } else { part };
+        let input = [first, unless_multiple(3, salt), unless_multiple(7, password), last].concat();
+        state = Md5::digest(&input);
+    }
+    encode(&state, &MD5_ORDER)
 }
 
 /// Returns the encoded checksum.
-pub(super) fn sha(variant: ShaVariant, password: &[u8], salt: &[u8], rounds: u32) -> Vec<u8> {
-    let (algorithm, order) = match variant {
-        ShaVariant::Sha256 => (&SHA256, &SHA256_ORDER[..]),
-        ShaVariant::Sha512 => (&SHA512, &SHA512_ORDER[..]),
-    };
-    let hash = |input: &[u8]| digest(algorithm, input).as_ref().to_vec();
-    let alternate = hash(&[password, salt, password].concat());
-    let mut input = [password, salt, &cycle(&alternate, password.len())].concat();
-    for is_set in bits(password.len()) {
-        input.extend_from_slice(if is_set { &alternate } else { password });
+pub(super) fn sha(variant: ShaVariant, password: &[u8], salt: &[u8], rounds: Params) -> Vec<u8> {
+    match variant {
+        ShaVariant::Sha256 => encode(&sha256_crypt(password, salt, rounds), &SHA256_ORDER),
+        ShaVariant::Sha512 => encode(&sha512_crypt(password, salt, rounds), &SHA512_ORDER),
     }
-    let initial = hash(&input);
-    let password_sequence = cycle(&hash(&password.repeat(password.len())), password.len());
-    let salt_sequence = cycle(&hash(&salt.repeat(16 + usize::from(initial[0]))), salt.len());
-    let stretched = stretch(hash, initial, &password_sequence, &salt_sequence, rounds);
-    encode(&stretched, order)
-}
-
-/// The rounds, which both formats share.
-fn stretch(
-    hash: impl Fn(&[u8]) -> Vec<u8>,
-    mut state: Vec<u8>,
-    password: &[u8],
-    salt: &[u8],
-    rounds: u32,
-) -> Vec<u8> {
-    for round in 0..rounds {
-        let (first, last) = if round % 2 == 1 { (password, &state[..]) } else { (&state[..], password) };
-        let unless_multiple = |divisor, part| if round.is_multiple_of(divisor) { &[][..] } else { part };
-        state = hash(&[first, unless_multiple(3, salt), unless_multiple(7, password), last].concat());
-    }
-    state
-}
-
-fn cycle(bytes: &[u8], length: usize) -> Vec<u8> {
-    bytes.iter().copied().cycle().take(length).collect()
 }
 
 /// The bits of a number, from the lowest to the highest one that is set.
