@@ -41,6 +41,7 @@
 
 mod access_log;
 mod acme;
+mod address_changes;
 mod addresses;
 mod api;
 mod certificates;

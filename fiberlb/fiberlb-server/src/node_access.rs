@@ -38,9 +38,14 @@ pub(crate) fn start(
         let mut published = None;
         let mut published_at = Instant::now();
         loop {
-            _ = timeout(RETRY_INTERVAL, status.changed()).await;
+            let delay = match published {
+                Some(_) => RESYNC_INTERVAL.saturating_sub(published_at.elapsed()),
+                None => RETRY_INTERVAL,
+            };
+            _ = timeout(delay, status.changed()).await;
             let plan = Arc::clone(&plans.borrow());
             if status.borrow().version() == Version::ABSENT {
+                published = None;
                 continue;
             }
             let report = report(&node, &plan, &status.borrow());

@@ -52,7 +52,7 @@ use std::{
 
 use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
 use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Http2Pool};
@@ -84,6 +84,8 @@ pub(crate) struct WorkerContext {
     /// Notifies the health checker of members with consecutive failed requests.
     failing: mpsc::Sender<FailingMember>,
     failures_logged: Cell<u32>,
+    /// Resumes the worker's housekeeping, which pauses while the worker is idle.
+    pub(crate) activity: Notify,
     pub(crate) process_limit: ProcessLimit,
     /// The frontends that a host router can select, by listener.
     pub(crate) frontends: RefCell<HashMap<Uuid, Rc<Frontend>>>,
@@ -102,6 +104,7 @@ impl WorkerContext {
             batch: LazyCell::new(RefCell::default),
             failing,
             failures_logged: Cell::default(),
+            activity: Notify::new(),
             frontends: RefCell::default(),
             peek_buffer: RefCell::default(),
             process_limit,
@@ -117,6 +120,11 @@ impl WorkerContext {
         self.http1_pool.sweep();
         self.http2_pool.sweep();
         self.failures_logged.set(0);
+    }
+
+    /// Whether there are member connections that [`tick`](Self::tick) must expire.
+    pub(crate) fn has_pooled_connections(&self) -> bool {
+        !self.http1_pool.is_empty() || !self.http2_pool.is_empty()
     }
 
     /// Closes a frontend. Connections in its backlog are still accepted, regardless of the connection limits.
@@ -140,6 +148,8 @@ impl WorkerContext {
         let failures_logged = self.failures_logged.get();
         if failures_logged < FAILURE_LOGS_MAX {
             self.failures_logged.set(failures_logged + 1);
+            // A UDP flow has not resumed the housekeeping, which resets this count.
+            self.activity.notify_one();
             let listener = route.listener.id;
             let error = chain(failure);
             tracing::warn!(%listener, member = %member.target.address, %error, "request to a member failed");

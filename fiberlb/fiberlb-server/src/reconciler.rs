@@ -5,6 +5,7 @@ mod isolation;
 
 use std::{
     collections::BTreeSet,
+    future::pending,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
@@ -14,16 +15,16 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use metadata_store::Version;
 use photon_addresses::dns::Names;
 use photon_projects::Projects;
-use photon_runtime::{BoxError, Context, errors::chain};
+use photon_runtime::{BoxError, Context, aligned_interval, errors::chain, next_tick};
 use tokio::{
     sync::watch,
-    time::{Instant, interval, sleep},
+    time::{Instant, sleep_until},
 };
 use uuid::Uuid;
 
 use crate::{
     cloud::membership,
-    desired_state::DesiredPool,
+    desired_state::{DesiredPool, DesiredState},
     editor::{Author, Editor, SyncGuests, SyncHost},
     metadata::networks::HostRecord,
     nodes::NodeCache,
@@ -90,22 +91,41 @@ impl Reconciler {
         Some(names)
     }
 
+    /// Waits until the plan has something that `needs_work` selects.
+    async fn until_needed(&self, needs_work: fn(&DesiredState) -> bool) {
+        let mut plans = self.plans.clone();
+        loop {
+            let plan = Arc::clone(&plans.borrow_and_update());
+            if needs_work(&plan.source) {
+                return;
+            }
+            drop(plan);
+            if plans.changed().await.is_err() {
+                pending::<()>().await;
+            }
+        }
+    }
+
     fn author(&self) -> Author {
         Author { name: format!("service fiberlb/{}", self.node), is_operator: false }
     }
 
     /// Each project has its own pass, so that its slow name servers delay no other project.
     async fn sync_hosts(&self) {
-        let mut ticks = interval(RESOLVE_INTERVAL);
+        let mut ticks = aligned_interval(RESOLVE_INTERVAL);
         let mut passes = FuturesUnordered::new();
         let mut running = BTreeSet::<String>::new();
         loop {
+            let next_pass = async {
+                self.until_needed(has_host_names).await;
+                ticks.tick().await
+            };
             tokio::select! {
                 Some(project) = passes.next() => {
                     running.remove::<String>(&project);
                     continue;
                 }
-                _ = ticks.tick() => {}
+                _ = next_pass => {}
             }
             let (plan, _) = self.leader_state().await.unwrap_or_default();
             for project in plan.tenants.keys() {
@@ -164,6 +184,7 @@ impl Reconciler {
     }
 
     async fn sync_members(&self) {
+        self.until_needed(follows_ports).await;
         let started_at = Instant::now();
         let author = self.author();
         let (plan, _) = self.leader_state().await.unwrap_or_default();
@@ -183,6 +204,25 @@ impl Reconciler {
             }
         }
         drop(plan);
-        sleep(INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR)).await;
+        pause(INTERVAL, started_at).await;
     }
+}
+
+fn has_host_names(state: &DesiredState) -> bool {
+    state.pools.values().filter_map(|pool| pool.record.as_ref()).any(|record| !record.hosts.is_empty())
+}
+
+/// Whether any pool follows an instance group or has a member that follows a port.
+fn follows_ports(state: &DesiredState) -> bool {
+    state.pools.values().any(|pool| {
+        let has_groups = pool.record.as_ref().is_some_and(|record| !record.groups.is_empty());
+        let mut guests = pool.members.values().filter_map(|member| member.guest);
+        has_groups || guests.any(|guest| guest.port.is_some())
+    })
+}
+
+/// Waits for the next tick of `interval`, or longer if the pass that began at `started_at` was slow.
+async fn pause(interval: Duration, started_at: Instant) {
+    let earliest = Instant::now() + started_at.elapsed() * PAUSE_FACTOR;
+    sleep_until(next_tick(interval).deadline().max(earliest)).await;
 }

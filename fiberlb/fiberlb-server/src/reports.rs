@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::{
+    address_changes::AddressChanges,
     metadata::{
         ServiceStore,
         addresses::RouterRecord,
@@ -28,7 +30,6 @@ use crate::{
 
 /// The minimum interval between two writes of the node's record.
 const WRITE_INTERVAL_MIN: Duration = Duration::from_millis(100);
-const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The size limit that keeps a node's status within one record. Resources with the same message share a
 /// remark, so most cost only their ID.
 const BYTES_MAX: usize = 800 << 10;
@@ -59,6 +60,8 @@ pub(crate) struct NodeStatus {
     default_address: Option<IpAddr>,
     pub(crate) bound_tcp: BTreeSet<SocketAddr>,
     pub(crate) bound_udp: BTreeSet<SocketAddr>,
+    /// The bound sockets have changed since subscribers were last notified of a plan.
+    has_socket_changes: bool,
 }
 
 /// A problem with a listener or a member.
@@ -81,13 +84,18 @@ impl Reports {
             status.version = plan.version;
             status.listeners.retain(|id, _| served.contains(id));
             status.members.retain(|id, _| plan.pools.contains_key(id));
-            status.version != version || status.listeners.len() + status.members.len() != count
+            let has_socket_changes = mem::take(&mut status.has_socket_changes);
+            has_socket_changes
+                || status.version != version
+                || status.listeners.len() + status.members.len() != count
         });
     }
 
-    /// Records the bound sockets. They are not in the node's record, so this triggers no write.
+    /// Records the bound sockets. Subscribers are notified by the following [`Self::set_applied_plan`], so that
+    /// a plan causes one write of the node's record.
     pub(crate) fn set_bound(&self, tcp: &BTreeSet<SocketAddr>, udp: &BTreeSet<SocketAddr>) {
         self.0.send_if_modified(|status| {
+            status.has_socket_changes |= status.bound_tcp != *tcp || status.bound_udp != *udp;
             status.bound_tcp.clone_from(tcp);
             status.bound_udp.clone_from(udp);
             false
@@ -207,11 +215,12 @@ impl Reports {
         store: &ServiceStore,
         context: &Context,
     ) {
+        let changes = AddressChanges::subscribe();
         self.refresh_node_addresses();
         let reports = self.clone();
         let shutdown = context.tasks.shutdown();
         context.tasks.spawn("node addresses", async move {
-            while shutdown.run_until_cancelled(tokio::time::sleep(ADDRESS_POLL_INTERVAL)).await.is_some() {
+            while shutdown.run_until_cancelled(changes.changed()).await.is_some() {
                 reports.refresh_node_addresses();
             }
         });
@@ -414,6 +423,21 @@ mod tests {
             let record = updates.borrow().record();
             assert_eq!((record.listeners.len(), record.is_partial), (1, is_partial));
             assert!(metadata_store::encode(&record).unwrap().len() < 1 << 20);
+        }
+    }
+
+    #[test]
+    fn late_bind_notifies_once_with_its_plan() {
+        let reports = Reports::default();
+        let mut status = reports.subscribe();
+        let bound = BTreeSet::from([SocketAddr::from(([127, 0, 0, 1], 80))]);
+
+        for is_new in [true, false] {
+            reports.set_bound(&bound, &BTreeSet::new());
+            assert!(!status.has_changed().unwrap());
+            reports.set_applied_plan(&Plan::default());
+            assert_eq!(status.has_changed().unwrap(), is_new);
+            status.mark_unchanged();
         }
     }
 }

@@ -218,7 +218,7 @@ impl Announcer {
                 // A closed plan channel means that the process is shutting down.
                 changed = self.plans.changed() => if changed.is_err() { pending().await } else { false },
                 _ = node_state.changed() => false,
-                _ = ticks.tick() => true,
+                _ = ticks.tick(), if !desired.is_empty() => true,
             };
         }
     }

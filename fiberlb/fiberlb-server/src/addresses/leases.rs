@@ -58,6 +58,10 @@ impl Leases {
                     table.send_modify(|holders| holders.retain(|_, lease| *lease == Lease::OtherNode));
                 }
             }
+            let is_idle = addresses.is_empty() && self.claimed.is_empty();
+            if is_idle && disputed.changed().await.is_ok() {
+                continue;
+            }
             // Wake early on a change, so that a newly taken address is claimed immediately.
             drop(timeout(RENEW_INTERVAL, disputed.changed()).await);
         }

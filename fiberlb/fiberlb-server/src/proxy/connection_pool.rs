@@ -6,7 +6,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashMap,
+    collections::BTreeMap,
     net::SocketAddr,
 };
 
@@ -32,7 +32,7 @@ type PoolKey = (u128, Option<SocketAddr>);
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionPool {
     /// Least recently used first.
-    idle: RefCell<HashMap<PoolKey, Vec<IdleConnection>>>,
+    idle: RefCell<BTreeMap<PoolKey, Vec<IdleConnection>>>,
     count: Cell<usize>,
     sweeps: Cell<u64>,
 }
@@ -94,6 +94,10 @@ impl ConnectionPool {
             !connections.is_empty()
         });
         self.count.set(idle.values().map(Vec::len).sum());
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count.get() == 0
     }
 
     /// Closes all connections, to free file descriptors.

@@ -411,7 +411,9 @@ impl Exchange<'_> {
 
     /// Restarts the inactivity timeouts and returns the current time.
     fn record_progress(&mut self) -> Instant {
-        let now = Instant::now();
+        // The first poll directly follows the write of the head, so it needs no new reading of the clock.
+        let just_sent_at = self.waits.sent_at.filter(|_| self.waits.last_progress_at.is_none());
+        let now = just_sent_at.unwrap_or_else(Instant::now);
         let is_client_awaited = self.waits.upload == Some(Side::Client)
             && !self.awaits_continue()
             && !self.download.is_head_forwarded()

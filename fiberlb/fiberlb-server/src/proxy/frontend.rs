@@ -57,6 +57,8 @@ pub(crate) struct Frontend {
     connections: RefCell<HashMap<u64, Waker>>,
     /// The members that were down at the last check.
     down_members: RefCell<BTreeSet<u128>>,
+    /// How many of `connections` are accept loops.
+    accept_loops: Cell<usize>,
     next_connection_id: Cell<u64>,
     connection_closed: Notify,
 }
@@ -141,6 +143,7 @@ impl Frontend {
             closed: Cell::default(),
             connections: RefCell::default(),
             down_members: RefCell::default(),
+            accept_loops: Cell::default(),
             next_connection_id: Cell::default(),
             connection_closed: Notify::new(),
         })
@@ -223,6 +226,17 @@ impl Frontend {
         self.next_connection_id.set(id + 1);
         self.connections.borrow_mut().insert(id, Waker::noop().clone());
         ConnectionGuard { frontend: Rc::clone(self), id }
+    }
+
+    /// Registers an accept loop, which must run until the frontend closes.
+    pub(crate) fn register_accept_loop(self: &Rc<Self>) -> ConnectionGuard {
+        self.accept_loops.set(self.accept_loops.get() + 1);
+        self.register_connection()
+    }
+
+    /// Whether a client is connected. Valid only while the frontend is open.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.connections.borrow().len() > self.accept_loops.get()
     }
 
     /// Waits until all connections have closed.

@@ -3,16 +3,16 @@
 //!
 //! Results are stored as records, so nodes keep enforcing them while those services are down.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, Version, Write, encode};
 use photon_addresses::dns::Hosts;
-use photon_runtime::{BoxError, Condition, Context, errors::chain};
+use photon_runtime::{BoxError, Condition, Context, errors::chain, next_tick};
 use prismnet_proto::v1::MemberQuery;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{INTERVAL, PAUSE_FACTOR, Reconciler};
+use super::{INTERVAL, Reconciler, pause};
 use crate::{
     desired_state::DesiredState,
     metadata::{
@@ -57,17 +57,27 @@ impl Reconciler {
 
     async fn follow_grants(&self, condition: &Condition) {
         let mut reported_version = Version::ABSENT;
+        let mut plans = self.plans.clone();
         loop {
-            sleep(INTERVAL).await;
-            let plan = Arc::clone(&self.plans.borrow());
+            // Limits the rate of passes and of retries.
+            next_tick(INTERVAL).await;
+            let plan = Arc::clone(&plans.borrow_and_update());
             if plan.version != reported_version {
                 reported_version = plan.version;
                 report_conflicts(&plan, condition);
             }
-            if self.projects.domains().is_some_and(|grants| grants != plan.source.isolation.grants)
-                && let Err(error) = self.copy_grants().await
-            {
-                tracing::warn!(error = %chain(error.as_ref()), "could not copy the domain grants");
+            let grants = self.projects.domains();
+            if grants.as_ref().is_some_and(|grants| *grants != plan.source.isolation.grants) {
+                if let Err(error) = self.copy_grants().await {
+                    tracing::warn!(error = %chain(error.as_ref()), "could not copy the domain grants");
+                }
+                continue;
+            }
+            drop(plan);
+            tokio::select! {
+                // A closed channel means that the process is shutting down.
+                changed = plans.changed() => if changed.is_err() { pending().await },
+                _ = self.projects.domains_changed(grants.as_ref()) => {}
             }
         }
     }
@@ -86,13 +96,14 @@ impl Reconciler {
 
     async fn recheck_members(&self) {
         while self.editor.cloud.has_networks() {
+            self.until_needed(needs_recheck).await;
             let started_at = Instant::now();
             if let Some(plan) = self.leading_plan().await
                 && let Err(error) = self.update_blocks(&plan.source).await
             {
                 tracing::warn!(error = %chain(error.as_ref()), "could not store the blocked members");
             }
-            sleep(RECHECK_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR)).await;
+            pause(RECHECK_INTERVAL, started_at).await;
         }
     }
 
@@ -126,6 +137,13 @@ impl Reconciler {
         }
         Ok(())
     }
+}
+
+/// Whether [`member_queries`] may have a result, or a block may have to be lifted.
+fn needs_recheck(state: &DesiredState) -> bool {
+    let mut members = state.pools.values().flat_map(|pool| pool.members.values());
+    !state.isolation.blocked_members.is_empty()
+        || members.any(|member| member.guest.is_some() || member.is_restricted)
 }
 
 /// The member and monitor addresses that PrismNET must still accept, by project.

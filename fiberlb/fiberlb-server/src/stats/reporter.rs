@@ -9,8 +9,8 @@ use std::{collections::BTreeMap, time::Duration};
 use metadata_store::{
     Commit, Compare, IdempotencyId, MetadataStore as _, StoreError, Version, Write, encode,
 };
-use photon_runtime::{Context, Takeover, errors::chain};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use photon_runtime::{Context, Takeover, aligned_interval, errors::chain};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -77,9 +77,8 @@ impl Reporter {
         if shutdown.run_until_cancelled(self.load()).await.is_none() {
             return;
         }
-        let mut ticks = interval(SAMPLE_INTERVAL);
+        let mut ticks = aligned_interval(SAMPLE_INTERVAL);
         let mut next_write_at = Instant::now();
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
             self.ledger.observe(self.scoreboard.sums());
             if Instant::now() >= next_write_at && (self.ledger.has_pending() || self.unconfirmed.is_some()) {

@@ -41,6 +41,7 @@ pub(super) async fn accept_loop(
         match accepted {
             Ok((stream, address)) => {
                 spawn_connection(stream, address, &frontend, &worker).await;
+                worker.activity.notify_one();
                 backoff = BACKOFF_MIN;
                 accepted_count = accepted_count.wrapping_add(1);
                 if accepted_count.is_multiple_of(BURST) {

@@ -17,7 +17,7 @@ use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
     task::spawn_local,
-    time::{Instant, interval, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use uuid::Uuid;
 
@@ -31,6 +31,7 @@ use crate::{
 /// How long idle connections stay open after their frontend closes. A request in this period gets a response
 /// that closes the connection.
 const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message from the coordinator to a worker.
 #[derive(Debug)]
@@ -112,28 +113,57 @@ impl Worker {
 
     /// Runs until it has drained or the command channel closes.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<WorkerCommand>) {
-        let mut ticks = interval(Duration::from_secs(1));
+        let context = Rc::clone(&self.context);
+        // `None` while the worker is idle, so that it does not wake up.
+        let mut tick_at: Option<Instant> = None;
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
                     Some(WorkerCommand::ApplyPlan { plan, sockets, datagrams, done }) => {
                         self.apply_udp_plan(&plan, datagrams);
                         self.apply_plan(&plan, sockets);
+                        context.activity.notify_one();
                         // The receiver is gone only if the process is exiting.
                         _ = done.send(());
                     }
                     Some(WorkerCommand::Drain { deadline }) => return self.drain(deadline, commands).await,
                     None => return,
                 },
-                _ = ticks.tick() => self.tick(),
+                () = context.activity.notified(), if tick_at.is_none() => {
+                    // Forget members that have recovered during the pause, so that their next failure is new.
+                    self.check_health();
+                    tick_at = Some(Instant::now() + TICK_INTERVAL);
+                }
+                () = sleep_until(tick_at.unwrap_or_else(Instant::now)), if tick_at.is_some() => {
+                    self.tick();
+                    tick_at = (!self.is_idle()).then(|| Instant::now() + TICK_INTERVAL);
+                }
             }
         }
     }
 
-    /// Housekeeping, once a second.
+    /// Whether housekeeping has nothing to do until [`WorkerContext::activity`] is notified.
+    fn is_idle(&self) -> bool {
+        let mut frontends = self.tcp_frontends.values().chain(self.sites.values());
+        self.closed.is_empty()
+            && !self.context.has_pooled_connections()
+            && !frontends.any(|frontend| frontend.has_clients())
+    }
+
+    /// Housekeeping, once a second unless the worker is idle.
     fn tick(&mut self) {
         self.context.tick();
         self.closed.retain(|frontend| !frontend.is_empty());
+        self.check_health();
+        self.routes.retries.retain(|_, budget| Rc::strong_count(budget) > 1);
+        self.routes.log_buffers.retain(|_, buffer| {
+            buffer.flush();
+            Rc::strong_count(buffer) > 1
+        });
+    }
+
+    /// Wakes the connections of the frontends that have a newly failed member.
+    fn check_health(&mut self) {
         // An error means that the health checker has exited, so health no longer changes.
         if self.health_changes.has_changed().unwrap_or_default() {
             self.health_changes.mark_unchanged();
@@ -143,11 +173,6 @@ impl Worker {
                 .chain(&self.closed)
                 .for_each(|frontend| frontend.check_down_members());
         }
-        self.routes.retries.retain(|_, budget| Rc::strong_count(budget) > 1);
-        self.routes.log_buffers.retain(|_, buffer| {
-            buffer.flush();
-            Rc::strong_count(buffer) > 1
-        });
     }
 
     /// Applies a plan to the TCP frontends, opening new ones before closing old ones.
@@ -192,7 +217,7 @@ impl Worker {
         drop(spawn_local(accept_loop(
             socket,
             Rc::clone(frontend),
-            frontend.register_connection(),
+            frontend.register_accept_loop(),
             Rc::clone(&self.context),
         )));
         Ok(())
@@ -208,7 +233,7 @@ impl Worker {
         let draining: Vec<_> = frontends().chain(&self.closed).cloned().collect();
         let ticks = async {
             loop {
-                sleep(Duration::from_secs(1)).await;
+                sleep(TICK_INTERVAL).await;
                 self.tick();
             }
         };
@@ -277,16 +302,54 @@ impl Routes {
 
 #[cfg(test)]
 mod tests {
+    use std::{cell::Cell, future::poll_fn, pin::pin};
+
     use super::*;
     use crate::proxy::ProcessLimit;
 
-    #[tokio::test]
-    async fn tick_drops_unused_retry_budgets() {
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn new_worker() -> Worker {
         let (failing, _reports) = mpsc::channel(1);
         let (_checker, health_changes) = watch::channel(());
         let context = WorkerContext::new(failing, ProcessLimit::new(1));
-        let mut worker =
-            Worker::new(0, 0, Scoreboard::default(), LogQueue::default(), context, health_changes);
+        Worker::new(0, 0, Scoreboard::default(), LogQueue::default(), context, health_changes)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn worker_wakes_only_while_it_has_clients() {
+        let mut worker = new_worker();
+        let frontend = Frontend::new(80, worker.routes.route(&Arc::default()));
+        let _accept_loop = frontend.register_accept_loop();
+        worker.tcp_frontends.insert(SocketAddr::from(([127, 0, 0, 1], 80)), Rc::clone(&frontend));
+        let context = Rc::clone(&worker.context);
+        let (_coordinator, commands) = mpsc::channel(1);
+        let mut running = pin!(worker.run(commands));
+        let polls = Cell::new(0);
+        let mut polls_in_a_minute = async || {
+            let counted = poll_fn(|cx| {
+                polls.set(polls.get() + 1);
+                running.as_mut().poll(cx)
+            });
+            tokio::time::timeout(MINUTE, counted).await.unwrap_err();
+            polls.take()
+        };
+
+        // The timeout itself polls at its start and its end.
+        assert_eq!(polls_in_a_minute().await, 2);
+
+        let client = frontend.register_connection();
+        context.activity.notify_one();
+        assert!(polls_in_a_minute().await >= 60);
+
+        drop(client);
+        polls_in_a_minute().await;
+        assert_eq!(polls_in_a_minute().await, 2);
+    }
+
+    #[tokio::test]
+    async fn tick_drops_unused_retry_budgets() {
+        let mut worker = new_worker();
         let budget = Rc::clone(worker.routes.retries.entry("shop".to_owned()).or_default());
 
         worker.tick();

@@ -151,6 +151,10 @@ impl Http2Pool {
         });
     }
 
+    pub(in crate::proxy) fn is_empty(&self) -> bool {
+        self.by_member.borrow().is_empty()
+    }
+
     /// Closes all idle connections, to free file descriptors.
     pub(in crate::proxy) fn clear(&self) {
         self.retain(|pooled| pooled.stream_count() > 0);
