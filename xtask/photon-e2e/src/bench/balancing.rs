@@ -3,11 +3,12 @@
 //!
 //! Each balancer has one worker thread on an otherwise idle core. The load generator and the backend share
 //! the other core. The main figure is the balancer's CPU time per request, which is much less sensitive to
-//! noise on the host than throughput.
+//! noise on the host than throughput. For keep-alive requests, a bare TCP `relay` shows the kernel's part of it.
 
 mod downloads;
 mod packets;
 mod peers;
+mod relay;
 mod requests;
 mod settings;
 mod shared;
@@ -30,6 +31,7 @@ enum Load {
     Downloads,
 }
 
+const WARM_UP_S: u64 = 1;
 const CLOSE: &[&str] = &["--header", "Connection: close"];
 const HTTP: [(&str, Load); 2] =
     [("http keep-alive 1 KiB", Load::Requests(&[])), ("http new connections 1 KiB", Load::Requests(CLOSE))];
@@ -61,8 +63,12 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
         for (name, load) in selected {
             let clients: &[u32] =
                 if matches!(load, Load::Downloads) { &[downloads::CONCURRENCY] } else { &options.clients };
+            // The relay is last. It has no pool of backend connections, so it is a limit only for keep-alive.
+            let is_relayed = matches!(load, Load::Requests([]));
+            let compared =
+                servers.iter().take_while(|server| is_relayed || server.name != relay::NAME).count();
             for &clients in clients {
-                rows.extend(compare_balancers(name, load, clients, &servers, options).await?);
+                rows.extend(compare_balancers(name, load, clients, &servers[..compared], options).await?);
             }
         }
     }
@@ -71,7 +77,8 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Measures one operation, alternating between the balancers in each round. Returns one row per peer.
+/// Measures one operation, alternating between the balancers in each round and reversing their order after it.
+/// Returns one row per peer.
 async fn compare_balancers(
     name: &str,
     load: Load,
@@ -80,12 +87,23 @@ async fn compare_balancers(
     options: &Options,
 ) -> Result<Vec<Row>> {
     let mut samples: Vec<Vec<Measurement>> = vec![Vec::new(); servers.len()];
-    for round in 0..options.rounds {
-        for (server, samples) in servers.iter().zip(&mut samples) {
-            tracing::info!(op = name, clients, round, server = server.name, "measuring");
-            let sample = load.run_round(server, clients, options.seconds).await;
+    for server in servers {
+        load.run_round(server, clients, WARM_UP_S).await.with_context(|| server.name)?;
+    }
+    // The speed of a shared host drifts within seconds, so short rounds compare better. A round over TLS starts
+    // with handshakes, which must stay a small part of it.
+    let (rounds, seconds) = match load {
+        Load::Requests(_) => (u64::from(options.rounds) * options.seconds, 1),
+        Load::Tls(_) | Load::Downloads => (u64::from(options.rounds), options.seconds),
+    };
+    let mut order: Vec<_> = servers.iter().zip(&mut samples).collect();
+    for round in 0..rounds {
+        tracing::info!(op = name, clients, round, "measuring");
+        for (server, samples) in &mut order {
+            let sample = load.run_round(server, clients, seconds).await;
             samples.push(sample.with_context(|| server.name)?);
         }
+        order.reverse();
     }
     let (our_samples, peer_samples) = samples.split_first().context("no balancer was started")?;
     let peers = servers.iter().skip(1).zip(peer_samples);

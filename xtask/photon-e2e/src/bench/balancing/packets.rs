@@ -4,6 +4,10 @@
 //! All processing happens on one core in the sending thread, so that thread's CPU time covers the whole path.
 //! The baseline, which is subtracted, is the cost of a datagram dropped at the balancing hook. XDP does the
 //! dropping when the XDP mode is measured, and nftables does otherwise.
+//!
+//! The link carries nothing else. With XDP, a veth's queue is served by the core that started serving it. An ARP
+//! or IPv6 packet from a timer on the other core would move the work there, out of the measured thread, and the
+//! queue would overflow whenever that core is busy.
 
 mod sink;
 
@@ -93,6 +97,7 @@ async fn run_rounds(
     network.connect()?;
     let find_hop = async || Hop::find((*MEMBER.ip()).into(), &interfaces().ok()?).ok().flatten();
     let hop = wait_for("the veth peer to be resolved", NEIGHBOR_TIMEOUT, find_hop).await?;
+    network.pin_neighbors(hop)?;
     let sockets = network.sockets()?;
     let sink = Sink::compile()?;
     let send_us = || network.at_far_end(|| cost_us(&sockets));
@@ -105,8 +110,9 @@ async fn run_rounds(
         let measure_balanced = || balanced_us(mode, hop, send_us);
         our_samples.push(sample_from_cost(match mode {
             AttachMode::Xdp => {
-                sink.with_attached(network, End::Far, measure_balanced)?
-                    - sink.with_attached(network, End::Near, send_us)?
+                // The baseline comes first, because the balancer is detached asynchronously.
+                let baseline_us = sink.with_attached(network, End::Near, send_us)?;
+                sink.with_attached(network, End::Far, measure_balanced)? - baseline_us
             }
             AttachMode::Tc => measure_balanced()? - baseline_us,
         }));
@@ -128,10 +134,25 @@ impl Network {
         run("ip", &["link", "add", "lb0", "type", "veth", "peer", "name", "eth0", "netns", far])?;
         run("ip", &["address", "add", "10.214.0.1/24", "dev", "lb0"])?;
         run("ip", &["-n", far, "address", "add", "10.214.0.2/24", "dev", "eth0"])?;
+        // Without an IPv6 address, neither end solicits routers or reports its groups. The kernel may lack IPv6.
+        run("sysctl", &["-qew", "net.ipv6.conf.lb0.disable_ipv6=1"])?;
+        run("ip", &["netns", "exec", far, "sysctl", "-qew", "net.ipv6.conf.eth0.disable_ipv6=1"])?;
         run("ip", &["link", "set", "lb0", "up"])?;
         // Otherwise a burst would cross as one large packet.
         run("ip", &["-n", far, "link", "set", "eth0", "gso_max_segs", "1", "up"])?;
         run("sysctl", &["-qw", "net.ipv4.ip_forward=1"])
+    }
+
+    /// Makes both ends' neighbor entries permanent, so that no ARP probes are sent.
+    fn pin_neighbors(&self, hop: Hop) -> Result<()> {
+        let pin = |options: &[&str], address: &Ipv4Addr, mac: [u8; 6], device: &str| {
+            let address = address.to_string();
+            let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
+            let args = ["neighbor", "replace", &address, "lladdr", &mac, "dev", device, "nud", "permanent"];
+            run("ip", &[options, &args].concat())
+        };
+        pin(&[], MEMBER.ip(), hop.to, "lb0")?;
+        pin(&["-n", &self.namespace], SERVICE.ip(), hop.from, "eth0")
     }
 
     /// Runs `work` on a new thread in the far end's namespace.
