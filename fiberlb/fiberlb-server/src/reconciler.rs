@@ -66,16 +66,22 @@ impl Reconciler {
         });
     }
 
+    /// Whether this node is the first live node by name.
+    async fn is_leader(&self) -> bool {
+        self.nodes.first_living().await.is_ok_and(|first| first.as_ref() == Some(&self.node))
+    }
+
     /// Returns the plan and the live nodes' public addresses, if this node is the leader and its plan is
     /// current.
     async fn leader_state(&self) -> Option<(Arc<Plan>, Vec<IpAddr>)> {
+        if !self.is_leader().await {
+            return None;
+        }
         let live_nodes = self.nodes.living().await.ok()?;
         let plan = Arc::clone(&self.plans.borrow());
         let is_current =
             plan.version > Version::ABSENT && live_nodes.values().all(|node| node.version <= plan.version);
-        let is_leader = live_nodes.keys().next() == Some(&self.node);
-        (is_current && is_leader)
-            .then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
+        is_current.then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
     }
 
     async fn dns_names(self) -> Option<Names> {

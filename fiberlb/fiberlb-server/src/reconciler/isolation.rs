@@ -39,11 +39,11 @@ impl Reconciler {
         });
     }
 
-    /// Returns the plan if this node is the leader, which is the first live node by name.
+    /// Returns the plan if this node is the leader.
     async fn leading_plan(&self) -> Option<Arc<Plan>> {
-        let live_nodes = self.nodes.living().await.ok()?;
+        let is_leader = self.is_leader().await;
         let plan = Arc::clone(&self.plans.borrow());
-        (plan.version > Version::ABSENT && live_nodes.keys().next() == Some(&self.node)).then_some(plan)
+        (plan.version > Version::ABSENT && is_leader).then_some(plan)
     }
 
     async fn hosts_in_use(self) -> Option<Hosts> {
