@@ -6,6 +6,7 @@
 //! except SeaweedFS sync an object before they respond. Clients use plaintext keep-alive connections.
 
 mod clients;
+mod floors;
 mod radosgw;
 mod requests;
 mod scale;
@@ -64,6 +65,9 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     if selected.is_empty() {
         return Ok(rows);
+    }
+    if selected.iter().any(|(_, bytes, _)| *bytes == floors::BYTES) {
+        tokio::task::spawn_blocking(floors::measure).await??;
     }
     let dir = tempfile::tempdir()?;
     let comparison = Comparison::start(dir.path(), options.nodes).await?;

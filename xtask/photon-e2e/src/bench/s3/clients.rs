@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The number of concurrent clients that preload objects.
-const LOADERS: usize = 32;
+const LOADERS: usize = 128;
 /// The maximum number of distinct objects that one client reads.
 const READS_MAX: usize = 8_192;
 /// The number of objects preloaded for the comparison with peers.
@@ -69,14 +69,16 @@ pub(super) async fn preload(key: &Key, objects: &Objects, numbers: Range<usize>)
 }
 
 impl Round<'_> {
-    /// Signs the requests and connects the clients.
+    /// Signs the requests, and only then connects the clients: a server closes a connection that stays silent
+    /// for seconds.
     pub(super) async fn clients(&self, key: &Arc<Key>) -> Result<Vec<Client>> {
+        let sign = |client| match self.operation {
+            Operation::Put => Ok((self.puts(key, client)?, 0)),
+            Operation::Get => Ok((self.gets(key, client)?, self.objects.bytes)),
+        };
+        let signed: Vec<_> = (0..usize::try_from(self.clients)?).map(sign).collect::<Result<_>>()?;
         let mut clients = Vec::new();
-        for client in 0..usize::try_from(self.clients)? {
-            let (requests, response_bytes) = match self.operation {
-                Operation::Put => (self.puts(key, client)?, 0),
-                Operation::Get => (self.gets(key, client)?, self.objects.bytes),
-            };
+        for (requests, response_bytes) in signed {
             let connection = key.connect().await?;
             clients.push(Client { connection, requests, response_bytes });
         }

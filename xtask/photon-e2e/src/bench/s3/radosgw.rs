@@ -17,6 +17,7 @@ use anyhow::{Context as _, Result, bail};
 use tokio::net::TcpStream;
 
 use crate::{
+    bench::results::note_program,
     ports,
     process::{Process, output},
     s3::Key,
@@ -46,6 +47,7 @@ pub(super) struct Radosgw {
 impl Radosgw {
     /// Starts the cluster under `dir` and waits until the gateway listens.
     pub(super) async fn start(dir: &Path) -> Result<Self> {
+        note_program("radosgw", "radosgw", "--version")?;
         let ports = ports::free(2)?;
         let monitor_port = ports[0];
         let port = ports[1];

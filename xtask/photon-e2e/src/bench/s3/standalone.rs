@@ -1,13 +1,14 @@
 //! Runs MinIO and SeaweedFS, each as one process with one data directory, on loopback and with its default
 //! durability.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result};
 
 use crate::{
+    bench::results::{note_program, note_version},
     ports,
-    process::Process,
+    process::{Process, output},
     s3::{Key, S3Request, install_peer_stores},
     wait::wait_for,
 };
@@ -28,6 +29,9 @@ const SEAWEEDFS_PORTS: [&str; 8] = [
 
 /// MinIO syncs an object's files before it responds.
 pub(super) async fn minio(dir: &Path) -> Result<(Process, Key)> {
+    let output = output(Command::new(program_path("minio")?).arg("--version"))?;
+    let release = output.split_whitespace().find(|word| word.starts_with("RELEASE."));
+    note_version("MinIO", release.with_context(|| format!("minio --version printed {output:?}"))?);
     let port = ports::free(1)?[0];
     let env = format!(
         "MINIO_ROOT_USER={ACCESS_KEY} MINIO_ROOT_PASSWORD={SECRET_KEY} MINIO_UPDATE=off MINIO_BROWSER=off"
@@ -44,6 +48,7 @@ pub(super) async fn minio(dir: &Path) -> Result<(Process, Key)> {
 
 /// SeaweedFS responds without syncing, so a power failure can lose acknowledged objects.
 pub(super) async fn seaweedfs(dir: &Path) -> Result<(Process, Key)> {
+    note_program("SeaweedFS", &program_path("weed")?, "version")?;
     let ports = ports::free(SEAWEEDFS_PORTS.len())?;
     let flags: Vec<_> =
         SEAWEEDFS_PORTS.iter().zip(&ports).map(|(flag, port)| format!("-{flag}={port}")).collect();
@@ -55,11 +60,15 @@ pub(super) async fn seaweedfs(dir: &Path) -> Result<(Process, Key)> {
     start(dir, &env, "weed", &arguments, ports[0]).await
 }
 
+fn program_path(program: &str) -> Result<String> {
+    Ok(install_peer_stores()?.join("bin").join(program).display().to_string())
+}
+
 /// Starts a store, and waits until it accepts an object.
 async fn start(dir: &Path, env: &str, program: &str, arguments: &str, port: u16) -> Result<(Process, Key)> {
     fs::create_dir_all(dir.join("data"))?;
     let chdir = format!("--chdir={}", dir.display());
-    let path = install_peer_stores()?.join("bin").join(program).display().to_string();
+    let path = program_path(program)?;
     let args: Vec<_> =
         [&*chdir].into_iter().chain(env.split(' ')).chain([&*path]).chain(arguments.split(' ')).collect();
     let process = Process::start("env", &args, &dir.join("log"))?;

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/../replicas/writer.sh"
 
 LOAD_SECONDS=40
-CLIENTS_PER_NODE=128
+CLIENTS_PER_NODE=256
 export PLASMAVMC__NODE__FENCING_TIME_S=8
 up
 join 2 --voter
@@ -39,6 +39,14 @@ function done(summary) print("stored " .. summary.requests - summary.errors.stat
 END
 eventually curl -fsS --cacert n1/pki/ca.crt -X PUT -d ready https://192.168.1.12:9000/bulk/ready
 
+# The seconds that the commits of all LightningSTOR processes have waited for FlareDB.
+commit_seconds() {
+    local node
+    for node in n1 n2 n3; do at $node curl -fsS http://127.0.0.1:7302/metrics; done |
+        awk '$1 == "lightningstor_commit_seconds_sum" { sum += $2 } END { printf "%d\n", sum }'
+}
+
+commit_seconds_before=$(commit_seconds)
 loads=()
 for number in 1 2 3; do
     at pc wrk -t1 -c$CLIENTS_PER_NODE -d${LOAD_SECONDS}s --timeout 30s -s put.lua "https://192.168.1.$((9 + number)):9000" -- "n$number" > "wrk$number.log" &
@@ -57,9 +65,13 @@ while ((SECONDS < end)); do
 done
 for load in "${loads[@]}"; do wait "$load"; done
 
+# FlareDB is saturated if each process has, on average, more than one of its two commits waiting.
+in_flight_tenths=$((($(commit_seconds) - commit_seconds_before) * 10 / LOAD_SECONDS))
+((in_flight_tenths > 30)) || { echo "only $in_flight_tenths tenths of a commit were in flight: $(cat wrk?.log)" >&2 && exit 1; }
 stored=$(awk '$1 == "stored" { sum += $2 } END { print sum }' wrk?.log)
 ((stored >= 3 * CLIENTS_PER_NODE)) || { echo "the clients stored only $stored objects: $(cat wrk?.log)" >&2 && exit 1; }
 # A guard kills its guest when the lease lapses.
 [[ $(guest_pid) == "$pid" ]]
 of leased '.machine == "n2" and .state == "RUNNING"'
-echo "beside $((stored / LOAD_SECONDS)) PUTs a second, $changes DNS changes took at most $slowest_ms ms" > notes
+echo "S3 clients stored $((stored / LOAD_SECONDS)) objects a second, with $((in_flight_tenths / 10)).$((in_flight_tenths % 10)) of 6 commits in flight" > notes
+echo "meanwhile $changes DNS changes took at most $slowest_ms ms each" >> notes
