@@ -15,6 +15,7 @@
 
 /* What is here for longer is looked after at times, lest it outlive its port. */
 #define TICKS_MAX 10
+#define TIMER_STEP_NS (1 << 22)
 /* In place of an interface: flows of an external network, as `outside.h` has them. */
 #define OF_NETWORK 0x80000000
 
@@ -73,7 +74,7 @@ static __always_inline __u32 patience(const struct flow *flow, __u8 protocol, __
 	if (protocol == IPPROTO_TCP) {
 		if ((flow->seen & (CONFIRMED | PORT_ENDED | OTHER_ENDED | RESET)) == CONFIRMED)
 			return 5 * 24 * 3600;
-		patience = is_over(flow) ? 10 : 120;
+		patience = is_over(flow) ? TICKS_MAX : 120;
 	} else if (protocol == IPPROTO_UDP && flow->seen & ANSWERED && flow->tick - flow->began > 2) {
 		/* A question and its answer are no conversation. */
 		patience = 180;
@@ -81,9 +82,11 @@ static __always_inline __u32 patience(const struct flow *flow, __u8 protocol, __
 	return used > budget() / 2 ? patience / 8 + 1 : patience;
 }
 
+/* Starts a flow's timer. The expiry is rounded up, so that the timers of many flows share one interrupt. */
 static __always_inline void wait(struct flow *flow, __u32 ticks)
 {
-	bpf_timer_start(&flow->timer, (__u64)(ticks < TICKS_MAX ? ticks : TICKS_MAX) << TICK_BITS, 0);
+	__u64 delay_ns = (__u64)(ticks < TICKS_MAX ? ticks : TICKS_MAX) << TICK_BITS;
+	bpf_timer_start(&flow->timer, delay_ns + (-bpf_ktime_get_ns() & (TIMER_STEP_NS - 1)), 0);
 }
 
 static __always_inline void end_flow(const struct flow_key *key, const struct flow *flow)
@@ -206,10 +209,7 @@ static __always_inline void watch(struct flow *flow, const struct packet *packet
 		else if (packet->tcp_flags & FIN)
 			seen |= is_sent ? PORT_ENDED : OTHER_ENDED;
 	}
-	if (seen == flow->seen)
-		return;
-	bool was_over = is_over(flow);
-	flow->seen = seen;
-	if (is_over(flow) && !was_over)
-		wait(flow, patience(flow, IPPROTO_TCP, 0));
+	/* A closed connection needs no new timer: the running one expires within TICKS_MAX, which is also its timeout. */
+	if (seen != flow->seen)
+		flow->seen = seen;
 }

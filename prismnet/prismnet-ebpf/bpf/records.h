@@ -27,10 +27,10 @@ static __always_inline struct record *begin_record(void)
 	return NULL;
 }
 
-/* The process looks by itself. To wake it for each record would cost more than the record. */
+/* The kernel wakes the process only for the first record in an empty buffer. The process then lets more accumulate. */
 static __always_inline void end_record(struct record *record)
 {
-	bpf_ringbuf_submit(record, BPF_RB_NO_WAKEUP);
+	bpf_ringbuf_submit(record, 0);
 }
 
 static __always_inline void count(struct traffic *traffic, const struct packet *packet)

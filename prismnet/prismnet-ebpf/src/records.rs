@@ -6,19 +6,24 @@
 use std::{
     fmt,
     net::{IpAddr, Ipv6Addr},
+    os::fd::{AsFd, BorrowedFd},
     time::Duration,
 };
 
 use aya::{
     Ebpf,
-    maps::{MapData, RingBuf},
+    maps::{Map, MapData, RingBuf},
 };
 use prismnet_fabric::{REASONS, Reason, rows::RuleNumber};
 
 use crate::{Error, tables::table_error};
 
-/// A reader of the flow log's ring buffer.
-pub struct Records(RingBuf<MapData>);
+/// A reader of the flow log's ring buffer. Its file descriptor is readable while the buffer has records.
+pub struct Records {
+    map: MapData,
+    /// The buffer's mapping in this process, which counts twice towards its resident memory.
+    mapping: Option<RingBuf<MapData>>,
+}
 
 /// A flow's counters for one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -74,22 +79,44 @@ impl fmt::Debug for Records {
     }
 }
 
+impl AsFd for Records {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.map.fd().as_fd()
+    }
+}
+
 impl Records {
     pub(crate) fn from_program(program: &mut Ebpf) -> Result<Option<Self>, Error> {
-        let Some(map) = program.take_map("records") else { return Ok(None) };
-        let records = RingBuf::<MapData>::try_from(map).map_err(|error| table_error("records", error))?;
-        Ok(Some(Self(records)))
+        let Some(Map::RingBuf(map)) = program.take_map("records") else { return Ok(None) };
+        // Report now if the buffer cannot be mapped, because `read` cannot.
+        drop(map_buffer(&map)?);
+        Ok(Some(Self { map, mapping: None }))
     }
 
-    /// Consumes the oldest record. Returns `None` if the buffer is empty.
+    /// Consumes the oldest record. Returns `None` if the buffer is empty, or cannot be mapped at the moment.
     pub fn read(&mut self) -> Option<Record> {
+        if self.mapping.is_none() {
+            self.mapping = map_buffer(&self.map).ok();
+        }
+        let buffer = self.mapping.as_mut()?;
         loop {
-            let item = self.0.next()?;
+            let item = buffer.next()?;
             if let Some(record) = parse_record(&item) {
                 return Some(record);
             }
         }
     }
+
+    /// Removes the buffer from this process's memory until the next [`Self::read`]. No record is lost.
+    pub fn unmap(&mut self) {
+        self.mapping = None;
+    }
+}
+
+fn map_buffer(map: &MapData) -> Result<RingBuf<MapData>, Error> {
+    let descriptor = map.fd().as_fd().try_clone_to_owned()?;
+    let buffer = MapData::from_fd(descriptor).and_then(|map| RingBuf::try_from(Map::RingBuf(map)));
+    buffer.map_err(|error| table_error("records", error))
 }
 
 /// Parses `struct record` of `bpf/layout.h`.

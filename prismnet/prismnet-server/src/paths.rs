@@ -4,6 +4,7 @@
 //! Only paths that this node uses are tested, and no probe goes to a guest or to a host outside the cloud.
 
 mod firewall;
+mod nftables;
 mod probes;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
@@ -54,7 +55,11 @@ pub(crate) fn start(node: &NodeDiagnostics, nodes: Machines<NodeStatusRecord>, c
             next_tick(INTERVAL).await;
             let plan = Arc::clone(&monitor.node.plans.borrow());
             monitor.check_overlay(&plan).await;
-            monitor.check_host(plan).await;
+            monitor.check_host(Arc::clone(&plan)).await;
+            if !has_paths(&plan) {
+                // That round has cleared the warnings. An error means that the process is shutting down.
+                drop(monitor.node.plans.wait_for(|plan| has_paths(plan)).await);
+            }
         }
     };
     let firewall = Firewall::default().run(node.plans.clone());
@@ -112,10 +117,13 @@ impl Monitor {
     }
 
     async fn check_host(&mut self, plan: Arc<Plan>) {
-        let mut cursors = self.cursors;
-        let round = spawn_blocking(move || (cursors.probe(&plan), cursors));
-        let Ok((failures, cursors)) = round.await else { return };
-        self.cursors = cursors;
+        let mut failures = Vec::new();
+        if host_links(&plan).next().is_some() || has_nat(&plan) {
+            let mut cursors = self.cursors;
+            let round = spawn_blocking(move || (cursors.probe(&plan), cursors));
+            let Ok(outcome) = round.await else { return };
+            (failures, self.cursors) = outcome;
+        }
         let failures = self.closed_paths.record(failures);
         if failures.is_empty() {
             self.host_access.ok();
@@ -143,6 +151,10 @@ fn host_links(plan: &Plan) -> impl Iterator<Item = HostLink<'_>> {
         let PlugRecord::Host { index, address } = port.attachment else { return None };
         Some(HostLink { port, index, address })
     })
+}
+
+fn has_paths(plan: &Plan) -> bool {
+    plan.plugs().next().is_some() || has_nat(plan)
 }
 
 fn has_nat(plan: &Plan) -> bool {

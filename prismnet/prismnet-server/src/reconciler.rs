@@ -25,11 +25,11 @@ use std::{future::pending, io, mem, sync::Arc, time::Duration};
 use metadata_store::Version;
 use photon_records::Informer;
 use photon_registry::Verdicts;
-use photon_runtime::{Context, StartError, Takeover, aligned_interval};
+use photon_runtime::{Context, StartError, Takeover, next_tick};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinError, spawn_blocking},
-    time::{Interval, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -53,6 +53,8 @@ use crate::{
 const PIN_DIR: &str = "/sys/fs/bpf/prismnet";
 /// The interval between periodic passes. It bounds how long a port's interface or program can be missing.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval on a node that has no ports or uplinks, and so nothing to repair quickly.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between writes of the node's status. Callers that wait for a change query the process
 /// directly when they can.
 const STATUS_WRITE_INTERVAL: Duration = Duration::from_millis(10);
@@ -106,10 +108,13 @@ pub(crate) fn start(
         address,
         node.clone(),
         store.clone(),
+        plans.clone(),
         takeover.clone(),
-        draining.clone(),
     );
-    context.tasks.spawn("host", host_task);
+    let host_task = draining.clone().run_until_cancelled_owned(host_task);
+    context.tasks.spawn("host", async move {
+        host_task.await;
+    });
     let key = keys::node_status(&name);
     let status_updates = reports.subscribe();
     let status_task = photon_records::report_status(
@@ -197,7 +202,8 @@ async fn run(
             worker
         };
         worker = spawn_blocking(step).await?;
-        match draining.run_until_cancelled(triggers.wait(&mut plans)).await {
+        let interval = if worker.is_idle() { IDLE_INTERVAL } else { RECONCILE_INTERVAL };
+        match draining.run_until_cancelled(triggers.wait(&mut plans, interval)).await {
             Some(is_tick) => is_due = is_tick,
             None => break,
         }
@@ -209,7 +215,8 @@ async fn run(
 
 /// The event sources that wake the worker.
 struct Triggers {
-    ticks: Interval,
+    /// When the next periodic pass is due. Other events do not postpone it.
+    due_at: Option<Instant>,
     /// `None` if the subscription to interface changes has failed.
     link_monitor: Option<LinkMonitor>,
     link_events: LinkEvents,
@@ -220,13 +227,21 @@ struct Triggers {
 
 impl Triggers {
     fn new(trace_requests: mpsc::Receiver<TraceJob>) -> Self {
-        let mut ticks = aligned_interval(RECONCILE_INTERVAL);
         let link_monitor = LinkMonitor::open().inspect_err(log_link_monitor_error).ok();
-        Self { ticks, link_monitor, link_events: LinkEvents::default(), trace_requests, trace_request: None }
+        Self {
+            due_at: None,
+            link_monitor,
+            link_events: LinkEvents::default(),
+            trace_requests,
+            trace_request: None,
+        }
     }
 
     /// Waits for the next event. Returns true if a periodic full pass is due.
-    async fn wait(&mut self, plans: &mut watch::Receiver<Arc<Plan>>) -> bool {
+    async fn wait(&mut self, plans: &mut watch::Receiver<Arc<Plan>>, interval: Duration) -> bool {
+        let tick_at = next_tick(interval).deadline();
+        let due_at = self.due_at.map_or(tick_at, |due_at| due_at.min(tick_at));
+        self.due_at = Some(due_at);
         tokio::select! {
             changed = plans.changed() => {
                 if changed.is_err() {
@@ -246,7 +261,10 @@ impl Triggers {
                 self.trace_request = Some(trace_request);
                 false
             }
-            _ = self.ticks.tick() => true,
+            () = sleep_until(due_at) => {
+                self.due_at = None;
+                true
+            }
         }
     }
 }

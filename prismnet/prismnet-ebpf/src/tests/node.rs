@@ -58,7 +58,7 @@ pub(super) struct TestNode {
     program: Ebpf,
     tables: Tables,
     pub(super) isolation: IsolationMaps,
-    records: Records,
+    pub(super) records: Records,
     steps: Steps,
     pub(super) local: LocalState,
 }

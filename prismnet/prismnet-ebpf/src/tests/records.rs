@@ -1,6 +1,12 @@
 //! Tests of flow log records and of simulated frames.
 
-use std::{thread::sleep, time::Duration};
+use std::{
+    os::fd::AsFd as _,
+    thread::{scope, sleep},
+    time::{Duration, Instant},
+};
+
+use nix::poll::{PollFd, PollFlags, poll};
 
 use super::*;
 use crate::{Decision, Event, Record, TestRun};
@@ -52,6 +58,33 @@ fn flow_is_logged_at_both_ports() {
                 && (sent, received) == (u64::from(is_sent), u64::from(!is_sent))
         };
         assert!(port_records.iter().all(is_expected), "{:?}", port_records[0]);
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn record_wakes_a_reader_that_has_unmapped_the_buffer() {
+    let mut node = configured_node();
+    let buffer = node.records.as_fd().try_clone_to_owned().unwrap();
+    let is_readable =
+        |timeout_ms: u16| poll(&mut [PollFd::new(buffer.as_fd(), PollFlags::POLLIN)], timeout_ms) == Ok(1);
+    for source in 5_000..5_003 {
+        assert!(!is_readable(0));
+        let started = Instant::now();
+        scope(|threads| {
+            let reader = threads.spawn(|| is_readable(u16::MAX));
+            // Let the reader block. Otherwise it finds the record without a wake-up.
+            sleep(Duration::from_millis(20));
+            node.send(ANN_INTERFACE, &frame(&packet("10.0.1.10", "10.0.1.11", tcp(source, 80))));
+            assert!(reader.join().unwrap());
+        });
+        assert!(started.elapsed().as_millis() < u16::MAX.into(), "the reader was not woken");
+
+        let records = node.records();
+        let ports: Vec<_> =
+            records_for(&records, ANN_INTERFACE).iter().map(|record| record.local.1).collect();
+        assert_eq!(ports, [source]);
+        node.records.unmap();
     }
 }
 

@@ -5,7 +5,7 @@ use std::{future::pending, net::IpAddr, path::Path, sync::Arc, time::Duration};
 use metadata_store::{Cache, CacheLimits, Commit, MetadataStore as _, StoreError, Version, Write, encode};
 use nix::net::if_::if_nametoindex;
 use photon_records::DesiredState as _;
-use photon_runtime::{Condition, Context, StartError, Takeover, errors::chain};
+use photon_runtime::{Condition, Context, StartError, Takeover, errors::chain, next_tick};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout},
@@ -130,9 +130,10 @@ impl Agent {
             if apply_at <= Instant::now() {
                 self.apply(&config).await;
                 let is_connecting = self.error.is_none() && self.missing_peer(&config).is_some();
-                let interval =
-                    if is_connecting && !is_overdue { HANDSHAKE_INTERVAL } else { REPAIR_INTERVAL };
-                apply_at = Instant::now() + interval;
+                apply_at = match is_connecting && !is_overdue {
+                    true => Instant::now() + HANDSHAKE_INTERVAL,
+                    false => next_tick(REPAIR_INTERVAL).deadline(),
+                };
             }
             self.update_notice(&config, is_overdue);
             if let Some(cluster) = &cluster {

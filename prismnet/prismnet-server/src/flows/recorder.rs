@@ -5,24 +5,24 @@
 
 use std::{
     collections::HashMap,
+    io::{self, PipeReader, PipeWriter},
     iter, mem,
-    sync::{
-        Arc,
-        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
-    },
+    os::fd::{AsFd as _, BorrowedFd},
+    sync::Arc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
-use futures::executor::block_on;
-use nix::time::{ClockId, clock_gettime};
+use nix::{
+    poll::{PollFd, PollFlags, poll},
+    time::{ClockId, clock_gettime},
+};
 use photon_records::unix_ms;
 use photon_runtime::errors::chain;
 use prismnet_ebpf::{Kernel, Record, Records};
 use prismnet_fabric::rows::RuleNumber;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{FlowLog, Line, files::Writer, line::Owner};
@@ -31,7 +31,11 @@ use crate::{
     services::{Guest, GuestDirectory},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long records accumulate before they are written.
+const BATCH_DELAY_MS: u16 = 200;
+/// The ring buffer is unmapped after this long without records. It also bounds the delay of the records of an
+/// earlier release's program, which never wakes its reader.
+const IDLE_TIMEOUT_MS: u16 = 10_000;
 /// The maximum number of records per write.
 const BATCH_SIZE: usize = 4_096;
 /// How long to remember a removed port, because its flows expire after it is gone.
@@ -43,10 +47,8 @@ pub(crate) struct Recorder {
     log: FlowLog,
     guests: watch::Receiver<Arc<GuestDirectory>>,
     plans: watch::Receiver<Arc<Plan>>,
-    /// The writer thread, with a sender that stops it when dropped.
-    worker: Option<(SyncSender<()>, JoinHandle<()>)>,
-    /// Ends the writer thread's wait for a first guest.
-    stopping: CancellationToken,
+    /// The writer thread, with a pipe that stops it when dropped.
+    worker: Option<(PipeWriter, JoinHandle<()>)>,
     /// The last value seen of the kernel's counter of lost records.
     kernel_lost: u64,
 }
@@ -73,7 +75,7 @@ impl Recorder {
         guests: watch::Receiver<Arc<GuestDirectory>>,
         plans: watch::Receiver<Arc<Plan>>,
     ) -> Self {
-        Self { log, guests, plans, worker: None, stopping: CancellationToken::new(), kernel_lost: 0 }
+        Self { log, guests, plans, worker: None, kernel_lost: 0 }
     }
 
     /// Starts the writer thread, unless the ring buffer was already taken.
@@ -94,13 +96,12 @@ impl Recorder {
             lost: self.log.lost.clone(),
             is_failing: false,
         };
-        let (stop, stop_signal) = sync_channel(0);
-        let stopping = self.stopping.clone();
-        let result = thread::Builder::new()
-            .name("flows".to_owned())
-            .spawn(move || writer.run(&stop_signal, &stopping));
-        match result {
-            Ok(thread) => self.worker = Some((stop, thread)),
+        let worker = io::pipe().and_then(|(stop_signal, stop)| {
+            let thread = thread::Builder::new().name("flows".to_owned());
+            Ok((stop, thread.spawn(move || writer.run(&stop_signal))?))
+        });
+        match worker {
+            Ok(worker) => self.worker = Some(worker),
             Err(error) => warn_write_failed(&error.to_string()),
         }
     }
@@ -116,22 +117,24 @@ impl Drop for Recorder {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.worker.take() {
             drop(stop);
-            self.stopping.cancel();
             drop(thread.join());
         }
     }
 }
 
 impl FlowWriter {
-    fn run(mut self, stop_signal: &Receiver<()>, stopping: &CancellationToken) {
-        while stop_signal.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    fn run(mut self, stop_signal: &PipeReader) {
+        loop {
+            if !wait_for_any([stop_signal.as_fd(), self.records.as_fd()], IDLE_TIMEOUT_MS) {
+                self.records.unmap();
+                continue;
+            }
+            let is_stopping = wait_for_any([stop_signal.as_fd()], BATCH_DELAY_MS);
             self.drain();
-            if self.recent_guests.is_empty() {
-                // Without ports there are no flows. An error means that the process is exiting.
-                block_on(stopping.run_until_cancelled(self.guests.clone().changed()));
+            if is_stopping {
+                return;
             }
         }
-        self.drain();
     }
 
     /// Writes all buffered records.
@@ -195,8 +198,11 @@ impl FlowWriter {
 
     /// Returns how many lines were written.
     fn write(&mut self, lines: &[Line]) -> usize {
-        let text: String =
-            lines.iter().filter_map(|line| Some(serde_json::to_string(line).ok()? + "\n")).collect();
+        let mut text = String::new();
+        for line in lines.iter().filter_map(|line| serde_json::to_string(line).ok()) {
+            text.push_str(&line);
+            text.push('\n');
+        }
         match self.writer.append(&text, unix_ms()) {
             Ok(()) => {
                 self.is_failing = false;
@@ -210,6 +216,12 @@ impl FlowWriter {
             }
         }
     }
+}
+
+/// Waits until one of the files is readable or closed. Returns false if the wait timed out or was interrupted.
+fn wait_for_any<const N: usize>(files: [BorrowedFd<'_>; N], timeout_ms: u16) -> bool {
+    let mut requests = files.map(|file| PollFd::new(file, PollFlags::POLLIN));
+    poll(&mut requests, timeout_ms).is_ok_and(|ready| ready > 0)
 }
 
 /// Returns the Unix time at which the monotonic clock was 0.

@@ -5,12 +5,14 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use photon_runtime::next_tick;
 use tokio::{
     sync::watch,
+    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
-use super::{has_nat, host_links};
+use super::{has_nat, host_links, nftables};
 use crate::{
     encryption::command::{run, run_with_timeout},
     plan::Plan,
@@ -60,7 +62,7 @@ impl Firewall {
                 tracing::warn!(%error, "could not configure firewalld");
             }
             let change = plans.wait_for(|plan| needs(plan) != (has_vips, has_nat));
-            if matches!(timeout_at(Instant::now() + INTERVAL, change).await, Ok(Err(_))) {
+            if matches!(timeout_at(next_tick(INTERVAL).deadline(), change).await, Ok(Err(_))) {
                 return;
             }
         }
@@ -78,6 +80,9 @@ impl Firewall {
 
     async fn ensure_firewalld(&mut self, is_needed: bool) -> io::Result<()> {
         // The table also proves that firewalld manages this network namespace.
+        if matches!(spawn_blocking(|| nftables::has_inet_table("firewalld")).await, Ok(Ok(false))) {
+            return Ok(());
+        }
         let Ok(rules) = run("nft", "--terse list table inet firewalld").await else { return Ok(()) };
         let guard = run("nft", &format!("list chain {GUARD_CHAIN}")).await;
         if !guard.is_ok_and(|listing| listing.contains(GUARD_RULE)) {

@@ -1,45 +1,51 @@
 //! Publishes this node's tunnel endpoint. The record is kept while the node is down, as its ports are.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use photon_runtime::{Takeover, errors::chain, next_tick};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
 
 use crate::{
     config::NodeConfig,
     devices::inspect_host,
     metadata::{ServiceStore, records::HostRecord},
+    plan::Plan,
 };
 
-/// How often the record is checked. An operator may have deleted it, assuming that the node would not return.
+/// How often the node's addresses and routes are compared with its record.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the node's record up to date once the store is open.
+/// Keeps the node's record up to date once the store is open. Runs until cancelled.
 pub(super) async fn publish(
     key: String,
     address: IpAddr,
     config: NodeConfig,
     store: ServiceStore,
+    mut plans: watch::Receiver<Arc<Plan>>,
     takeover: Takeover,
-    draining: CancellationToken,
 ) {
-    let refresh_loop = async {
-        store.opened().await;
-        let _turn = takeover.turn().await;
-        let mut links = None;
-        loop {
-            // After a failed survey, the node's other addresses must stay closed.
-            links = inspect_host(address, &config).ok().or(links);
-            if let Err(error) =
-                write_if_changed(&key, &HostRecord { address, links: links.clone() }, &store).await
-            {
-                tracing::warn!(error = %chain(&error), "could not publish this node's tunnel address");
-            }
-            next_tick(REFRESH_INTERVAL).await;
+    store.opened().await;
+    let _turn = takeover.turn().await;
+    let mut links = None;
+    let mut published = None;
+    loop {
+        // After a failed survey, the node's other addresses must stay closed.
+        links = inspect_host(address, &config).ok().or(links);
+        let record = HostRecord { address, links: links.clone() };
+        // An operator may delete the record, assuming that the node will not return. That changes the plan.
+        let has_new_plan = plans.borrow_and_update().has_changed();
+        if has_new_plan || published.as_ref() != Some(&record) {
+            published = match write_if_changed(&key, &record, &store).await {
+                Ok(()) => Some(record),
+                Err(error) => {
+                    tracing::warn!(error = %chain(&error), "could not publish this node's tunnel address");
+                    None
+                }
+            };
         }
-    };
-    draining.run_until_cancelled(refresh_loop).await;
+        next_tick(REFRESH_INTERVAL).await;
+    }
 }
 
 /// The write is unconditional because only this node writes its record.

@@ -12,6 +12,8 @@ use photon_runtime::errors::chain;
 use prismnet_ebpf::{Error, Inspector, Kernel};
 
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while no guest depends on the tables. Reading even an empty hash table visits all its buckets.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whether the tables matched the desired rows, or why the inspection failed.
 type InspectionResult = Result<bool, String>;
@@ -29,22 +31,23 @@ impl TableGuard {
     }
 
     /// Handles the result of a finished inspection, or starts a new one if it is due.
-    pub(super) fn poll(&mut self, kernel: &mut Kernel) {
+    pub(super) fn poll(&mut self, kernel: &mut Kernel, is_idle: bool) {
+        let interval = if is_idle { IDLE_INTERVAL } else { INSPECTION_INTERVAL };
         let finished = self.inspection.take_if(|thread| thread.is_finished());
         let result = match finished.map(JoinHandle::join) {
             // Changes applied during the inspection can look like damage. In that case, wait for the next
             // inspection.
             Some(Ok((inspector, Ok(false)))) if kernel.is_unchanged_since(&inspector) => repair(kernel),
             Some(Ok((_, Err(message)))) => return log_inspection_error(&message),
-            _ => self.start_inspection_if_due(kernel),
+            _ => self.start_inspection_if_due(kernel, interval),
         };
         if let Err(error) = result {
             log_inspection_error(&chain(&error).to_string());
         }
     }
 
-    fn start_inspection_if_due(&mut self, kernel: &mut Kernel) -> Result<(), Error> {
-        if self.inspection.is_some() || self.started_at.elapsed() < INSPECTION_INTERVAL {
+    fn start_inspection_if_due(&mut self, kernel: &mut Kernel, interval: Duration) -> Result<(), Error> {
+        if self.inspection.is_some() || self.started_at.elapsed() < interval {
             return Ok(());
         }
         self.started_at = Instant::now();

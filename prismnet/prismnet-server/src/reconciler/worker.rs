@@ -4,8 +4,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    path::PathBuf,
+    panic::resume_unwind,
+    path::{Path, PathBuf},
     sync::Arc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -197,6 +199,11 @@ impl Worker {
         }
     }
 
+    /// Returns whether the node carries no guests' traffic, and the last pass succeeded.
+    pub(super) fn is_idle(&self) -> bool {
+        self.settled.is_some() && self.device_specs.plugs.is_empty() && self.device_specs.uplinks.is_empty()
+    }
+
     fn set_condition(&self, problem: Option<String>) {
         match problem {
             Some(problem) => self.condition.ok_with(format!("degraded: {problem}")),
@@ -260,6 +267,7 @@ impl Worker {
 
     /// Collects drop and loss counters and polls the table inspection. No caller waits for this work.
     fn housekeep(&mut self) {
+        let is_idle = self.is_idle();
         let Some(kernel) = &mut self.kernel else { return };
         if let Ok(accounts) = kernel.accounts() {
             self.isolator.record_usage(accounts);
@@ -275,7 +283,7 @@ impl Worker {
         if let Ok(lost) = kernel.lost() {
             self.recorder.update_lost(lost);
         }
-        self.guard.poll(kernel);
+        self.guard.poll(kernel, is_idle);
     }
 
     fn reconcile_devices(&mut self, link_events: LinkEvents, is_due: bool) -> io::Result<DeviceState> {
@@ -300,7 +308,7 @@ impl Worker {
         {
             return Err(ReconcileError::RecentLoadFailure(message.clone()));
         }
-        let mut result = Kernel::open(&self.pin_dir).map_err(ReconcileError::Kernel);
+        let mut result = open_kernel(&self.pin_dir).map_err(ReconcileError::Kernel);
         if let Ok(kernel) = &mut result {
             self.recorder.start(kernel);
         }
@@ -344,4 +352,13 @@ impl Worker {
             drop(fs::remove_dir(dir));
         }
     }
+}
+
+/// Loads the program on a thread of its own. The loader parses all of the kernel's type information, and the
+/// allocator would keep that memory for a thread that lives on.
+fn open_kernel(pin_dir: &Path) -> Result<Kernel, prismnet_ebpf::Error> {
+    thread::scope(|scope| {
+        let loader = thread::Builder::new().spawn_scoped(scope, || Kernel::open(pin_dir))?;
+        loader.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
 }
