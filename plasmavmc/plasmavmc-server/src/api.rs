@@ -14,6 +14,7 @@ mod guests;
 mod image_gc;
 mod images;
 mod imports;
+mod instance_lists;
 mod instances;
 mod interfaces;
 mod key_pairs;
@@ -37,7 +38,7 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, image_gc::run_image_gc,
-    peers::Peers,
+    instance_lists::InstanceLists, peers::Peers,
 };
 use crate::{
     backups::Targets,
@@ -56,6 +57,7 @@ type Caller = tenancy::Caller<tenancy::Computing>;
 pub(crate) struct Api {
     pub(crate) editor: Editor,
     pub(crate) guests: Guests,
+    pub(crate) lists: InstanceLists,
     pub(crate) projects: Projects,
     pub(crate) images: Images,
     pub(crate) networks: Networks,

@@ -228,8 +228,7 @@ fn is_being_restored(data_dir: &Path) -> bool {
 }
 
 async fn publish_host(services: Arc<NodeServices>, host: HostRecord, shutdown: CancellationToken) {
-    let key = keys::host(&services.node);
-    let publisher = reports::publish_host(&key, &host, services.volumes.pools(), services.editor.store());
+    let publisher = reports::publish_host(&services.node, &host, services.volumes.pools(), &services.editor);
     shutdown.run_until_cancelled(publisher).await;
 }
 

@@ -143,9 +143,17 @@ impl Copies {
 
     /// Finds orphaned volume files on this node and publishes them for operators. Volumes in `known` are
     /// skipped.
-    pub(crate) async fn report_orphans(&self, known: &BTreeSet<Uuid>) -> Result<BTreeSet<Uuid>, Status> {
+    ///
+    /// `is_report_empty` says that the stored report is known to list no volumes, which spares reading it.
+    pub(crate) async fn report_orphans(
+        &self,
+        known: &BTreeSet<Uuid>,
+        is_report_empty: bool,
+    ) -> Result<BTreeSet<Uuid>, Status> {
         let unknown = self.files.find_orphans(known).await?;
-        self.files.publish(&unknown).await?;
+        if !(unknown.is_empty() && is_report_empty) {
+            self.files.publish(&unknown).await?;
+        }
         Ok(unknown)
     }
 

@@ -122,6 +122,14 @@ impl Reports {
                 continue;
             }
             self.0.latest.lock().retain(|id, guest| guest.is_some() || stored.contains_key(id));
+            if self.0.latest.lock().is_empty() {
+                // Without statuses there is nothing to compare, so the next resync waits for the first one.
+                let change = shutdown.run_until_cancelled(self.wait_for_change()).await;
+                if change.is_none() || Instant::now() >= resync_at {
+                    return Ok(());
+                }
+                continue;
+            }
             // Return periodically so that the stored statuses are read again: a restore of the store may have
             // brought back old ones.
             let next_change = timeout_at(resync_at, self.wait_for_change());

@@ -25,7 +25,7 @@ use plasmavmc_proto::{
 };
 
 use crate::{
-    api::{self, Api, Concurrency, DetachedTasks, InstanceLocation, Peers, ec2::Ec2},
+    api::{self, Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
     backups::Targets,
     config::{Config, Ec2Config},
     desired_state::DesiredState,
@@ -168,6 +168,7 @@ pub(crate) async fn start(
     Ok(Api {
         editor,
         guests,
+        lists: InstanceLists::default(),
         projects,
         images,
         networks,

@@ -9,8 +9,8 @@ use lightningstor_proto::v1::{
     EnsureSystemStorageRequest, EnsureSystemStorageResponse, SystemStorageState,
     system_storage_client::SystemStorageClient,
 };
-use photon_runtime::{Condition, Context, StartError};
-use tokio::time::{Instant, sleep, timeout};
+use photon_runtime::{Condition, Context, StartError, next_tick};
+use tokio::time::{Instant, timeout};
 use tonic::{
     Status,
     transport::{Channel, Uri},
@@ -83,7 +83,7 @@ async fn reconcile(
                 UPGRADE_FIX,
             ),
         }
-        sleep(interval).await;
+        next_tick(interval).await;
     }
 }
 

@@ -179,6 +179,11 @@ impl Instances for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListInstancesRequest { project, page_size, page_token, machine: node } = request.into_inner();
         let observation = self.guests.observe().await.map_err(EditError::from)?;
+        if page_token.is_empty() && node.is_empty() {
+            let scope = self.projects.scope(&caller, &project).await?;
+            let page = self.lists.first_page(self.editor.store(), scope.as_deref(), page_size, &observation);
+            return Ok(Response::new(page.await?));
+        }
         let is_on_node = |record: &InstanceRecord| node.is_empty() || record.machine == node;
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =

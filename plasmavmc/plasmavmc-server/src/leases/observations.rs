@@ -49,6 +49,10 @@ impl Observations {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Stops tracking a node's lease.
     pub(crate) fn forget(&mut self, node: &str) {
         self.0.remove(node);

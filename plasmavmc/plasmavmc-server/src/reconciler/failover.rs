@@ -54,7 +54,7 @@ impl FailoverController {
         loop {
             tokio::select! {
                 update = follow.next() => self.handle_update(update),
-                _ = ticks.tick() => self.poll_suspect_leases().await,
+                _ = ticks.tick(), if !self.observations.is_empty() => self.poll_suspect_leases().await,
                 Some(Ok(node)) = self.recovery_tasks.join_next() => {
                     self.recovering_nodes.remove(&node);
                 }

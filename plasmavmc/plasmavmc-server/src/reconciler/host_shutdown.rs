@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 const REQUEST_FILE: &str = "stop-guests";
 const ACK_FILE: &str = "stopping-guests";
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tracks whether guests must be stopped for a host shutdown.
 #[derive(Debug)]

@@ -29,6 +29,8 @@ const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval between checks that each guest's guard process is running.
 const GUARD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval while the node needs no lease. A leased guest may still be adopted.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A leased guest is not started if the lease expires within this time.
 const START_MARGIN: Duration = Duration::from_secs(2);
 /// How long a process that is still starting may renew the lease.
@@ -90,7 +92,7 @@ pub(super) async fn renew_during_startup(
 pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<Arc<Plan>>) -> JoinSet<()> {
     services.hypervisor.lease_file().finish_startup();
     let mut tasks = JoinSet::new();
-    tasks.spawn(maintain_lease(Arc::clone(services), plans));
+    tasks.spawn(maintain_lease(Arc::clone(services), plans.clone()));
     let services = Arc::clone(services);
     tasks.spawn(async move {
         loop {
@@ -99,7 +101,10 @@ pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<A
                     tracing::warn!(%error, "cannot determine whether a guest's guard is running");
                 }
             }
-            next_tick(GUARD_CHECK_INTERVAL).await;
+            let plan = Arc::clone(&plans.borrow());
+            let interval =
+                if services.needs_lease(&plan) { GUARD_CHECK_INTERVAL } else { IDLE_CHECK_INTERVAL };
+            next_tick(interval).await;
         }
     });
     tasks

@@ -55,6 +55,8 @@ pub(super) struct Sweeper {
     sweep_count: u32,
     /// Volumes without a record that have already been logged.
     unknown_volumes: BTreeSet<Uuid>,
+    /// The plan's version when the store last confirmed that no orphans are reported.
+    no_orphans_at: Option<Version>,
     /// When each port was first seen without an instance. Its creation time may be from a wrong clock.
     orphan_ports: BTreeMap<OrphanPort, Instant>,
 }
@@ -72,6 +74,7 @@ impl Sweeper {
             used_images: BTreeSet::new(),
             sweep_count: 0,
             unknown_volumes: BTreeSet::new(),
+            no_orphans_at: None,
             orphan_ports: BTreeMap::new(),
         }
     }
@@ -110,6 +113,7 @@ impl Sweeper {
             }
             seen_deletions.clone_from(&plan.deletions);
             if is_sweep_due {
+                self.no_orphans_at = None;
                 self.log_failure("instances", self.sweep_instances(&plan).await);
                 let ports = self.sweep_ports().await;
                 self.log_failure("ports", ports);
@@ -166,7 +170,10 @@ impl Sweeper {
     /// be needed.
     async fn report_unknown_volumes(&mut self, plan: &Plan) -> Result<(), Failure> {
         let known = plan.volumes.keys().copied().collect();
-        let unknown = self.services.copies.report_orphans(&known).await?;
+        // A restore may bring back an old report, and changes the plan's version.
+        let is_report_empty = self.no_orphans_at.take() == Some(plan.version);
+        let unknown = self.services.copies.report_orphans(&known, is_report_empty).await?;
+        self.no_orphans_at = unknown.is_empty().then_some(plan.version);
         for id in unknown.difference(&self.unknown_volumes) {
             tracing::warn!(volume = %id, "a volume has files here, but no record, and their deletion was not requested; see `photon vm orphan list`");
         }

@@ -4,13 +4,14 @@ use std::{fs, io, num::NonZero, os::unix::fs::MetadataExt as _, path::Path, thre
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Write, encode};
 use nix::sys::{statvfs::statvfs, sysinfo::sysinfo};
-use photon_runtime::errors::chain;
+use photon_runtime::{errors::chain, next_tick};
 use plasmavmc_placement::Resources;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 use crate::{
     config::NodeConfig,
-    metadata::{ServiceStore, records::HostRecord},
+    editor::Editor,
+    metadata::{ServiceStore, keys, records::HostRecord},
     volumes::Pools,
 };
 
@@ -64,14 +65,24 @@ fn allocated_bytes(dir: &Path) -> io::Result<u64> {
 }
 
 /// Waits for the store to open, then keeps the host record up to date until cancelled.
-pub(crate) async fn publish_host(key: &str, host: &HostRecord, pools: &Pools, store: &ServiceStore) {
+pub(crate) async fn publish_host(node: &str, host: &HostRecord, pools: &Pools, editor: &Editor) {
+    let store = editor.store();
     store.opened().await;
+    let mut published = None;
     loop {
         let host = HostRecord { pools: pools.records(), ..host.clone() };
-        if let Err(error) = write_if_changed(key, &host, store).await {
-            tracing::warn!(error = %chain(&error), "could not report this node's capacity, so it may get no new instances");
+        // The cache shows other processes' changes, but may lag behind the last write.
+        let is_cached = editor.hosts().get(node).is_some_and(|cached| cached.record == host);
+        if !is_cached || published.as_ref() != Some(&host) {
+            published = match write_if_changed(&keys::host(node), &host, store).await {
+                Ok(()) => Some(host.clone()),
+                Err(error) => {
+                    tracing::warn!(error = %chain(&error), "could not report this node's capacity, so it may get no new instances");
+                    None
+                }
+            };
         }
-        timeout(CHECK_INTERVAL, pools.until_changed(&host.pools)).await.ok();
+        timeout_at(next_tick(CHECK_INTERVAL).deadline(), pools.until_changed(&host.pools)).await.ok();
     }
 }
 

@@ -81,6 +81,11 @@ impl Observation {
         InstanceStatus::new(record, guest, self.is_node_up(&record.machine))
     }
 
+    /// Returns the version of the report at `key`, which [`keys::guest`] builds.
+    pub(crate) fn report_version(&self, key: &str) -> Version {
+        self.guests.get(key).map_or(Version::ABSENT, |stored| stored.version)
+    }
+
     /// Returns whether a node is alive and its server process is running.
     pub(crate) fn is_node_up(&self, node: &str) -> bool {
         let is_alive = self.hosts.get(node).is_some_and(|host| !host.is_dead);

@@ -11,9 +11,10 @@ use std::{
 };
 
 use metadata_store::Version;
+use photon_runtime::next_tick;
 use photon_usage::{SAMPLE_INTERVAL, SWEEP_INTERVAL, unix_s};
 use plasmavmc_proto::v1::{MergeHistoryRequest, usage_peers_client::UsagePeersClient};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status, transport::Channel};
 use uuid::Uuid;
 
@@ -108,7 +109,7 @@ impl<'a> Custodian<'a> {
                 }
             }
             sleep(PASS_INTERVAL_MIN).await;
-            let _changed = timeout(RETRY_INTERVAL, plans.changed()).await;
+            let _changed = timeout_at(next_tick(RETRY_INTERVAL).deadline(), plans.changed()).await;
         }
     }
 

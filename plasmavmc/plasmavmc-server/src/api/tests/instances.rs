@@ -66,6 +66,51 @@ async fn instance_state_follows_node_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repeated_lists_show_every_change_and_only_the_own_project() {
+    let server = TestServer::start().await;
+    let [_, (eve, _), (outsider, _)] = &*MEMBERS;
+    let list = async |token| {
+        let request = with_token(token, v1::ListInstancesRequest::default());
+        server.instances().list_instances(request).await.unwrap().into_inner().instances
+    };
+    assert_eq!(list(eve).await, []);
+    let operation = server.launch(eve, "web").await;
+    let id = operation.instance_id.as_str();
+    let first = list(eve).await;
+    assert_eq!((first.len(), first[0].state()), (1, State::Preparing));
+    assert_eq!(list(eve).await, first);
+    assert_eq!(list(outsider).await, []);
+
+    // Another API process writes to the store without this one's knowledge.
+    let key = keys::object(keys::Kind::Instance, &first[0].project_id, id.parse().unwrap());
+    for round in 0..20 {
+        let stored = server.store.fetch(&key).await.unwrap();
+        let mut record: crate::metadata::records::InstanceRecord = stored.decode().unwrap();
+        record.description = round.to_string();
+        let value = metadata_store::encode(&record).unwrap();
+        server.store.compare_and_set(&key, stored.version, value).await.unwrap();
+        assert_eq!(list(eve).await[0].description, record.description);
+    }
+
+    let mut updates = server.watch(eve, &operation.id).await.unwrap();
+    server.report(id, (1, GuestState::Running), "").await;
+    while updates.message().await.unwrap().is_some() {}
+    assert_eq!(list(eve).await[0].state(), State::Running);
+
+    let delete = async |key: &str| {
+        let version = server.store.fetch(key).await.unwrap().version;
+        server.store.compare_and_delete(key, version).await.unwrap();
+    };
+    delete(&keys::node(NODE_NAME)).await;
+    let node_is_down = async { while list(eve).await[0].state() != State::Unknown {} };
+    timeout(TIMEOUT, node_is_down).await.unwrap();
+
+    delete(&key).await;
+    assert_eq!(list(eve).await, []);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_removal_completes_pending_deletions() {
     let server = TestServer::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
