@@ -7,6 +7,7 @@
 mod api;
 mod clones;
 mod libvirt;
+mod lists;
 mod qemu;
 
 use std::{
@@ -23,6 +24,7 @@ use self::{api::Plasmavmc, libvirt::Libvirt, qemu::Qemu};
 use super::{
     Measurement, Options, Row, Usage,
     load::{histogram, summarize},
+    results::note_program,
 };
 use crate::{
     isolated::Isolated,
@@ -37,11 +39,10 @@ const CONSOLE: &str = "start, until it is ready";
 const CLONE: &str = "clone, until it answers";
 const CLONES: &str = "20 clones at once";
 const LIST: &str = "list of 100, paused";
+const CHANGED_LIST: &str = "list of 100, after a change";
 /// Sequential starts per round.
 const STARTS: usize = 3;
 const LISTED_GUESTS: usize = 100;
-/// List calls per round.
-const LISTS: usize = 300;
 /// Memory of each listed guest. These guests are paused and need little.
 const PAUSED_MIB: u32 = 64;
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,25 +59,14 @@ trait Starter {
     async fn destroy(&mut self, guest: usize) -> Result<()>;
 }
 
-/// A VM manager that can list its guests.
-trait Lister {
-    async fn add_paused_guest(&mut self, guest: usize) -> Result<()>;
-
-    /// Lists all guests with their states, and returns how long that took.
-    async fn list(&mut self) -> Result<Duration>;
-
-    /// The ID of the process that serves the list.
-    fn pid(&self) -> u32;
-}
-
 /// The files needed to boot a guest.
 #[derive(Clone, Debug)]
 struct BootFiles {
     dir: PathBuf,
     kernel: PathBuf,
     initramfs: PathBuf,
-    /// A bootable disk image of the same system.
-    disk: PathBuf,
+    /// A bootable disk image of the same system, if clones are measured.
+    disk: Option<PathBuf>,
     /// An empty cloud-init seed disk, matching the one that PlasmaVMC attaches.
     seed: PathBuf,
 }
@@ -84,13 +74,17 @@ struct BootFiles {
 /// Measures the selected operations. Requires root and libvirt.
 pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     let is_selected = |name: &&str| name.contains(&options.filter);
-    let selected: Vec<_> = [START, CONSOLE, CLONE, CLONES, LIST].into_iter().filter(is_selected).collect();
+    let selected: Vec<_> =
+        [START, CONSOLE, CLONE, CLONES, LIST, CHANGED_LIST].into_iter().filter(is_selected).collect();
     if selected.is_empty() {
         return Ok(Vec::new());
     }
+    note_program("libvirt", "libvirtd", "--version")?;
+    note_program("QEMU", "qemu-system-x86_64", "--version")?;
     let dir = tempfile::tempdir()?;
     let files = GuestFiles::build(dir.path().join("guest"))?;
-    let disk = files.build_disk()?;
+    let has_clones = selected.contains(&CLONE) || selected.contains(&CLONES);
+    let disk = has_clones.then(|| files.build_disk()).transpose()?;
     let GuestFiles { kernel, initramfs, .. } = files;
     let seed = dir.path().join("seed.img");
     fs::File::create(&seed)?.set_len(1 << 20)?;
@@ -106,8 +100,8 @@ async fn compare(boot_files: BootFiles, selected: Vec<&'static str>, rounds: u32
     let mut libvirt = Libvirt::set_up(&boot_files).await?;
     let mut rows = Vec::new();
     let is_selected = |names: &[&str]| names.iter().any(|name| selected.contains(name));
-    if is_selected(&[CLONE, CLONES]) {
-        plasmavmc.boot_template(&boot_files).await?;
+    if let Some(disk) = &boot_files.disk {
+        plasmavmc.boot_template(disk).await?;
     }
     if is_selected(&[START, CONSOLE, CLONE]) {
         let mut qemu = Qemu::new(boot_files);
@@ -117,8 +111,10 @@ async fn compare(boot_files: BootFiles, selected: Vec<&'static str>, rounds: u32
         let mut clone_samples = Vec::new();
         for round in 0..rounds {
             tracing::info!(op = START, round, "measuring");
-            our_samples.push(measure_starts(&mut plasmavmc, &namespace).await.context("plasmavmc")?);
-            qemu_samples.push(measure_starts(&mut qemu, &namespace).await.context("qemu")?);
+            if is_selected(&[START, CONSOLE]) {
+                our_samples.push(measure_starts(&mut plasmavmc, &namespace).await.context("plasmavmc")?);
+                qemu_samples.push(measure_starts(&mut qemu, &namespace).await.context("qemu")?);
+            }
             libvirt_samples.push(measure_starts(&mut libvirt, &namespace).await.context("libvirt")?);
             if selected.contains(&CLONE) {
                 clone_samples
@@ -150,20 +146,8 @@ async fn compare(boot_files: BootFiles, selected: Vec<&'static str>, rounds: u32
     if selected.contains(&CLONES) {
         rows.push(clones::compare(&plasmavmc, &mut libvirt, &namespace, rounds).await?);
     }
-    if selected.contains(&LIST) {
-        tracing::info!(op = LIST, "preparing");
-        for guest in 0..LISTED_GUESTS {
-            plasmavmc.add_paused_guest(guest).await.context("plasmavmc")?;
-            libvirt.add_paused_guest(guest).await.context("libvirt")?;
-        }
-        let mut our_samples = Vec::new();
-        let mut libvirt_samples = Vec::new();
-        for round in 0..rounds {
-            tracing::info!(op = LIST, round, "measuring");
-            our_samples.push(measure_lists(&mut plasmavmc).await.context("plasmavmc")?);
-            libvirt_samples.push(measure_lists(&mut libvirt).await.context("libvirt")?);
-        }
-        rows.push(Row::from_rounds(LIST, "libvirt", 1, &our_samples, &libvirt_samples));
+    if is_selected(&[LIST, CHANGED_LIST]) {
+        rows.extend(lists::compare(&mut plasmavmc, &mut libvirt, &selected, rounds).await?);
     }
     rows.retain(|row| selected.contains(&row.op.as_str()));
     Ok(rows)
@@ -201,18 +185,6 @@ fn summarize_sequential(latencies: &Histogram<u64>, usage: Usage) -> Measurement
     #[expect(clippy::cast_precision_loss, reason = "a figure for a table")]
     let elapsed_s = latencies.mean() * latencies.len() as f64 / 1e6;
     Measurement { written_bytes: None, ..summarize(latencies, elapsed_s, Usage::default(), usage) }
-}
-
-async fn measure_lists(lister: &mut impl Lister) -> Result<Measurement> {
-    let mut latencies = histogram()?;
-    let pid = lister.pid();
-    let before_s = own_cpu_s([pid]);
-    for _ in 0..LISTS {
-        record(&mut latencies, lister.list().await?);
-    }
-    let cpu_s = own_cpu_s([pid]) - before_s;
-    let usage = Usage { cpu_s, resident_bytes: resident_bytes(pid)?, ..Usage::default() };
-    Ok(summarize_sequential(&latencies, usage))
 }
 
 /// Returns the total CPU time of the namespace's processes and the resident memory of its largest QEMU.

@@ -19,6 +19,7 @@ use crate::{
     bench::{
         Measurement, Options, Row,
         load::{histogram, summarize},
+        results::note_program,
         workload::usage,
     },
     isolated::Isolated,
@@ -80,6 +81,7 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
     if cases.is_empty() {
         return Ok(Vec::new());
     }
+    note_program("OVN", "ovn-northd", "--version")?;
     let dir = tempfile::tempdir()?;
     let path = dir.path().to_owned();
     let rounds = options.rounds;

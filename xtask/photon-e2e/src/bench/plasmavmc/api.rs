@@ -1,14 +1,17 @@
 //! Drives a single-node PlasmaVMC through its API.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, ensure};
 use plasmavmc_proto::v1::{
     CreateInstanceRequest, CreateTemplateRequest, ImageFormat, ImageSpec, ListInstancesRequest,
-    PauseInstanceRequest, State, create_instance_request::Source,
+    PauseInstanceRequest, State, UpdateInstanceRequest, create_instance_request::Source,
 };
 
-use super::{BootFiles, LISTED_GUESTS, Lister, PAUSED_MIB, READY_TIMEOUT, Starter};
+use super::{BootFiles, LISTED_GUESTS, PAUSED_MIB, READY_TIMEOUT, Starter, lists::Lister};
 use crate::{
     cloud::Layout,
     process::Process,
@@ -52,9 +55,9 @@ impl Plasmavmc {
 
     /// Creates the template for the clones. It boots from a disk, because with direct kernel boot every guest
     /// would hold its own copy of the kernel in memory.
-    pub(super) async fn boot_template(&self, boot_files: &BootFiles) -> Result<()> {
+    pub(super) async fn boot_template(&self, disk: &Path) -> Result<()> {
         let spec = ImageSpec { name: DISK.to_owned(), ..ImageSpec::default() };
-        self.api.import(spec, &[&boot_files.disk]).await??;
+        self.api.import(spec, &[disk]).await??;
         let request = CreateTemplateRequest {
             name: TEMPLATE.to_owned(),
             image: DISK.to_owned(),
@@ -100,6 +103,16 @@ impl Lister for Plasmavmc {
         self.api.wait_for_operation(self.api.instances().pause_instance(pause).await).await
     }
 
+    async fn describe(&mut self, guest: usize) -> Result<()> {
+        let request = UpdateInstanceRequest {
+            instance: format!("paused-{guest}"),
+            description: Some(rand::random::<u64>().to_string()),
+            ..UpdateInstanceRequest::default()
+        };
+        self.api.instances().update_instance(request).await?;
+        Ok(())
+    }
+
     async fn list(&mut self) -> Result<Duration> {
         let mut instances = self.api.instances();
         let started = Instant::now();
@@ -110,8 +123,7 @@ impl Lister for Plasmavmc {
         Ok(elapsed)
     }
 
-    /// PlasmaVMC is the cloud's last process.
-    fn pid(&self) -> u32 {
-        self.node.cloud.processes().last().map_or(0, Process::pid)
+    fn pids(&self) -> Vec<u32> {
+        self.node.cloud.processes().map(Process::pid).collect()
     }
 }

@@ -13,7 +13,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use super::{BootFiles, Lister, PAUSED_MIB, Starter, wait_for_ready_message};
+use super::{BootFiles, PAUSED_MIB, Starter, lists::Lister, wait_for_ready_message};
 use crate::{
     process::Process,
     scenarios::instances::guest::{ARGUMENTS, MEMORY_MIB},
@@ -97,11 +97,15 @@ impl Lister for Libvirt {
         self.execute(&format!("prepare paused-{guest} {PAUSED_MIB}")).await.map(drop)
     }
 
+    async fn describe(&mut self, guest: usize) -> Result<()> {
+        self.execute(&format!("describe paused-{guest}")).await.map(drop)
+    }
+
     async fn list(&mut self) -> Result<Duration> {
         self.execute("show").await
     }
 
-    fn pid(&self) -> u32 {
-        self.daemon.pid()
+    fn pids(&self) -> Vec<u32> {
+        vec![self.daemon.pid()]
     }
 }

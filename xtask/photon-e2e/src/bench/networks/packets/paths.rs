@@ -36,40 +36,59 @@ pub(super) struct GuestPath {
     pub(super) destination: SocketAddrV4,
 }
 
-/// Creates two PrismNET paths: to a guest whose security group has one rule, and to one whose group has many.
-pub(super) async fn prismnet_paths(testbed: &mut Testbed) -> Result<[GuestPath; 2]> {
-    link_nodes(&testbed.network)?;
-    testbed.photon("project limit default --security-group-rules 1000000")?;
-    testbed.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
-    for group in ["few", "many"] {
-        testbed.photon(&format!("net group create {group}"))?;
-        testbed.photon(&format!("net group allow {group} all --from {SUBNET}"))?;
-    }
-    let control = Control::new(&testbed.cloud)?;
-    let version = control.add_rules("many", 0..MANY_RULES).await?;
-    control.wait_until_applied(version).await?;
-    let sender = testbed.network.add()?;
-    control.create_port(None, namespace_binding(0, &sender)).await?;
-    let few = attach_receiver(testbed, &control, &sender, "1 rule", "few").await?;
-    let many = attach_receiver(testbed, &control, &sender, "prismnet", "many").await?;
-    Ok([few, many])
+/// A PrismNET network with a sender on the first node.
+#[derive(Debug)]
+pub(super) struct PrismnetPaths {
+    control: Control,
+    /// The name of the sender's namespace.
+    sender: String,
 }
 
-/// Attaches a receiver in `group` and returns the path to it.
-async fn attach_receiver(
-    testbed: &mut Testbed,
-    control: &Control,
-    sender: &str,
-    name: &'static str,
-    group: &str,
-) -> Result<GuestPath> {
-    let receiver = testbed.network.add()?;
-    let port = control.create_port(Some(group), namespace_binding(1, &receiver)).await?;
-    control.wait_until_applied(port.version).await?;
-    control.ensure_active(&port).await?;
-    let from = Namespace::named(sender)?;
-    let to = Namespace::named(&receiver)?;
-    Ok(GuestPath { name, sender: from, receiver: to, destination: SocketAddrV4::new(address(&port)?, PORT) })
+impl PrismnetPaths {
+    pub(super) async fn set_up(testbed: &mut Testbed) -> Result<Self> {
+        link_nodes(&testbed.network)?;
+        testbed.photon("project limit default --security-group-rules 1000000")?;
+        testbed.photon(&format!("net create {NETWORK} --subnet {SUBNET}"))?;
+        for group in ["few", "many"] {
+            testbed.photon(&format!("net group create {group}"))?;
+            testbed.photon(&format!("net group allow {group} all --from {SUBNET}"))?;
+        }
+        let control = Control::new(&testbed.cloud)?;
+        let sender = testbed.network.add()?;
+        control.create_port(None, namespace_binding(0, &sender)).await?;
+        Ok(Self { control, sender })
+    }
+
+    /// Creates a path to a guest whose security group has one rule.
+    pub(super) async fn with_one_rule(&self, testbed: &mut Testbed) -> Result<GuestPath> {
+        self.attach_receiver(testbed, "1 rule", "few").await
+    }
+
+    /// Creates a path to a guest whose security group has many rules.
+    pub(super) async fn with_many_rules(&self, testbed: &mut Testbed) -> Result<GuestPath> {
+        let version = self.control.add_rules("many", 0..MANY_RULES).await?;
+        self.control.wait_until_applied(version).await?;
+        self.attach_receiver(testbed, "prismnet", "many").await
+    }
+
+    /// Attaches a receiver in `group` and returns the path to it.
+    async fn attach_receiver(
+        &self,
+        testbed: &mut Testbed,
+        name: &'static str,
+        group: &str,
+    ) -> Result<GuestPath> {
+        let receiver = testbed.network.add()?;
+        let port = self.control.create_port(Some(group), namespace_binding(1, &receiver)).await?;
+        self.control.wait_until_applied(port.version).await?;
+        self.control.ensure_active(&port).await?;
+        Ok(GuestPath {
+            name,
+            sender: Namespace::named(&self.sender)?,
+            receiver: Namespace::named(&receiver)?,
+            destination: SocketAddrV4::new(address(&port)?, PORT),
+        })
+    }
 }
 
 /// Links the first two nodes directly, as in the other setups. Otherwise PrismNET's packets would cross an

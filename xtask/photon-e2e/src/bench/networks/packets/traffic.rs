@@ -7,8 +7,6 @@ use std::{
     fs, io,
     net::{Ipv4Addr, TcpListener, UdpSocket},
     os::fd::{AsRawFd as _, OwnedFd},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    thread,
     time::{Duration, Instant},
 };
 
@@ -16,37 +14,36 @@ use anyhow::{Context as _, Result, ensure};
 use hdrhistogram::Histogram;
 use nix::{
     libc::linger,
-    sched::{CpuSet, sched_setaffinity},
+    sched::{CpuSet, sched_getaffinity, sched_setaffinity},
     sys::{
-        resource::{UsageWho, getrusage},
         socket::{
-            AddressFamily, SockFlag, SockProtocol, SockType, SockaddrIn, connect, setsockopt, socket,
-            sockopt::{Linger, SendTimeout},
+            AddressFamily, SockFlag, SockProtocol, SockType, SockaddrIn, bind, connect, setsockopt, socket,
+            sockopt::{Linger, ReceiveTimeout, SendTimeout},
         },
         time::{TimeVal, TimeValLike as _},
     },
+    time::{ClockId, clock_gettime},
     unistd::Pid,
 };
-use tokio::net::TcpSocket;
 
 use super::GuestPath;
 use crate::{bench::Measurement, namespace::Namespace};
 
 const DATA: [u8; 64] = [0; 64];
-const SENDERS_CORE: usize = 1;
-const RECEIVERS_CORE: usize = 0;
-/// Datagrams sent between clock reads.
-const BATCH: u32 = 100;
+const DATAGRAMS_PER_SLICE: u32 = 10_000;
+pub(super) const CONNECTIONS_PER_SLICE: u16 = 1_000;
+/// Unused source ports start here, and stay below those that the kernel chooses.
+const FIRST_UNUSED_PORT: u16 = 2_000;
+pub(super) const UNUSED_PORT_SLICES: u64 = 30;
 /// Enough datagrams to overflow the receive buffer of a socket that is never read.
 const BUFFER_FILL_COUNT: u32 = 10_000;
-/// Connections opened before measurement starts.
-const WARM_UP: u32 = 1_000;
-const LISTEN_BACKLOG: u32 = 4_096;
+/// Connections opened before the measurement of a slice starts.
+const WARM_UP: u32 = 20;
 const TIMEOUT_S: u32 = 5;
 const LATENCY_NS_MAX: u64 = 10_000_000_000;
 
 /// Measures the CPU time per datagram. Fails if more than 0.1% are lost.
-pub(super) fn measure_datagrams(path: &GuestPath, seconds: u64) -> Result<Measurement> {
+pub(super) fn measure_datagrams(path: &GuestPath) -> Result<Measurement> {
     let receiver = path.receiver.run_inside(|| UdpSocket::bind(path.destination))?;
     let sender = path.sender.run_inside(|| {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -54,15 +51,18 @@ pub(super) fn measure_datagrams(path: &GuestPath, seconds: u64) -> Result<Measur
         Ok(socket)
     })?;
     prime_path(&sender, &receiver).context("the guests do not reach each other")?;
-    let send = |count: u32| (0..count).try_for_each(|_| sender.send(&DATA).map(drop));
+    let send = || sender.send(&DATA).map(drop);
     // Fill the receive buffer, so that every later datagram is dropped and counted at the socket.
-    send(BUFFER_FILL_COUNT)?;
+    (0..BUFFER_FILL_COUNT).try_for_each(|_| send())?;
     let before = receive_buffer_drops(&path.receiver)?;
-    let (batches, batch_us) = path.sender.run_inside(|| repeat(seconds, || send(BATCH)))?;
-    let sent = u64::from(batches) * u64::from(BATCH);
+    let cpu_us = path.sender.run_inside(|| {
+        pin_to_last_core()?;
+        repeat(DATAGRAMS_PER_SLICE, send)
+    })?;
+    let sent = u64::from(DATAGRAMS_PER_SLICE);
     let arrived = receive_buffer_drops(&path.receiver)? - before;
     ensure!(arrived >= sent - sent / 1_000, "of {sent} datagrams, only {arrived} arrived");
-    Ok(sample_from_cost(batch_us / f64::from(BATCH)))
+    Ok(sample_from_cost(cpu_us))
 }
 
 /// Exchanges one datagram in each direction to set up neighbor and connection tracking entries.
@@ -86,46 +86,43 @@ fn receive_buffer_drops(guest: &Namespace) -> Result<u64> {
     dropped.context("the kernel does not count datagrams")
 }
 
-/// Measures the connect latency and the CPU time to open and close a connection.
-pub(super) fn measure_connections(path: &GuestPath, seconds: u64) -> Result<Measurement> {
-    let socket = path.receiver.run_inside(|| {
-        let socket = TcpSocket::new_v4()?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(path.destination.into())?;
-        Ok(socket)
-    })?;
-    let listener = socket.listen(LISTEN_BACKLOG)?.into_std()?;
-    let should_stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| accept(&listener, &should_stop));
-        let sample = connect_repeatedly(path, seconds);
-        should_stop.store(true, Relaxed);
-        sample
-    })
+/// Measures connections from source ports that the kernel chooses.
+pub(super) fn measure_connections(path: &GuestPath) -> Result<Measurement> {
+    measure_connections_from(path, || None)
 }
 
-/// Accepts connections by busy polling, so that the sender never pays for a wakeup.
-fn accept(listener: &TcpListener, should_stop: &AtomicBool) {
-    pin_to_core(RECEIVERS_CORE).ok();
-    while !should_stop.load(Relaxed) {
-        match listener.accept() {
-            Ok(connection) => drop(connection),
-            Err(_would_block) => thread::yield_now(),
-        }
-    }
+/// Measures connections from source ports that no slice with a lower number has used.
+pub(super) fn measure_unused_ports(path: &GuestPath, slice: u64) -> Result<Measurement> {
+    let mut ports = FIRST_UNUSED_PORT + u16::try_from(slice)? * CONNECTIONS_PER_SLICE..;
+    measure_connections_from(path, || ports.next())
 }
 
-fn connect_repeatedly(path: &GuestPath, seconds: u64) -> Result<Measurement> {
+/// Measures the connect latency, and the CPU time to open, accept and close a connection.
+///
+/// One thread plays both guests. With two, the work would shift between them depending on which closes first.
+fn measure_connections_from(
+    path: &GuestPath,
+    mut source_port: impl FnMut() -> Option<u16> + Send,
+) -> Result<Measurement> {
+    let listener = path.receiver.run_inside(|| TcpListener::bind(path.destination))?;
+    setsockopt(&listener, ReceiveTimeout, &TimeVal::seconds(TIMEOUT_S.into()))?;
     let destination = SockaddrIn::from(path.destination);
+    let open_and_close = |source_port| {
+        let started = Instant::now();
+        let client = open_connection(source_port, &destination)?;
+        let latency = started.elapsed();
+        let server = listener.accept()?;
+        drop(client);
+        drop(server);
+        io::Result::Ok(latency)
+    };
     let mut latencies = Histogram::<u64>::new_with_bounds(1, LATENCY_NS_MAX, 3)?;
-    let (_, cpu_us) = path.sender.run_inside(|| {
-        (0..WARM_UP).try_for_each(|_| open_connection(&destination).map(drop))?;
-        repeat(seconds, || {
-            let started = Instant::now();
-            let connection = open_connection(&destination)?;
-            let nanos = u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            latencies.saturating_record(nanos);
-            drop(connection);
+    let cpu_us = path.sender.run_inside(|| {
+        pin_to_last_core()?;
+        (0..WARM_UP).try_for_each(|_| open_and_close(None).map(drop))?;
+        repeat(CONNECTIONS_PER_SLICE.into(), || {
+            let latency = open_and_close(source_port())?;
+            latencies.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
             Ok(())
         })
     })?;
@@ -134,10 +131,13 @@ fn connect_repeatedly(path: &GuestPath, seconds: u64) -> Result<Measurement> {
 }
 
 /// Opens a connection that is reset on drop, which frees its source port immediately.
-fn open_connection(destination: &SockaddrIn) -> io::Result<OwnedFd> {
+fn open_connection(source_port: Option<u16>, destination: &SockaddrIn) -> io::Result<OwnedFd> {
     let socket = socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, SockProtocol::Tcp)?;
     setsockopt(&socket, SendTimeout, &TimeVal::seconds(TIMEOUT_S.into()))?;
     setsockopt(&socket, Linger, &linger { l_onoff: 1, l_linger: 0 })?;
+    if let Some(port) = source_port {
+        bind(socket.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, port))?;
+    }
     connect(socket.as_raw_fd(), destination)?;
     Ok(socket)
 }
@@ -146,29 +146,19 @@ fn sample_from_cost(cpu_us: f64) -> Measurement {
     Measurement { rate: 1e6 / cpu_us, p50_us: cpu_us, p99_us: cpu_us, cpu_us, ..Measurement::default() }
 }
 
-/// Repeats `work` on the sender's core. Returns the iteration count and the thread's CPU microseconds per
-/// iteration.
-fn repeat(seconds: u64, mut work: impl FnMut() -> io::Result<()>) -> io::Result<(u32, f64)> {
-    pin_to_core(SENDERS_CORE)?;
-    let before = cpu_us()?;
-    let started = Instant::now();
-    let mut iterations = 0_u32;
-    while started.elapsed().as_secs() < seconds {
-        work()?;
-        iterations += 1;
-    }
-    let cpu_us = u32::try_from(cpu_us()? - before).map_err(io::Error::other)?;
-    Ok((iterations, f64::from(cpu_us) / f64::from(iterations)))
+/// Repeats `work`, and returns the thread's CPU microseconds per iteration.
+fn repeat(count: u32, mut work: impl FnMut() -> io::Result<()>) -> io::Result<f64> {
+    let cpu_time = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from);
+    let before = cpu_time()?;
+    (0..count).try_for_each(|_| work())?;
+    Ok(cpu_time()?.saturating_sub(before).as_secs_f64() * 1e6 / f64::from(count))
 }
 
-fn pin_to_core(core: usize) -> io::Result<()> {
+fn pin_to_last_core() -> io::Result<()> {
+    let this_thread = Pid::from_raw(0);
+    let allowed = sched_getaffinity(this_thread)?;
+    let last = (0..CpuSet::count()).rfind(|core| allowed.is_set(*core) == Ok(true));
     let mut cores = CpuSet::new();
-    cores.set(core)?;
-    Ok(sched_setaffinity(Pid::from_raw(0), &cores)?)
-}
-
-/// CPU time of this thread so far.
-fn cpu_us() -> io::Result<i64> {
-    let usage = getrusage(UsageWho::RUSAGE_THREAD)?;
-    Ok(usage.user_time().num_microseconds() + usage.system_time().num_microseconds())
+    cores.set(last.unwrap_or_default())?;
+    Ok(sched_setaffinity(this_thread, &cores)?)
 }

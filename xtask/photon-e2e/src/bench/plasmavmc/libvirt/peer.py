@@ -32,11 +32,16 @@ def end(name):
     connection.lookupByName(name).destroy()
 
 
+def describe(name):
+    description = str(time.time_ns())
+    connection.lookupByName(name).setMetadata(libvirt.VIR_DOMAIN_METADATA_DESCRIPTION, description, None, None)
+
+
 def show():
     connection.getAllDomainStats(libvirt.VIR_DOMAIN_STATS_STATE)
 
 
-commands = {"start": start, "prepare": prepare, "end": end, "show": show}
+commands = {"start": start, "prepare": prepare, "end": end, "describe": describe, "show": show}
 for line in sys.stdin:
     command, *words = line.split()
     began = time.perf_counter()
