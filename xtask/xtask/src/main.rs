@@ -6,8 +6,10 @@
 
 mod binaries;
 mod checks;
+mod fuzz;
 mod harness;
 mod mirror;
+mod peers;
 mod progress;
 mod relay;
 mod rocksdb;
@@ -26,7 +28,7 @@ use xtask::selection::Tier;
 #[derive(Debug, Parser)]
 #[command(
     bin_name = "cargo xtask",
-    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask lint\n  cargo xtask test\n  cargo xtask test --tier full --service flashdns\n  cargo xtask e2e --list\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask bench flaredb --json bench.json"
+    after_help = "Examples:\n  cargo xtask up --nodes 3\n  cargo xtask package\n  cargo xtask image\n  cargo xtask lint\n  cargo xtask test\n  cargo xtask test --tier full --service flashdns\n  cargo xtask e2e --list\n  cargo xtask e2e --filter twenty_times --seed 7\n  cargo xtask fuzz http1 --seconds 60\n  cargo xtask bench flaredb --json bench.json"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -86,6 +88,11 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Fuzz our own parsers with libFuzzer, for ten minutes of CPU time each.
+    ///
+    /// The corpus is kept in the cache directory, so each run continues the previous one. A failure is
+    /// reported with the command that repeats it.
+    Fuzz(fuzz::Options),
     /// Check the workspace's rules: dependencies between crates, licences, sources and files. Also check that
     /// no released message, flag or setting was removed.
     Tidy {
@@ -94,10 +101,11 @@ enum Command {
         record: bool,
     },
     /// Benchmark a service against its peers in the same run: `flaredb` and `chainfire` (etcd), `dns` (NSD,
-    /// Knot, BIND), `lightningstor` (Ceph), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
+    /// Knot, BIND), `lightningstor` (MinIO), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
     /// or `plasmavmc` (plain QEMU, libvirt). `idle` measures the CPU time and memory of nodes at rest.
     ///
-    /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT.
+    /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT. etcd and the DNS and proxy peers come
+    /// from Debian unstable, unless you pass --host-peers. `record SECTION FILE` updates the benchmark page.
     Bench {
         /// Arguments for the benchmark.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
@@ -134,6 +142,7 @@ fn run(command: Command) -> Result<()> {
         Command::Test(options) => checks::test(&options),
         Command::E2e { arguments } => prepare(setup::Scope::Build).and_then(|()| harness::e2e(&arguments)),
         Command::Sim { arguments } => prepare(setup::Scope::Build).and_then(|()| harness::sim(&arguments)),
+        Command::Fuzz(options) => fuzz::run(&options),
         Command::Tidy { record: true } => {
             prepare(setup::Scope::Build).and_then(|()| tidy::record(workspace::checkout()))
         }

@@ -57,6 +57,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("e2fsck", "e2fsprogs"),
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
+    ("g++", "g++"),
     ("git", "git"),
     ("gvnccapture", "gvncviewer"),
     ("haproxy", "haproxy"),

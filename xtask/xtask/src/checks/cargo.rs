@@ -12,8 +12,8 @@ use crate::{relay, workspace};
 /// The arguments that [`clippy`] passes after `--`, encoded as `cargo clippy` does.
 const CLIPPY_ARGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
-/// The parts of `photon-e2e` that the gate checks but does not build.
-const OPTIONAL_PARTS: &str = "--features=photon-e2e/bench,photon-e2e/containers";
+/// The parts of `photon-e2e` and `photon-fuzz` that the gate checks but does not build.
+const OPTIONAL_PARTS: &str = "--features=photon-e2e/bench,photon-e2e/containers,photon-fuzz/driver";
 
 pub(super) fn format() -> Result<()> {
     cargo(&["fmt", "--all", "--check"])
