@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Starts libvirt in this FOLDER, in namespaces that are the caller's own: it has its files at places that cannot be chosen.
+# Starts libvirt in FOLDER. Its paths are fixed, so the caller must be in a private mount namespace.
 set -eu
 folder=$1
 mkdir -p /etc/libvirt /var/lib/libvirt /var/cache/libvirt /var/log/libvirt /run/libvirt
@@ -16,6 +16,11 @@ grep -q '^kvm:' "$folder/group" || echo 'kvm:x:64056:' >> "$folder/group"
 for list in passwd group; do
     mount --bind "$folder/$list" "/etc/$list"
 done
+# A libvirt that was unpacked rather than installed has its data and drivers in PEERS_DIR.
+if [ -n "${PEERS_DIR:-}" ]; then
+    mount --bind "$PEERS_DIR/share/libvirt" /usr/share/libvirt
+    export LIBVIRT_DRIVER_DIR="$PEERS_DIR/lib/libvirt/connection-driver"
+fi
 cat > /etc/libvirt/qemu.conf <<END
 user = "root"
 group = "root"

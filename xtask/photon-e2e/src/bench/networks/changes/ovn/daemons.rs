@@ -5,7 +5,7 @@
 //! fast changes are applied.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -18,7 +18,8 @@ use crate::{
     wait::wait_for,
 };
 
-const SCHEMAS: &str = "/usr/share";
+/// Names the directory of an OVN that was unpacked rather than installed.
+const PREFIX_VARIABLE: &str = "PEERS_DIR";
 /// Environment variables for the daemons' socket and state directories.
 const DIR_VARIABLES: [&str; 4] = ["OVS_RUNDIR", "OVS_DBDIR", "OVS_SYSCONFDIR", "OVN_RUNDIR"];
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -93,7 +94,8 @@ impl Daemons {
         let path_for = |extension| dir.join(format!("{name}.{extension}"));
         let file = path_for("db").display().to_string();
         let socket = path_for("sock");
-        let schema = format!("{SCHEMAS}/{schema}.ovsschema");
+        let prefix = env::var(PREFIX_VARIABLE).unwrap_or_else(|_unset| "/usr".to_owned());
+        let schema = format!("{prefix}/share/{schema}.ovsschema");
         output(Command::new("ovsdb-tool").args(["create", &file, &schema]))?;
         self.launch(dir, &["ovsdb-server", &format!("--remote=punix:{}", socket.display()), &file])?;
         wait_for("OVN's database", START_TIMEOUT, async || socket.exists().then_some(())).await?;
