@@ -31,6 +31,10 @@ impl Api {
     /// Returns the DNS names of floating IPs to publish. Only the first live node publishes them, and only
     /// while its plan is current.
     pub(crate) async fn dns_names(self) -> Option<photon_addresses::dns::Names> {
+        // Every node polls this, so the others must not decode all reports.
+        if self.nodes.first_living().await.ok()? != self.local_node {
+            return None;
+        }
         let live_nodes = self.nodes.living().await.ok()?;
         let plan = self.data_plane.as_ref()?.plans.borrow();
         let is_current =
