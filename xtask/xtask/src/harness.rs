@@ -5,7 +5,7 @@ use std::{env, ffi::OsString, fs, process::Command};
 
 use anyhow::{Context as _, Result};
 
-use crate::{binaries, workspace};
+use crate::{binaries, peers, workspace};
 
 /// Runs the scenarios with development builds, or with release builds for `--release` and `--tier perf`.
 pub(crate) fn e2e(arguments: &[OsString]) -> Result<()> {
@@ -64,7 +64,15 @@ fn plant(arguments: &[OsString]) -> Result<()> {
 
 /// Runs a benchmark with release builds.
 pub(crate) fn bench(arguments: &[OsString]) -> Result<()> {
-    workspace::run(harness(&["bench"], true)?.arg("bench").args(arguments).current_dir(workspace::checkout()))
+    let (host_peers, arguments): (Vec<_>, Vec<_>) =
+        arguments.iter().partition(|argument| *argument == "--host-peers");
+    let has_peers =
+        arguments.first().is_some_and(|first| peers::BENCHMARKS.iter().any(|name| *first == name));
+    let mut harness = harness(&["bench"], true)?;
+    if has_peers && host_peers.is_empty() {
+        peers::prefer(&mut harness)?;
+    }
+    workspace::run(harness.arg("bench").args(arguments).current_dir(workspace::checkout()))
 }
 
 /// Runs the seeded simulation of FlareDB's replicas under faults.

@@ -1,6 +1,6 @@
 //! Load clients for the etcd v3 API, used against both etcd and ChainFire.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -17,11 +17,12 @@ use tonic::transport::Channel;
 use super::{
     EndpointSelection,
     load::{Client, KEYS},
+    results::note_program,
     workload::{
         BATCH, CONNECTIONS, Operation, OwnKeys, Round, VALUE_BYTES, assign_connections, batch, is_write, key,
     },
 };
-use crate::{etcd::Etcd, process::install_hint};
+use crate::etcd::Etcd;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of concurrent batch writes while the keys are preloaded.
@@ -39,13 +40,10 @@ pub(super) struct EtcdConnector {
     pub(super) endpoints: EndpointSelection,
 }
 
-/// Returns the name and version of the `etcd` in `PATH`, for the result rows.
+/// Notes the version of the `etcd` in `PATH`, and returns its name for the result rows.
 pub(super) fn peer_name() -> Result<String> {
-    let output = Command::new("etcd").arg("--version").output();
-    let output = output.with_context(|| format!("cannot run etcd{}", install_hint("etcd")))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-    Ok(format!("etcd {}", version.context("etcd --version printed no version")?))
+    note_program("etcd", "etcd", "--version")?;
+    Ok("etcd".to_owned())
 }
 
 /// Returns the first key of each batch needed to write the whole key space.

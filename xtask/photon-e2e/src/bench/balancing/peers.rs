@@ -11,8 +11,9 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use super::{FrontendProtocol, downloads, envoy, settings};
+use super::{FrontendProtocol, downloads, envoy, relay, settings};
 use crate::{
+    bench::results::note_program,
     cloud::{Backend, Cloud, Layout},
     ports,
     process::{self, Process, output},
@@ -75,6 +76,7 @@ pub(super) async fn start_all(
     let (backend, backend_port) = start_backend(dir).await?;
     let mut servers = vec![start_fiberlb(&dir.join("fiberlb"), protocol, has_log, backend_port).await?];
     let mut start = |name: &'static str, program: &str, settings: RenderConfig| -> Result<()> {
+        note_program(name, program, if name == "envoy" { "--version" } else { "-v" })?;
         let port = ports::free(1)?[0];
         let settings = settings(protocol, port, backend_port);
         let process = start_proxy(program, &BALANCER_WRAPPER, &dir.join(name), &settings)?;
@@ -85,7 +87,7 @@ pub(super) async fn start_all(
         start("haproxy", "haproxy", settings::haproxy_with_log)?;
     } else {
         start("haproxy", "haproxy", settings::haproxy)?;
-        if !matches!(protocol, FrontendProtocol::Tcp) || Path::new(settings::NGINX_STREAM_MODULE).exists() {
+        if !matches!(protocol, FrontendProtocol::Tcp) || settings::nginx_stream_module().exists() {
             start("nginx", "nginx", settings::nginx)?;
         } else {
             tracing::warn!("skipping nginx: TCP proxying needs Debian's package libnginx-mod-stream");
@@ -94,6 +96,11 @@ pub(super) async fn start_all(
             Some(program) => start("envoy", &program.display().to_string(), envoy::settings)?,
             None => tracing::warn!("skipping Envoy: it was not downloaded"),
         }
+    }
+    if matches!(protocol, FrontendProtocol::Http) && !has_log {
+        let port = ports::free(1)?[0];
+        let process = relay::start(&BALANCER_WRAPPER, &dir.join(relay::NAME), port, backend_port)?;
+        servers.push(Server { name: relay::NAME, port, kind: Kind::Peer(process) });
     }
     for Server { name, port, kind } in &servers {
         let result = wait_until_serving(name, protocol, *port).await;

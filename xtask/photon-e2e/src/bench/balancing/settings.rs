@@ -4,12 +4,12 @@
 //! uses one thread and keeps its backend connections alive. All balancers issue session tickets, which is
 //! their default.
 
-use std::path::Path;
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use super::{FrontendProtocol, downloads::FILE, peers::RESPONSE_BYTES};
-
-/// The path of nginx's TCP proxy module on Debian.
-pub(super) const NGINX_STREAM_MODULE: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
 
 /// Directives common to all nginx configurations.
 const NGINX_MAIN: &str = "user root; daemon off; worker_processes 1; pid pid; error_log stderr crit;
@@ -58,9 +58,16 @@ fn nginx_tls(file: &Path) -> String {
     format!("ssl_certificate {file}; ssl_certificate_key {file}; ssl_protocols TLSv1.2 TLSv1.3;")
 }
 
+/// Returns the path of nginx's TCP proxy module: that of the nginx that xtask has fetched, or else Debian's.
+pub(super) fn nginx_stream_module() -> PathBuf {
+    let fetched = env::var_os("NGINX_STREAM_MODULE");
+    fetched.unwrap_or_else(|| "/usr/lib/nginx/modules/ngx_stream_module.so".into()).into()
+}
+
 fn nginx_streams(port: u16, backend_port: u16) -> String {
+    let module = nginx_stream_module().display().to_string();
     format!(
-        "load_module {NGINX_STREAM_MODULE};
+        "load_module {module};
 {NGINX_MAIN}stream {{
     tcp_nodelay on; proxy_buffer_size 64k;
     server {{ listen 127.0.0.1:{port} backlog=4096; proxy_pass 127.0.0.1:{backend_port}; }}

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 
 use super::zone;
 use crate::{
-    bench::udp,
+    bench::{results::note_program, udp},
     cloud::{Backend, Cloud, Layout},
     ports,
     process::{self, Process},
@@ -52,6 +52,9 @@ impl Server {
 
 /// Starts all servers, FlashDNS first, and waits until each one serves the zone in `dir`.
 pub(super) async fn start_all(dir: &Path) -> Result<Vec<Server>> {
+    note_program("Knot", "knotd", "--version")?;
+    note_program("NSD", "nsd", "-v")?;
+    note_program("BIND", "named", "-v")?;
     let mut servers = vec![start_flashdns(dir).await?];
     for name in ["echo", "knot", "nsd", "bind"] {
         servers.push(start_peer(name, dir, false)?);
@@ -124,7 +127,7 @@ fn command(name: &str, port: u16, server_dir: &Path, zone: &Path, is_signed: boo
     Ok(match name {
         "knot" => to_strings(&["knotd", "-c", &config]),
         "nsd" => to_strings(&["nsd", "-d", "-c", &config]),
-        _ => to_strings(&["named", "-g", "-n", "1", "-U", "1", "-c", &config]),
+        _ => to_strings(&["named", "-g", "-n", "1", "-c", &config]),
     })
 }
 
