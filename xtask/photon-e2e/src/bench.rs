@@ -11,6 +11,7 @@ mod flaredb;
 mod idle;
 mod load;
 mod networks;
+mod page;
 mod plasmavmc;
 mod results;
 mod s3;
@@ -25,7 +26,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use nix::sched::{CloneFlags, unshare};
 
-use self::results::{Measurement, Row, Usage, print};
+use self::results::{Measurement, Report, Row, Usage, print};
 pub(crate) use self::udp::{BlastArgs, blast};
 use crate::{process::install_hint, proxies::envoy};
 
@@ -59,7 +60,15 @@ pub(crate) enum Bench {
     Plasmavmc(Options),
     /// Measure the CPU time and memory of idle nodes, in a cloud of one node and of thirty. Needs root and takes
     /// several minutes.
-    Idle(idle::Options),
+    Idle {
+        #[command(flatten)]
+        options: idle::Options,
+        /// Write the figures as JSON to this file as well.
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
+    /// Write the results of a run to a section of docs/reference/benchmarks.md, and draw its chart.
+    Record(page::Options),
 }
 
 /// The nodes that etcd clients connect to. Our own client always knows every node and sends reads and writes
@@ -103,20 +112,25 @@ pub(crate) async fn run(bench: Bench) -> Result<()> {
     if cfg!(debug_assertions) {
         tracing::warn!("this measures a debug build; cargo xtask bench measures the release build");
     }
-    let (rows, options) = match bench {
-        Bench::Flaredb(options) => (flaredb::measure(&options).await?, options),
-        Bench::Chainfire(options) => (chainfire::measure(&options).await?, options),
-        Bench::Dns(options) => (dns::measure(&options).await?, options),
-        Bench::Lightningstor(options) => (s3::measure(&options).await?, options),
-        Bench::Fiberlb(options) => (balancing::measure(&options).await?, options),
-        Bench::Prismnet(options) => (networks::measure(&options).await?, options),
-        Bench::Plasmavmc(options) => (plasmavmc::measure(&options).await?, options),
-        Bench::Idle(options) => return idle::run(options).await,
+    let (rows, json) = match bench {
+        Bench::Flaredb(options) => (flaredb::measure(&options).await?, options.json),
+        Bench::Chainfire(options) => (chainfire::measure(&options).await?, options.json),
+        Bench::Dns(options) => (dns::measure(&options).await?, options.json),
+        Bench::Lightningstor(options) => (s3::measure(&options).await?, options.json),
+        Bench::Fiberlb(options) => (balancing::measure(&options).await?, options.json),
+        Bench::Prismnet(options) => (networks::measure(&options).await?, options.json),
+        Bench::Plasmavmc(options) => (plasmavmc::measure(&options).await?, options.json),
+        Bench::Idle { options, json } => {
+            idle::measure(&options).await?.into_iter().for_each(results::note_figure);
+            (Vec::new(), json)
+        }
+        Bench::Record(options) => return page::record(&options),
     };
-    ensure!(!rows.is_empty(), "no operation's name contains {:?}", options.filter);
-    print(&rows);
-    let Some(path) = options.json else { return Ok(()) };
-    let text = serde_json::to_string_pretty(&serde_json::json!({ "rows": rows }))?;
+    let report = Report::collect(rows)?;
+    ensure!(!report.rows.is_empty() || !report.figures.is_empty(), "--filter matches no operation");
+    print(&report);
+    let Some(path) = json else { return Ok(()) };
+    let text = serde_json::to_string_pretty(&report)?;
     std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 

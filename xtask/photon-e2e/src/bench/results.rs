@@ -1,17 +1,30 @@
 //! Benchmark results: each product's medians over the rounds, and the ratios of our figures to the peer's.
 
-use serde::Serialize;
+mod notes;
+mod report;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use self::notes::Notes;
+pub(crate) use self::{
+    notes::{Figure, note_figure, note_program, note_version},
+    report::Report,
+};
 
 /// One product's figures, for a single round or as medians over several.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Measurement {
     /// Operations per second.
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) rate: f64,
     /// Median latency.
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) p50_us: f64,
     /// 99th percentile of the latency.
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) p99_us: f64,
     /// Server CPU time per operation.
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) cpu_us: f64,
     /// Resident memory of the largest server at the end, in MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,7 +46,7 @@ pub(crate) struct Usage {
 }
 
 /// One operation, measured on our product and on one peer.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Row {
     /// The operation's name.
     pub(crate) op: String,
@@ -43,8 +56,11 @@ pub(crate) struct Row {
     pub(crate) clients: u32,
     pub(crate) ours: Measurement,
     pub(crate) theirs: Measurement,
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) rate_ratio: f64,
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) p99_ratio: f64,
+    #[serde(deserialize_with = "number_or_nan")]
     pub(crate) cpu_ratio: f64,
 }
 
@@ -72,6 +88,11 @@ impl Row {
     }
 }
 
+/// Reads a figure. JSON has `null` for one that was not measured.
+fn number_or_nan<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or(f64::NAN))
+}
+
 /// Takes the median of each figure independently.
 fn median(samples: &[Measurement]) -> Measurement {
     let median_of = |figure: fn(&Measurement) -> Option<f64>| {
@@ -89,9 +110,23 @@ fn median(samples: &[Measurement]) -> Measurement {
     }
 }
 
+/// Prints the rows, the other figures and the peers' versions.
+#[expect(clippy::print_stdout, reason = "the figures are this command's result")]
+pub(crate) fn print(report: &Report) {
+    if !report.rows.is_empty() {
+        print_rows(&report.rows);
+    }
+    for Figure { name, value, unit } in &report.figures {
+        println!("{name}: {value:.2} {unit}");
+    }
+    for (product, version) in &report.versions {
+        println!("{product} {version}");
+    }
+}
+
 /// Prints the speed table, followed by memory and disk writes where they were measured.
 #[expect(clippy::print_stdout, reason = "the table is this command's result")]
-pub(crate) fn print(rows: &[Row]) {
+fn print_rows(rows: &[Row]) {
     let speed_titles = format!("{:>9} {:>9} {:>9} {:>8}", "rate/s", "p50 us", "p99 us", "cpu us");
     let ratios = format!(" | {:>6} {:>6} {:>6}  (ours/theirs)", "rate", "p99", "cpu");
     println!("{}", table(rows, &(speed_titles + &ratios), format_speed, format_ratios));
