@@ -84,6 +84,8 @@ async fn status_is_reported_until_drain() {
             sleep(INTERVAL / 5).await;
         }
         wait_for_progress(&other_view, 8, &[], 0).await;
+        assert_eq!(nodes.first_living().await.unwrap().as_deref(), Some("host-1"));
+        assert_eq!(other_view.first_living().await.unwrap(), None);
         // Delete the record as if the node were permanently gone. The reporter must recreate it.
         let record = store.fetch(&key).await.unwrap();
         let deleted_at = store.commit(Commit::delete(&key, record.version)).await.unwrap();

@@ -44,6 +44,7 @@ struct NodeCost {
 }
 
 /// Measures each size, prints a table, and returns the main figures.
+#[expect(clippy::print_stdout, reason = "the report is this command's result")]
 pub(super) async fn measure(options: &Options) -> Result<Vec<Figure>> {
     let sizes: BTreeSet<_> = options.nodes.iter().collect();
     let sizes: Vec<_> = sizes.into_iter().map(u8::to_string).collect();
@@ -88,6 +89,7 @@ fn mean(nodes: &[NodeCost], figure: fn(&NodeCost) -> f64) -> f64 {
     nodes.iter().map(figure).sum::<f64>() / nodes.len() as f64
 }
 
+#[expect(clippy::print_stdout, reason = "the report is this command's result")]
 fn print_mean(size: usize, label: &str, nodes: &[NodeCost]) {
     println!(
         "{size:>5}  {label:<9}  {:>11.2}  {:>10.0}  {:>7.0}  {:>7.0}",
