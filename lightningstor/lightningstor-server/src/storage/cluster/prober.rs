@@ -27,14 +27,14 @@ pub(super) struct Prober {
     reports: watch::Receiver<Option<Arc<LeaderReport>>>,
     /// The peers that responded in the last round, to this process or to the leader.
     responsive: BTreeSet<Arc<str>>,
-    /// True if the last round found a failure that the followers should learn of at once.
-    has_news: bool,
+    /// True if the next round must not wait: this process is the new leader, or has a failure to report.
+    is_due: bool,
 }
 
 impl Prober {
     pub(super) fn new(disks: Disks, own_address: Arc<str>) -> Self {
         let reports = disks.peers().reports();
-        Self { disks, own_address, reports, responsive: BTreeSet::new(), has_news: false }
+        Self { disks, own_address, reports, responsive: BTreeSet::new(), is_due: false }
     }
 
     /// Runs one round, and returns the responsive peers.
@@ -45,7 +45,7 @@ impl Prober {
         let addresses = view.disks.values().map(|info| &info.address);
         let addresses: BTreeSet<_> = addresses.filter(|address| **address != self.own_address).collect();
         let outgoing = (is_leader && addresses.len() > UNREPORTED_PEERS_MAX).then(|| self.own_report());
-        let incoming = self.valid_report(now);
+        let incoming = self.valid_report(now).filter(|_| !is_leader);
         let is_covered = |address: &&Arc<str>| {
             incoming.as_ref().is_some_and(|report| {
                 peers.adopt_report(address, report) && report.covers(address, &self.own_address, now)
@@ -60,15 +60,17 @@ impl Prober {
         peers.close_idle_connections();
         let responded =
             pinged.into_iter().zip(clock_lags_ms).filter_map(|(address, lag)| lag.map(|_| address));
-        let responsive = responded.chain(covered).cloned().collect();
-        self.has_news = outgoing.is_some() && !self.responsive.is_subset(&responsive);
+        let is_partial = !covered.is_empty();
+        let responsive: BTreeSet<_> = responded.chain(covered).cloned().collect();
+        let takes_over = is_partial && responsive.iter().all(|address| *address > self.own_address);
+        self.is_due = takes_over || outgoing.is_some() && !self.responsive.is_subset(&responsive);
         self.responsive = responsive;
         &self.responsive
     }
 
     /// Waits until the next round is due.
     pub(super) async fn wait(&mut self) {
-        if self.has_news {
+        if self.is_due {
             return;
         }
         let now = Instant::now();
