@@ -104,7 +104,7 @@ enum Command {
     /// Knot, BIND), `lightningstor` (MinIO), `fiberlb` (HAProxy, nginx), `prismnet` (OVN, a bridge, nftables)
     /// or `plasmavmc` (plain QEMU, libvirt). `idle` measures the CPU time and memory of nodes at rest.
     ///
-    /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT. etcd and the DNS and proxy peers come
+    /// Options: --json FILE, --rounds N, --seconds S, --filter TEXT. Most peers come
     /// from Debian unstable, unless you pass --host-peers. `record SECTION FILE` updates the benchmark page.
     Bench {
         /// Arguments for the benchmark.

@@ -1,4 +1,4 @@
-//! Fetches the newest etcd, HAProxy, nginx, Knot, NSD and BIND for the benchmarks.
+//! Fetches the newest etcd, HAProxy, nginx, Knot, NSD, BIND, OVN and libvirt for the benchmarks.
 //!
 //! They come from Debian unstable and run with its libraries, so the host's packages stay as they are.
 
@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use xtask::{cache, process};
 
 /// The benchmarks that use these peers.
-pub(crate) const BENCHMARKS: [&str; 4] = ["flaredb", "chainfire", "dns", "fiberlb"];
+pub(crate) const BENCHMARKS: [&str; 6] = ["flaredb", "chainfire", "dns", "fiberlb", "prismnet", "plasmavmc"];
 
 /// Makes `command` find these peers instead of the host's. Downloads them on first use.
 pub(crate) fn prefer(command: &mut Command) -> Result<()> {
@@ -21,6 +21,7 @@ pub(crate) fn prefer(command: &mut Command) -> Result<()> {
     let host_path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths(iter::once(dir.join("bin")).chain(env::split_paths(&host_path)))?;
     command.env("PATH", path);
+    command.env("PEERS_DIR", &dir);
     command.env("NGINX_STREAM_MODULE", dir.join("libexec/ngx_stream_module.so"));
     Ok(())
 }
