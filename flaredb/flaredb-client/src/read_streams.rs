@@ -68,7 +68,7 @@ impl ReadStreams {
         }
     }
 
-    /// Returns an idle stream, discarding those that the node has ended meanwhile.
+    /// Returns an idle stream, discarding those that the node closed meanwhile.
     fn take_idle(&self) -> Option<ReadStream> {
         loop {
             let mut stream = lock(&self.idle).pop()?;

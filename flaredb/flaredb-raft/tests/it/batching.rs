@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use flaredb_raft::{Group, Role};
+use flaredb_raft::{Group, ReadError, Role};
 use futures::future::try_join_all;
 use prometheus_client::registry::Registry;
 use tokio::{sync::oneshot, task::JoinSet};
@@ -115,6 +115,44 @@ async fn reads_survive_loss_of_either_follower() {
         tokio::join!(reads, kill);
         cluster.shutdown().await;
     }
+}
+
+/// Frequent reads move the heartbeats to streams, which must not outlive the peers' confirmations.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs an idle host"]
+async fn frequent_reads_stop_with_the_quorum() {
+    let mut cluster = Cluster::start(1..=3).await;
+    cluster.propose("first").await.unwrap();
+    let leader = cluster.leader().await;
+    let group = cluster.group(leader).clone();
+    for _read in 0..200 {
+        group.read_index().await.unwrap();
+    }
+
+    for follower in (1..=3).filter(|id| *id != leader) {
+        cluster.kill(follower).await;
+    }
+
+    assert_eq!(group.read_index().await, Err(ReadError::Unavailable));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle host"]
+async fn sole_voter_reports_contact_and_resumes_heartbeats_for_a_learner() {
+    let mut cluster = Cluster::start(1..=1).await;
+    cluster.propose("first").await.unwrap();
+    let group = cluster.group(1).clone();
+    cluster.add(2).await;
+    assert_eq!(group.status().quorum_acked_ms, Some(0));
+    group.add_learner(2, cluster.node_states[&2].address.to_string()).await.unwrap();
+    cluster.wait_for_convergence().await;
+
+    cluster.kill(2).await;
+
+    let is_missed = async || group.status().members.iter().any(|member| member.silent).then_some(());
+    wait_for("a heartbeat fails", is_missed).await;
+    cluster.shutdown().await;
 }
 
 async fn open_second_region(cluster: &Cluster) -> Vec<(Group, Journal)> {
