@@ -8,11 +8,9 @@
 //! takes over. If another party deletes the record because it considers the node permanently gone, the record
 //! is recreated.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, time::Duration};
 
-use metadata_store::{
-    Cache, CacheLimits, Commit, Entity, LazyStore, MetadataStore as _, Version, Write, encode,
-};
+use metadata_store::{Commit, Entity, LazyStore, MetadataStore as _, Version, Write, encode};
 use photon_runtime::{BoxError, Takeover, errors::chain, next_tick};
 use tokio::{
     sync::watch,
@@ -75,7 +73,6 @@ pub async fn report_status_as<S, M: Machine>(
         takeover.turn().await
     };
     let Some(_turn) = draining.run_until_cancelled(startup).await else { return };
-    let cache = Cache::start(Arc::new(store.clone()), key.clone(), CacheLimits::default());
     let mut delay = interval;
     loop {
         let status_record = to_record(&status.borrow_and_update()).stamped(unix_ms());
@@ -96,7 +93,7 @@ pub async fn report_status_as<S, M: Machine>(
             };
             tokio::select! {
                 () = status_changed => {}
-                () = wait_until_deleted(&key, &cache, &store) => {}
+                () = wait_until_deleted(&key, &store) => {}
             }
         };
         if draining.run_until_cancelled(next_report).await.is_none() {
@@ -110,13 +107,11 @@ pub async fn report_status_as<S, M: Machine>(
     }
 }
 
-/// Waits until the record has been deleted. Reads the store only while `cache`, which may lag behind the last
-/// write, lacks the record.
-async fn wait_until_deleted(key: &str, cache: &Cache, store: &LazyStore) {
+/// Waits until the record has been deleted.
+async fn wait_until_deleted(key: &str, store: &LazyStore) {
     loop {
         next_tick(EXISTENCE_CHECK_INTERVAL).await;
-        let is_cached = cache.snapshot().get(key).is_some() && !cache.is_full();
-        if !is_cached && matches!(store.get(key, Version::ABSENT).await, Ok(None)) {
+        if matches!(store.get(key, Version::ABSENT).await, Ok(None)) {
             return;
         }
     }

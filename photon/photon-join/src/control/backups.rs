@@ -41,6 +41,7 @@ pub const BACKUP_DUE_FILE: &str = "backup-due";
 /// File in a voter's data directory with a schedule that the cloud has not adopted yet.
 pub const LOCAL_SCHEDULE_FILE: &str = "backup-schedule.json";
 
+const PREFIX: &str = "/control/backups/";
 const KEY: &str = "/control/backups/state";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the records are read while no backup runs and their watch reports no change.
@@ -228,7 +229,7 @@ impl Backups {
 
     async fn watch(self, state_dir: PathBuf) {
         let mut last_signal: Option<Instant> = None;
-        let cache = Cache::start(Arc::clone(&self.store), KEY, CacheLimits::default());
+        let cache = Cache::start(Arc::clone(&self.store), PREFIX, CacheLimits::default());
         let mut last_read = None;
         loop {
             let poll = async { self.evaluate(self.read_if_changed(&cache, &mut last_read).await?).await };
