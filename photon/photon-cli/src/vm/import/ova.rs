@@ -61,6 +61,13 @@ pub(super) fn read(input: &mut dyn Read, sink: &mut Sink) -> Result<()> {
         let is_manifest = has_suffix(".mf");
         let disk = pending.as_mut().and_then(|files| take_disk(files, &name));
         let is_verified = is_descriptor || disk.is_some();
+        if !is_verified && !is_manifest && member.header().entry_type().is_gnu_sparse() {
+            // Reading would expand its holes, which can have any size. The tar reader skips the stored data,
+            // whose size is in the header unless an attribute overrides it.
+            ensure!(member.pax_extensions()?.is_none(), "the OVA is damaged: {name:?} mixes two tar formats");
+            allowance.set(HEADER_BYTES_MAX.saturating_add(member.header().entry_size()?));
+            continue;
+        }
         let mut hashers = if is_verified { hashers(manifest.get(&name)) } else { Vec::new() };
         let mut text = Vec::new();
         allowance.set(u64::MAX);

@@ -155,3 +155,27 @@ fn ova_may_have_escaped_names_blank_disks_and_other_files() {
     let file = ova(&[("mail.ovf", VMWARE), ("setup.iso", "cd"), ("Mail server-1.vmdk.gz", "abc")]);
     assert_eq!(read(&file).unwrap(), [b"abc".to_vec(), Vec::new()]);
 }
+
+#[test]
+fn ova_skips_unused_sparse_members_without_expanding_them() {
+    let stored = vec![7; 1_100 << 10];
+    let stored_bytes = stored.len() as u64;
+    let hole_bytes = 1 << 60;
+    let mut header = tar::Header::new_gnu();
+    header.set_path("setup.iso").unwrap();
+    header.set_entry_type(tar::EntryType::GNUSparse);
+    header.set_size(stored_bytes);
+    let gnu = header.as_gnu_mut().unwrap();
+    gnu.set_real_size(hole_bytes + stored_bytes);
+    gnu.sparse[0].set_offset(hole_bytes);
+    gnu.sparse[0].set_length(stored_bytes);
+    header.set_cksum();
+    let mut file = ova(&[("mail.ovf", VMWARE)]);
+    // Remove the end-of-archive marker.
+    file.truncate(file.len() - 1_024);
+    file.extend(header.as_bytes());
+    file.extend(stored);
+    assert_rejected(&file[..file.len() - 1], "truncated");
+    file.extend(ova(&[("Mail server-1.vmdk.gz", "abc")]));
+    assert_eq!(read(&file).unwrap(), [b"abc".to_vec(), Vec::new()]);
+}
