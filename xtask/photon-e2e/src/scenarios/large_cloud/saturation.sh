@@ -37,7 +37,9 @@ function request()
 end
 function done(summary) print("stored " .. summary.requests - summary.errors.status) end
 END
-eventually curl -fsS --cacert n1/pki/ca.crt -X PUT -d ready https://192.168.1.12:9000/bulk/ready
+# The clients use each node's plaintext port, which leaves more of the CPU for loading FlareDB.
+S3=http://127.0.0.1:9000
+for node in n1 n2 n3; do eventually at $node curl -fsS -X PUT -d ready $S3/bulk/ready; done
 
 # The seconds that the commits of all LightningSTOR processes have waited for FlareDB.
 commit_seconds() {
@@ -48,8 +50,8 @@ commit_seconds() {
 
 commit_seconds_before=$(commit_seconds)
 loads=()
-for number in 1 2 3; do
-    at pc wrk -t1 -c$CLIENTS_PER_NODE -d${LOAD_SECONDS}s --timeout 30s -s put.lua "https://192.168.1.$((9 + number)):9000" -- "n$number" > "wrk$number.log" &
+for node in n1 n2 n3; do
+    at $node wrk -t1 -c$CLIENTS_PER_NODE -d${LOAD_SECONDS}s --timeout 30s -s put.lua $S3 -- $node > wrk-$node.log &
     loads+=($!)
 done
 changes=0
@@ -67,9 +69,9 @@ for load in "${loads[@]}"; do wait "$load"; done
 
 # FlareDB is saturated if each process has, on average, more than one of its two commits waiting.
 in_flight_tenths=$((($(commit_seconds) - commit_seconds_before) * 10 / LOAD_SECONDS))
-((in_flight_tenths > 30)) || { echo "only $in_flight_tenths tenths of a commit were in flight: $(cat wrk?.log)" >&2 && exit 1; }
-stored=$(awk '$1 == "stored" { sum += $2 } END { print sum }' wrk?.log)
-((stored >= 3 * CLIENTS_PER_NODE)) || { echo "the clients stored only $stored objects: $(cat wrk?.log)" >&2 && exit 1; }
+((in_flight_tenths > 30)) || { echo "only $in_flight_tenths tenths of a commit were in flight: $(cat wrk-*.log)" >&2 && exit 1; }
+stored=$(awk '$1 == "stored" { sum += $2 } END { print sum }' wrk-*.log)
+((stored >= 3 * CLIENTS_PER_NODE)) || { echo "the clients stored only $stored objects: $(cat wrk-*.log)" >&2 && exit 1; }
 # A guard kills its guest when the lease lapses.
 [[ $(guest_pid) == "$pid" ]]
 of leased '.machine == "n2" and .state == "RUNNING"'
