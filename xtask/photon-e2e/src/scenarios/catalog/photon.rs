@@ -64,7 +64,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   120 joining::cloud_survives_loss_of_any_of_five_nodes "root ip dig" timed exclusive,
     Full Flaredb   120 joining::certificates_renew_under_load_and_after_downtime "root ip dig" exclusive,
     Full Flaredb   420 large_cloud::thirty_nodes_join_serve_and_fit_in_status "root ip dig jq nft python3 qemu-system-x86_64 qemu-img" exclusive,
-    Full Flaredb   120 large_cloud::saturating_s3_load_costs_no_lease_and_no_dns_change "root ip curl dig jq nft python3 wrk qemu-system-x86_64 qemu-img" exclusive,
+    Full Flaredb    70 large_cloud::saturating_s3_load_costs_no_lease_and_no_dns_change "root ip curl dig jq nft python3 wrk qemu-system-x86_64 qemu-img" exclusive,
     Gate Flaredb    15 audit::audit_log_names_what_was_deleted_by_id "root ip curl jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   240 audit::audit_log_has_every_changing_call "root ip python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   180 audit::audit_log_survives_kills_restores_and_lost_nodes "root ip curl jq nft iptables qemu-system-x86_64 qemu-img",

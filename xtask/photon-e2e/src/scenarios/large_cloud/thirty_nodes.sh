@@ -39,6 +39,8 @@ has_rows "$processes" 'https://.* ready ' status.txt
 
 at_rest 15 20 | jq -r '.nodes | def mean(f): map(f) | add / length * 10 | round / 10;
     "each of \(length) nodes at rest: \(mean(.cpu_percent)) % of a core, \(mean(.pss_mib)) MiB PSS, \(mean(.rss_mib)) MiB RSS"' > notes
+# A cache whose watch is refused falls back to polling, and only logs that.
+fails grep -r 'metadata is not available yet.*is not accepted' n1/logs "n$count/logs"
 
 # Only the processes of a node that has stopped are shown as failed, and the others still serve changes.
 stop "n$count" TERM
