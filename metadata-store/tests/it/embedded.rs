@@ -46,11 +46,11 @@ async fn idle_watch_survives_compaction_of_unrelated_revisions() {
     let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let mut watch = store.watch("/suite/quiet/", Version(0)).await.unwrap();
     assert!(watch.next().await.unwrap().unwrap().events.is_empty());
-    store.create("/suite/busy/1", Bytes::new()).await.unwrap();
-    let unrelated = store.create("/suite/busy/2", Bytes::new()).await.unwrap();
+    store.create("/suite/busy/1", Bytes::from_static(b"{}")).await.unwrap();
+    let unrelated = store.create("/suite/busy/2", Bytes::from_static(b"{}")).await.unwrap();
     store.compact(unrelated).await.unwrap();
 
-    let version = store.create("/suite/quiet/1", Bytes::new()).await.unwrap();
+    let version = store.create("/suite/quiet/1", Bytes::from_static(b"{}")).await.unwrap();
 
     let revision = watch.next().await.unwrap().unwrap();
     assert_eq!((revision.version, revision.events.len()), (version, 1));
