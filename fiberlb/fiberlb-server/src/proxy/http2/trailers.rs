@@ -46,8 +46,11 @@ impl TrailerCounts {
     pub(super) fn observe(&self, piece: FramePart<'_>) {
         let counter = &mut *self.0.borrow_mut();
         match (piece, &mut counter.partial) {
-            (FramePart::Head(frame), _) if frame.kind == HEADERS && frame.stream > counter.last_stream => {
+            (FramePart::Head(frame), partial)
+                if frame.kind == HEADERS && frame.stream > counter.last_stream =>
+            {
                 counter.last_stream = frame.stream;
+                *partial = None;
             }
             (FramePart::Head(frame), partial) if frame.kind == HEADERS => {
                 *partial = Some(Block { frame, remaining: frame.length, bytes: Vec::new() });
@@ -145,7 +148,7 @@ pub(super) fn read_integer(block: &mut &[u8], bits: u8) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proxy::http2::frames::{FrameScanner, tests::frame};
+    use crate::proxy::http2::frames::{DATA, FrameScanner, tests::frame};
 
     #[test]
     fn counts_every_hpack_representation() {
@@ -155,6 +158,20 @@ mod tests {
         for form in forms {
             assert_eq!(count_fields(&[b"\x3f\xe1\x1f", form, form].concat()), Some(2), "{form:?}");
             assert!((1..form.len()).all(|cut| count_fields(&form[..cut]).is_none()), "{form:?}");
+        }
+    }
+
+    #[test]
+    fn any_other_frame_ends_an_unfinished_block() {
+        for (kind, stream) in [(HEADERS, 1), (HEADERS, 3), (DATA, 1)] {
+            let bytes = [
+                frame(HEADERS, END_HEADERS, 1, b"\x83\x86\x84"),
+                frame(HEADERS, 0, 1, b"\xbe"),
+                frame(kind, END_HEADERS, stream, b"\x83\x86\x84"),
+            ];
+            let trailers = TrailerCounts::default();
+            FrameScanner::after_preface(0).scan(&bytes.concat(), |piece| trailers.observe(piece));
+            assert!(trailers.0.borrow().partial.is_none(), "{kind} on stream {stream}");
         }
     }
 
