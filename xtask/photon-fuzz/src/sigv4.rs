@@ -87,7 +87,7 @@ fn check_signer(request: &Request<'_>) {
     let Ok(Caller::Signed(claim)) = authenticate(&signed, &endpoint, NOW) else { return };
     let key = SigningKey::derive(SECRET_KEY, claim.scope());
     claim.verify(&key).expect("our own signature verifies");
-    assert!(verify(&Request { path: &format!("{}/", signed.path), ..signed }).is_none());
+    assert!(verify(&Request { path: &format!("{}/other", signed.path), ..signed }).is_none());
 }
 
 /// Signs `policy`, so that it gets parsed, and checks a form whose fields are the request's headers.

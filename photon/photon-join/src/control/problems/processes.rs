@@ -133,7 +133,14 @@ impl ProcessRow {
 
     /// Whether a [`NodeRow`] omits something of this process that an operator should see.
     pub fn needs_details(&self) -> bool {
-        !self.is_ready() || !self.why.is_empty() || self.node.is_none()
+        !self.is_ready() || !self.is_routine() || self.node.is_none()
+    }
+
+    /// Whether the process has no note, or only ChainFire's count of live nodes with none missing.
+    fn is_routine(&self) -> bool {
+        let gossip = self.why.strip_prefix("gossip: ");
+        let counts = gossip.and_then(|note| note.strip_suffix(" other nodes are alive")?.split_once(" of "));
+        self.why.is_empty() || counts.is_some_and(|(alive, all)| alive == all)
     }
 }
 

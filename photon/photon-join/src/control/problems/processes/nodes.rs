@@ -118,6 +118,18 @@ mod tests {
     }
 
     #[test]
+    fn ready_process_needs_details_only_for_an_unusual_note() {
+        let needs_details = |why: &str| {
+            ProcessRow { why: why.to_owned(), ..process("chainfire", 1, "leader", Health::Ready) }
+                .needs_details()
+        };
+        assert!(!needs_details(""));
+        assert!(!needs_details("gossip: 29 of 29 other nodes are alive"));
+        assert!(needs_details("gossip: 28 of 29 other nodes are alive"));
+        assert!(needs_details("gossip: 29 of 29 other nodes are alive; space: low"));
+    }
+
+    #[test]
     fn node_rows_show_roles_health_and_mixed_versions() {
         let processes = [
             process("chainfire", 1, "leader", Health::Ready),
