@@ -1,5 +1,5 @@
 #!/bin/bash
-# Unpacks the benchmarks' peers from Debian unstable into libexec/, lib/ and share/, and puts a wrapper for each into bin/.
+# Unpacks the benchmarks' peers from Debian unstable, and puts a wrapper for each into bin/.
 set -euo pipefail
 umask 022
 options=()
