@@ -1,6 +1,7 @@
 #!/bin/bash
-# S3 clients write small objects, which are stored in FlareDB, as fast as three nodes accept them. Meanwhile an instance with
-# the shortest fencing time keeps running, and every DNS change succeeds within the CLI's default timeout.
+# S3 clients write small objects, which are stored in FlareDB, as fast as three nodes accept them.
+# Meanwhile an instance with the shortest fencing time keeps running, and every DNS change succeeds within
+# the default timeout of the CLI.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/../replicas/writer.sh"
 
