@@ -16,7 +16,7 @@ use lightningstor_proto::v1;
 
 pub(crate) use self::{
     error::DiskError,
-    leader_report::LeaderReport,
+    leader_report::{LeaderReport, PING_INTERVAL},
     local::{LocalDisk, RepairWork},
     peers::Peers,
     service::PeersApi,

@@ -132,7 +132,7 @@ impl Peers {
     }
 
     /// Stores the report that the leader has just sent.
-    pub(super) fn receive_report(&self, request: ReportRequest) {
+    pub(crate) fn receive_report(&self, request: ReportRequest) {
         let report = LeaderReport::new(request, tokio::time::Instant::now(), clock::unix_ms());
         self.0.report.send_replace(Some(Arc::new(report)));
     }
@@ -143,7 +143,7 @@ impl Peers {
     }
 
     /// Adopts what the leader reports about a peer. A peer that it stops listing is unresponsive until it
-    /// responds to this process. Returns false if the peer needs a ping in any case: it is unresponsive, or in
+    /// responds to this process. Returns false if the peer needs a ping: it is unlisted, unresponsive, or in
     /// use, so that the path to it matters.
     pub(crate) fn adopt_report(&self, address: &Arc<str>, report: &LeaderReport) -> bool {
         let mut states = self.0.states.lock();
@@ -159,7 +159,7 @@ impl Peers {
             }
             None => {}
         }
-        !is_in_use && state.unresponsive_since.is_none()
+        state.is_listed && !is_in_use && state.unresponsive_since.is_none()
     }
 
     /// Whether a peer responds and runs a release without replication.
@@ -260,7 +260,7 @@ mod tests {
 
         // Only the leader's path to the peer is broken.
         peers.record_liveness(&address, true);
-        peers.adopt_report(&address, &report(&[]));
+        assert!(!peers.adopt_report(&address, &report(&[])));
         assert!(!peers.is_unresponsive(&address));
 
         // Only this process's path is broken.
