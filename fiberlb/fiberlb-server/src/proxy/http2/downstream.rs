@@ -27,8 +27,9 @@ pub(in crate::proxy) struct ClientStream {
     is_grpc: bool,
     /// A WebSocket request ends with its head. Later data belongs to the tunnel, if the upgrade succeeds.
     is_websocket: bool,
-    /// The write side has been shut down, so the rest of the request body is ignored.
-    is_shut_down: bool,
+    /// A gRPC call has ended, so its stream is reset at once. Other clients may finish their upload after
+    /// the response, because some, such as curl 7, report a reset instead of the response.
+    has_call_ended: bool,
     is_aborted: Cell<bool>,
 }
 
@@ -66,7 +67,7 @@ impl ClientStream {
             summary: if is_websocket { summary.upgrading() } else { summary },
             is_grpc: requests::is_grpc(&head.headers),
             is_websocket,
-            is_shut_down: false,
+            has_call_ended: false,
             is_aborted: Cell::new(false),
         };
         (adapter, fault)
@@ -94,7 +95,7 @@ impl ClientStream {
 impl StreamAdapter for ClientStream {
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let is_tunnel = matches!(self.response, Stage::Tunnel(_));
-        if !is_tunnel && (self.is_shut_down || self.is_websocket) {
+        if !is_tunnel && (self.has_call_ended || self.is_websocket) {
             self.queue.read(buf);
             return Poll::Ready(Ok(()));
         }
@@ -141,7 +142,7 @@ impl StreamAdapter for ClientStream {
     }
 
     fn poll_shutdown(&mut self) -> Poll<io::Result<()>> {
-        self.is_shut_down = true;
+        self.has_call_ended = self.is_grpc;
         Poll::Ready(match &mut self.response {
             Stage::Head(respond) => {
                 // The request was not processed, so the client may retry it on another connection.

@@ -148,6 +148,21 @@ fn proxy_error_is_http_or_grpc_status() {
 }
 
 #[test]
+fn upload_may_end_after_an_early_response() {
+    let site = Site::new(&[]);
+    run(async {
+        let mut client = Client::connect(site.address).await;
+        let request = Request::put("http://a/").body(()).unwrap();
+        let (response, mut upload) = client.sender.send_request(request, false).unwrap();
+        assert_eq!(FullResponse::read(response).await.status, 503);
+        // A reset would arrive before this response.
+        FullResponse::read(client.post("/", "text/plain", b"")).await;
+
+        upload.send_data(Bytes::from_static(b"data"), true).unwrap();
+    });
+}
+
+#[test]
 fn policies_apply_to_each_stream() {
     let site = Site::with(1, &[], None, |listener| {
         listener.handling.policies = vec![policy("/", ActionRecord::Reject)];
