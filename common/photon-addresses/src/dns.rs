@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use tonic::{Status, transport::Channel};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval while this process has no names to publish.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Names are republished at this interval, which repairs manually edited records.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -82,7 +84,8 @@ impl Publisher {
         let reconcile = async move {
             let mut published: Option<(Names, Instant)> = None;
             loop {
-                next_tick(POLL_INTERVAL).await;
+                let has_names = published.as_ref().is_some_and(|(names, _)| !names.is_empty());
+                next_tick(if has_names { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }).await;
                 let Some(names) = desired().await else { continue };
                 if published.as_ref().is_some_and(|(previous, published_at)| {
                     *previous == names && published_at.elapsed() < RESYNC_INTERVAL

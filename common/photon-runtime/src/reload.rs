@@ -1,16 +1,10 @@
 //! Reloads files when they change, without a restart.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-    time::{Duration, SystemTime},
-};
+mod changes;
 
-use photon_dial::next_tick;
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::SystemTime};
 
-/// How often files are checked. A revoked credential stays valid for up to this long.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) use self::changes::{POLL_INTERVAL, possible_change};
 
 /// A file's inode, length and modification time, or `None` if the file is missing.
 type Stamp = Option<(u64, u64, SystemTime)>;
@@ -25,18 +19,19 @@ fn stamp(file: &Path) -> Stamp {
 pub(crate) async fn watch_files(files: &[&Path], mut reload: impl FnMut()) {
     let mut previous = None;
     loop {
+        let change = possible_change(files);
         let current = Some(files.iter().copied().map(stamp).collect::<Vec<_>>());
         if current != previous {
             previous = current;
             reload();
         }
-        next_tick(POLL_INTERVAL).await;
+        change.await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
+    use std::{cell::Cell, time::Duration};
 
     use tokio::time::timeout;
 
@@ -53,7 +48,7 @@ mod tests {
             if let Some(text) = text {
                 fs::write(&file, text).unwrap();
             }
-            timeout(POLL_INTERVAL * 3, &mut watcher).await.unwrap_err();
+            timeout(Duration::from_secs(60), &mut watcher).await.unwrap_err();
             assert_eq!(reads.get(), expected);
         }
     }

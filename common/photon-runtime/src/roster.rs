@@ -13,14 +13,13 @@ use std::{
     time::Duration,
 };
 
-use photon_dial::next_tick;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
     config::ConfigError,
     errors::chain,
-    reload::{POLL_INTERVAL, watch_files},
+    reload::{possible_change, watch_files},
     text::read_text,
 };
 
@@ -104,9 +103,11 @@ fn ensure_not_removed(roster: &Path) -> Result<(), ConfigError> {
 
 /// Returns an error as soon as this node is marked as removed.
 pub(crate) async fn fail_on_removal(roster: PathBuf) -> Result<(), ConfigError> {
+    let marker = roster.with_file_name(REMOVED_FILE);
     loop {
+        let change = possible_change(&[&marker]);
         ensure_not_removed(&roster)?;
-        next_tick(POLL_INTERVAL).await;
+        change.await;
     }
 }
 
@@ -164,7 +165,7 @@ mod tests {
         std::fs::write(&file, "").unwrap();
         TrustedKeys::load(&file).unwrap();
         let mut watcher = Box::pin(fail_on_removal(file.clone()));
-        timeout(POLL_INTERVAL * 3, &mut watcher).await.unwrap_err();
+        timeout(Duration::from_secs(60), &mut watcher).await.unwrap_err();
 
         std::fs::write(dir.path().join(REMOVED_FILE), "removed by m1").unwrap();
 

@@ -24,7 +24,9 @@ use crate::{
 const ROSTER_SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// While nothing changes, the only voter reads the node records this often. Its watch is served locally.
 const SOLE_VOTER_SYNC_INTERVAL: Duration = Duration::from_secs(5);
-const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the only voter checks its cache and its credentials for changes.
+const SOLE_VOTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// An error from syncing the roster.
@@ -146,7 +148,7 @@ async fn sync_periodically(
         };
         next_tick(ROSTER_SYNC_INTERVAL).await;
         while synced.as_ref().is_some_and(is_unchanged) {
-            next_tick(ROSTER_SYNC_INTERVAL).await;
+            next_tick(SOLE_VOTER_POLL_INTERVAL).await;
         }
     }
 }
