@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{
     Commit, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, Page, Record, Scan, StoreError,
-    Token, Version, Watch, Write, wire,
+    Token, Version, Watch, Write, check, delimiter, wire,
 };
 
-/// One service's embedded store. It supports gets, plain scans and commits, even while fenced. Idempotency
+/// One service's embedded store. It supports gets, scans and commits, even while fenced. Idempotency
 /// ids are not sent, and every failed commit is reported as [`StoreError::Indeterminate`].
 #[derive(Debug, Clone)]
 pub struct EmbeddedAdmin {
@@ -62,6 +62,31 @@ impl EmbeddedAdmin {
             None => Ok(response),
         }
     }
+
+    /// Reads a page, ignoring the scan's limit and delimiter. The socket has only plain scans, so the other
+    /// options are applied here.
+    async fn read_page(&self, scan: &Scan, token: Option<Token>) -> Result<Page, StoreError> {
+        let request = ScanRequest {
+            prefix: scan.prefix.clone(),
+            from: scan.start(None).into(),
+            token: token.as_ref().map(Token::to_string),
+        };
+        let response = self.call(Operation::Scan(request)).await.map_err(StoreError::unavailable)?;
+        let next = response.next.map(|token| token.parse::<Token>()).transpose();
+        let next = next.map_err(StoreError::unavailable)?;
+        let key_prefix = scan.key_prefix();
+        let records =
+            response.records.into_iter().filter(|found| found.key.starts_with(key_prefix.as_bytes()));
+        let decode = |found: v1::Record| {
+            decode_record(v1::Record { value: scan.truncate_value(found.value), ..found })
+        };
+        Ok(Page {
+            records: records.map(decode).collect::<Result<_, _>>()?,
+            folded: Vec::new(),
+            revision: Version(response.revision),
+            next: next.filter(|next| next.start.starts_with(key_prefix.as_bytes())),
+        })
+    }
 }
 
 /// Opening a database creates files, which its service could not use if they were another user's.
@@ -77,7 +102,7 @@ fn decode_record(record: v1::Record) -> Result<Record, StoreError> {
 }
 
 fn unsupported(request: &str) -> StoreError {
-    StoreError::invalid("request", request, "gets, plain scans and commits on the admin socket")
+    StoreError::invalid("request", request, "gets, scans and commits on the admin socket")
 }
 
 #[async_trait]
@@ -89,20 +114,11 @@ impl MetadataStore for EmbeddedAdmin {
     }
 
     async fn page(&self, scan: &Scan, token: Option<&Token>) -> Result<Page, StoreError> {
-        let plain = Scan { from: scan.from.clone(), ..Scan::under(&scan.prefix) };
-        if *scan != plain {
-            return Err(unsupported("a scan with options"));
+        check::scan(&self.namespace, scan, token)?;
+        if scan.limit == 0 && scan.delimiter.is_none() {
+            return self.read_page(scan, token.cloned()).await;
         }
-        let request =
-            ScanRequest { prefix: plain.prefix, from: plain.from, token: token.map(Token::to_string) };
-        let response = self.call(Operation::Scan(request)).await.map_err(StoreError::unavailable)?;
-        let next = response.next.map(|token| token.parse::<Token>()).transpose();
-        Ok(Page {
-            records: response.records.into_iter().map(decode_record).collect::<Result<_, _>>()?,
-            folded: Vec::new(),
-            revision: Version(response.revision),
-            next: next.map_err(StoreError::unavailable)?,
-        })
+        delimiter::page(scan, token, |token| self.read_page(scan, token)).await
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {

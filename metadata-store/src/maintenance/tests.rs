@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use futures::StreamExt as _;
 
 use super::*;
-use crate::{Credentials, MetadataConfig, MetadataStore, Namespace, Version};
+use crate::{Credentials, MetadataConfig, MetadataStore, Namespace, Scan, Version};
 
 const NAMESPACE: Namespace = Namespace { name: "test", prefix: "/test/" };
 
@@ -29,6 +29,44 @@ async fn admin_shares_an_open_store_with_a_long_path() {
     assert_eq!(record.value, "1");
     assert_eq!(admin.fetch("/test/a").await.unwrap(), record);
     assert_eq!(admin.read(Bytes::new()).await.unwrap(), [record]);
+}
+
+#[tokio::test]
+async fn admin_scans_like_the_service() {
+    let dir = tempfile::tempdir().unwrap();
+    let service = open(dir.path()).await;
+    let admin = EmbeddedAdmin::connect(dir.path(), NAMESPACE).await.unwrap();
+    for name in ["a", "b/1", "b/2", "bb", "c/1", "d"] {
+        service.create(&format!("/test/{name}"), "1234".into()).await.unwrap();
+    }
+    let all = || Scan::under("/test/");
+    let scans = [
+        Scan { limit: 2, ..all() },
+        Scan { begins: "b".to_owned(), ..all() },
+        Scan { begins: "b".to_owned(), from: "/test/b/2".into(), limit: 1, ..all() },
+        Scan { value_bytes_max: Some(1), ..all() },
+        Scan { delimiter: Some("/".to_owned()), limit: 3, ..all() },
+    ];
+
+    for scan in scans {
+        assert_eq!(pages(&admin, &scan).await, pages(&*service, &scan).await, "{scan:?}");
+    }
+}
+
+/// Returns the records and common prefixes of each page that has any.
+async fn pages(store: &dyn MetadataStore, scan: &Scan) -> Vec<(Vec<Record>, Vec<String>)> {
+    let mut pages = Vec::new();
+    let mut token = None;
+    loop {
+        let page = store.page(scan, token.as_ref()).await.unwrap();
+        if !page.records.is_empty() || !page.folded.is_empty() {
+            pages.push((page.records, page.folded));
+        }
+        token = page.next;
+        if token.is_none() {
+            return pages;
+        }
+    }
 }
 
 #[tokio::test]
