@@ -107,6 +107,10 @@ impl<S: NamespaceOwner, B: ClusterBackend> MetadataStore for BoundStore<S, B> {
         self.store.watch(prefix, from).await
     }
 
+    async fn revision(&self, prefix: &str) -> Result<Version, StoreError> {
+        self.store.revision(prefix).await
+    }
+
     async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
         self.store.size_bytes().await
     }

@@ -260,6 +260,13 @@ impl MetadataStore for FlareDbStore {
         Ok(wire::watch(revisions))
     }
 
+    async fn revision(&self, prefix: &str) -> Result<Version, StoreError> {
+        check::scan(&self.namespace, &Scan::under(prefix), None)?;
+        // A get costs less than a scan, because frequent gets share a stream.
+        let response = self.client.get(self.namespace.name, prefix).await.map_err(read_error)?;
+        Ok(Version(response.revision))
+    }
+
     async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
         let info = self.client.namespaces().describe(self.namespace.name).await.map_err(read_error)?;
         Ok(Some(info.bytes))

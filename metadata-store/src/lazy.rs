@@ -94,6 +94,10 @@ impl MetadataStore for LazyStore {
         self.backend()?.watch(prefix, from).await
     }
 
+    async fn revision(&self, prefix: &str) -> Result<Version, StoreError> {
+        self.backend()?.revision(prefix).await
+    }
+
     async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
         self.backend()?.size_bytes().await
     }

@@ -283,6 +283,10 @@ impl MetadataStore for RedirectingStore {
         Ok(stream::unfold(Some(state), step).boxed())
     }
 
+    async fn revision(&self, prefix: &str) -> Result<Version, StoreError> {
+        self.with_redirects(|cluster| async move { cluster.store.revision(prefix).await }).await
+    }
+
     async fn size_bytes(&self) -> Result<Option<u64>, StoreError> {
         self.with_redirects(|cluster| async move { cluster.store.size_bytes().await }).await
     }

@@ -43,6 +43,16 @@ pub trait MetadataStore: Send + Sync {
     /// next revision. The latter means that the store was restored from a backup.
     async fn watch(&self, prefix: &str, from: Version) -> Result<Watch, StoreError>;
 
+    /// Returns the current revision, which reflects every commit already acknowledged to any client. `prefix`
+    /// is any prefix that the caller may scan.
+    ///
+    /// # Errors
+    /// Those of [`MetadataStore::page`].
+    async fn revision(&self, prefix: &str) -> Result<Version, StoreError> {
+        let probe = Scan { limit: 1, value_bytes_max: Some(0), ..Scan::under(prefix) };
+        Ok(self.page(&probe, None).await?.revision)
+    }
+
     /// Returns the total size of the service's keys and values, or `None` if the backend does not track it.
     ///
     /// # Errors

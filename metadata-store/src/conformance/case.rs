@@ -153,9 +153,19 @@ pub(super) async fn get(
     key: &str,
     at_least: Version,
 ) -> Result<Option<Record>, Violation> {
+    retry_read(|| store.get(key, at_least)).await
+}
+
+pub(super) async fn revision(store: &dyn MetadataStore, prefix: &str) -> Result<Version, Violation> {
+    retry_read(|| store.revision(prefix)).await
+}
+
+async fn retry_read<T, F: Future<Output = Result<T, StoreError>>>(
+    read: impl Fn() -> F,
+) -> Result<T, Violation> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
-        match store.get(key, at_least).await {
+        match read().await {
             Err(error) if error.is_transient() && Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_DELAY).await
             }

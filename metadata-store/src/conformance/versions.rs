@@ -1,6 +1,6 @@
 //! Checks of version ordering and read consistency.
 
-use super::case::{Case, CheckResult, Violation, commit, delete, ensure, get, json, put};
+use super::case::{Case, CheckResult, Violation, commit, delete, ensure, get, json, put, revision};
 use crate::{Commit, Record, StoreError, Version};
 
 /// A version is never reused, even after the key is deleted and recreated.
@@ -43,6 +43,8 @@ pub(super) async fn reads_see_acknowledged_writes(case: &Case<'_>) -> CheckResul
         let version = case.put(&key, &value).await?;
         let expected = Some(Record { key: key.clone(), value: json(&value), version });
         for store in [&other, &case.store] {
+            let revision = revision(store.as_ref(), &case.prefix).await?;
+            ensure!(revision >= version, "acknowledged {version}, but the revision is {revision}");
             let found = get(store.as_ref(), &key, Version::ABSENT).await?;
             ensure!(found == expected, "acknowledged {expected:?}, read {found:?}");
             let found = get(store.as_ref(), &key, version).await?;

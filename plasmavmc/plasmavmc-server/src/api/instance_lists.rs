@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use metadata_store::{MetadataStore as _, Record, Scan, StoreError, Version};
+use metadata_store::{MetadataStore as _, Record, StoreError, Version};
 use parking_lot::Mutex;
 use photon_records::Listed;
 use plasmavmc_proto::v1::{Instance, ListInstancesResponse};
@@ -70,8 +70,7 @@ impl InstanceLists {
         observation: &Observation,
     ) -> Result<ListInstancesResponse, EditError> {
         let prefix = keys::collection_prefix(Kind::Instance, project);
-        let probe = Scan { limit: 1, value_bytes_max: Some(0), ..Scan::under(prefix.as_str()) };
-        let revision = store.page(&probe, None).await?.revision;
+        let revision = store.revision(&prefix).await?;
         let cached = self.get(&prefix, page_size);
         let mut page = cached.unwrap_or_else(|| CachedPage { prefix, page_size, ..CachedPage::default() });
         if page.revision != revision {
