@@ -94,9 +94,12 @@ check_instances() {
     done
 }
 
-check_cloud() {
+start_cloud() {
     start cloud "$PHOTON" up --data /srv/photon
     check_system_project /srv/photon
+}
+
+check_cloud() {
     check_records_and_objects
     check_storage_access
     check_replication

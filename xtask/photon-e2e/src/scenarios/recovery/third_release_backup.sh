@@ -6,6 +6,9 @@
 unpack photon/lightningstor photon/plasmavmc
 export PHOTON_CONFIG=$PWD/cloud.toml
 photon restore "${released:?}/backup.tar.age" --data /srv/photon --passphrase-file "$released/passphrase"
+start_cloud
+prints paused photon storage replication status source
+photon storage replication resume --all
 check_cloud
 
 # A restore in place undoes the migration to the system project, and the running cloud repeats it.

@@ -6,5 +6,6 @@
 unpack photon
 # The certificates expire, so the start issues new ones from the stored CA.
 rm /srv/photon/pki/*-*.{crt,key}
+start_cloud
 check_cloud
 stop cloud TERM
