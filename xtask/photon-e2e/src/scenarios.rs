@@ -93,7 +93,8 @@ pub(crate) struct Scenario {
     /// [`Tier::Gate`] or [`Tier::Full`].
     pub(crate) tier: Tier,
     pub(crate) backend: Backend,
-    /// The typical duration on two cores. The longest scenarios start first.
+    /// The typical duration on two cores: of a debug build for the gate, and of a release build beside other
+    /// scenarios for the full tier. The longest scenarios start first.
     pub(crate) usual_s: u64,
     /// Its [prerequisites](xtask::needs), separated by spaces.
     pub(crate) needs: &'static str,
@@ -127,9 +128,13 @@ impl Scenario {
         }
     }
 
-    /// The time limit, which allows for a busy host and for downloading a client on first use.
+    /// The time limit. It allows for a busy host, a debug build, and the first download or build of a client.
     pub(crate) fn deadline(&self) -> Duration {
-        Duration::from_secs(300 + 4 * self.usual_s)
+        Duration::from_secs(match self.tier {
+            Tier::Gate => 300 + 4 * self.usual_s,
+            _ if cfg!(debug_assertions) => 1_800 + 12 * self.usual_s,
+            _ => 1_800 + 4 * self.usual_s,
+        })
     }
 }
 
