@@ -4,7 +4,7 @@
 //! load balancer gets an address from a pool and must become active. An isolated network keeps the tests'
 //! ports free.
 //!
-//! The IPv6 tests cannot run this way, because the suite creates a network for them. They run in no-op mode
+//! One test cannot run this way, because the suite creates an IPv6 network for it. It runs in no-op mode
 //! (`test_with_noop`), with no data plane and placeholder network IDs.
 
 use std::{fs, path::Path, process::Command};
@@ -31,9 +31,17 @@ use crate::{
 const PACKAGES: [&str; 3] =
     ["tempest==47.0.0", "octavia-tempest-plugin==3.5.0", "barbican-tempest-plugin==4.6.0"];
 const TESTS: &str = r"octavia_tempest_plugin\.tests\.api\.v2\.test_(load_balancer|listener|pool|member|healthmonitor|l7policy|l7rule)\.";
-const IPV6_TESTS: [&str; 2] = ["test_load_balancer_ipv6_create", "MemberAPITest1.test_ipv6_"];
-/// The accepted reasons for a skip: two features that FiberLB lacks, and a test that its authors disabled.
-const SKIP_REASONS: [&str; 3] = ["protocol SCTP", "type PING", "bugs/2045803 is resolved."];
+const IPV6_TEST: &str = "test_load_balancer_ipv6_create";
+/// Parts of the report lines of the tests that may be skipped.
+const ACCEPTED_SKIPS: [&str; 4] = [
+    // FiberLB lacks these two.
+    "protocol SCTP",
+    "type PING",
+    // The plugin disables this test.
+    "bugs/2045803",
+    // These need a data plane, but with IPv6 on an existing network the plugin reads a misspelled option.
+    "MemberAPITest1.test_ipv6_",
+];
 /// Three test classes run concurrently. Each needs seven accounts, including one administrator.
 const ACCOUNTS: usize = 30;
 const ADMINISTRATORS: usize = 6;
@@ -45,7 +53,7 @@ const SETTINGS: &str = include_str!("tempest.conf");
 const POOL: [&str; 8] =
     ["lb", "address-pool", "create", "tempest", "--range", "10.213.0.100-10.213.0.250", "--interface", "br0"];
 
-/// No test may fail, or be skipped for a reason other than [`SKIP_REASONS`].
+/// No test may fail, and only [`ACCEPTED_SKIPS`] may be skipped.
 pub(in crate::scenarios) async fn octavia_tempest_tests_pass(run: Run) -> Result<()> {
     let venv = venv(&PACKAGES)?;
     Isolated::start(move || async move { run_suite(&venv, &run.dir).await }).outcome().await
@@ -67,22 +75,15 @@ async fn run_suite(venv: &Path, dir: &Path) -> Result<()> {
     cloud.start_node(1)?;
     cloud.ready().await?;
     let noop_settings = "test_with_noop = True\ntest_with_ipv6 = True";
-    let noop_run = tempest.run(&SETTINGS.replace("SETTINGS", noop_settings), &IPV6_TESTS.join("|"))?;
+    let noop_run = tempest.run(&SETTINGS.replace("SETTINGS", noop_settings), IPV6_TEST)?;
 
-    let (deferred, mut skipped): (Vec<_>, Vec<_>) =
-        live_run.skipped.into_iter().partition(|line| IPV6_TESTS.iter().any(|test| line.contains(test)));
-    let noop_count = usize::try_from(noop_run.passed)? + noop_run.skipped.len();
-    skipped.extend(noop_run.skipped);
+    let mut skipped = live_run.skipped;
+    skipped.retain(|line| !line.contains(IPV6_TEST));
     let passed = live_run.passed + noop_run.passed;
     let failed = [live_run.failed, noop_run.failed].concat();
     print_note(&format!("{passed} tests passed, {} were skipped, {} failed", skipped.len(), failed.len()));
-    ensure!(failed.is_empty(), "these tests fail:\n{}", failed.join("\n"));
-    ensure!(
-        noop_run.passed > 0 && noop_count == deferred.len(),
-        "{noop_count} of {} IPv6 tests ran in no-op mode",
-        deferred.len()
-    );
-    skipped.retain(|line| !SKIP_REASONS.iter().any(|reason| line.ends_with(reason)));
+    ensure!(failed.is_empty() && noop_run.passed == 1, "these tests fail:\n{}", failed.join("\n"));
+    skipped.retain(|line| !ACCEPTED_SKIPS.iter().any(|part| line.contains(part)));
     ensure!(skipped.is_empty(), "these tests are skipped:\n{}", skipped.join("\n"));
     Ok(())
 }
