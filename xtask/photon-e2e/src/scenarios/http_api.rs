@@ -30,22 +30,24 @@ const SERVICES: [(&str, &str); 6] = [
     ("plasmavmc", include_str!("../../../../docs/openapi/plasmavmc.json")),
 ];
 /// The service, method, request body, expected status, and an expected part of the response.
-const CALLS: [(&str, &str, &str, &str, &str); 10] = [
+const CALLS: [(&str, &str, &str, &str, &str); 11] = [
     ("flashdns", "Zones/CreateZone", r#"{"name":"example.org"}"#, "200", r#""name":"example.org.""#),
     ("flashdns", "Zones/GetZone", r#"{"name":"example.net"}"#, "404", r#"{"code":"not_found","message""#),
     ("flashdns", "Zones/ExportZone", r#"{"name":"example.org"}"#, "200", r#"{"result":{"text":""#),
     ("prismnet", "Networks/CreateNetwork", r#"{"spec":{"name":"office"}}"#, "200", r#""name":"office""#),
     ("prismnet", "Networks/GetNetwork", r#"{"netwrok":"office"}"#, "400", "unrecognized field name 'netwrok"),
     ("flaredb", "Cluster/Status", "{}", "200", r#""role":"leader""#),
+    ("flaredb", "Cluster/AddMember", r#"{"node_id":"2","endpoint":"x"}"#, "400", "invalid_argument"),
     ("flaredb", "KvCas/Watch", r#"{"namespace":"absent"}"#, "404", r#""code":"not_found""#),
     ("lightningstor", "Disks/ListDisks", "{}", "200", r#""disks":["#),
     ("fiberlb", "LoadBalancers/ListLoadBalancers", "{}", "200", r#""load_balancers":[]"#),
     ("plasmavmc", "Instances/ListInstances", "{}", "200", r#""instances":[]"#),
 ];
-/// Fuzzes each operation ten times, except those that only wait. The acceptance and rejection checks are off:
-/// the documents do not specify which strings are names, addresses or ids, and `null` equals an absent field.
+/// Fuzzes each operation ten times, except those that wait: for a version, an event, or a new member to catch
+/// up. The acceptance and rejection checks are off: the documents do not specify which strings are names,
+/// addresses or ids, and `null` equals an absent field.
 const OPTIONS: &str = "--phases fuzzing --max-examples 10 \
-                       --exclude-operation-id-regex _(AwaitVersion|Watch)$ \
+                       --exclude-operation-id-regex _(AwaitVersion|Watch|AddMember)$ \
                        --exclude-checks positive_data_acceptance,negative_data_rejection \
                        --continue-on-failure --no-color --generation-database none";
 /// The time limit for a schemathesis run.
