@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
 use flaredb_client::{Error, RdbClient};
 
 use super::{EVENTUAL, Flaredb};
@@ -31,11 +32,8 @@ impl Nemesis<Flaredb> {
         let reader = self.cluster.client(&[victim], READ_TIMEOUT)?;
         let marker = format!("kept-{}", self.now_ms());
         writer.raw_put(EVENTUAL, DELETED_KEY, marker.as_str()).await?;
-        reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
-        ensure!(
-            reader.raw_get(EVENTUAL, DELETED_KEY).await?.record.is_some(),
-            "a session did not read its write"
-        );
+        let value = read_in_session(&reader, &writer, DELETED_KEY).await?;
+        ensure!(value.is_some_and(|value| value == marker), "a session did not read its write");
         let duration = if self.allows_long_faults { Duration::from_secs(30) } else { Duration::from_secs(4) };
         let peers: Vec<End> = others.iter().copied().map(End::Node).collect();
         let partition = cut(&isolation_rules(End::Node(victim), &peers))?;
@@ -66,7 +64,7 @@ impl Nemesis<Flaredb> {
     /// Checks that the partitioned follower reports its lag and rejects a read with a tighter bound. Returns
     /// the lag in milliseconds.
     async fn check_reported_lag(&self, reader: &RdbClient, partition_ms: u64, marker: &str) -> Result<u64> {
-        let stale = reader.raw_get(EVENTUAL, DELETED_KEY).await?;
+        let stale = reader.raw_get(EVENTUAL, DELETED_KEY).await.context("a stale read failed")?;
         let lag_ms = stale.staleness.lag_ms;
         ensure!(
             lag_ms + LAG_TOLERANCE_MS >= partition_ms,
@@ -102,15 +100,20 @@ impl Nemesis<Flaredb> {
         marker: &str,
     ) -> Result<Duration> {
         let healed_at = Instant::now();
-        wait_for("the follower to catch up", CATCH_UP_TIMEOUT, async || {
-            let record = reader.raw_get(EVENTUAL, PUT_KEY).await.ok()?.record?;
-            (record.value == marker.as_bytes()).then_some(())
-        })
-        .await?;
+        let value = read_in_session(reader, writer, PUT_KEY).await?;
         let convergence_time = healed_at.elapsed();
-        reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
-        ensure!(reader.raw_get(EVENTUAL, DELETED_KEY).await?.record.is_none(), "a deleted record reappeared");
+        ensure!(value.is_some_and(|value| value == marker), "a write during the partition is missing");
+        ensure!(read_in_session(reader, writer, DELETED_KEY).await?.is_none(), "a deleted record reappeared");
         budget::time("converging", convergence_time, CONVERGENCE_BUDGET)?;
         Ok(convergence_time)
     }
+}
+
+/// Returns the first value that the follower serves in the writer's session. It refuses until it has all of the
+/// session's writes, which can take a snapshot.
+async fn read_in_session(reader: &RdbClient, writer: &RdbClient, key: &'static str) -> Result<Option<Bytes>> {
+    reader.join_session(EVENTUAL, &writer.session(EVENTUAL));
+    let read = async || reader.raw_get(EVENTUAL, key).await.ok();
+    let read = wait_for("the follower to catch up", CATCH_UP_TIMEOUT, read).await?;
+    Ok(read.record.map(|record| record.value))
 }
