@@ -27,7 +27,7 @@ pub(in crate::proxy) struct ClientStream {
     is_grpc: bool,
     /// A WebSocket request ends with its head. Later data belongs to the tunnel, if the upgrade succeeds.
     is_websocket: bool,
-    /// A gRPC call has ended, so its stream is reset at once. Other clients may finish their upload after
+    /// A gRPC call is complete, so its stream is reset at once. Other clients may finish their upload after
     /// the response, because some, such as curl 7, report a reset instead of the response.
     has_call_ended: bool,
     is_aborted: Cell<bool>,

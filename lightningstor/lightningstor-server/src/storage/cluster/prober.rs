@@ -84,7 +84,9 @@ impl Prober {
         let pings = addresses.iter().map(|&address| {
             let result = peers.is_unresponsive(address).then(|| {
                 let (sender, result) = oneshot::channel();
-                let (peers, address, report) = (peers.clone(), Arc::clone(address), report.clone());
+                let peers = peers.clone();
+                let address = Arc::clone(address);
+                let report = report.clone();
                 self.pings.spawn(async move {
                     // The round may be over.
                     sender.send(peers.ping(&address, true, Some(&report)).await).ok();
