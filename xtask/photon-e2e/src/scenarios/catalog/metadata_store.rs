@@ -18,8 +18,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    10 conformance::flaredb_with_one_node_passes_the_conformance_suite "",
     Full Chainfire  14 conformance::chainfire_backend_with_one_etcd_passes_the_conformance_suite "etcd",
     Full Chainfire  17 conformance::chainfire_backend_with_three_etcds_passes_the_conformance_suite "etcd",
-    Full Embedded  600 faults::embedded_store_survives_repeated_faults "root ip nft strace curl qemu-system-x86_64 qemu-img" exclusive,
-    Full Flaredb   600 migration::hundred_thousand_records_migrate_versus_make_mirror "etcd etcdctl" exclusive,
+    Full Embedded   70 faults::embedded_store_survives_repeated_faults "root ip nft strace curl qemu-system-x86_64 qemu-img" exclusive,
+    Full Flaredb   180 migration::hundred_thousand_records_migrate_versus_make_mirror "etcd etcdctl" exclusive,
     Full Flaredb    13 migration::paused_migration_resumes_after_compaction "",
     Full Flaredb    13 migration::records_move_from_etcd_and_back "etcd",
     Full Chainfire   4 migration::flashdns_refuses_each_backend_until_offline_copy "",
@@ -31,6 +31,6 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    12 migration::migration_resumes_after_kill_at_every_step "",
     Full Chainfire   6 migration::networks_move_from_chainfire_to_flaredb_under_load "root ip",
     Full Chainfire  23 migration::instances_move_from_chainfire_to_flaredb_under_load "root ip qemu-img qemu-system-x86_64",
-    Full Chainfire 600 migration::migration_and_rollback_survive_faults "root ip nft",
+    Full Chainfire 326 migration::migration_and_rollback_survive_faults "root ip nft",
     Full Chainfire   8 restores::service_resyncs_after_chainfire_restore "dig etcdctl",
 };
