@@ -6,13 +6,26 @@ use chainfire_client::{
     Registry,
     registry::{Instance, Verdict},
 };
+use chainfire_proto::etcdserverpb::MemberListRequest;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{calls::client, cloud::Cloud};
+use crate::{
+    calls::client,
+    cloud::{Cloud, Running, wait_for},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than `TIMEOUT`, so only a watch can report a change in time.
 const RETRY_PERIOD: Duration = Duration::from_secs(600);
+
+/// The members of a new cluster publish their client URLs shortly after they are ready.
+async fn wait_for_client_urls(node: &Running) {
+    wait_for("the node knows the client URLs of all members", async || {
+        let response = node.cluster().member_list(MemberListRequest { linearizable: false }).await.ok()?;
+        response.into_inner().members.iter().all(|member| !member.client_ur_ls.is_empty()).then_some(())
+    })
+    .await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_instance_is_learned_without_polling() {
@@ -42,6 +55,7 @@ async fn new_instance_is_learned_without_polling() {
 async fn verdicts_are_followed_after_the_watched_node_stops() {
     let cloud = Cloud::new();
     let mut nodes = cloud.three().await;
+    wait_for_client_urls(&nodes[2]).await;
     let follower = client(&cloud, &nodes[2..]).following_members();
     // The renewal lists the other voters.
     let (lease, _) = follower.grant(600).await.unwrap();
