@@ -155,7 +155,8 @@ impl Maintenance for Api {
         result.map_err(|error| {
             status::refused(match error {
                 ChangeError::NotLeader { .. } => NOT_LEADER,
-                ChangeError::Indeterminate => refusal::TIMEOUT,
+                // Like etcd, report a timeout if another member wins the election.
+                ChangeError::Indeterminate | ChangeError::Refused { .. } => refusal::TIMEOUT,
                 ChangeError::Stopped => refusal::STOPPED,
                 _ => BAD_TRANSFEREE,
             })

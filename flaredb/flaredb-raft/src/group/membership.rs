@@ -139,7 +139,8 @@ impl Group {
     /// leader.
     ///
     /// # Errors
-    /// [`ChangeError::Indeterminate`] if no other node becomes leader in time.
+    /// [`ChangeError::Indeterminate`] if no other node becomes leader in time, and [`ChangeError::Refused`] if
+    /// a node other than `to` does.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, ChangeError> {
         let status = self.status();
         if status.role != Role::Leader {
@@ -164,7 +165,12 @@ impl Group {
             }
         };
         self.0.raft.trigger().transfer_leader(target).await.map_err(|_fatal| ChangeError::Stopped)?;
-        self.wait_for_leader_other_than(status.node_id).await
+        let leader = self.wait_for_leader_other_than(status.node_id).await?;
+        if to.is_some_and(|requested| requested != leader) {
+            let reason = format!("node {target} is down or slow, so node {leader} was elected instead");
+            return Err(ChangeError::Refused { reason });
+        }
+        Ok(leader)
     }
 
     async fn wait_for_leader_other_than(&self, old_leader: u64) -> Result<u64, ChangeError> {

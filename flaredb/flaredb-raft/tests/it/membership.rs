@@ -167,6 +167,26 @@ async fn leadership_transfers_to_requested_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn transfer_fails_if_another_node_is_elected() {
+    let mut cluster = Cluster::start(1..=3).await;
+    let dead = cluster.leader().await % 3 + 1;
+    cluster.kill(dead).await;
+
+    // The old leader may win the election too, which leaves the outcome open.
+    let reason = wait_for("the third node is elected", async || {
+        let result = cluster.group(cluster.leader().await).transfer_leader(Some(dead)).await;
+        match result.unwrap_err() {
+            ChangeError::Refused { reason } => Some(reason),
+            _ => None,
+        }
+    })
+    .await;
+
+    assert!(reason.starts_with(&format!("node {dead} is down or slow")), "{reason}");
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn removal_without_a_quorum_completes_when_the_quorum_returns() {
     let mut cluster = Cluster::start(1..=3).await;
     let old_leader = cluster.leader().await;

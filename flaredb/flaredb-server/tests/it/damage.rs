@@ -315,7 +315,7 @@ async fn leader_with_a_damaged_table_is_rebuilt_and_snapshots_still_work() {
     })
     .await;
     cluster.write(1, MARKER).await;
-    cluster.client().cluster().transfer_leader(1).await.unwrap();
+    wait_for("node 1 leads", async || cluster.client().cluster().transfer_leader(1).await.ok()).await;
     cluster.damage_table(0).await;
 
     let snapshot = cluster.cloud.path("snapshot");

@@ -396,7 +396,7 @@ async fn follower_with_full_disk_reports_lag() {
     }
     let follower = cloud.client([&nodes[0]]);
     let client = cloud.client(&nodes[1..]);
-    client.cluster().transfer_leader(2).await.unwrap();
+    wait_for("node 2 leads", async || client.cluster().transfer_leader(2).await.ok()).await;
     create_namespace(&client, "sessions", NamespaceMode::Eventual).await;
     client.raw_put("sessions", "k", "v").await.unwrap();
     let fresh_read = async || follower.raw_get_within("sessions", "k", AGE_MAX).await;
