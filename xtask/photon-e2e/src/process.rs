@@ -13,8 +13,10 @@ use nix::{
 pub(crate) use photon_up::process::Process;
 pub(crate) use xtask::process::{install_hint, output};
 
-/// The index of the written-sectors field in a block device's `stat` file. Its unit is always 512 bytes (see
-/// the kernel's `Documentation/block/stat.rst`).
+/// The indexes of the sector counts in a block device's `stat` file. Their unit is always 512 bytes (see the
+/// kernel's `Documentation/block/stat.rst`).
+#[cfg(any(test, feature = "bench"))]
+const SECTORS_READ: usize = 2;
 const SECTORS_WRITTEN: usize = 6;
 const SECTOR_BYTES: u64 = 512;
 
@@ -119,10 +121,20 @@ fn status_kib(pid: u32, name: &str) -> Result<u64> {
 /// The kernel's per-process counters are unusable here, because writing one byte of a large folio counts as
 /// the whole folio.
 pub(crate) fn written_bytes(dir: &Path) -> Result<u64> {
+    device_bytes(dir, SECTORS_WRITTEN)
+}
+
+/// The total bytes read from the block device that holds `dir`.
+#[cfg(any(test, feature = "bench"))]
+pub(crate) fn read_bytes(dir: &Path) -> Result<u64> {
+    device_bytes(dir, SECTORS_READ)
+}
+
+fn device_bytes(dir: &Path, index: usize) -> Result<u64> {
     let device = fs::metadata(dir)?.dev();
     let file = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
     let text = fs::read_to_string(&file)
         .with_context(|| format!("{} is not on a block device: {file}", dir.display()))?;
-    let sectors = text.split_whitespace().nth(SECTORS_WRITTEN).and_then(|field| field.parse::<u64>().ok());
+    let sectors = text.split_whitespace().nth(index).and_then(|field| field.parse::<u64>().ok());
     Ok(sectors.with_context(|| format!("{file} has too few fields"))? * SECTOR_BYTES)
 }

@@ -1,6 +1,10 @@
 //! The cost of small requests with a million objects, relative to their cost with 100,000.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, bail};
 use tokio::time::sleep;
@@ -11,7 +15,10 @@ use super::{
     requests::Objects,
 };
 use crate::{
-    bench::{Options, Row},
+    bench::{
+        Options, Row,
+        results::{Figure, Measurement, note_figure},
+    },
     process,
 };
 
@@ -38,18 +45,11 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
         // Gets come first, because puts add objects.
         for (operation, _, name) in OPERATIONS.into_iter().rev().filter(|(_, bytes, _)| *bytes == BYTES) {
             for &clients in &options.clients {
-                let mut samples = Vec::new();
-                for number in 0..options.rounds {
-                    let round = Round {
-                        operation,
-                        objects: &objects,
-                        clients,
-                        preloaded,
-                        number,
-                        seconds: options.seconds,
-                    };
-                    samples.push(store.measure(round, dir.path()).await?);
-                }
+                let seconds = options.seconds;
+                let first = Round { operation, objects: &objects, clients, preloaded, number: 0, seconds };
+                let (samples, read_bytes) = measure_rounds(&store, first, options.rounds, dir.path()).await?;
+                let figure = format!("{name} ({clients}), {preloaded} objects: read from disk per request");
+                note_figure(Figure::new(figure, read_bytes, "bytes"));
                 results.push((name, clients, samples));
             }
         }
@@ -60,6 +60,28 @@ pub(super) async fn measure(options: &Options) -> Result<Vec<Row>> {
             Row::from_rounds(name, "100,000 objects", *clients, large, small)
         })
         .collect())
+}
+
+/// Returns a sample per round, and the mean bytes that a request reads from disk.
+#[expect(clippy::cast_precision_loss, reason = "a figure for a table")]
+async fn measure_rounds(
+    store: &Store,
+    first: Round<'_>,
+    rounds: u32,
+    dir: &Path,
+) -> Result<(Vec<Measurement>, f64)> {
+    let read_before = process::read_bytes(dir)?;
+    let mut samples = Vec::new();
+    let mut requests = 0.0;
+    for number in 0..rounds {
+        let started_at = Instant::now();
+        let sample = store.measure(Round { number, ..first }, dir).await?;
+        // The warm-up reads too.
+        requests += sample.rate * started_at.elapsed().as_secs_f64();
+        samples.push(sample);
+    }
+    let read_bytes = process::read_bytes(dir)?.saturating_sub(read_before);
+    Ok((samples, read_bytes as f64 / requests))
 }
 
 /// Waits for the compactions that filling has caused, so that their cost is not charged to the next requests.
