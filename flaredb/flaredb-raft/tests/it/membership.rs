@@ -171,18 +171,17 @@ async fn transfer_fails_if_another_node_is_elected() {
     let mut cluster = Cluster::start(1..=3).await;
     let dead = cluster.leader().await % 3 + 1;
     cluster.kill(dead).await;
+    let leader = cluster.leader().await;
+    let winner = (1..=3).find(|id| *id != leader && *id != dead).unwrap();
+    let group = cluster.group(leader);
 
-    // The old leader may win the election too, which leaves the outcome open.
-    let reason = wait_for("the third node is elected", async || {
-        let result = cluster.group(cluster.leader().await).transfer_leader(Some(dead)).await;
-        match result.unwrap_err() {
-            ChangeError::Refused { reason } => Some(reason),
-            _ => None,
-        }
-    })
-    .await;
+    // Without the second transfer, the leader would usually succeed itself.
+    let (first, second) =
+        tokio::join!(group.transfer_leader(Some(dead)), group.transfer_leader(Some(winner)));
 
-    assert!(reason.starts_with(&format!("node {dead} is down or slow")), "{reason}");
+    let reason = format!("node {dead} is down or slow, so node {winner} was elected instead");
+    assert_eq!(first, Err(ChangeError::Refused { reason }));
+    assert_eq!(second, Ok(winner));
     cluster.shutdown().await;
 }
 
