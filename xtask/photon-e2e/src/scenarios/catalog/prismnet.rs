@@ -31,5 +31,5 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   360 networks::forwarding_survives_fifty_kills_and_five_minute_outage "root ip bpftool" timed,
     Full Flaredb    31 networks::why_matches_packets_for_500_random_pairs "root ip ping",
     Full Flaredb    24 networks::three_data_planes_agree_about_a_thousand_packets "root ip nft",
-    Full Embedded   30 networks::takeover_loses_no_packets_without_tcx "root ip qemu-system-x86_64 busybox" exclusive,
+    Full Embedded  104 networks::takeover_loses_no_packets_without_tcx "root ip qemu-system-x86_64 busybox" exclusive,
 };
