@@ -8,9 +8,13 @@ use uuid::Uuid;
 
 use super::{
     ConfiguredPort, DeviceError, DeviceSpecs, DeviceState, Devices, OVERLAY, Purpose, SERVICES_LINK, host,
+    links::Link,
     namespace::{self, Namespace},
 };
-use crate::{metadata::records::PlugRecord, plan::LocalPort};
+use crate::{
+    metadata::records::PlugRecord,
+    plan::{LocalPort, hosts},
+};
 
 impl Devices {
     /// Brings up the interfaces in `state`. Call it only after the program is attached to them.
@@ -25,16 +29,16 @@ impl Devices {
             state.errors.insert(Purpose::Overlay, device_error);
         }
         if let Some(services) = state.services
-            && let Err(error) = self.bring_up(services)
+            && let Err(device_error) = self.bring_up_services(specs, services)
         {
-            state.errors.insert(Purpose::Services, DeviceError::Configure(SERVICES_LINK.to_owned(), error));
+            state.errors.insert(Purpose::Services, device_error);
         }
         match state.local.outsides.get(&NAT_NETWORK) {
             Some(link) => {
                 let result = self
                     .nat
                     .ensure(&mut self.netlink, *link, specs.vxlan_port())
-                    .and_then(|()| self.bring_up(*link));
+                    .and_then(|()| self.bring_up_nat(*link));
                 state.errors.extend(
                     result.err().map(|error| (Purpose::Uplink(NAT_NETWORK), DeviceError::Nat(error))),
                 );
@@ -69,9 +73,26 @@ impl Devices {
         Ok(())
     }
 
+    fn bring_up_services(&mut self, specs: &DeviceSpecs, index: u32) -> Result<(), DeviceError> {
+        if self.links.is_up(index) {
+            return Ok(());
+        }
+        self.bring_up(index).map_err(|error| DeviceError::Configure(SERVICES_LINK.to_owned(), error))?;
+        specs.service_namespace.as_ref().map_or(Ok(()), |namespace| namespace.sync_peer_carrier(index))
+    }
+
+    fn bring_up_nat(&mut self, index: u32) -> io::Result<()> {
+        if self.links.is_up(index) {
+            return Ok(());
+        }
+        self.bring_up(index)?;
+        Link::sync_carrier(&mut self.netlink, hosts::interface_index(NAT_NETWORK))
+    }
+
     /// Brings a port up, and configures its other end if the port is new or changed.
     fn configure_port(&mut self, id: Uuid, plug: &Arc<LocalPort>, interface: u32) -> Result<(), DeviceError> {
-        self.bring_up(interface).map_err(|error| DeviceError::Configure(plug.device.clone(), error))?;
+        let configure_error = |error| DeviceError::Configure(plug.device.clone(), error);
+        self.bring_up(interface).map_err(configure_error)?;
         let previous = self.configured_ports.get(&id).filter(|port| port.interface == interface);
         let is_down = matches!(plug.attachment, PlugRecord::Host { index, .. } if !self.links.is_up(index));
         if !is_down && previous.is_some_and(|port| Arc::ptr_eq(&port.plug, plug)) {
@@ -94,6 +115,7 @@ impl Devices {
                 Err(device_error) => return Err(device_error),
             },
         };
+        Link::sync_carrier(&mut self.netlink, interface).map_err(configure_error)?;
         self.configured_ports.insert(
             id,
             ConfiguredPort { plug: Arc::clone(plug), interface, namespace, time: Instant::now() },

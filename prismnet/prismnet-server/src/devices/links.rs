@@ -103,6 +103,14 @@ impl Link {
         Self::query(netlink, LinkUnspec::new_with_index(index).build())
     }
 
+    /// Lets the veth end `index` transmit now that its peer is up.
+    ///
+    /// The end that came up first drops all packets until the kernel has processed its carrier event, which
+    /// happens in the background. Since Linux 6.8, querying the interface processes the event at once.
+    pub(super) fn sync_carrier(netlink: &mut Netlink, index: u32) -> io::Result<()> {
+        Self::find_by_index(netlink, index).map(drop)
+    }
+
     fn query(netlink: &mut Netlink, selector: LinkMessage) -> io::Result<Self> {
         let request = RouteNetlinkMessage::GetLink(selector);
         let mut link = None;

@@ -18,6 +18,7 @@ use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use super::{
     SERVICES_LINK, addressing,
     error::DeviceError,
+    links::Link,
     namespace::{self, Namespace},
     netlink::Netlink,
 };
@@ -84,6 +85,14 @@ impl ServiceNamespace {
             }
         }
         Ok(())
+    }
+
+    /// Lets the veth peer of `interface` transmit now that both ends are up.
+    pub(super) fn sync_peer_carrier(&self, interface: u32) -> Result<(), DeviceError> {
+        let mut netlink = self.run_inside(Netlink::open)?;
+        namespace::find_peer(&mut netlink, SERVICES_LINK, interface)
+            .and_then(|link| Link::sync_carrier(&mut netlink, link.index))
+            .map_err(|error| DeviceError::Configure(SERVICES_LINK.to_owned(), error))
     }
 }
 
