@@ -10,13 +10,15 @@ mod retained;
 use std::{
     collections::BTreeSet,
     pin::pin,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use futures::StreamExt as _;
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
-use parking_lot::Mutex;
 
 use self::retained::{Retained, SetKey};
 use crate::{
@@ -62,7 +64,7 @@ pub struct ZoneFile {
 pub struct Progress {
     stored: AtomicU64,
     record_sets: AtomicU64,
-    notes: Mutex<Vec<String>>,
+    notes: OnceLock<Vec<String>>,
 }
 
 impl Progress {
@@ -73,8 +75,8 @@ impl Progress {
     }
 
     /// The remarks of a finished import on the records that it does not own.
-    pub(crate) fn take_notes(&self) -> Vec<String> {
-        std::mem::take(&mut self.notes.lock())
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.notes.get().cloned().unwrap_or_default()
     }
 }
 
@@ -136,7 +138,7 @@ pub async fn import(
         let (zone, commit) = plan_cutover(editor, name, file, author, &generation, &previous).await?;
         match editor.commit_zone(&zone, previous.effect(&previous.sets_after(file)), commit).await {
             Ok(version) => {
-                *progress.notes.lock() = previous.retained.notes;
+                progress.notes.get_or_init(|| previous.retained.notes);
                 return Ok(Stored { zone, version });
             }
             Err(EditError::Store(StoreError::Conflict(_))) => {

@@ -156,7 +156,7 @@ pub(super) async fn run(
     api.settle_delegations().await;
     // The delegations of subzones may have changed the zone again.
     let stored = api.editor.find(&name).await.ok().flatten().unwrap_or(stored);
-    notes.extend(progress.take_notes());
+    notes.extend(progress.notes());
     notes.extend(api.expire_note(&name, &stored.zone));
     Ok(ImportOutcome { name, stored, records: file.records, notes })
 }
