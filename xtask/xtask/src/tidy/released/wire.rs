@@ -2,7 +2,7 @@
 //! each enum value, and each RPC. The only I/O is reading the `.proto` files.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -129,6 +129,22 @@ pub(super) fn missing(released: &Definitions, current: &Definitions) -> Vec<Stri
     changed.map(|(key, definition)| describe_change(key, definition, current)).collect()
 }
 
+/// Reports the RPCs that were added to a released service. Each breaks the Rust programs that implement the
+/// service's generated trait.
+pub(super) fn added_rpcs(released: &Definitions, current: &Definitions) -> Vec<String> {
+    let services: BTreeSet<_> = released.keys().filter_map(|key| service_of(key)).collect();
+    current
+        .keys()
+        .filter(|key| !released.contains_key(*key))
+        .filter(|key| service_of(key).is_some_and(|service| services.contains(service)))
+        .map(|key| format!("{key}: a released service cannot gain an RPC; put it in a new service"))
+        .collect()
+}
+
+fn service_of(key: &str) -> Option<&str> {
+    key.split_once('/').map(|(service, _)| service)
+}
+
 fn describe_change(key: &str, definition: &str, current: &Definitions) -> String {
     let scope = key.rsplit_once(' ').map_or(key, |(scope, _)| scope);
     let moved = current.iter().find(|(other, candidate)| {
@@ -162,6 +178,19 @@ mod tests {
         assert!(findings[1].contains("size int32"), "{findings:?}");
         let removals = missing(&released, &definitions(&["p.Put 2 = value bytes", "p.Put 3 = size int64"]));
         assert_eq!(removals, ["p.Put 1: \"key bytes\" was released, and is gone"]);
+    }
+
+    #[test]
+    fn new_rpc_is_reported_only_in_released_service() {
+        let put = "p.Kv/Put = p.Put -> p.Done";
+        let current = definitions(&[
+            put,
+            "p.Kv/Get = p.Get -> p.Done",
+            "p.KvReads/Get = p.Get -> p.Done",
+            "p.Get 1 = key bytes",
+        ]);
+        let findings = added_rpcs(&definitions(&[put]), &current);
+        assert_eq!(findings, ["p.Kv/Get: a released service cannot gain an RPC; put it in a new service"]);
     }
 
     #[test]
