@@ -1,4 +1,4 @@
-//! Reuses `KvCas.GetEach` streams for frequent reads from one node.
+//! Reuses `KvReads.GetEach` streams for frequent reads from one node.
 //!
 //! A message on a stream costs much less than a unary RPC. A caller takes an idle stream, exchanges one
 //! message and returns it, so there is no dispatching task, and a cancelled read closes its stream. Reads
@@ -6,13 +6,13 @@
 
 use std::{sync::Mutex, time::Duration};
 
-use flaredb_proto::v1::{GetManyRequest, GetManyResponse};
+use flaredb_proto::v1::{GetManyRequest, GetManyResponse, kv_reads_client::KvReadsClient};
 use futures::{FutureExt as _, stream};
 use photon_dial::is_local;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Request, Status, Streaming, transport::Channel};
 
-use crate::{burst::Burst, pipeline::lock, strong::cas_client};
+use crate::{burst::Burst, client::RESPONSE_BYTES_MAX, pipeline::lock};
 
 /// Enough for a lone read and the queues of a few namespaces.
 const IDLE_STREAMS_MAX: usize = 4;
@@ -87,7 +87,8 @@ impl ReadStreams {
         let (requests, mut receiver) = mpsc::channel(1);
         requests.try_send(first).ok()?;
         let messages = stream::poll_fn(move |context| receiver.poll_recv(context));
-        match cas_client(channel).get_each(head.map(|()| messages)).await {
+        let mut client = KvReadsClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        match client.get_each(head.map(|()| messages)).await {
             Ok(response) => Some(ReadStream { requests, responses: response.into_inner() }),
             Err(status) => {
                 if status.code() == Code::Unimplemented {

@@ -13,7 +13,8 @@ use flaredb_node::{
 };
 use flaredb_proto::v1::{
     cluster_server::ClusterServer, kv_cas_server::KvCasServer, kv_raw_server::KvRawServer,
-    maintenance_server::MaintenanceServer, moves_server::MovesServer, namespaces_server::NamespacesServer,
+    kv_reads_server::KvReadsServer, maintenance_server::MaintenanceServer, moves_server::MovesServer,
+    namespaces_server::NamespacesServer,
 };
 use flaredb_raft::Connector;
 use photon_registry::ServiceInfo;
@@ -29,7 +30,7 @@ use crate::{
 /// timeouts.
 const STREAMS: &[&str] = &[
     "/photon.flaredb.v1.KvCas/Watch",
-    "/photon.flaredb.v1.KvCas/GetEach",
+    "/photon.flaredb.v1.KvReads/GetEach",
     "/photon.flaredb.v1.Maintenance/SaveSnapshot",
     "/photon.flaredb.v1.Maintenance/RestoreSnapshot",
     "/photon.flaredb.v1.Cluster/AddMember",
@@ -92,6 +93,7 @@ fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Gr
         .finishing(PEER_FINISHING)
         .vital(PEER_VITAL)
         .service(KvCasServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
+        .service(KvReadsServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(KvRawServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(NamespacesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MovesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))

@@ -13,6 +13,7 @@ use flaredb_proto::v1::{
     error_detail::Kind,
     kv_cas_server::{KvCas, KvCasServer},
     kv_raw_server::{KvRaw, KvRawServer},
+    kv_reads_server::{KvReads, KvReadsServer},
     maintenance_server::{Maintenance, MaintenanceServer},
     *,
 };
@@ -135,6 +136,7 @@ impl Node {
         }
         let server = builder
             .add_service(KvCasServer::new(script.clone()))
+            .add_service(KvReadsServer::new(script.clone()))
             .add_service(KvRawServer::new(script.clone()))
             .add_service(ClusterServer::new(script.clone()))
             .add_service(MaintenanceServer::new(script.clone()))
@@ -267,7 +269,6 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[tonic::async_trait]
 impl KvCas for Script {
     type CommitEachStream = ResponseStream<CommitOutcome>;
-    type GetEachStream = ResponseStream<GetManyResponse>;
     type WatchStream = ResponseStream<WatchResponse>;
 
     async fn compare_and_swap(&self, request: Request<CasRequest>) -> Result<Response<CasResponse>, Status> {
@@ -290,17 +291,6 @@ impl KvCas for Script {
             Step::GetMany(result) => result.map(Response::new),
             step => unexpected_step(step),
         }
-    }
-
-    async fn get_each(
-        &self,
-        request: Request<Streaming<GetManyRequest>>,
-    ) -> Result<Response<Self::GetEachStream>, Status> {
-        let Ok(Step::GetEach(responses)) = self.next(&request, Rpc::GetEach).await else {
-            return Err(Status::unimplemented(""));
-        };
-        let next = |responses: &mut std::vec::IntoIter<_>, _request| std::future::ready(responses.next());
-        Ok(Response::new(Box::pin(request.into_inner().scan(responses.into_iter(), next))))
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
@@ -337,6 +327,22 @@ impl KvCas for Script {
             }
             step => unexpected_step(step),
         }
+    }
+}
+
+#[tonic::async_trait]
+impl KvReads for Script {
+    type GetEachStream = ResponseStream<GetManyResponse>;
+
+    async fn get_each(
+        &self,
+        request: Request<Streaming<GetManyRequest>>,
+    ) -> Result<Response<Self::GetEachStream>, Status> {
+        let Ok(Step::GetEach(responses)) = self.next(&request, Rpc::GetEach).await else {
+            return Err(Status::unimplemented(""));
+        };
+        let next = |responses: &mut std::vec::IntoIter<_>, _request| std::future::ready(responses.next());
+        Ok(Response::new(Box::pin(request.into_inner().scan(responses.into_iter(), next))))
     }
 }
 

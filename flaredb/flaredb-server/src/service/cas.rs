@@ -1,4 +1,4 @@
-//! `KvCas`: linearizable, versioned records of Strong namespaces.
+//! `KvCas` and `KvReads`: linearizable, versioned records of Strong namespaces.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -9,7 +9,7 @@ use flaredb_proto::{
         CasCommit, CasDelete, CasDeleteRequest, CasDeleteResponse, CasPut, CasRequest, CasResponse,
         CommitRequest, CommitResponse, Conflict, GetManyRequest, GetManyResponse, GetRequest, GetResponse,
         NamespaceMode, Record, ScanRequest, ScanResponse, WatchRequest, flare_request::Command,
-        kv_cas_server::KvCas,
+        kv_cas_server::KvCas, kv_reads_server::KvReads,
     },
     validate,
 };
@@ -33,7 +33,6 @@ const READS_PER_YIELD: usize = 16;
 #[tonic::async_trait]
 impl KvCas for Api {
     type CommitEachStream = Commits;
-    type GetEachStream = Pin<Box<dyn Stream<Item = Result<GetManyResponse, Status>> + Send>>;
     type WatchStream = Watch;
 
     async fn compare_and_swap(
@@ -65,21 +64,6 @@ impl KvCas for Api {
         let (metadata, extensions, batch) = request.into_parts();
         let head = Request::from_parts(metadata, extensions, ());
         Ok(Response::new(self.read_batch(principal(&head)?, batch).await?))
-    }
-
-    async fn get_each(
-        &self,
-        request: Request<Streaming<GetManyRequest>>,
-    ) -> Result<Response<Self::GetEachStream>, Status> {
-        let call = Arc::new((self.clone(), principal(&request)?.clone()));
-        let responses = request.into_inner().then(move |batch| {
-            let call = Arc::clone(&call);
-            async move {
-                let (api, caller) = &*call;
-                api.read_batch(caller, batch?).await
-            }
-        });
-        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn scan(&self, mut request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
@@ -137,6 +121,26 @@ impl KvCas for Api {
         let request = request.into_inner();
         validate::watch(&request).map_err(RequestError::from)?;
         Ok(Response::new(self.open_watch(region, request).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl KvReads for Api {
+    type GetEachStream = Pin<Box<dyn Stream<Item = Result<GetManyResponse, Status>> + Send>>;
+
+    async fn get_each(
+        &self,
+        request: Request<Streaming<GetManyRequest>>,
+    ) -> Result<Response<Self::GetEachStream>, Status> {
+        let call = Arc::new((self.clone(), principal(&request)?.clone()));
+        let responses = request.into_inner().then(move |batch| {
+            let call = Arc::clone(&call);
+            async move {
+                let (api, caller) = &*call;
+                api.read_batch(caller, batch?).await
+            }
+        });
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 

@@ -3,8 +3,8 @@
 use flaredb_proto::v1::{
     CasRequest, CreateNamespaceRequest, DeleteNamespaceRequest, GetManyRequest, GetRequest,
     ListNamespacesRequest, NamespaceMode, RemoveMemberRequest, SaveSnapshotRequest, StatusRequest,
-    cluster_client::ClusterClient, kv_cas_client::KvCasClient, maintenance_client::MaintenanceClient,
-    namespaces_client::NamespacesClient,
+    cluster_client::ClusterClient, kv_cas_client::KvCasClient, kv_reads_client::KvReadsClient,
+    maintenance_client::MaintenanceClient, namespaces_client::NamespacesClient,
 };
 use photon_runtime::{RpcPath, rpc_paths};
 use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery};
@@ -80,7 +80,7 @@ fn get(namespace: &str) -> GetRequest {
 async fn read_from_stream(caller: &Caller, namespaces: [&str; 2]) -> Result<(), Status> {
     let requests =
         namespaces.map(|name| GetManyRequest { namespace: name.to_owned(), keys: vec!["k".into()] });
-    let responses = KvCasClient::new(caller.clone()).get_each(futures::stream::iter(requests)).await;
+    let responses = KvReadsClient::new(caller.clone()).get_each(futures::stream::iter(requests)).await;
     let mut responses = responses.unwrap().into_inner();
     assert!(responses.message().await.unwrap().unwrap().reads[0].found);
     responses.message().await.map(drop)
