@@ -8,7 +8,10 @@
 //! membership, which openraft treats as a fatal bug. Only earlier releases leave a removal half done, because
 //! they use joint consensus even for a single voter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use openraft::{
     ChangeMembers, RaftMetrics,
@@ -25,6 +28,10 @@ use crate::{
 
 /// The number of entries that a learner may lag by at promotion. This many replicate almost instantly.
 const PROMOTE_BEHIND_MAX: u64 = 1000;
+
+/// The delay before a rejected change is retried. Waiting for new metrics would spin, because openraft
+/// publishes them after every request, including the rejected one.
+const CHANGE_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 type ClientWriteOutcome =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
@@ -245,7 +252,7 @@ impl Group {
             if !is_retryable(&result) {
                 return to_change_result(result);
             }
-            metrics.changed().await.map_err(|_closed| ChangeError::Stopped)?;
+            tokio::time::sleep(CHANGE_RETRY_DELAY).await;
         }
     }
 }

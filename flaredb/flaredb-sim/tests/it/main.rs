@@ -30,6 +30,14 @@ fn some_seeds_pass() {
     assert!(stdout_text(&output).contains(&format!("{seeds} passed, 0 failed")));
 }
 
+/// With this seed, a learner is added before the leader's first entry is committed. A retry without a delay
+/// keeps the simulated clock from advancing, and the run times out.
+#[test]
+fn rejected_membership_change_does_not_spin() {
+    let output = sim(&["--seeds", "1", "--from", "57139"]);
+    assert!(output.status.success(), "{}", stdout_text(&output));
+}
+
 #[test]
 fn acknowledged_entries_survive_power_cuts() {
     let output = sim(&["power-cut", "--points", cases("100", "500")]);
