@@ -43,6 +43,8 @@ pub(crate) fn run_with_stdout(
         Line::Hide => {}
         Line::Status(status) => progress::set_status(status),
     })?;
+    // The stage may continue with a command that reports no status.
+    progress::set_status(String::new());
     workspace::check_status(command, status)
 }
 
