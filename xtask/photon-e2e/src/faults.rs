@@ -178,14 +178,16 @@ async fn collect_violations<S: Subject>(
 
 /// Returns the services' violations, each prefixed with the service's name.
 async fn check_services(services: &mut Services, dir: &Path, print: &mut dyn FnMut(&str)) -> Vec<String> {
-    let verdicts = match services.verify(dir).await {
-        Ok(verdicts) => verdicts,
-        Err(error) => return vec![format!("{error:#}")],
-    };
     let mut violations = Vec::new();
-    for (service, verdict) in verdicts {
-        verdict.lines.iter().for_each(|line| print(&format!("{service:13} {line}")));
-        violations.extend(verdict.violations.iter().map(|violation| format!("{service}: {violation}")));
+    for (service, verdict) in services.verify(dir).await {
+        match verdict {
+            Ok(verdict) => {
+                verdict.lines.iter().for_each(|line| print(&format!("{service:13} {line}")));
+                violations
+                    .extend(verdict.violations.iter().map(|violation| format!("{service}: {violation}")));
+            }
+            Err(error) => violations.push(format!("{service}: cannot check the history: {error:#}")),
+        }
     }
     violations
 }

@@ -17,8 +17,8 @@ const ALL: &str = "all";
 /// The prefixes of failure lines in a run's output.
 const FAILURE_PREFIXES: [&str; 2] = ["BROKEN ", "error: "];
 
-/// Marks a failure to recover from a fault, which is weaker evidence than a violation in the history.
-const NO_RECOVERY_MARKER: &str = " after the start: ";
+/// Mark a failure to recover from a fault, which is weaker evidence than a violation in the history.
+const NO_RECOVERY_MARKERS: [&str; 2] = [" after the start: ", "cannot check the history: "];
 
 /// Each database bug and the fault that exposes it.
 const DATABASE_BUGS: [(&str, &str); 5] = [
@@ -44,10 +44,11 @@ fn planted_bugs() -> Vec<PlantedBug> {
             run: vec![program, "--faults", fault, "--secs=30"],
         })
     });
+    // No faults, because every new leader scans all leases again and so finds the hidden ones.
     let lease_bug = PlantedBug {
         bug: "hide-older-leases",
         program: "chainfire",
-        run: vec!["chainfire", "--faults", "kill-any", "--secs=30"],
+        run: vec!["chainfire", "--faults", "none", "--secs=30"],
     };
     let migrator_bug = PlantedBug {
         bug: "skip-seal",
@@ -82,13 +83,13 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     for PlantedBug { bug, program, run } in selected {
         let arguments = [&["run"], run.as_slice(), &["--seed", &seed]].concat();
         if verified_runs.insert(run.clone()) {
-            let failure = first_failure("", &arguments)?;
+            let failure = run_with_bug("", &arguments)?;
             ensure!(failure.is_none(), "{} fails even without a planted bug: {failure:?}", run.join(" "));
         }
-        let failure = first_failure(bug, &arguments)?;
-        if failure.as_ref().is_some_and(|message| message.contains(NO_RECOVERY_MARKER)) {
+        let failure = run_with_bug(bug, &arguments)?;
+        if failure.as_deref().is_some_and(is_recovery_failure) {
             // A slow host can also cause this, so repeat the run without the bug.
-            let baseline_failure = first_failure("", &arguments)?;
+            let baseline_failure = run_with_bug("", &arguments)?;
             ensure!(
                 baseline_failure.is_none(),
                 "{} is flaky without a planted bug: {baseline_failure:?}",
@@ -104,30 +105,46 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     Ok(if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs with `bug` active and returns the first failure, preferring a violation in the history.
-fn first_failure(bug: &str, arguments: &[&str]) -> Result<Option<String>> {
+/// Runs with `bug` active and returns its most telling failure.
+fn run_with_bug(bug: &str, arguments: &[&str]) -> Result<Option<String>> {
     let output = Command::new(std::env::current_exe()?).args(arguments).env(VARIABLE, bug).output();
     let output = output.context("the run cannot be started")?;
     let stdout = String::from_utf8_lossy(&output.stdout);
-    let failure =
-        |line| FAILURE_PREFIXES.iter().find_map(|prefix| str::trim_start(line).strip_prefix(prefix));
-    let mut failures = stdout.lines().filter_map(failure);
-    let first = failures.next();
+    let failure = strongest_failure(&stdout);
     ensure!(
-        output.status.success() || first.is_some(),
+        output.status.success() || failure.is_some(),
         "the run exited with {} without reporting a failure:\n{stdout}{}",
         output.status,
         String::from_utf8_lossy(&output.stderr)
     );
-    let check =
-        first.into_iter().chain(failures).find(|message| !message.contains(NO_RECOVERY_MARKER)).or(first);
-    Ok(check.map(|message| message.chars().take(300).collect()))
+    Ok(failure.map(|message| message.chars().take(300).collect()))
+}
+
+/// Returns the first violation in a run's output, or else the first failure to recover.
+fn strongest_failure(output: &str) -> Option<&str> {
+    let failure =
+        |line| FAILURE_PREFIXES.iter().find_map(|prefix| str::trim_start(line).strip_prefix(prefix));
+    output.lines().filter_map(failure).min_by_key(|message| is_recovery_failure(message))
+}
+
+fn is_recovery_failure(message: &str) -> bool {
+    NO_RECOVERY_MARKERS.iter().any(|marker| message.contains(marker))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::scenarios::catalog;
+
+    #[test]
+    fn violation_is_preferred_to_timeouts() {
+        let timeouts = "  BROKEN blackout, 2.0 s after the start: timed out\n\
+                        BROKEN plasmavmc: cannot check the history: timed out\n";
+        assert_eq!(strongest_failure(timeouts), Some("blackout, 2.0 s after the start: timed out"));
+        let output = format!("{timeouts}  BROKEN revisions: a write is missing\n");
+        assert_eq!(strongest_failure(&output), Some("revisions: a write is missing"));
+        assert_eq!(strongest_failure("1 faults proved"), None);
+    }
 
     #[test]
     fn filters_name_existing_scenarios() {

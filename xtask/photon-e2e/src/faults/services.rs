@@ -116,14 +116,12 @@ impl Services {
     }
 
     /// Stops the services and checks each one's history, which is also saved in `dir`.
-    pub(super) async fn verify(&mut self, dir: &Path) -> Result<Vec<(&'static str, Verdict)>> {
+    pub(super) async fn verify(&mut self, dir: &Path) -> Vec<(&'static str, Result<Verdict>)> {
         let mut verdicts = Vec::new();
         for mut service in std::mem::take(&mut self.0) {
-            let name = service.name();
-            let verdict = service.verify(dir).await;
-            verdicts.push((name, verdict.with_context(|| format!("{name}: cannot check the history"))?));
+            verdicts.push((service.name(), service.verify(dir).await));
         }
-        Ok(verdicts)
+        verdicts
     }
 }
 

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use chainfire_client::{Client, Error};
 use chainfire_proto::etcdserverpb::PutRequest;
+use futures::future::join;
 use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::{sleep, timeout};
@@ -38,10 +39,15 @@ pub(super) async fn run(
     let rng = StdRng::seed_from_u64(seed ^ (u64::from(number) << 32));
     let mut holder = Holder { shared, client, number, rng, sequence: 0 };
     while holder.shared.is_running() {
-        let abandoned = holder.grant().await;
-        let renewed_lease = holder.hold().await;
-        if renewed_lease.is_none() {
-            sleep(RETRY_DELAY).await;
+        // With concurrent grants, the renewal can reach the leader before it has scanned the other grant,
+        // however long a commit takes.
+        let (mut abandoned, mut renewed_lease) = join(holder.grant(), holder.start_session()).await;
+        for lease in abandoned.iter_mut().chain(&mut renewed_lease) {
+            holder.add_key(lease).await;
+        }
+        match &mut renewed_lease {
+            Some(lease) => holder.hold(lease).await,
+            None => sleep(RETRY_DELAY).await,
         }
         leases.lock().extend(abandoned.into_iter().chain(renewed_lease));
     }
@@ -56,41 +62,42 @@ struct Holder {
 }
 
 impl Holder {
-    /// Grants a lease and attaches a key. Returns `None` if the grant fails.
-    async fn grant(&mut self) -> Option<Lease> {
+    /// Grants a lease that has no key yet. Returns `None` if the grant fails.
+    async fn grant(&self) -> Option<Lease> {
         let called_ms = self.shared.recorder.now_ms();
         let (id, ttl_s) = self.client.grant(TTL_S).await.ok()?;
-        self.sequence += 1;
-        let mut lease = Lease {
-            id,
-            key: format!("{LEASE_PREFIX}{}-{}", self.number, self.sequence),
-            renewals: vec![Renewal { called_ms, ttl_ms: u64::try_from(ttl_s).ok()? * 1000 }],
-            ..Lease::default()
-        };
-        lease.has_key = self.attach_key(&lease.key, id).await;
-        lease.last_attempt_ms = self.shared.recorder.now_ms();
+        let renewals = vec![Renewal { called_ms, ttl_ms: u64::try_from(ttl_s).ok()? * 1000 }];
+        Some(Lease { id, renewals, ..Lease::default() })
+    }
+
+    /// Grants a lease and renews it immediately, as etcd's client does when it starts a session.
+    async fn start_session(&self) -> Option<Lease> {
+        let mut lease = self.grant().await?;
+        self.renew(&mut lease).await;
         Some(lease)
     }
 
-    /// Grants a lease, renews it for a while and possibly revokes it. Returns `None` if the grant fails.
-    async fn hold(&mut self) -> Option<Lease> {
-        let mut lease = self.grant().await?;
-        if lease.has_key {
-            // Renew immediately, as etcd's client does when it starts a session.
-            self.renew(&mut lease).await;
-        }
+    /// Gives a lease its key.
+    async fn add_key(&mut self, lease: &mut Lease) {
+        self.sequence += 1;
+        lease.key = format!("{LEASE_PREFIX}{}-{}", self.number, self.sequence);
+        lease.has_key = self.attach_key(&lease.key, lease.id).await;
+        lease.last_attempt_ms = self.shared.recorder.now_ms();
+    }
+
+    /// Renews a lease for a while and possibly revokes it.
+    async fn hold(&mut self, lease: &mut Lease) {
         for _ in 0..self.rng.random_range(RENEWALS) {
             if !lease.has_key || !self.shared.is_running() || lease.reported_gone_ms.is_some() {
                 break;
             }
             sleep(RENEW_INTERVAL).await;
-            self.renew(&mut lease).await;
+            self.renew(lease).await;
         }
         if self.rng.random_bool(0.4) {
             lease.revoke_called_ms = Some(self.shared.recorder.now_ms());
             lease.revoked = self.client.revoke(lease.id).await.is_ok();
         }
-        Some(lease)
     }
 
     /// Puts `key` with the lease, and returns whether the write was acknowledged.
