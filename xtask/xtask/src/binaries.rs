@@ -64,7 +64,7 @@ pub(crate) fn output_dir(release: bool) -> Result<PathBuf> {
 /// that the tests use.
 pub(crate) fn build_photon(release: bool) -> Result<PathBuf> {
     let selection = if release { ["--release", "--package=photon"] } else { ["--workspace", "--bin=photon"] };
-    workspace::run(workspace::cargo()?.args(["build", "--locked"]).args(selection))?;
+    workspace::run(workspace::cargo_for_profile(release)?.args(["build", "--locked"]).args(selection))?;
     Ok(binary_dir(release).join("photon"))
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn build_planted() -> Result<PathBuf> {
 }
 
 fn cargo_build(extra_packages: &[&str], options: &[&str]) -> Result<()> {
-    let mut cargo = workspace::cargo()?;
+    let mut cargo = workspace::cargo_for_profile(options.contains(&"--release"))?;
     cargo.args(["build", "--locked"]).args(options);
     for package in SERVERS.iter().chain(extra_packages) {
         cargo.args(["--package", package]);

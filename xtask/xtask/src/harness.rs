@@ -105,6 +105,6 @@ fn harness(features: &[&str], release: bool) -> Result<Command> {
     command.env("XTASK", env::current_exe()?).env("CARGO_TARGET_DIR", workspace::target());
     command.env("CARGO_MANIFEST_DIR", workspace::root().join("xtask/xtask"));
     // Some scenarios build an earlier release from the checkout.
-    command.env("PHOTON_CHECKOUT", workspace::checkout()).envs(workspace::build_environment()?);
+    command.env("PHOTON_CHECKOUT", workspace::checkout()).envs(workspace::build_environment(release)?);
     Ok(command)
 }

@@ -112,7 +112,11 @@ enum Command {
         arguments: Vec<OsString>,
     },
     /// Print the build environment, for running Cargo directly: `eval "$(cargo xtask env)"`.
-    Env,
+    Env {
+        /// Use the optimized RocksDB, for `cargo build --release`.
+        #[arg(long)]
+        release: bool,
+    },
 }
 
 fn main() -> ExitCode {
@@ -148,7 +152,7 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Tidy { record: false } => prepare(setup::Scope::Build).and_then(|()| tidy::run()),
         Command::Bench { arguments } => prepare(setup::Scope::Test).and_then(|()| harness::bench(&arguments)),
-        Command::Env => print_environment(),
+        Command::Env { release } => print_environment(release),
     }
 }
 
@@ -158,8 +162,9 @@ fn prepare(scope: setup::Scope) -> Result<()> {
 }
 
 #[expect(clippy::print_stdout, reason = "the lines are this command's result")]
-fn print_environment() -> Result<()> {
-    for (name, value) in workspace::build_environment()? {
+fn print_environment(release: bool) -> Result<()> {
+    rocksdb::build(release)?;
+    for (name, value) in workspace::build_environment(release)? {
         println!("export {name}='{}'", value.display());
     }
     Ok(())

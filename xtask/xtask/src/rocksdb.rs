@@ -1,4 +1,4 @@
-//! Compiles RocksDB once per host and version.
+//! Compiles RocksDB once per host, version and profile.
 //!
 //! The sources come from `librocksdb-sys`, so nothing else is downloaded and the version matches Cargo.lock.
 //! Its 340 files spend most of their compile time parsing the same headers, so they are combined into chunks
@@ -6,8 +6,7 @@
 //! `ROCKSDB_LIB_DIR`. Without that variable, a plain `cargo build` compiles the bundled sources itself.
 
 use std::{
-    fmt::Write as _,
-    fs,
+    env, fs,
     num::NonZero,
     path::{Path, PathBuf},
     process::Command,
@@ -21,7 +20,7 @@ use indicatif::ProgressBar;
 
 use crate::workspace;
 
-/// Name of the library in [`folder`].
+/// Name of the library in [`library_dir`].
 pub(crate) const LIBRARY: &str = "librocksdb.a";
 
 /// Files in one chunk. Larger chunks take more than 1.5 GB of memory each.
@@ -42,16 +41,29 @@ const DEFINES: [&str; 11] = [
     "ROCKSDB_RANGESYNC_PRESENT",
 ];
 
+/// On x86-64, this file is compiled with and without PCLMULQDQ, which Proxmox's default CPU lacks.
+const CRC32C: &str = "rocksdb/util/crc32c.cc";
+
+/// Files that hash every stored byte. They are optimized in both profiles.
+const HASH_FILES: [&str; 2] = ["rocksdb/util/hash.cc", "rocksdb/util/xxhash.cc"];
+
+/// The instructions of x86-64-v2 that a compiler uses. `x86_64.cc` checks for them at startup.
+const BASELINE: &[&str] = if cfg!(target_arch = "x86_64") { &["-msse4.2", "-mpopcnt"] } else { &[] };
+
 /// Returns the cache directory for the version in Cargo.lock.
-pub(crate) fn library_dir(metadata: &Metadata) -> Result<PathBuf> {
+pub(crate) fn library_dir(metadata: &Metadata, release: bool) -> Result<PathBuf> {
     let version = &workspace::package(metadata, "librocksdb-sys")?.version;
-    Ok(xtask::cache::dir()?.join("rocksdb").join(version.to_string()))
+    let profile = if release { "release" } else { "debug" };
+    Ok(xtask::cache::dir()?.join("rocksdb").join(format!("{version}-{profile}")))
 }
 
-/// Compiles the library unless it is cached.
-pub(crate) fn build() -> Result<()> {
+/// Compiles the library unless it is cached, or `ROCKSDB_LIB_DIR` names another.
+pub(crate) fn build(release: bool) -> Result<()> {
+    if env::var_os("ROCKSDB_LIB_DIR").is_some() {
+        return Ok(());
+    }
     let metadata = workspace::metadata()?;
-    let dir = library_dir(&metadata)?;
+    let dir = library_dir(&metadata, release)?;
     fs::create_dir_all(&dir).with_context(|| format!("{} cannot be created", dir.display()))?;
     // Concurrent builds would write the same files.
     let lock = fs::File::create(dir.join("lock"))?;
@@ -60,7 +72,7 @@ pub(crate) fn build() -> Result<()> {
         return Ok(());
     }
     let sources = Sources::find(&metadata)?;
-    let mut objects = sources.compile(&dir)?;
+    let mut objects = sources.compile(&dir, &sources.chunks(release))?;
     // The threads finish in arbitrary order, so sort for a reproducible archive.
     objects.sort();
     archive(&dir, &objects)?;
@@ -68,6 +80,14 @@ pub(crate) fn build() -> Result<()> {
         fs::remove_file(object)?;
     }
     Ok(())
+}
+
+/// Source text that is compiled as one translation unit.
+struct Chunk {
+    name: String,
+    /// Each part can also be compiled alone.
+    parts: Vec<String>,
+    flags: Vec<&'static str>,
 }
 
 struct Sources {
@@ -96,13 +116,44 @@ impl Sources {
         Ok(Self { root, lz4: package_dir("lz4-sys")?.join("liblz4/lib"), files })
     }
 
-    fn compile(&self, dir: &Path) -> Result<Vec<PathBuf>> {
-        let chunks: Vec<_> = self.files.chunks(CHUNK_FILES).collect();
+    fn chunks(&self, release: bool) -> Vec<Chunk> {
+        let chunk = |name: &str, files: &[&str], flags: &[&'static str]| {
+            let include = |file| format!("#include \"{}\"\n", self.root.join(file).display());
+            Chunk {
+                name: name.to_owned(),
+                parts: files.iter().map(include).collect(),
+                flags: [BASELINE, flags].concat(),
+            }
+        };
+        // `-Og` compiles in half the time, and as fast as `-O0`.
+        let level = if release { "-O2" } else { "-Og" };
+        let mut files: Vec<_> = self.files.iter().map(String::as_str).collect();
+        files.retain(|file| *file != CRC32C && !HASH_FILES.contains(file));
+        let mut chunks = Vec::new();
+        for (number, files) in files.chunks(CHUNK_FILES).enumerate() {
+            chunks.push(chunk(&format!("chunk-{number}"), files, &[level]));
+        }
+        chunks.push(chunk("hash", &HASH_FILES, &["-O2"]));
+        if cfg!(target_arch = "x86_64") {
+            chunks.push(chunk("crc32c-sse42", &[CRC32C], &["-O2", "-Dcrc32c=crc32c_sse42"]));
+            chunks.push(chunk("crc32c-pclmul", &[CRC32C], &["-O2", "-Dcrc32c=crc32c_pclmul", "-mpclmul"]));
+            chunks.push(Chunk {
+                name: "x86_64".to_owned(),
+                parts: vec![include_str!("rocksdb/x86_64.cc").to_owned()],
+                flags: vec!["-O2"],
+            });
+        } else {
+            chunks.push(chunk("crc32c", &[CRC32C], &["-O2"]));
+        }
+        chunks
+    }
+
+    fn compile(&self, dir: &Path, chunks: &[Chunk]) -> Result<Vec<PathBuf>> {
         let bar = crate::progress::bar("compiling RocksDB, once for this machine", chunks.len());
         let next = AtomicUsize::new(0);
         let workers = thread::available_parallelism().map_or(1, NonZero::get);
         let results: Vec<Result<Vec<PathBuf>>> = thread::scope(|scope| {
-            let worker = || self.work(dir, &chunks, &next, &bar);
+            let worker = || self.work(dir, chunks, &next, &bar);
             let handles: Vec<_> = (0..workers).map(|_| scope.spawn(worker)).collect();
             handles
                 .into_iter()
@@ -117,50 +168,45 @@ impl Sources {
     fn work(
         &self,
         dir: &Path,
-        chunks: &[&[String]],
+        chunks: &[Chunk],
         next: &AtomicUsize,
         bar: &ProgressBar,
     ) -> Result<Vec<PathBuf>> {
         let mut objects = Vec::new();
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            let Some(files) = chunks.get(number) else { return Ok(objects) };
-            objects.extend(self.compile_chunk(dir, number, files)?);
+        while let Some(chunk) = chunks.get(next.fetch_add(1, Ordering::Relaxed)) {
+            objects.extend(self.compile_chunk(dir, chunk)?);
             bar.inc(1);
         }
+        Ok(objects)
     }
 
-    /// Compiles `files` as one translation unit, or separately if that fails.
-    fn compile_chunk(&self, dir: &Path, number: usize, files: &[String]) -> Result<Vec<PathBuf>> {
-        match self.compile_unit(dir, &format!("chunk-{number}"), files) {
+    /// Compiles the chunk as one translation unit, or its parts separately if that fails.
+    fn compile_chunk(&self, dir: &Path, chunk: &Chunk) -> Result<Vec<PathBuf>> {
+        let name = &chunk.name;
+        match self.compile_unit(dir, name, &chunk.parts.concat(), &chunk.flags) {
             Ok(object) => Ok(vec![object]),
             Err(error) => {
-                crate::progress::print_line(&format!(
-                    "RocksDB: chunk {number} is compiled file by file: {error:#}"
-                ));
-                let single = |(index, file): (usize, &String)| {
-                    self.compile_unit(dir, &format!("chunk-{number}-{index}"), std::slice::from_ref(file))
+                crate::progress::print_line(&format!("RocksDB: {name} is compiled file by file: {error:#}"));
+                let single = |(index, part): (usize, &String)| {
+                    self.compile_unit(dir, &format!("{name}-{index}"), part, &chunk.flags)
                 };
-                files.iter().enumerate().map(single).collect()
+                chunk.parts.iter().enumerate().map(single).collect()
             }
         }
     }
 
-    fn compile_unit(&self, dir: &Path, name: &str, files: &[String]) -> Result<PathBuf> {
+    fn compile_unit(&self, dir: &Path, name: &str, text: &str, flags: &[&str]) -> Result<PathBuf> {
         let object = dir.join(format!("{name}.o"));
         if object.exists() {
             // Reuse the object from an interrupted build.
             return Ok(object);
         }
         let unit = dir.join(format!("{name}.cc"));
-        let mut text = String::new();
-        for file in files {
-            writeln!(text, "#include \"{}\"", self.root.join(file).display())?;
-        }
         fs::write(&unit, text)?;
         let temp_file = dir.join(format!("{name}.unfinished"));
         let output = self
             .compiler()
+            .args(flags)
             .arg(format!("-ffile-prefix-map={}=rocksdb-chunks", dir.display()))
             .arg("-o")
             .arg(&temp_file)
@@ -180,15 +226,10 @@ impl Sources {
     fn compiler(&self) -> Command {
         let mut compiler = Command::new("c++");
         compiler.current_dir(&self.root);
-        compiler.args(["-c", "-std=c++20", "-O2", "-fPIC", "-ffunction-sections", "-fdata-sections", "-w"]);
+        compiler.args(["-c", "-std=c++20", "-fPIC", "-ffunction-sections", "-fdata-sections", "-w"]);
         compiler.args(["-include", "cstdint"]);
         // RocksDB's messages contain source paths, which must not depend on the build directory.
         compiler.arg(format!("-ffile-prefix-map={}=librocksdb-sys", self.root.display()));
-        if cfg!(target_arch = "x86_64") {
-            // Checksums are slow without these instructions, which every x86-64 server of the last fifteen
-            // years has.
-            compiler.args(["-msse4.2", "-mpclmul"]);
-        }
         compiler.args(DEFINES.map(|define| format!("-D{define}")));
         compiler.args(["-Irocksdb/include", "-Irocksdb", "-I."]).arg("-I").arg(&self.lz4);
         compiler

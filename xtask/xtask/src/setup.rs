@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeSet,
-    env, fs,
+    fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -87,15 +87,13 @@ pub(crate) fn run(scope: Scope) -> Result<()> {
     if scope == Scope::Test {
         add_toolchain_components()?;
     }
-    if env::var_os("ROCKSDB_LIB_DIR").is_none() {
-        rocksdb::build()?;
-    }
     Ok(())
 }
 
 /// Installs the prerequisites of a tier.
 pub(crate) fn for_tier(tier: Tier) -> Result<()> {
     run(Scope::Test)?;
+    rocksdb::build(false)?;
     if tier != Tier::Full {
         return Ok(());
     }

@@ -78,8 +78,8 @@ pub(crate) fn artifacts() -> PathBuf {
     chosen_target().unwrap_or_else(|| checkout().join("target"))
 }
 
-/// The environment variables for every Cargo command.
-pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
+/// The environment variables for every Cargo command of a profile.
+pub(crate) fn build_environment(release: bool) -> Result<Vec<(&'static str, PathBuf)>> {
     // Keep the build time out of the binaries, so that images are reproducible.
     let mut variables = vec![("SOURCE_DATE_EPOCH", PathBuf::from("0"))];
     // Scenarios inherit the variable, so their calls of xtask find the binaries up to date.
@@ -87,7 +87,7 @@ pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
         variables.extend(MIRRORED_COMMIT.get().map(|commit| (COMMIT_VARIABLE, PathBuf::from(commit))));
     }
     if env::var_os("ROCKSDB_LIB_DIR").is_none() {
-        let library = crate::rocksdb::library_dir(&metadata()?)?;
+        let library = crate::rocksdb::library_dir(&metadata()?, release)?;
         if library.join(crate::rocksdb::LIBRARY).exists() {
             variables.push(("ROCKSDB_LIB_DIR", library));
             variables.push(("ROCKSDB_STATIC", PathBuf::from("1")));
@@ -96,8 +96,14 @@ pub(crate) fn build_environment() -> Result<Vec<(&'static str, PathBuf)>> {
     Ok(variables)
 }
 
-/// cargo at the root of the workspace, with [`build_environment`].
+/// cargo at the root of the workspace, for the development profile.
 pub(crate) fn cargo() -> Result<Command> {
+    cargo_for_profile(false)
+}
+
+/// cargo at the root of the workspace, with [`build_environment`]. Compiles the profile's RocksDB if needed.
+pub(crate) fn cargo_for_profile(release: bool) -> Result<Command> {
+    crate::rocksdb::build(release)?;
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(root());
     // The variables that `cargo run` set for xtask would make Cargo rebuild everything.
@@ -107,7 +113,7 @@ pub(crate) fn cargo() -> Result<Command> {
             cargo.env_remove(name);
         }
     }
-    cargo.envs(build_environment()?).env("CARGO_TARGET_DIR", target());
+    cargo.envs(build_environment(release)?).env("CARGO_TARGET_DIR", target());
     if progress::is_in_stage() {
         // The relay reads the progress bar, which cargo otherwise draws only on a terminal.
         cargo.env("CARGO_TERM_PROGRESS_WHEN", "always");

@@ -96,7 +96,7 @@ pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
     if packages.is_empty() {
         return Ok(packages);
     }
-    let mut cargo = workspace::cargo()?;
+    let mut cargo = workspace::cargo_for_profile(options.tier == Tier::Perf)?;
     cargo.args(["build", "--locked", "--tests", "--message-format=json-render-diagnostics"]);
     if options.tier == Tier::Perf {
         cargo
