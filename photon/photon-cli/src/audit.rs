@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use photon_join::cloud::{AuditEntry, ListAuditEntriesRequest, audit_client::AuditClient};
+use photon_cluster::cloud::{AuditEntry, ListAuditEntriesRequest, audit_client::AuditClient};
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 

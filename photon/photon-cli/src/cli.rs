@@ -8,8 +8,8 @@ use photon_runtime::operator::{Shell, completions, manual};
 use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
-    audit, backup, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
-    outcome::report, output::Output, pki, project, restore, status, storage, token, user, vm,
+    audit, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
+    outcome::report, output::Output, pki, project, status, storage, token, user, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -235,11 +235,11 @@ enum Command {
     #[command(after_help = audit::EXAMPLES)]
     Audit(Box<audit::Audit>),
     /// Back up the cloud, now or on a schedule.
-    #[command(after_help = backup::EXAMPLES)]
-    Backup(Box<backup::Backup>),
+    #[command(after_help = photon_backup::BACKUP_EXAMPLES)]
+    Backup(Box<photon_backup::Backup>),
     /// Restore the cloud from a backup, or rebuild it on a new host.
-    #[command(after_help = restore::EXAMPLES)]
-    Restore(Box<restore::Restore>),
+    #[command(after_help = photon_backup::RESTORE_EXAMPLES)]
+    Restore(Box<photon_backup::Restore>),
     /// Manage users and their passwords.
     #[command(subcommand, after_help = user::EXAMPLES)]
     User(user::Command),
@@ -347,9 +347,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Project(command) => {
             block_on(project::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
-        Command::Backup(backup) => block_on(backup::run(*backup, servers, cli.output)),
-        Command::Restore(restore) => block_on(restore::run(*restore, servers)),
-        Command::Node(node::Command::Recover(recover)) => block_on(restore::recover(recover, servers)),
+        Command::Backup(backup) => block_on(photon_backup::run_backup(*backup, servers, cli.output)),
+        Command::Restore(restore) => block_on(photon_backup::run_restore(*restore, servers)),
+        Command::Node(node::Command::Recover(recover)) => block_on(photon_backup::recover(recover, servers)),
         Command::Node(node::Command::Online(command)) => {
             block_on(node::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }

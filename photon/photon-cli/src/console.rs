@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::cloud::{Empty, tokens_client::TokensClient};
+use photon_cluster::cloud::{Empty, tokens_client::TokensClient};
 
 use crate::{
     connect::{Credentials, failover, request},

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-pub(crate) use photon_runtime::operator::Context;
+pub(crate) use photon_client::context::{Context, load};
 use photon_runtime::{
-    operator::{ContextError, Contexts, Misuse},
+    operator::{Contexts, Misuse},
     secret::hide,
 };
 use serde::Serialize;
@@ -189,13 +189,6 @@ pub(crate) fn run(command: Command, context_name: Option<&str>, output: Output) 
     }
     contexts.write(&path)?;
     Ok(report(&format!("wrote {}", path.display()))?)
-}
-
-/// Loads the context called `name`, or the current one.
-pub(crate) fn load(name: Option<&str>) -> Result<Context, ContextError> {
-    let contexts = Contexts::read(&Contexts::path()?)?;
-    let (_, context) = contexts.select(name)?;
-    Ok(context.clone())
 }
 
 /// Returns `context` with the given options applied and all paths made absolute.

@@ -9,7 +9,7 @@ pub(crate) mod display;
 mod dnssec;
 mod dnssec_keys;
 mod domain;
-pub(crate) mod import;
+mod import;
 mod key;
 mod key_file;
 mod record;

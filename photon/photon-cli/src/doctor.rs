@@ -7,15 +7,15 @@ mod overlay;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use photon_join::{cloud::Problem, problems::is_error};
+use photon_cluster::{cloud::Problem, problems::is_error};
 use serde::Serialize;
 
 use crate::{
-    backup::format_time,
     connect::{Credentials, failover},
     context,
     output::{Output, Row, remark},
     status,
+    timestamp::format_time,
 };
 
 /// How long a voter may need for an evaluation while other nodes do not answer.

@@ -8,10 +8,8 @@
 
 mod aliases;
 mod audit;
-mod backup;
 mod cli;
 mod cluster;
-mod connect;
 mod console;
 mod context;
 mod dns;
@@ -24,12 +22,10 @@ mod migrate;
 mod net;
 mod node;
 mod notify;
-mod outcome;
 mod pki;
 mod project;
 #[cfg(test)]
 mod reference;
-mod restore;
 mod service;
 mod status;
 mod storage;
@@ -40,6 +36,7 @@ mod vm;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use photon_client::{connect, outcome, timestamp};
 use photon_runtime::output;
 pub use photon_up::Servers;
 

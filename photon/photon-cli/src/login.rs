@@ -19,7 +19,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use photon_join::{
+use photon_cluster::{
     ROSTER,
     cloud::{Empty, ListNodesResponse, Node, nodes_client::NodesClient},
 };
@@ -281,7 +281,7 @@ async fn contact_any(voters: &[String], pin: CaPin, token: &str, timeout_s: u64)
     let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
     let mut attempts = FuturesUnordered::new();
     for voter in voters {
-        for socket in (voter.as_str(), photon_join::PORT).to_socket_addrs().into_iter().flatten() {
+        for socket in (voter.as_str(), photon_cluster::PORT).to_socket_addrs().into_iter().flatten() {
             match fetch_ca(voter, socket, pin) {
                 Ok((host, ca)) => attempts.push(contact(host, socket.ip(), ca, token, timeout_s)),
                 Err(error) if !failure.is::<Status>() => failure = error,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_join::cloud::{NodeRequest, SwitchNodeRequest};
+use photon_cluster::cloud::{NodeRequest, SwitchNodeRequest};
 use photon_projects::{EditError, Editor, Machine};
 use photon_runtime::operator::{NonInteractive, confirm, with_progress};
 
@@ -30,7 +30,7 @@ pub(crate) enum Command {
     #[command(flatten)]
     Online(OnlineCommand),
     /// Recover from permanent quorum loss: make this stopped node the only voter, keeping its data.
-    Recover(crate::restore::Recover),
+    Recover(photon_backup::Recover),
 }
 
 /// Subcommands for nodes.

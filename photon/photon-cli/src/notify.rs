@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Subcommand};
-use photon_join::cloud::{
+use photon_cluster::cloud::{
     AddChannelRequest, ChannelRequest, Empty, NotificationChannel, notifications_client::NotificationsClient,
 };
 use photon_runtime::read_text;

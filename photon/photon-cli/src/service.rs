@@ -6,20 +6,22 @@
 
 pub(crate) mod addresses;
 pub(crate) mod change;
-pub(crate) mod duration;
 pub(crate) mod names;
-mod translation;
 
 use std::{cell::RefCell, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+pub(crate) use photon_client::{
+    duration,
+    failure::NotApplied,
+    translation::{Translation, name_or_id},
+};
 use photon_runtime::{operator::with_progress, output::Output};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
 use self::change::Wait;
-pub(crate) use self::translation::{Translation, name_or_id};
 
 /// How long the server waits in each poll before it reports the lagging nodes. Shorter than any request
 /// deadline.
@@ -65,11 +67,6 @@ pub(crate) struct Session<S> {
     pub(crate) project: String,
     pub(crate) output: Output,
 }
-
-/// A change was stored but is not in effect on every node. The exit code is 5.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct NotApplied(pub(crate) String);
 
 impl<S: Service> Session<S> {
     /// Wraps `message` in a request with this command's deadline.

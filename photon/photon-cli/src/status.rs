@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt as _, stream::FuturesUnordered};
-pub(crate) use photon_join::problems::role_in_chainfire;
-use photon_join::{
+pub(crate) use photon_cluster::problems::role_in_chainfire;
+use photon_cluster::{
     cloud::ListProblemsResponse,
     problems::{self, NodeRow, Prober, ProcessRow, Quorum},
 };

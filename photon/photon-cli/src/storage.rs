@@ -14,12 +14,10 @@ mod object;
 mod orphan;
 mod policy;
 mod profile;
-mod progress;
 mod quota;
 mod replication;
 mod rollback;
 mod size;
-pub(crate) mod upload;
 mod usage;
 mod webhook;
 
@@ -27,12 +25,13 @@ use std::path::Path;
 
 use anyhow::Result;
 use clap::Subcommand;
-use lightningstor_client::{Account, S3, S3Error, Trusted};
+use lightningstor_client::S3Error;
+pub(crate) use photon_client::storage::{Progress, open, progress, secrets, upload};
 use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, service::ProjectScope};
 
-pub(crate) use self::{import::secrets, progress::Progress, size::parse_size};
+pub(crate) use self::size::parse_size;
 
 const BUCKET_EXAMPLES: &str = "Examples:
   photon storage bucket create backups
@@ -167,12 +166,6 @@ fn read_secret(option: &str, file: &Path) -> Result<String, Misuse> {
         "" => Err(Misuse(format!("the file of {option} is empty"))),
         secret => Ok(secret.to_owned()),
     }
-}
-
-/// Creates an S3 client whose certificate errors include a hint on configuring the CA.
-pub(crate) fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
-    let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
-    Ok(s3.with_certificate_hint("check the CA: --ca FILE, or photon context show"))
 }
 
 /// Adds `message` to an S3 error as context, with a suggested command for known error codes.

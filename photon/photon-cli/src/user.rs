@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
-use photon_join::cloud::{
+use photon_cluster::cloud::{
     self, ChangePasswordRequest, CreateUserRequest, ListUsersRequest, ResetPasswordRequest, UserRequest,
     UserWithPassword, user_sessions_client::UserSessionsClient, users_client::UsersClient,
 };
@@ -18,13 +18,13 @@ use tonic::Request;
 
 use self::role::Grant;
 use crate::{
-    backup::format_time,
     connect::{AuthChannel, nodes, request},
     context::{self, Context},
     login::{self, password},
     outcome::report,
     output::{Output, Row, line, remark},
     service::collect_pages,
+    timestamp::format_time,
 };
 
 pub(crate) const EXAMPLES: &str = "Examples:

@@ -6,7 +6,6 @@
 mod backup;
 mod console;
 pub(crate) mod details;
-mod errors;
 mod exec;
 mod group;
 mod hardware;
@@ -34,6 +33,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use photon_client::vm::errors;
 use photon_runtime::output::Output;
 use tonic::{Response, Status};
 
@@ -232,13 +232,22 @@ enum VmCommand {
 /// The client and options shared by all `photon vm` commands.
 pub(crate) type Session = service::Session<PlasmaVmc>;
 
+impl service::Service for PlasmaVmc {
+    const TRANSLATION: service::Translation = errors::TRANSLATION;
+
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        // Calls the inherent method, not this one.
+        Self::request(self, message)
+    }
+}
+
 /// Runs a `photon vm` subcommand.
 pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s: u64) -> Result<()> {
     let client = PlasmaVmc::connect(context, timeout_s)?;
     let session = Session { client, project: vm.owner.project, output };
     match vm.command {
         VmCommand::Launch(args) => {
-            launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok()).await
+            Box::pin(launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok())).await
         }
         VmCommand::Import(args) => Box::pin(import::run(*args, &session)).await,
         VmCommand::Ssh(args) => {
@@ -289,13 +298,4 @@ pub(crate) fn check_response<T>(
     error_context: impl FnOnce() -> String,
 ) -> Result<T> {
     errors::TRANSLATION.check_response(response, error_context)
-}
-
-/// Waits for an operation that another command has started.
-pub(crate) async fn wait_for_operation(
-    client: PlasmaVmc,
-    pending: plasmavmc_proto::v1::Operation,
-) -> Result<()> {
-    let session = Session { client, project: String::new(), output: Output::Table };
-    operation::wait_until_done(pending, &operation::Wait { no_wait: false }, &session).await.map(drop)
 }

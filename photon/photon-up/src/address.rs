@@ -24,7 +24,7 @@ const PENDING_ADDRESS_FILE: &str = "new-address";
 
 pub(crate) fn parse_tls_san(text: &str) -> Result<String, &'static str> {
     let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
-    let is_valid = name.parse::<IpAddr>().is_ok() || photon_join::is_host_name(&name);
+    let is_valid = name.parse::<IpAddr>().is_ok() || photon_cluster::is_host_name(&name);
     is_valid
         .then_some(name)
         .ok_or("expected an IP address, or a host name in ASCII without a port, such as cloud.example.org")

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum;
 use metadata_store::{ACCEPT_EMPTY_FILE, Backend, SERVICES};
-use photon_join::backends::{CHAINFIRE_SERVICES_FILE, MIGRATED_SERVICES_FILE, StoreSettings, config_file};
+use photon_cluster::backends::{CHAINFIRE_SERVICES_FILE, MIGRATED_SERVICES_FILE, StoreSettings, config_file};
 use photon_runtime::output::remark;
 use toml_edit::{Array, DocumentMut, Item, value};
 

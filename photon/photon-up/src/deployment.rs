@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::CredentialStore;
+use photon_cluster::CredentialStore;
 use photon_runtime::output::remark;
 
 use crate::{
@@ -108,7 +108,7 @@ impl Deployment {
             let mut set_api_context = Command::new(self.binaries.path("photon"));
             set_api_context
                 .args(self.layout.context_command(CONTEXT))
-                .env("PHOTON_CONFIG", self.paths.data.join(photon_join::CONTEXT_FILE));
+                .env("PHOTON_CONFIG", self.paths.data.join(photon_cluster::CONTEXT_FILE));
             if let Err(error) = self.binaries.output("photon", &mut set_api_context) {
                 remark(&format!("{error:#}"));
             }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use photon_join::{
+use photon_cluster::{
     JoinRequest, JoinResponse, JoinToken, Key, PROBED_PORTS, SERVICES, is_removed, request_admission,
 };
 use photon_runtime::{
@@ -118,7 +118,7 @@ fn store_response(paths: &Paths, candidate: LocalNode, response: &JoinResponse) 
 mod tests {
     use std::net::TcpListener;
 
-    use photon_join::File;
+    use photon_cluster::File;
 
     use super::*;
 

@@ -140,7 +140,7 @@ impl Layout {
 
     /// The roster file, which lists the nodes of a multi-node cloud.
     pub fn roster(&self) -> PathBuf {
-        self.pki().join(photon_join::ROSTER)
+        self.pki().join(photon_cluster::ROSTER)
     }
 
     /// The file with the operator's token.

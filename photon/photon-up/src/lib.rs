@@ -50,7 +50,7 @@ use nix::sys::{
     signal::Signal,
     stat::{Mode, umask},
 };
-use photon_join::JoinToken;
+use photon_cluster::JoinToken;
 
 pub use self::{binaries::Servers, unit_hooks::UnitEvent};
 use crate::{

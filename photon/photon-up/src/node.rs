@@ -3,7 +3,7 @@
 use std::{fs, io, net::IpAddr, path::PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use photon_join::CredentialStore;
+use photon_cluster::CredentialStore;
 use photon_runtime::{Identity, machine::host};
 use serde::{Deserialize, Serialize};
 
@@ -195,7 +195,7 @@ mod tests {
         let roster_entry = |number| {
             format!("[[machine]]\nname = 'm{number}'\naddress = '10.0.0.{number}'\nvoter = true\nkeys = []\n")
         };
-        fs::write(paths.pki().join(photon_join::ROSTER), [2, 4].map(roster_entry).concat()).unwrap();
+        fs::write(paths.pki().join(photon_cluster::ROSTER), [2, 4].map(roster_entry).concat()).unwrap();
         let read = || LocalNode::read(&paths).unwrap().unwrap();
         assert_eq!((read().voters, read().part), (vec![[10, 0, 0, 2].into()], NodeRole::Worker));
         fs::write(paths.credential_store().authority_key(), "").unwrap();

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use nix::unistd::geteuid;
-use photon_join::CredentialStore;
+use photon_cluster::CredentialStore;
 
 /// A node's data and configuration directories.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -42,8 +42,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Rebuild<'a> {
     /// The node's name and address, or `None` for a standalone cloud.
     pub node: Option<(&'a str, IpAddr)>,
-    /// See [`photon_join::CredentialStore::cloud_keys`].
-    pub keys: &'a [photon_join::File],
+    /// See [`photon_cluster::CredentialStore::cloud_keys`].
+    pub keys: &'a [photon_cluster::File],
     /// The operator's configuration edits.
     pub edits: &'a ConfigEdits,
     /// FlareDB's snapshot.

@@ -15,7 +15,7 @@ use crate::{deployment::Deployment, exits::now_s, paths::Paths, process::Process
 
 /// Name of the file in the data directory with a schedule that the cloud has not adopted yet. `photon backup`
 /// writes it, with the next run time in `next_unix_s`.
-pub const FILE: &str = photon_join::LOCAL_SCHEDULE_FILE;
+pub const FILE: &str = photon_cluster::LOCAL_SCHEDULE_FILE;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the schedule in [`FILE`] is offered to the cloud, or retried after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub fn is_due(next_unix_s: u64, interval_s: u64, now_unix_s: u64) -> bool {
 
 /// Returns the file that `photon-join` rewrites when this node should start a backup.
 pub(crate) fn due_file(paths: &Paths) -> PathBuf {
-    paths.data.join("photon-join").join(photon_join::BACKUP_DUE_FILE)
+    paths.data.join("photon-join").join(photon_cluster::BACKUP_DUE_FILE)
 }
 
 /// Spawns a thread that runs backups when they are due.

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
-use photon_join::CredentialStore;
+use photon_cluster::CredentialStore;
 
 use crate::{
     backends::Backends,

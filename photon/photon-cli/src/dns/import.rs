@@ -5,17 +5,15 @@
 
 use std::{
     collections::BTreeMap,
-    io::IsTerminal as _,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use flashdns_proto::v1;
-use indicatif::{ProgressBar, ProgressStyle};
-use tokio::time::timeout;
-use tonic::{Request, Status, Streaming};
+use photon_client::dns::{follow, with_timeout};
+use tonic::Request;
 
 use super::{absolute, key_file};
 use crate::{connect::FlashDns, output::remark};
@@ -25,9 +23,6 @@ const INCLUDED_MAX: usize = 1000;
 
 /// The slowest upload rate that the timeout allows for.
 const UPLOAD_BYTES_PER_S_MIN: usize = 1 << 20;
-
-/// The interval between progress lines when stderr is not a terminal.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Arguments of `photon dns zone import`.
 #[derive(Debug, Args)]
@@ -93,40 +88,6 @@ pub(super) async fn run(
     follow(response.into_inner(), idle_timeout).await.with_context(error_context)
 }
 
-/// Shows an import's progress, and returns its final message.
-pub(crate) async fn follow(
-    mut updates: Streaming<v1::ImportZoneFileResponse>,
-    idle_timeout: Duration,
-) -> Result<v1::ImportZoneFileResponse, Status> {
-    let mut progress = ImportProgress::new();
-    loop {
-        match with_timeout(idle_timeout, updates.message()).await? {
-            Some(message) if message.zone.is_some() => {
-                progress.finish();
-                return Ok(message);
-            }
-            Some(message) => progress.show(message.stored, message.record_sets),
-            None => {
-                return Err(Status::unknown("the server closed the stream without a result"));
-            }
-        }
-    }
-}
-
-/// Awaits a server response, failing with `DEADLINE_EXCEEDED` after `limit`.
-pub(crate) async fn with_timeout<T>(
-    limit: Duration,
-    future: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
-    let timeout_error = |_elapsed| {
-        let seconds = limit.as_secs();
-        Status::deadline_exceeded(format!(
-            "no response from the server for {seconds} s; increase --timeout-s to wait longer"
-        ))
-    };
-    timeout(limit, future).await.map_err(timeout_error)?
-}
-
 /// Reads a zone file and, recursively, its includes, which are named as in their `$INCLUDE` directives.
 fn read_with_includes(file: &Path) -> Result<(Vec<u8>, Vec<v1::IncludedFile>)> {
     let open =
@@ -161,48 +122,6 @@ fn parse_includes(text: &[u8]) -> Vec<String> {
         Some(quoted.unwrap_or_else(bare).to_owned()).filter(|name| !name.is_empty())
     };
     text.split(|&octet| octet == b'\n').filter_map(name).collect()
-}
-
-/// Shows a progress bar on a terminal, and periodic progress lines otherwise.
-struct ImportProgress {
-    bar: Option<ProgressBar>,
-    last_report: Instant,
-}
-
-impl ImportProgress {
-    fn new() -> ImportProgress {
-        let bar = std::io::stderr().is_terminal().then(|| ProgressBar::new(0));
-        let style = ProgressStyle::with_template("{spinner} {wide_bar} {pos}/{len} record sets");
-        if let (Some(bar), Ok(style)) = (&bar, style) {
-            bar.set_style(style);
-            bar.enable_steady_tick(Duration::from_millis(120));
-        }
-        ImportProgress { bar, last_report: Instant::now() }
-    }
-
-    fn show(&mut self, stored: u64, total: u64) {
-        match &self.bar {
-            Some(bar) => {
-                bar.set_length(total);
-                bar.set_position(stored);
-            }
-            None if self.last_report.elapsed() >= PROGRESS_INTERVAL => {
-                self.last_report = Instant::now();
-                remark(&if total == 0 {
-                    "the server is reading the zone".to_owned()
-                } else {
-                    format!("{stored} of {total} record sets are stored")
-                });
-            }
-            None => (),
-        }
-    }
-
-    fn finish(&self) {
-        if let Some(bar) = &self.bar {
-            bar.finish_and_clear();
-        }
-    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use photon_join::{
+use photon_cluster::{
     cloud::Problem,
     problems::{ProcessRow, error, skipped, warning},
 };

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{Session, check_response};
 use crate::{
-    backup::format_time,
+    timestamp::format_time,
     vm::usage::{HistoryOptions, bytes, print_warnings},
 };
 

@@ -4,7 +4,7 @@ use std::{io::Write as _, net::Ipv4Addr, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
 use percent_encoding::percent_decode_str;
-use photon_join::login::{
+use photon_cluster::login::{
     GetOidcRedirectRequest, LogInWithOidcRequest, NewSession, OidcRedirect, logins_client::LoginsClient,
 };
 use tokio::{

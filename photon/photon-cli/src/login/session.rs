@@ -3,23 +3,17 @@
 //! A context's token file holds the session with its default project as the scope. `--project` replaces the
 //! scope for one command. A plain token has no scope, and is never given one.
 
-use std::{
-    net::ToSocketAddrs as _,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{net::ToSocketAddrs as _, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::ArgMatches;
-use photon_join::{
+pub(crate) use photon_client::session::{current_project, is_in_use, read};
+use photon_cluster::{
     cloud::{Empty, RoleGrant, User, user_sessions_client::UserSessionsClient},
     login::{GetLoginMethodsRequest, LogInRequest, logins_client::LoginsClient},
 };
 use photon_projects::DEFAULT_PROJECT;
-use photon_runtime::{CaPin, ClientTls, Token, read_text};
+use photon_runtime::{CaPin, ClientTls, Token};
 use tonic::{Code, Status, transport::Channel};
 
 use super::{browser, fetch_ca, password, url, write_atomically};
@@ -31,9 +25,6 @@ use crate::{
 /// Selects the project of commands that have no `--project`.
 const PROJECT_VARIABLE: &str = "PHOTON_PROJECT";
 pub(super) const CLIENT: &str = concat!("photon ", env!("CARGO_PKG_VERSION"));
-
-static SELECTED_PROJECT: OnceLock<String> = OnceLock::new();
-static IS_IN_USE: AtomicBool = AtomicBool::new(false);
 
 /// How a user proves who they are.
 pub(super) enum Method {
@@ -47,35 +38,8 @@ pub(crate) fn note_project(matches: &ArgMatches) {
     let mut projects = commands.filter_map(|matches| matches.try_get_one::<String>("project").ok().flatten());
     let project = projects.find(|project| !project.is_empty()).cloned();
     if let Some(project) = project.or_else(|| std::env::var(PROJECT_VARIABLE).ok()) {
-        SELECTED_PROJECT.get_or_init(|| project);
+        photon_client::session::select_project(project);
     }
-}
-
-/// Applies the project of [`note_project`] to a session.
-pub(crate) fn with_selected_project(mut credentials: ClientTls) -> ClientTls {
-    let session = credentials.token.as_ref().filter(|token| token.scope().is_some());
-    IS_IN_USE.store(session.is_some(), Ordering::Relaxed);
-    if let Some(scoped) = session.and_then(|session| session.with_scope(SELECTED_PROJECT.get()?)) {
-        credentials.token = Some(scoped);
-    }
-    credentials
-}
-
-/// Whether this command has made its calls with a session, which needs other advice than a token.
-pub(crate) fn is_in_use() -> bool {
-    IS_IN_USE.load(Ordering::Relaxed)
-}
-
-/// Returns the context's session, or `None` if it has a plain token.
-pub(crate) fn read(context: &Context) -> Option<Token> {
-    let token: Token = read_text(&context.token_file).ok()?.parse().ok()?;
-    token.scope().is_some().then_some(token)
-}
-
-/// Returns the project in which the context's session acts.
-pub(crate) fn current_project(context: &Context) -> Option<String> {
-    let session = read(context)?;
-    SELECTED_PROJECT.get().map(String::as_str).or_else(|| session.scope()).map(str::to_owned)
 }
 
 /// Logs in at the first voter that has the pinned CA and a quorum. Returns the session, scoped to `project`.
@@ -110,12 +74,12 @@ pub(crate) fn without_hint(status: Status) -> anyhow::Error {
 async fn connect(voters: &[String], pin: CaPin, timeout: Duration) -> Result<LoginsClient<Channel>> {
     let mut failure = anyhow!("{} is neither an address nor a resolvable name", voters.join(","));
     for voter in voters {
-        for socket in (voter.as_str(), photon_join::PORT).to_socket_addrs().into_iter().flatten() {
+        for socket in (voter.as_str(), photon_cluster::PORT).to_socket_addrs().into_iter().flatten() {
             let attempt = async {
                 let (host, ca) = fetch_ca(voter, socket, pin)?;
                 let tls = ClientTls { ca_pem: Some(ca.into_bytes()), ..ClientTls::default() };
                 let mut client =
-                    LoginsClient::new(tls.endpoint(&url(&host, photon_join::PORT))?.connect_lazy());
+                    LoginsClient::new(tls.endpoint(&url(&host, photon_cluster::PORT))?.connect_lazy());
                 match client.get_login_methods(request(GetLoginMethodsRequest {}, timeout)).await {
                     Err(status) if status.code() == Code::Unimplemented => {
                         bail!("{voter} is not a voter, or its release has no users")

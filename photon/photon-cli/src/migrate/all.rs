@@ -15,7 +15,7 @@ use photon_up::backends::{Backends, Cluster};
 use tokio::time::sleep;
 
 use super::{Clusters, progress};
-use crate::{backup::stores::describe, outcome::report, output::remark};
+use crate::{outcome::report, output::remark};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -74,7 +74,7 @@ pub(super) async fn run(clusters: &Clusters, yes: bool) -> Result<()> {
 
 /// Fails for obstacles that can be found before any service is migrated.
 async fn needs_migration(clusters: &Clusters, service: Namespace, backend: Option<Backend>) -> Result<bool> {
-    let namespace = describe(&clusters.flaredb()?, service).await?;
+    let namespace = photon_backup::describe_namespace(&clusters.flaredb()?, service).await?;
     let began_in_flaredb = namespace.is_some_and(|namespace| namespace.r#move.is_none());
     if began_in_flaredb
         && backend != Some(Backend::Chainfire)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use metadata_store::{FlareDbStore, OpenError, StoreError};
-use photon_join::{Absence, Absences, CONTROL_NAMESPACE, problems::Prober};
+use photon_cluster::{Absence, Absences, CONTROL_NAMESPACE, problems::Prober};
 use tokio::time::{Instant, sleep};
 
 use super::TargetNode;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Result;
 use futures::future::join_all;
-use photon_join::cloud::{Empty, Node};
+use photon_cluster::cloud::{Empty, Node};
 use photon_projects::Machine;
 use photon_up::layout::JoinService;
 use serde::Serialize;

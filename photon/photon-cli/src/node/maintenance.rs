@@ -2,7 +2,7 @@
 //! its voter status.
 
 use anyhow::{Context as _, Result};
-use photon_join::Absence;
+use photon_cluster::Absence;
 
 use super::{TargetNode, absences};
 use crate::{

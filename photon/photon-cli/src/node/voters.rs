@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use chainfire_proto::etcdserverpb::{Member, MemberRemoveRequest, cluster_client::ClusterClient};
 use futures::future::join_all;
-use photon_join::Absence;
+use photon_cluster::Absence;
 use photon_projects::Machine;
 use tokio::{
     net::TcpStream,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use photon_join::cloud::{
+use photon_cluster::cloud::{
     self, CreateProjectRequest, DeleteProjectRequest, Empty, RenameProjectRequest,
     projects_client::ProjectsClient,
 };

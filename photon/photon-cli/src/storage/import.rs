@@ -9,7 +9,7 @@ mod plan;
 mod route;
 mod settings;
 
-use std::{env, fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
@@ -22,12 +22,8 @@ use photon_runtime::{
 use serde::Serialize;
 
 use self::route::Route;
-use super::{local_cloud::Cloud, open, progress::Progress};
+use super::{local_cloud::Cloud, open, progress::Progress, secrets};
 use crate::connect::LightningStor;
-
-/// The environment variables that AWS tools also read.
-const SECRET_KEY_ENV: &str = "AWS_SECRET_ACCESS_KEY";
-const SESSION_TOKEN_ENV: &str = "AWS_SESSION_TOKEN";
 
 /// The source S3 service and the buckets to import.
 #[derive(Debug, Args)]
@@ -103,25 +99,6 @@ struct Incomplete {
     all: usize,
 }
 
-/// Reads a remote S3 service's secret key from `file`. Without a file, reads the secret key and the optional
-/// session token from the environment.
-pub(crate) fn secrets(file: Option<&std::path::Path>) -> Result<(String, Option<String>), Misuse> {
-    Ok(match file {
-        Some(file) => {
-            // Keep the path out of the error, in case the user passed the secret itself.
-            let text = fs::read_to_string(file)
-                .map_err(|error| Misuse(format!("the file of --secret-key-file cannot be read: {error}")))?;
-            (text.trim().to_owned(), None)
-        }
-        None => {
-            let message = format!(
-                "the secret of the access key is missing; --secret-key-file FILE, or set {SECRET_KEY_ENV}"
-            );
-            (non_empty_env(SECRET_KEY_ENV).ok_or(Misuse(message))?, non_empty_env(SESSION_TOKEN_ENV))
-        }
-    })
-}
-
 impl Import {
     fn source(&self) -> Result<S3, Misuse> {
         let (secret_key, session_token) = secrets(self.secret_key_file.as_deref())?;
@@ -169,10 +146,6 @@ impl Import {
         })?;
         Ok(buckets.into_iter().map(|bucket| bucket.name).collect())
     }
-}
-
-fn non_empty_env(variable: &str) -> Option<String> {
-    env::var(variable).ok().filter(|value| !value.is_empty())
 }
 
 /// Imports the buckets and prints a row for each. Fails if any bucket is incomplete.

@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use super::{profile, project_label, read_secret};
 use crate::{
-    backup::format_time, connect::LightningStor, outcome::report, service::duration::parse_duration,
+    connect::LightningStor, outcome::report, service::duration::parse_duration, timestamp::format_time,
 };
 
 /// Subcommands for access keys.

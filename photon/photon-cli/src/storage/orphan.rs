@@ -11,7 +11,7 @@ use photon_runtime::{
 use serde::Serialize;
 use tonic::Status;
 
-use crate::{backup::format_time, connect::LightningStor};
+use crate::{connect::LightningStor, timestamp::format_time};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]

@@ -7,6 +7,7 @@ use lightningstor_proto::v1::{
     Bucket, DeleteBucketReplicationRequest, PauseReplicationRequest, Replication, ReplicationTarget,
     ResumeReplicationRequest, SetBucketReplicationRequest,
 };
+use photon_backup::{Location, S3Options};
 use photon_runtime::{
     operator::{Misuse, NonInteractive, confirm},
     output::{Output, Row, remark},
@@ -16,11 +17,7 @@ use serde::Serialize;
 use tonic::Code;
 
 use super::usage;
-use crate::{
-    backup::location::{Location, S3Options},
-    connect::LightningStor,
-    outcome::report,
-};
+use crate::{connect::LightningStor, outcome::report};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage replication set photos s3://offsite --endpoint https://minio.example.org:9000 --access-key ada --secret-key-file ada.secret

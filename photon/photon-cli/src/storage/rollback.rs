@@ -10,7 +10,7 @@ use photon_runtime::{
 use serde::Serialize;
 
 use super::Progress;
-use crate::{audit::parse_time, backup::format_time, connect::LightningStor, outcome::report};
+use crate::{audit::parse_time, connect::LightningStor, outcome::report, timestamp::format_time};
 
 /// The arguments of a rollback.
 #[derive(Debug, Args)]

@@ -14,7 +14,7 @@ use photon_runtime::{
 use serde::Serialize;
 
 use super::{project_label, read_secret};
-use crate::{backup::format_time, connect::LightningStor, outcome::report};
+use crate::{connect::LightningStor, outcome::report, timestamp::format_time};
 
 pub(super) const EXAMPLES: &str = "Examples:
   photon storage webhook set thumbnails --url https://app.example.org/s3-events --token-file token.txt

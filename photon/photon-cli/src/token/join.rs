@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use photon_join::{JoinToken, join_service_address};
+use photon_cluster::{JoinToken, join_service_address};
 use photon_runtime::{CaPin, authority_sha256, pki::sha256_hex};
 use serde::Serialize;
 

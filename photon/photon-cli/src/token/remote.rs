@@ -4,7 +4,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use anyhow::Result;
-use photon_join::cloud::{
+use photon_cluster::cloud::{
     CreateExpiringTokenRequest, CreateTokenRequest, Empty, ListTokensRequest, RevokeTokenRequest,
     TokenDetails, projects_client::ProjectsClient, token_lifetimes_client::TokenLifetimesClient,
     tokens_client::TokensClient,

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use photon_join::cloud::{
+use photon_cluster::cloud::{
     Empty, OidcSettings, SetProviderRequest, single_sign_on_client::SingleSignOnClient,
 };
 use photon_runtime::operator::{NonInteractive, confirm};

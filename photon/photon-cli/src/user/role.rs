@@ -4,7 +4,7 @@ use std::fmt;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use photon_join::cloud::{Empty, GroupRoleRequest, RoleGrant, UserRoleRequest};
+use photon_cluster::cloud::{Empty, GroupRoleRequest, RoleGrant, UserRoleRequest};
 use photon_projects::DEFAULT_PROJECT;
 use serde::Serialize;
 

@@ -2,19 +2,19 @@
 
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
-use photon_join::cloud::{Empty, EndSessionRequest, ListSessionsRequest, UserSession};
+use photon_cluster::cloud::{Empty, EndSessionRequest, ListSessionsRequest, UserSession};
 use serde::Serialize;
 use tonic::Code;
 
 use super::{UserRow, Voter, known_time, time_or};
 use crate::{
-    backup::format_time,
     context,
     failure::Misuse,
     login,
     outcome::report,
     output::{Output, Row, remark},
     service::collect_pages,
+    timestamp::format_time,
 };
 
 pub(crate) const EXAMPLES: &str = "Examples:

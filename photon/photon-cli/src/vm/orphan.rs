@@ -13,7 +13,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 use super::{Session, check_response};
-use crate::{backup::format_time, failure::Misuse, outcome::report};
+use crate::{failure::Misuse, outcome::report, timestamp::format_time};
 
 /// Subcommands for orphans.
 #[derive(Debug, Subcommand)]

@@ -10,7 +10,7 @@ use plasmavmc_proto::v1::{
 use serde::Serialize;
 
 use super::{Session, check_response, name_or_id, parse::format_size};
-use crate::backup::format_time;
+use crate::timestamp::format_time;
 
 pub(super) const TOP_EXAMPLES: &str = "Examples:
   photon vm top

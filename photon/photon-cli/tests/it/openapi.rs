@@ -12,7 +12,7 @@ const OPENAPI_DIR: &str = "../../docs/openapi";
 
 /// Each service with its descriptors.
 const SERVICES: [(&str, &[u8]); 8] = [
-    ("photon", photon_join::FILE_DESCRIPTOR_SET),
+    ("photon", photon_cluster::FILE_DESCRIPTOR_SET),
     ("chainfire", chainfire_proto::OWN_FILE_DESCRIPTOR_SET),
     ("fiberlb", fiberlb_proto::FILE_DESCRIPTOR_SET),
     ("flaredb", flaredb_proto::FILE_DESCRIPTOR_SET),

@@ -24,7 +24,7 @@ impl Layout {
             "{}\n[metadata]\n{}\n[join]\nlisten = \"{}\"\nname = \"{}\"\ncredentials = {}\nconfig_dir = {}\n{}",
             self.common_sections("photon-join", "1", join.port, join.admin_port),
             self.metadata_settings("photon-join"),
-            photon_join::join_service_address(self.address),
+            photon_cluster::join_service_address(self.address),
             self.machine.as_deref().unwrap_or_default(),
             toml_path(&self.pki()),
             toml_path(&self.config_folder),

@@ -25,7 +25,7 @@ impl Layout {
             addresses.extend([
                 external(join.port),
                 loopback(join.admin_port),
-                photon_join::join_service_address(self.address),
+                photon_cluster::join_service_address(self.address),
             ]);
         }
         if let Some(port) = self.console_port {

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use cargo_metadata::{DependencyKind, Metadata, Package};
+use cargo_metadata::{Dependency, DependencyKind, Metadata, Package};
 
 use crate::workspace;
 
 /// The limit on the number of crates. A crate is justified only if two packages link it, or if a pure core
 /// must be tested alone.
-const CRATES_MAX: usize = 57;
+const CRATES_MAX: usize = 61;
 
 /// The workspace crates that one crate may depend on.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub(super) fn check(metadata: &Metadata) -> Result<Vec<String>> {
             }
         }
         findings.extend(check_manifest(package)?);
-        findings.extend(check_cli_omits_rocksdb(package));
     }
+    findings.extend(check_client_build(&members));
     let stale = table.keys().filter(|name| !names.contains(*name));
     findings.extend(
         stale.map(|name| {
@@ -76,14 +76,34 @@ fn forbidden_dependencies(
         .collect()
 }
 
-/// Installing the CLI from source must not compile RocksDB, which the CLI never opens.
-fn check_cli_omits_rocksdb(package: &Package) -> Option<String> {
-    let mut stores = package.dependencies.iter().filter(|dependency| dependency.name == "metadata-store");
-    let is_embedded = stores.any(|store| {
-        store.uses_default_features || store.features.iter().any(|feature| feature.as_str() == "embedded")
-    });
-    (package.name.as_str() == "photon-cli" && is_embedded)
-        .then(|| "photon-cli: the feature embedded of metadata-store compiles RocksDB".to_owned())
+/// A client-only build must compile neither the control plane nor RocksDB, which it never runs.
+fn check_client_build(members: &[&Package]) -> Vec<String> {
+    let mut findings = Vec::new();
+    let mut pending = vec!["photon"];
+    let mut visited = BTreeSet::new();
+    while let Some(name) = pending.pop() {
+        let Some(package) = members.iter().find(|package| package.name.as_str() == name) else { continue };
+        if !visited.insert(name) {
+            continue;
+        }
+        let is_compiled =
+            |dependency: &&Dependency| !dependency.optional && dependency.kind != DependencyKind::Development;
+        for dependency in package.dependencies.iter().filter(is_compiled) {
+            if dependency.name == "photon-control" {
+                findings.push(format!("{name}: a client-only build must not compile photon-control"));
+            }
+            if enables_embedded_store(dependency) {
+                findings.push(format!("{name}: the feature embedded of metadata-store compiles RocksDB"));
+            }
+            pending.push(&dependency.name);
+        }
+    }
+    findings
+}
+
+fn enables_embedded_store(dependency: &Dependency) -> bool {
+    let names_feature = dependency.features.iter().any(|feature| feature.as_str() == "embedded");
+    dependency.name == "metadata-store" && (dependency.uses_default_features || names_feature)
 }
 
 /// Versions belong only in the root manifest, and every crate needs a description.
@@ -130,6 +150,20 @@ fn backquoted_names(cell: &str) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn indirect_dependency_on_the_control_plane_is_reported() {
+        let mut packages = cargo_metadata::MetadataCommand::new().no_deps().exec().unwrap().packages;
+        assert_eq!(check_client_build(&Vec::from_iter(&packages)), [""; 0]);
+
+        let library = packages.iter_mut().find(|package| package.name.as_str() == "photon-up").unwrap();
+        library.dependencies[0].name = "photon-join".to_owned();
+
+        assert_eq!(
+            check_client_build(&Vec::from_iter(&packages)),
+            ["photon-join: a client-only build must not compile photon-control"]
+        );
+    }
 
     #[test]
     fn parses_dependency_table() {

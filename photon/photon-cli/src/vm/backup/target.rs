@@ -3,12 +3,12 @@
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use lightningstor_client::Account;
+use photon_backup::{Location, S3Options};
 use photon_runtime::output::Row;
 use plasmavmc_proto::v1;
 use serde::Serialize;
 
 use crate::{
-    backup::location::{Location, S3Options},
     failure::Misuse,
     outcome::report,
     vm::{Session, check_response},

@@ -1,0 +1,121 @@
+//! Restores one instance or detached volume into a running cloud.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use photon_projects::{Editor, NAMESPACE};
+use photon_runtime::{
+    operator::{NonInteractive, confirm},
+    output::remark,
+};
+use plasmavmc_proto::v1::{RestoreOutcome, RestoreSpec};
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use super::{CALL_TIMEOUT, upload};
+use crate::{
+    backup::{
+        instances::{
+            inventory::{Kind, Nodes},
+            manifest::Manifest,
+        },
+        repository::Reader,
+        scope::Gap,
+    },
+    connect::PlasmaVmc,
+    failure::Misuse,
+    restore::{Cloud, Selection, Source},
+    vm,
+};
+
+pub(crate) async fn restore_one(
+    source: &Source<'_>,
+    cloud: &Cloud<'_>,
+    selection: &Selection,
+) -> Result<Vec<Gap>> {
+    ensure!(selection.new_name.as_deref() != Some(""), Misuse("--as needs a name".to_owned()));
+    let reader = source.reader.context("this backup has only metadata, and no disks")?;
+    let (kind, id, manifest) = find(reader, selection).await?;
+    let subject = kind.subject(&manifest.name, &id);
+    for disk in &manifest.disks {
+        if let Some(damage) = reader.missing(&disk.dir).await?.first() {
+            bail!("{subject} is damaged in this backup, and nothing was changed: {}", damage.reason);
+        }
+    }
+    let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
+    projects.project(&manifest.project).await.context("cannot find the backup's project in this cloud")?;
+    let mut spec = upload::new_spec(&id, &manifest.disks)?;
+    spec.description = manifest.description.to_string();
+    spec.new_name = selection.new_name.clone().unwrap_or_default();
+    let nodes = Nodes::read(cloud.stores).await?;
+    let RestoreOutcome { node, replaces, notes, .. } =
+        check(&nodes, &spec).await.with_context(|| format!("{subject} cannot be restored"))?;
+    for note in &notes {
+        remark(&format!("Warning: {note}."));
+    }
+    let action = if replaces {
+        format!("This powers off {subject}, and replaces its disks. Their newer data and snapshots are lost.")
+    } else {
+        format!("This restores {subject} on node {node}.")
+    };
+    remark(&action);
+    if selection.dry_run {
+        return Ok(Vec::new());
+    }
+    if replaces {
+        confirm("To keep the instance as it is, use --as.", selection.yes, NonInteractive::Refused)?;
+    }
+    spec.may_replace = replaces;
+    let outcome = match upload::send(nodes.client(&node)?, reader, spec, &manifest.disks).await {
+        Ok(outcome) => outcome,
+        Err(error) => bail!("the restore of {subject} has failed: {}", nodes.explain(&node, &error)),
+    };
+    for note in outcome.notes.iter().filter(|note| !notes.contains(note)) {
+        remark(&format!("Warning: {note}."));
+    }
+    if let Some(operation) = outcome.operation {
+        let mut context = cloud.context()?;
+        context.plasmavmc_endpoint = nodes.urls.get(&node).cloned();
+        let client = PlasmaVmc::from_context(&context, CALL_TIMEOUT.as_secs())?;
+        let result = vm::operation::wait(operation, &client, "").await.map(drop);
+        result.context("the instance was restored, but is not running")?;
+    }
+    Ok(Vec::new())
+}
+
+/// Finds a resource in the backup by its name or ID.
+async fn find(reader: &Reader, selection: &Selection) -> Result<(Kind, String, Manifest)> {
+    let name = &selection.name;
+    let mut found: Option<(Kind, String, Manifest)> = None;
+    for (kind, id) in Manifest::list(reader).await? {
+        let result = Manifest::read(reader, &kind.dir(&id)).await;
+        let result = result.inspect_err(|error| remark(&format!("Warning: {error:#}")));
+        let Ok(Some(manifest)) = result else { continue };
+        let is_in_project = selection.project.as_ref().is_none_or(|project| *project == manifest.project);
+        if name.is_empty() || !is_in_project || (id != *name && manifest.name != *name) {
+            continue;
+        }
+        if let Some((other_kind, other_id, _)) = &found {
+            let first = other_kind.subject(name, other_id);
+            let second = kind.subject(name, &id);
+            bail!(Misuse(format!("the backup has {first} and {second}; use an ID, or --project")));
+        }
+        found = Some((kind, id, manifest));
+    }
+    Ok(found.ok_or_else(|| {
+        Status::not_found(format!("the backup has no instance or detached volume {name:?}"))
+    })?)
+}
+
+/// Has the first node that answers check the restore.
+async fn check(nodes: &Nodes, spec: &RestoreSpec) -> Result<RestoreOutcome> {
+    let mut reason = "no node runs instances".to_owned();
+    for node in nodes.urls.keys() {
+        reason = match timeout(CALL_TIMEOUT, nodes.client(node)?.check_restore(spec.clone())).await {
+            Err(_elapsed) => format!("node {node} does not answer"),
+            Ok(Err(status)) if matches!(status.code(), Code::Unavailable | Code::Unimplemented) => {
+                nodes.explain(node, &status.into())
+            }
+            Ok(result) => return Ok(result?.into_inner()),
+        };
+    }
+    bail!(Status::unavailable(reason))
+}

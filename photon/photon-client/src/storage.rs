@@ -1,0 +1,44 @@
+//! S3 clients and uploads.
+
+pub mod progress;
+pub mod upload;
+
+use std::{env, fs, path::Path};
+
+use lightningstor_client::{Account, S3, Trusted};
+
+pub use self::progress::Progress;
+use crate::failure::Misuse;
+
+/// The environment variables that AWS tools also read.
+const SECRET_KEY_ENV: &str = "AWS_SECRET_ACCESS_KEY";
+const SESSION_TOKEN_ENV: &str = "AWS_SESSION_TOKEN";
+
+/// Creates an S3 client whose certificate errors include a hint on configuring the CA.
+pub fn open(account: Account, trusted: &Trusted) -> Result<S3, Misuse> {
+    let s3 = S3::new(account, trusted).map_err(|error| Misuse(error.to_string()))?;
+    Ok(s3.with_certificate_hint("check the CA: --ca FILE, or photon context show"))
+}
+
+/// Reads a remote S3 service's secret key from `file`. Without a file, reads the secret key and the optional
+/// session token from the environment.
+pub fn secrets(file: Option<&Path>) -> Result<(String, Option<String>), Misuse> {
+    Ok(match file {
+        Some(file) => {
+            // Keep the path out of the error, in case the user passed the secret itself.
+            let text = fs::read_to_string(file)
+                .map_err(|error| Misuse(format!("the file of --secret-key-file cannot be read: {error}")))?;
+            (text.trim().to_owned(), None)
+        }
+        None => {
+            let message = format!(
+                "the secret of the access key is missing; --secret-key-file FILE, or set {SECRET_KEY_ENV}"
+            );
+            (non_empty_env(SECRET_KEY_ENV).ok_or(Misuse(message))?, non_empty_env(SESSION_TOKEN_ENV))
+        }
+    })
+}
+
+fn non_empty_env(variable: &str) -> Option<String> {
+    env::var(variable).ok().filter(|value| !value.is_empty())
+}

@@ -1,0 +1,76 @@
+//! Validates backup targets and schedules. The limits keep all of them within one record.
+
+use photon_join_proto::cloud::{BackupResult, BackupSchedule, BackupTarget};
+use tonic::Status;
+
+const NAME_BYTES_MAX: usize = 80;
+const TEXT_BYTES_MAX: usize = 1 << 10;
+const PASSPHRASE_BYTES_MAX: usize = 4 << 10;
+const CA_BYTES_MAX: usize = 16 << 10;
+const SCOPE_BYTES_MAX: usize = 8 << 10;
+const KEEP_MAX: u32 = 1_000;
+const INTERVAL_S_MAX: u64 = 3_650 * 86_400;
+
+fn require(is_valid: bool, message: impl Into<String>) -> Result<(), Status> {
+    if is_valid { Ok(()) } else { Err(Status::invalid_argument(message)) }
+}
+
+/// Checks the name of a backup target or schedule.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`, with the accepted syntax.
+pub fn validate_backup_name(name: &str) -> Result<(), Status> {
+    require(
+        name.len() <= NAME_BYTES_MAX
+            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)),
+        format!("a name has 1 to {NAME_BYTES_MAX} letters, digits or ._- and starts with a letter or digit"),
+    )
+}
+
+/// Checks the fields of a target.
+pub fn target(target: &BackupTarget) -> Result<(), Status> {
+    validate_backup_name(&target.name)?;
+    for (field, text, bytes_max) in [
+        ("location", &target.location, TEXT_BYTES_MAX),
+        ("repository_id", &target.repository_id, TEXT_BYTES_MAX),
+        ("passphrase", &target.passphrase, PASSPHRASE_BYTES_MAX),
+        ("endpoint", &target.endpoint, TEXT_BYTES_MAX),
+        ("region", &target.region, TEXT_BYTES_MAX),
+        ("access_key", &target.access_key, TEXT_BYTES_MAX),
+        ("secret_key", &target.secret_key, TEXT_BYTES_MAX),
+        ("ca_pem", &target.ca_pem, CA_BYTES_MAX),
+    ] {
+        require(text.len() <= bytes_max, format!("{field} is longer than {bytes_max} bytes"))?;
+    }
+    require(!target.passphrase.is_empty(), "a target needs a passphrase")?;
+    let has_account =
+        [&target.endpoint, &target.access_key, &target.secret_key].iter().all(|text| !text.is_empty());
+    require(
+        target.location.starts_with('/') || (target.location.starts_with("s3://") && has_account),
+        "location must be an absolute directory, or s3://BUCKET/PREFIX with an endpoint and keys",
+    )
+}
+
+pub(super) fn schedule(schedule: &BackupSchedule) -> Result<(), Status> {
+    validate_backup_name(&schedule.name)?;
+    require((1..=INTERVAL_S_MAX).contains(&schedule.every_s), "the interval must be 1 second to 3650 days")?;
+    let retention = schedule.retention.unwrap_or_default();
+    let counts = [retention.last, retention.daily, retention.weekly, retention.monthly];
+    require(
+        retention.last > 0 && counts.iter().all(|count| *count <= KEEP_MAX),
+        format!("retention keeps at least the last backup, and at most {KEEP_MAX} of each kind"),
+    )?;
+    let scope_bytes: usize = schedule.only.iter().chain(&schedule.exclude).map(|text| text.len() + 1).sum();
+    require(scope_bytes <= SCOPE_BYTES_MAX, format!("the selectors are longer than {SCOPE_BYTES_MAX} bytes"))
+}
+
+/// Cuts the texts of a result to their limit.
+pub(super) fn truncate(mut result: BackupResult) -> BackupResult {
+    for text in
+        [&mut result.run_id, &mut result.node, &mut result.error, &mut result.gaps, &mut result.prune_error]
+    {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    }
+    result
+}

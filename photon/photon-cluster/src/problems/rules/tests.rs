@@ -1,0 +1,147 @@
+//! Applies the rules to a cloud of three voters.
+
+use photon_join_proto::cloud::Inspection;
+
+use super::{nodes::DAY_S, *};
+use crate::problems::processes::{Member, Warning};
+
+const NOW_S: u64 = 1_800_000_000;
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+struct Cloud {
+    processes: Vec<ProcessRow>,
+    nodes: BTreeMap<String, Result<NodeFacts, String>>,
+}
+
+fn process(service: &str, node: &str) -> ProcessRow {
+    let endpoint = |node| format!("https://{service}.{node}");
+    ProcessRow {
+        process: service.to_owned(),
+        node: Some(node.to_owned()),
+        endpoint: endpoint(node),
+        health: Health::Ready,
+        feature_level: Some(1),
+        members: NAMES.map(|node| Member { endpoint: endpoint(node), is_voter: true }).to_vec(),
+        ..ProcessRow::default()
+    }
+}
+
+impl Cloud {
+    /// Only the first node takes backups. The observer's clock is an hour behind.
+    fn healthy() -> Self {
+        let facts = |name: &str| NodeFacts {
+            name: name.to_owned(),
+            clock_offset_ms: [3_600_000, 3_600_020],
+            inspection: Inspection {
+                unix_ms: NOW_S * 1_000,
+                disk_bytes: 100 << 30,
+                disk_free_bytes: 50 << 30,
+                certificate_expires_unix_s: NOW_S + 10 * DAY_S,
+                backup_unix_ms: if name == "a" { (NOW_S - DAY_S) * 1_000 } else { 0 },
+                ..Inspection::default()
+            },
+        };
+        let services = ["flaredb", "photon-join"].map(|service| NAMES.map(|node| process(service, node)));
+        Self {
+            processes: services.concat(),
+            nodes: NAMES.map(|name| (name.to_owned(), Ok(facts(name)))).into(),
+        }
+    }
+
+    fn facts(&mut self, node: &str) -> &mut NodeFacts {
+        self.nodes.get_mut(node).unwrap().as_mut().unwrap()
+    }
+
+    fn power_off(&mut self, node: &str) {
+        self.nodes.insert(node.to_owned(), Err("refused".to_owned()));
+        for row in self.processes.iter_mut().filter(|row| row.node.as_deref() == Some(node)) {
+            row.health = Health::NoAnswer;
+        }
+    }
+
+    fn evaluate(&self) -> Findings {
+        evaluate(&Evidence { processes: &self.processes, roster: &[], nodes: &self.nodes, records: None })
+    }
+
+    fn summary(&self) -> String {
+        let problems = self.evaluate().into_problems();
+        let lines: Vec<_> = problems.iter().map(|found| format!("{} {}", found.severity, found.id)).collect();
+        lines.join(", ")
+    }
+}
+
+fn after(change: impl Fn(&mut NodeFacts)) -> String {
+    let mut cloud = Cloud::healthy();
+    change(cloud.facts("a"));
+    cloud.summary()
+}
+
+#[test]
+fn faults_are_attributed_to_the_right_node() {
+    assert_eq!(after(|_| ()), "");
+    assert_eq!(after(|node| node.clock_offset_ms[0] -= 9_000), "", "a slow response is not skew");
+    assert_eq!(after(|node| node.clock_offset_ms = [3_605_000; 2]), "warning clock/a");
+    assert_eq!(after(|node| node.clock_offset_ms = [0; 2]), "error clock/a");
+    assert_eq!(after(|node| node.inspection.disk_free_bytes = 5 << 30), "warning disk/a");
+    assert_eq!(after(|node| node.inspection.disk_free_bytes = 0), "error disk/a");
+    let expires = |unix_s| after(|node| node.inspection.certificate_expires_unix_s = unix_s);
+    assert_eq!(expires(NOW_S + DAY_S), "warning certificate/a");
+    assert_eq!(expires(NOW_S - 1), "error certificate/a");
+    assert_eq!(after(|node| node.inspection.backup_unix_ms -= 2_000 * DAY_S), "warning backup/cloud");
+    assert_eq!(after(|node| node.inspection.backup_unix_ms += 365_000 * DAY_S), "warning backup/cloud");
+}
+
+#[test]
+fn dead_node_is_one_problem_and_its_checks_are_unknown() {
+    let mut cloud = Cloud::healthy();
+    cloud.power_off("c");
+    assert_eq!(cloud.summary(), "error node/c, error quorum/cloud");
+    let unknown = cloud.evaluate().unknown;
+    assert!(unknown.contains("node/c") && unknown.contains("flaredb/c") && !unknown.contains("flaredb"));
+    cloud.power_off("b");
+    cloud.processes[3].health = Health::NotReady;
+    assert_eq!(cloud.summary(), "error node/b, error node/c, error quorum/lost");
+    assert!(cloud.evaluate().unknown.contains("clock/a"));
+}
+
+#[test]
+fn full_disks_are_not_reported_as_lost_voters() {
+    let mut cloud = Cloud::healthy();
+    for row in &mut cloud.processes[..2] {
+        row.health = Health::NotReady;
+        row.unmet = vec!["space".to_owned()];
+    }
+    assert_eq!(cloud.summary(), "error disk/flaredb/a, error disk/flaredb/b");
+}
+
+#[test]
+fn store_that_cannot_start_on_a_full_disk_gets_no_recovery_advice() {
+    let mut cloud = Cloud::healthy();
+    cloud.power_off("c");
+    cloud.processes[0].health = Health::NoAnswer;
+    cloud.facts("a").inspection.disk_free_bytes = 0;
+    let problems = cloud.evaluate().into_problems();
+    assert_eq!(problems[0].id, "disk/a");
+    assert!(problems.iter().all(|problem| !problem.fix.contains("recover")), "{problems:?}");
+}
+
+#[test]
+fn notice_about_a_whole_service_is_listed_once() {
+    let mut cloud = Cloud::healthy();
+    let notice =
+        |check: &str| Warning { check: check.to_owned(), problem: "p".to_owned(), fix: "f".to_owned() };
+    for row in &mut cloud.processes[..2] {
+        row.warnings = vec![notice("capacity"), notice("new")];
+    }
+    assert_eq!(cloud.summary(), "warning capacity/flaredb, warning new/flaredb/a, warning new/flaredb/b");
+}
+
+#[test]
+fn missing_disk_is_one_problem() {
+    let mut cloud = Cloud::healthy();
+    let mut row = process("lightningstor", "a");
+    row.notes = ["placement", "disks"].map(|name| (name.to_owned(), "a disk is missing".to_owned())).into();
+    row.warnings = vec![Warning { check: "disk-missing".into(), problem: "p".into(), fix: "f".into() }];
+    cloud.processes.push(row);
+    assert_eq!(cloud.summary(), "error disk-missing/lightningstor/a");
+}

@@ -1,0 +1,30 @@
+//! The cloud's one list of problems.
+//!
+//! Each voter gathers evidence from all processes and nodes (`prober`), applies the `rules`, and follows the
+//! findings over time (`tracker`). Voters do not coordinate and write no records, so the list needs neither
+//! quorum nor disk space. The CLI runs the same probes and rules when no voter answers.
+//!
+//! # Invariants
+//! - A problem ends only after its check has run and passed, or its subject has left the cloud.
+//! - Delays use the monotonic clock.
+
+pub(crate) mod crashes;
+mod metrics;
+mod monitor;
+mod tracker;
+
+use photon_cluster::problems::{findings, is_error, prober, processes, quorum, rules, sort};
+use photon_join_proto::cloud::Problem;
+
+pub(crate) use self::monitor::Monitor;
+
+const PROBLEMS_MAX: usize = 1_000;
+
+/// The result of one evaluation, for notifications.
+#[derive(Debug)]
+pub(crate) struct Round {
+    /// The problems that have lasted long enough to be announced, and have not ended.
+    pub(crate) problems: Vec<Problem>,
+    /// True on the first voter by name of those whose control component answers and has finished starting.
+    pub(crate) is_sender: bool,
+}
