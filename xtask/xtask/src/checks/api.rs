@@ -3,6 +3,7 @@
 //! On its own, the tool builds each crate separately. Here it gets rustdoc JSON from one workspace build per
 //! side, and the release's JSON is cached.
 
+mod facade;
 mod findings;
 mod fixture;
 
@@ -22,6 +23,9 @@ use crate::{progress, workspace};
 /// The commit of the last release, and the start of its heading in the changelog.
 const BASELINE_COMMIT: &str = "f51685106a89f3ed66e7b97fc10cbc04c222d14b";
 const BASELINE_HEADING: &str = "## 0.1.0 (f5168510)";
+
+/// Test tooling and parts of the CLI, whose APIs are not released.
+const INTERNAL_LIBRARIES: [&str; 3] = ["photon_backup", "photon_client", "xtask"];
 
 pub(super) fn check() -> Result<()> {
     fixture::check().context("the API check failed its self-test")?;
@@ -95,11 +99,11 @@ fn document(mut cargo: Command, source: &Path, target: &Path) -> Result<TempDir>
     Ok(files)
 }
 
-/// The library of `xtask` is test tooling, and not part of a release.
 fn libraries(source: &Path) -> Result<Vec<String>> {
     let metadata = MetadataCommand::new().current_dir(source).no_deps().exec()?;
     let targets = metadata.packages.into_iter().flat_map(|package| package.targets);
-    Ok(targets.filter(|target| target.is_lib() && target.name != "xtask").map(|target| target.name).collect())
+    let names = targets.filter(|target| target.is_lib()).map(|target| target.name);
+    Ok(names.filter(|name| !INTERNAL_LIBRARIES.contains(&name.as_str())).collect())
 }
 
 /// Fails with every breaking change that the upgrade notes do not permit.
@@ -109,13 +113,13 @@ fn compare(baseline: &Path, current: &Path, notes: &str) -> Result<()> {
     let mut breaks = Vec::new();
     for (index, entry) in entries.iter().enumerate() {
         let file = current.join(entry.file_name());
-        let library = file.file_stem().unwrap_or_default().display();
+        let library = file.file_stem().unwrap_or_default().to_string_lossy();
         progress::set_status(format!("{index}/{}: {library}", entries.len()));
         if !file.exists() {
             breaks.push(format!("{library}: the crate was removed"));
             continue;
         }
-        for finding in findings::collect(&entry.path(), &file)? {
+        for finding in facade::collect(&library, &entry.path(), &file)? {
             if !finding.is_permitted(notes) {
                 breaks.push(format!("{library}: {}: {}", finding.lint, finding.item));
             }
