@@ -17,6 +17,14 @@ pub(super) async fn backup_of_the_third_release_is_restored(run: Run) -> Result<
     script(run, "recovery/third_release_backup.sh").await
 }
 
+pub(super) async fn cloud_of_release_0_3_opens_intact(run: Run) -> Result<()> {
+    script(run, "recovery/release_0_3_data.sh").await
+}
+
+pub(super) async fn backup_of_release_0_3_is_restored(run: Run) -> Result<()> {
+    script(run, "recovery/release_0_3_backup.sh").await
+}
+
 pub(super) async fn backup_is_restored_in_place_and_on_a_new_host(run: Run) -> Result<()> {
     GuestFiles::build(run.dir.join("guest"))?.build_disk()?;
     script(run, "recovery/restore.sh").await

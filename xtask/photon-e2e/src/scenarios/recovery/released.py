@@ -7,8 +7,13 @@ import subprocess
 import sys
 
 STATUS = {"state", "reason", "state_since_unix_ms", "realized_generation", "status"}
+# The queues of notification channels and S3 webhooks.
+STATUS |= {"pending", "pending_events", "oldest_event_unix_ms", "error"}
+# A restore that brings back disks rewrites the records of their instances and volumes.
+COUNTERS = {"version", "generation", "updated_unix_ms"}
 
 released = pathlib.Path(sys.argv[1])
+has_restored_disks = "--restored-disks" in sys.argv
 for file in released.glob("*.json"):
     found = json.loads(pathlib.Path(file.name).read_text())
     for then, now in zip(json.loads(file.read_text()), found, strict=True):
@@ -16,7 +21,9 @@ for file in released.glob("*.json"):
             # Instances from before this field have its default.
             then["hardware"].setdefault("os", "OTHER")
         for name in then.keys() - STATUS:
-            assert then[name] == now[name], (file.name, name, then[name], now[name])
+            may_rise = has_restored_disks and file.name.startswith("vm") and name in COUNTERS
+            is_intact = now[name] >= then[name] if may_rise else now[name] == then[name]
+            assert is_intact, (file.name, name, then[name], now[name])
 
 access = json.loads(pathlib.Path("access.json").read_text())
 curl = ["curl", "--noproxy", "*", "-sSf", "--aws-sigv4", "aws:amz:us-east-1:s3"]

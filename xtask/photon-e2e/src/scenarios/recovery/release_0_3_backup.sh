@@ -1,0 +1,13 @@
+#!/bin/bash
+# Restores the backup that release 0.3.0 wrote on an empty host, and adds a backup to its repository.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/release_0_3.sh"
+
+unpack backups
+export PHOTON_CONFIG=$PWD/cloud.toml
+photon restore /srv/backups --backup "$(cat "${released:?}/backup.name")" --data /srv/photon --passphrase-file "$released/passphrase"
+start_cloud
+check_cloud --restored-disks
+prints ' 401' list_networks "$(cat "$released/ada.session")"
+check_new_backup
+stop cloud TERM

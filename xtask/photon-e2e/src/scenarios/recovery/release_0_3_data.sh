@@ -1,0 +1,17 @@
+#!/bin/bash
+# Opens the data directory that release 0.3.0 wrote.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/release_0_3.sh"
+
+# Prints the recorded audit entries that the cloud lacks, and fails if there are any.
+has_audit_entries() {
+    photon audit --all --csv > audit.csv
+    ! grep --invert-match --fixed-strings --line-regexp --file audit.csv "${released:?}/audit.csv"
+}
+
+unpack cloud backups
+start_cloud
+check_cloud
+prints ' 200' list_networks "$(cat "$released/ada.session")"
+eventually has_audit_entries
+stop cloud TERM
