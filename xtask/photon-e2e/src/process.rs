@@ -1,17 +1,22 @@
 //! Helpers that start, kill and measure test processes. [`Process`] itself comes from `photon up`.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::{
     sys::{
         resource::{Resource, getrlimit, setrlimit},
+        signal::{Signal, kill},
         stat::{major, minor},
     },
-    unistd::{SysconfVar, sysconf},
+    unistd::{Pid, SysconfVar, sysconf},
 };
 pub(crate) use photon_up::process::Process;
 pub(crate) use xtask::process::{install_hint, output};
+
+use crate::wait::wait_for;
+
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The indexes of the sector counts in a block device's `stat` file. Their unit is always 512 bytes (see the
 /// kernel's `Documentation/block/stat.rst`).
@@ -32,6 +37,25 @@ pub(crate) fn kill_and_describe(process: &mut Process) -> Result<String> {
     process.kill_9()?;
     let status = process.ended()?.context("the process did not exit")?;
     Ok(format!("pid {} ended by {status}", process.pid()))
+}
+
+/// Kills processes that need not be children of this one, and waits until their sockets and locks are released.
+pub(crate) async fn kill_and_wait(pids: &[u32]) -> Result<()> {
+    for pid in pids {
+        // The process may have exited together with another one.
+        kill(Pid::from_raw(i32::try_from(*pid)?), Signal::SIGKILL).ok();
+    }
+    let have_exited = async || pids.iter().copied().all(has_exited).then_some(());
+    wait_for("killed processes to exit", EXIT_TIMEOUT, have_exited).await
+}
+
+/// A process can be a zombie while its other threads still hold its files, so all threads are checked.
+fn has_exited(pid: u32) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.all(|thread| {
+        let status = fs::read_to_string(thread.path().join("status"));
+        status.ok().is_none_or(|status| status.contains("State:\tZ"))
+    })
 }
 
 /// Fails with the end of the log if the process has exited.

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     etcd::{Etcd, free_ports},
     ports,
-    process::{Process, output},
+    process::{Process, kill_and_wait, output},
     wait::Timeout,
 };
 
@@ -57,7 +57,7 @@ pub(super) async fn patroni_fails_over_on_chainfire(run: Run) -> Result<()> {
         "ChainFire's failover caused a PostgreSQL failover"
     );
     members[first].query("INSERT INTO kept VALUES (2)")?;
-    members.remove(first).kill_9()?;
+    members.remove(first).kill_9().await?;
     let start = std::time::Instant::now();
     wait_for_primary(&members, 1).await.context("the election after the primary was killed")?;
     print_note(&format!(
@@ -123,24 +123,26 @@ impl Member {
     }
 
     /// Sends SIGKILL to Patroni and PostgreSQL.
-    fn kill_9(mut self) -> Result<()> {
+    async fn kill_9(mut self) -> Result<()> {
         self.patroni.kill_9()?;
-        self.kill_postgres().context("PostgreSQL is not running")
+        let postgres = self.postgres_pid().context("PostgreSQL is not running")?;
+        kill_and_wait(&[postgres.try_into()?]).await
     }
 
     /// PostgreSQL is not a child of Patroni, so its pid comes from `postmaster.pid`.
-    fn kill_postgres(&self) -> Option<()> {
+    fn postgres_pid(&self) -> Option<i32> {
         let pid = fs::read_to_string(self.data.join("postmaster.pid")).ok()?;
-        let pid = pid.lines().next()?.trim().parse().ok()?;
-        kill(Pid::from_raw(pid), Signal::SIGKILL).ok()
+        pid.lines().next()?.trim().parse().ok()
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
         // On SIGTERM, Patroni stops PostgreSQL first.
-        if self.patroni.terminate().is_err() {
-            self.kill_postgres();
+        if self.patroni.terminate().is_err()
+            && let Some(postgres) = self.postgres_pid()
+        {
+            kill(Pid::from_raw(postgres), Signal::SIGKILL).ok();
         }
     }
 }

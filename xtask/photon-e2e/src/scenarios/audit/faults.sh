@@ -26,7 +26,7 @@ collector=$(pid_of photon-join)
 kill -STOP "$collector"
 as shop lb create web --listen 8080 --member 192.168.1.20:80 --check none
 as shop lb delete web --cascade --yes
-kill -KILL "$(pid_of fiberlb)" "$collector"
+kill_and_wait "$(pid_of fiberlb)" "$collector"
 eventually has_entry DeleteLoadBalancer '.user == "shop" and .address == "192.168.1.20" and .outcome == "ok"'
 eventually prints DeleteLoadBalancer as shop audit
 refused 'no project' as shop audit --project default
@@ -39,7 +39,7 @@ fails delete_network 192.168.1.10 cancelled --max-time 1
 eventually has_entry network=cancelled '.outcome == "unknown" and .code == "canceled" and .address == "192.168.1.20"'
 delete_network 192.168.1.10 interrupted &
 eventually grep -rq network=interrupted n1/prismnet/audit
-kill -KILL "$(pid_of prismnet)"
+kill_and_wait "$(pid_of prismnet)"
 fails wait $!
 has_entry network=interrupted '.outcome == "unknown" and .code == ""'
 kill -CONT "$database"
@@ -58,7 +58,7 @@ has_entry name=after-backup '.action == "CreateNetwork"'
 echo 'On a full disk, changes continue, the operator is warned, and the entries are written later.' >&2
 mount -t tmpfs -o size=64k none n1/prismnet/audit
 fails dd if=/dev/zero of=n1/prismnet/audit/filler status=none
-kill -KILL "$(pid_of prismnet)"
+kill_and_wait "$(pid_of prismnet)"
 eventually photon net create on-full-disk
 eventually prints 'audit entries cannot be written' eval 'photon doctor 2>&1 || true'
 rm n1/prismnet/audit/filler

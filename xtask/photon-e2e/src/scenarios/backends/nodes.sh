@@ -19,7 +19,7 @@ for service in fiberlb prismnet; do
     "$PHOTON" migrate run $service &
     migrator=$!
     eventually prints moved photon migrate status $service
-    kill -KILL $migrator
+    kill_and_wait $migrator
 done
 photon migrate complete fiberlb
 photon migrate all

@@ -8,10 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 
 use super::{
     Run,
@@ -21,7 +18,7 @@ use super::{
     process_monitor::{ProcessMonitor, signal_guard},
     testbed::Testbed,
 };
-use crate::{isolated::Isolated, namespace::Namespace, wait::wait_for};
+use crate::{isolated::Isolated, namespace::Namespace, process::kill_and_wait, wait::wait_for};
 
 const CLIENT_NODE: usize = 2;
 /// The time allowed for rescheduling the instance to another node, excluding its boot.
@@ -52,7 +49,7 @@ async fn run_faults(run: Run, files: [PathBuf; 2]) -> Result<()> {
         fixture.write_marker().await?;
         let node = fixture.node_index().await?;
         let started = Instant::now();
-        testbed.inject(fault, node, &fixture.instance)?;
+        testbed.inject(fault, node, &fixture.instance).await?;
         // This write either succeeds before the fault is detected, or fails.
         drop(fixture.write_marker().await);
         if fault != Fault::GuardPaused {
@@ -73,17 +70,14 @@ async fn run_faults(run: Run, files: [PathBuf; 2]) -> Result<()> {
 }
 
 impl Testbed {
-    fn inject(&mut self, fault: Fault, node: usize, instance: &str) -> Result<()> {
+    async fn inject(&mut self, fault: Fault, node: usize, instance: &str) -> Result<()> {
         match fault {
             Fault::NodeCrash => {
                 // Spare PrismNET's process, which stands in for the node's own infrastructure.
                 let prismnet_pid = self.nets.processes[node].pid();
-                for pid in Namespace::named(self.nets.network.namespace(node)?)?.processes()? {
-                    if pid != prismnet_pid {
-                        // The process may have exited together with another one.
-                        kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGKILL).ok();
-                    }
-                }
+                let mut processes = Namespace::named(self.nets.network.namespace(node)?)?.processes()?;
+                processes.retain(|pid| *pid != prismnet_pid);
+                kill_and_wait(&processes).await?;
                 self.processes[node].kill_9()
             }
             Fault::Partition => self.set_links(node, "down"),

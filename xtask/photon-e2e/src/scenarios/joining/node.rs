@@ -13,10 +13,6 @@ use anyhow::{Context as _, Result, ensure};
 use chainfire_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse, watch_client::WatchClient, watch_request::RequestUnion,
 };
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use photon_runtime::{ClientTls, client::CredentialFiles};
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
@@ -26,7 +22,7 @@ use crate::{
     cloud::binary,
     faults::network::{End, Network, address},
     namespace::Namespace,
-    process::{Process, ensure_running, output, spawn},
+    process::{Process, ensure_running, kill_and_wait, output, spawn},
     scenarios::{networks::testbed::mount_private_netns_dir, print_note},
     wait::{Timeout, wait_for},
 };
@@ -227,18 +223,16 @@ impl Node {
         Ok(())
     }
 
-    /// Sends SIGKILL to every process on the node.
+    /// Kills every process on the node, and waits for them to exit.
     pub(super) async fn kill(&mut self) -> Result<()> {
+        let mut processes = self.namespace.processes()?;
         self.up.take().context("the node is not running")?.kill_9()?;
-        let none_is_left = async || {
-            let leftovers = self.namespace.processes().ok()?;
-            for pid in &leftovers {
-                // The process may have exited together with `photon up`.
-                kill(Pid::from_raw(i32::try_from(*pid).ok()?), Signal::SIGKILL).ok();
-            }
-            leftovers.is_empty().then_some(())
-        };
-        wait_for("a node to die", SHUTDOWN_TIMEOUT, none_is_left).await
+        // A process may start another before it is killed.
+        while !processes.is_empty() {
+            kill_and_wait(&processes).await?;
+            processes = self.namespace.processes()?;
+        }
+        Ok(())
     }
 
     /// Waits until `photon status` shows the given numbers of nodes and voters, and every process is ready.

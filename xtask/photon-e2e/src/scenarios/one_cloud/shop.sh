@@ -39,7 +39,7 @@ fault() {
 pid_of() { pgrep -f "^$PWD/$1/bin/$2 serve"; }
 kill_service() {
     for node in n1 n2 n3; do
-        kill -KILL "$(pid_of $node "$1")"
+        kill_and_wait "$(pid_of $node "$1")"
         goes_on
         eventually pid_of $node "$1"
         eventually photon status

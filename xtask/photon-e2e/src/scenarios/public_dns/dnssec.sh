@@ -88,7 +88,7 @@ kill -STOP "${databases[@]}"
 refused SERVFAIL update all 'zone example.test' 'add down.example.test 2 TXT x'
 validate
 eventually grep -qa "\"serial\":$(serial)," n2/flashdns/zones.checkpoint
-kill -KILL "$(server n2 flashdns)"
+kill_and_wait "$(server n2 flashdns)"
 eventually identical
 validate
 kill -CONT "${databases[@]}"

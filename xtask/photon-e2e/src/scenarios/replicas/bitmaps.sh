@@ -18,7 +18,7 @@ lose_replica() {
     keeps_writing
 }
 restart_service() {
-    kill -KILL "$(process n1 'plasmavmc serve')"
+    kill_and_wait "$(process n1 'plasmavmc serve')"
     eventually photon vm pause writer
     photon vm resume writer
 }
@@ -63,7 +63,7 @@ was_copied_in_full 'a rollback'
 # The restart saves the bitmap, and the crash leaves it incomplete.
 power_off
 photon vm start writer
-kill -KILL "$(process n1 "guest=$id")"
+kill_and_wait "$(process n1 "guest=$id")"
 was_copied_in_full 'a crash of QEMU'
 
 # An operator who changes a volume's file by hand deletes its marker.

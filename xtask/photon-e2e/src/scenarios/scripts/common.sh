@@ -51,11 +51,31 @@ is_up() {
     prints 'PhotonCloud is up' cat "$1.log"
 }
 
-# stop NAME SIGNAL
+# stop NAME SIGNAL: also waits for the children of the process, which the kernel kills only after it has exited.
 stop() {
+    local children
+    mapfile -t children < <(children_of "${pids[$1]}")
     kill "-$2" "${pids[$1]}"
     wait "${pids[$1]}" || [[ $2 == KILL ]]
     unset "pids[$1]"
+    wait_for_exit "${children[@]}"
+}
+
+# kill_and_wait PID...: their sockets and locks are released when this returns.
+kill_and_wait() { kill -KILL "$@" && wait_for_exit "$@"; }
+
+children_of() { grep -ohs '[0-9]\+' "/proc/$1"/task/*/children || true; }
+
+# wait_for_exit PID...
+wait_for_exit() {
+    local pid deadline=$((SECONDS + 90))
+    for pid; do
+        # A process can be a zombie while its other threads still hold its files.
+        while grep -qsE '^State:\s+[^ZX[:space:]]' "/proc/$pid"/task/*/status; do
+            ((SECONDS <= deadline)) || { echo "process $pid did not exit" >&2 && return 1; }
+            sleep 0.02
+        done
+    done
 }
 
 # Reads lines that begin with the time of a success.

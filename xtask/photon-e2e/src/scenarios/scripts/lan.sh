@@ -26,7 +26,15 @@ echo 'nameserver 192.168.1.1' > resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
 
 # Ends what runs in the namespaces that were made here, but for the script's own.
-end_all() { [[ $1 == n1 ]] || ip netns pids "$1" | xargs -r kill -KILL 2> /dev/null || true; }
+end_all() {
+    local processes
+    [[ $1 != n1 ]] || return 0
+    # A process may start another before it is killed.
+    while mapfile -t processes < <(ip netns pids "$1") && ((${#processes[@]} > 0)); do
+        kill -KILL "${processes[@]}" 2> /dev/null || true
+        wait_for_exit "${processes[@]}" || return
+    done
+}
 # shellcheck disable=SC2154 # It is common.sh's.
 trap 'kill -KILL "${pids[@]}" $(jobs -p) 2> /dev/null || true; for name in /run/netns/*; do end_all "${name##*/}"; done' EXIT
 

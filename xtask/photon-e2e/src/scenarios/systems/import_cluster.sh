@@ -66,14 +66,14 @@ finish_import() {
     wait $importer
 }
 start_import
-kill -KILL $importer
+kill_and_wait $importer
 fails finish_import
 eventually is_clean
 
 mkdir pool
 printf '[node.pools.second]\npath = "%s"\nrequire_mount = false\n' "$PWD/pool" >> n2/config/plasmavmc.toml
 start_import
-kill -KILL "$(service n2)"
+kill_and_wait "$(service n2)"
 fails finish_import
 eventually is_clean
 has_pool() { photon -o json vm node pools | jq -e 'any(.name == "second" and .problem == "")'; }

@@ -70,7 +70,7 @@ verify '== 3'
 
 echo 'It also survives a crash of the service during a backup.' >&2
 hold_backup
-kill -KILL "$(ss -Hltnp 'sport = 7205' | grep -oP 'pid=\K\d+' | sort -u)"
+kill_and_wait "$(ss -Hltnp 'sport = 7205' | grep -oP 'pid=\K\d+' | sort -u)"
 fails wait "$backup_pid"
 rm hold
 eventually has_no_snapshot
@@ -100,7 +100,7 @@ back_up
 verify '> 32'
 
 change 5
-kill -KILL "$(pgrep -f "^[^ ]*qemu-system.*$id")"
+kill_and_wait "$(pgrep -f "^[^ ]*qemu-system.*$id")"
 is_ready
 back_up
 verify '> 32'

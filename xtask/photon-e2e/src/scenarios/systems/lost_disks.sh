@@ -71,7 +71,7 @@ until grep -q 'restoring instance secure' restore.log; do
     kill -0 $restore_pid
     sleep 0.02
 done
-kill -KILL $restore_pid
+kill_and_wait $restore_pid
 fails wait $restore_pid
 photon "${restore[@]}"
 [[ -z $(ls n1/plasmavmc/instances) ]]

@@ -75,13 +75,13 @@ photon vm move web --cancel
 goes_on
 
 half_way
-kill -KILL "$target"
+kill_and_wait "$target"
 eventually prints 'was not moved' of web .reason
 goes_on
 
 for side in to from; do
     half_way
-    kill -KILL "$(process "${!side}" 'plasmavmc serve')"
+    kill_and_wait "$(process "${!side}" 'plasmavmc serve')"
     kill -CONT "$target"
     is_alone
     goes_on
@@ -91,7 +91,7 @@ done
 photon vm log web | sed -n 's/^count \([0-9]*\)\r$/\1/p' | sort -cnu
 
 half_way
-kill -KILL "$(process "$from" "guest=$id")"
+kill_and_wait "$(process "$from" "guest=$id")"
 kill -CONT "$target"
 is_alone
 eventually has_all_blocks

@@ -11,7 +11,7 @@ eventually mountpoint share
 up
 service() { ip netns pids "$1" | grep -xFf <(pgrep -f 'plasmavmc serve'); }
 # restart NODE: `photon up` starts the service again, with the edited configuration.
-restart() { kill -KILL "$(service "$1")"; }
+restart() { kill_and_wait "$(service "$1")"; }
 add_pool() { printf '[node.pools.%s]\npath = "%s"\ndisk_gib = 6\n' "$2" "$PWD/$2" >> "$1/config/plasmavmc.toml"; }
 # pool_is NODE POOL PROBLEM
 pool_is() { photon -o json vm node pools | jq -e "any(.node == \"$1\" and .name == \"$2\" and .problem == \"$3\")"; }
