@@ -8,6 +8,7 @@ pub(crate) mod catalog;
 mod conformance;
 mod console;
 pub(crate) mod containers;
+mod cpus;
 mod day_two;
 mod dead_voter;
 pub(crate) mod debian_qemu;

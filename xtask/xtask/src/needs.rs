@@ -94,6 +94,7 @@ pub const PROGRAMS: &[(&str, &str)] = &[
     ("qemu-img", "qemu-utils"),
     ("qemu-io", "qemu-utils"),
     ("qemu-system-x86_64", "qemu-system-x86"),
+    ("qemu-x86_64", "qemu-user"),
     ("rclone", "rclone"),
     ("rdisc6", "ndisc6"),
     ("restic", "restic"),
