@@ -68,10 +68,10 @@ pub(crate) fn build_photon(release: bool) -> Result<PathBuf> {
     Ok(binary_dir(release).join("photon"))
 }
 
-/// Builds every binary that the tests start. It selects the whole workspace, as the crate tests do: with
-/// fewer packages, some dependencies would get different features and be compiled again.
+/// Builds the binaries that scenarios start, and returns their directory.
 pub(crate) fn build_for_tests() -> Result<PathBuf> {
-    workspace::run(workspace::cargo()?.args(["build", "--locked", "--workspace", "--bins"]))?;
+    let packages = workspace::select(SERVERS);
+    workspace::run(workspace::cargo()?.args(["build", "--locked", "--bins"]).args(packages))?;
     Ok(binary_dir(false))
 }
 

@@ -45,14 +45,15 @@ pub(crate) struct Options {
     /// How much to test.
     #[arg(long, value_enum, default_value = "gate")]
     tier: Tier,
-    /// Only the tests and scenarios of this service.
+    /// Only the tests and scenarios of this service. No other tests are compiled.
     #[arg(long, value_enum)]
     service: Option<Service>,
     /// Only this stage, or those whose name contains this: build, tests, doc tests, simulation, e2e;
     /// api and planted in the full tier; gossip in the perf tier. The stages of `lint` are accepted too.
     #[arg(long, default_value = "", hide_default_value = true)]
     stage: String,
-    /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this.
+    /// Only the crate tests (CRATE::TEST) and scenarios whose name contains this. If it names a crate, no
+    /// other tests are compiled.
     #[arg(long, default_value = "", hide_default_value = true)]
     filter: String,
     /// The seed of property tests, simulation and scenarios. By default it is fixed in the gate, and fresh
@@ -123,6 +124,8 @@ fn test_stages(options: &Options) -> Vec<Stage> {
     let is_full_run = !is_perf && is_unfiltered && options.service.is_none();
     let runs_simulation = !is_perf && is_unfiltered && options.covers(Service::Flaredb);
     let runs_gossip = is_perf && is_unfiltered && options.covers(Service::Chainfire);
+    // Only the name of a crate test has these characters.
+    let runs_scenarios = !options.filter.contains(['-', ':']);
     let runs_planted = is_full_run && options.tier != Tier::Gate;
     let checks_api = is_full_run && options.tier == Tier::Full;
     let mut stages = if is_full_run && !options.stage.is_empty() { lint_stages() } else { Vec::new() };
@@ -132,7 +135,7 @@ fn test_stages(options: &Options) -> Vec<Stage> {
         stage("doc tests", is_full_run, &[], Check(|_| cargo::doc_tests())),
         stage("simulation", runs_simulation, &[], Check(simulation)),
         stage("api", checks_api, &[needs::SEMVER_CHECKS, "git"], Check(|_| api::check())),
-        stage("e2e", true, &[], Suite("scenarios", scenarios::run)),
+        stage("e2e", runs_scenarios, &[], Suite("scenarios", scenarios::run)),
         stage(
             "planted",
             runs_planted,

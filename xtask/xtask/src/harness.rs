@@ -57,7 +57,7 @@ fn plant(arguments: &[OsString]) -> Result<()> {
         // Copy the file, because the next build would write through a link.
         fs::copy(build_dir.join(name), dir.join(name)).with_context(|| format!("{name} was not built"))?;
     }
-    binaries::build_for_tests()?;
+    binaries::build_harness(&[], false)?;
     let mut command = Command::new(dir.join("photon-e2e"));
     workspace::run(command.arg("planted").args(arguments).current_dir(workspace::root()))
 }

@@ -5,6 +5,7 @@
 
 mod dependencies;
 mod ebpf;
+mod features;
 mod files;
 mod released;
 mod settings;
@@ -40,6 +41,7 @@ pub(crate) fn run() -> Result<()> {
 pub(crate) fn workspace_rules() -> Result<()> {
     let metadata = workspace::metadata()?;
     let mut findings = dependencies::check(&metadata)?;
+    findings.extend(features::check(&metadata)?);
     findings.extend(supply::check(&metadata)?);
     findings.extend(files::check(workspace::root())?);
     findings.extend(released::check(workspace::root())?);

@@ -12,9 +12,13 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use cargo_metadata::{Metadata, MetadataCommand, Package};
-use xtask::{cache, process::output};
+use clap::ValueEnum as _;
+use xtask::{cache, process::output, selection::Service};
 
 use crate::{mirror::Mirror, progress, relay};
+
+/// The package that gives all dependencies the features of `--workspace`.
+pub(crate) const FEATURES_PACKAGE: &str = "photon-features";
 
 /// Locked until this process ends.
 static MIRROR: OnceLock<Mirror> = OnceLock::new();
@@ -123,6 +127,12 @@ pub(crate) fn cargo_for_profile(release: bool) -> Result<Command> {
     Ok(cargo)
 }
 
+/// Returns Cargo's arguments that select `packages`, and share all artifacts with `--workspace`.
+pub(crate) fn select<'a>(packages: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let packages = packages.into_iter().chain([FEATURES_PACKAGE]);
+    packages.map(|package| format!("--package={package}")).collect()
+}
+
 /// Runs a command, and fails unless it exits successfully.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     if progress::is_in_stage() {
@@ -150,6 +160,12 @@ pub(crate) fn metadata() -> Result<Metadata> {
         .other_options(vec!["--locked".to_owned()])
         .exec()
         .context("cargo metadata failed")
+}
+
+/// A crate belongs to the service whose directory contains it.
+pub(crate) fn service_of(metadata: &Metadata, package: &Package) -> Service {
+    let path = package.manifest_path.strip_prefix(&metadata.workspace_root).ok();
+    path.and_then(|path| Service::from_str(path.iter().next()?, false).ok()).unwrap_or(Service::Photon)
 }
 
 /// Finds the locked package with this name.

@@ -14,13 +14,12 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use cargo_metadata::{Message, Metadata, Package};
-use clap::ValueEnum as _;
 use serde::Deserialize;
 use xtask::{
     needs,
     process::output,
     runner::{self, Job},
-    selection::{Service, TIER_VARIABLE, Tier},
+    selection::{TIER_VARIABLE, Tier},
     summary::{Outcome, Status},
 };
 
@@ -77,22 +76,42 @@ fn matches(prefixes: &[String], test: &str) -> bool {
     prefixes.iter().any(|prefix| test.starts_with(prefix))
 }
 
-/// A crate belongs to the service whose directory contains it.
-fn service_of(metadata: &Metadata, package: &Package) -> Service {
-    let path = package.manifest_path.strip_prefix(&metadata.workspace_root).ok();
-    path.and_then(|path| Service::from_str(path.iter().next()?, false).ok()).unwrap_or(Service::Photon)
+/// Returns the crates that a filter names, or `None` if it may match a test of any crate.
+///
+/// A job is called `CRATE::TEST`, and only a crate's name can contain a hyphen.
+fn crates_named_by<'a>(filter: &str, crates: &[&'a str]) -> Option<Vec<&'a str>> {
+    let mut named = crates.to_vec();
+    match filter.split_once("::") {
+        Some((name, _)) if crates.contains(&name) => named.retain(|other| *other == name),
+        Some((suffix, _)) if suffix.contains('-') => named.retain(|name| name.ends_with(suffix)),
+        None if filter.contains('-') => named.retain(|name| name.contains(filter)),
+        _ => return None,
+    }
+    Some(named)
+}
+
+/// Returns the packages that can have a test that the options select.
+fn chosen_packages<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a Package>> {
+    let mut packages = metadata.workspace_packages();
+    packages.retain(|package| package.targets.iter().any(|target| target.test));
+    let names: Vec<_> = packages.iter().map(|package| package.name.as_str()).collect();
+    let named = crates_named_by(&options.filter, &names).unwrap_or(names);
+    let mut chosen = Vec::new();
+    for package in packages {
+        let is_in_tier = options.tier != Tier::Perf || !Declarations::from_package(package)?.timed.is_empty();
+        let is_in_service = options.covers(workspace::service_of(metadata, package));
+        if is_in_tier && is_in_service && named.contains(&package.name.as_str()) {
+            chosen.push(package);
+        }
+    }
+    Ok(chosen)
 }
 
 /// Builds the tests, and returns the chosen packages with their test executables.
 pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
     let metadata = workspace::metadata()?;
-    let mut packages = Vec::new();
-    for package in metadata.workspace_packages() {
-        let is_in_tier = options.tier != Tier::Perf || !Declarations::from_package(package)?.timed.is_empty();
-        if is_in_tier && options.covers(service_of(&metadata, package)) {
-            packages.push((package.clone(), Vec::new()));
-        }
-    }
+    let chosen = chosen_packages(&metadata, options)?;
+    let mut packages: Vec<_> = chosen.iter().map(|&package| (package.clone(), Vec::new())).collect();
     if packages.is_empty() {
         return Ok(packages);
     }
@@ -102,9 +121,12 @@ pub(super) fn build(options: &Options) -> Result<Vec<(Package, Vec<PathBuf>)>> {
         cargo
             .arg("--release")
             .args(packages.iter().map(|(package, _)| format!("--package={}", package.name)));
-    } else {
-        // With fewer packages, dependencies would get other features and be compiled again.
+    } else if options.service.is_none() && options.filter.is_empty() {
+        // The later stages need the binaries, and one build keeps all cores busy.
         cargo.args(["--workspace", "--bins"]);
+    } else {
+        // Cargo adds the binaries of a package that has integration tests.
+        cargo.args(workspace::select(chosen.iter().map(|package| package.name.as_str())));
     }
     let messages = tempfile::NamedTempFile::new()?;
     relay::run_with_stdout(&mut cargo, Some(messages.reopen()?), relay::classify_cargo)?;
@@ -207,6 +229,20 @@ fn parse_ignored(line: &str) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filter_selects_crates_only_if_it_names_them() {
+        let named = |filter| crates_named_by(filter, &["dns-core", "dns-server", "db-server", "xtask"]);
+
+        assert_eq!(named("dns-server::zones"), Some(vec!["dns-server"]));
+        assert_eq!(named("xtask::"), Some(vec!["xtask"]));
+        assert_eq!(named("-server::zones"), Some(vec!["dns-server", "db-server"]));
+        assert_eq!(named("dns-"), Some(vec!["dns-core", "dns-server"]));
+        assert_eq!(named("no-such-crate"), Some(Vec::new()));
+        for filter in ["", "dns", "xtask", "server::zones"] {
+            assert_eq!(named(filter), None, "{filter}");
+        }
+    }
 
     #[test]
     fn ignore_must_match_the_declarations() {

@@ -24,6 +24,12 @@ fn test_runs_no_static_check_by_default() {
 }
 
 #[test]
+fn filter_for_crate_tests_builds_no_scenarios() {
+    assert_eq!(selected("--filter flaredb-server").unwrap(), ["build", "tests"]);
+    assert_eq!(selected("--filter damage::single").unwrap(), ["build", "tests"]);
+}
+
+#[test]
 fn test_still_runs_a_static_check_by_name() {
     for name in ["format", "scripts", "web", "clippy", "tidy", "ebpf", "docs"] {
         assert_eq!(selected(&format!("--stage {name}")).unwrap(), [name]);
