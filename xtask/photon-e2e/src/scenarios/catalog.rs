@@ -34,7 +34,8 @@ macro_rules! scenarios {
             is_timed: false,
             is_exclusive: false,
             uses_debian_qemu: false,
-            start: start!($module, $name, $needs),
+            // Unit tests run no scenario, so their build need not generate the code of any.
+            start: if cfg!(test) { |_| unreachable!() } else { start!($module, $name, $needs) },
         }$(.$flag())*),+]
     };
 }
