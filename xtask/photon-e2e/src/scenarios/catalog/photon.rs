@@ -10,6 +10,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Gate Embedded    1 versions::every_program_prints_version_and_commit "",
     Full Flaredb    19 versions::status_and_feature_level_detect_the_third_release "root ip git",
     Gate Embedded    8 cpus::oldest_cpu_shares_data_with_this_one_and_older_ones_are_refused "root ip cc qemu-x86_64",
+    Full Flaredb   120 cpus::oldest_cpu_runs_a_cloud_and_takes_a_backup "root ip cc curl dig jq openssl qemu-x86_64 qemu-system-x86_64 qemu-img" exclusive,
     Gate Flaredb     4 released::first_release_data_opens_intact "dig etcdctl",
     Gate Chainfire   5 released::snapshots_of_the_first_release_are_restored "dig etcdctl",
     Gate Flaredb    12 recovery::second_release_cloud_opens_intact "root ip curl dig jq xz python3 qemu-system-x86_64 qemu-img qemu-io",
