@@ -1,10 +1,13 @@
 #!/bin/sh
-# Compiles the program: ./compile.sh [FILE], by default the one in the repository, which `cargo xtask tidy` compares with its sources.
-# It needs clang-14, llvm-14 and libbpf-dev of Debian 12. The result is the same in every folder.
+# Usage: ./compile.sh [OBJECT]
+#
+# Compiles the eBPF program. The default output is the committed object, which `cargo xtask tidy` compares
+# with the sources. Needs Debian 12's clang-14, llvm-14 and libbpf-dev. The output does not depend on the
+# checkout's path.
 set -eu
 cd "$(dirname "$0")"
 object=${1:-fiberlb.o}
 clang-14 -target bpf -mcpu=v3 -O2 -g -fdebug-compilation-dir=. -Wall -Wextra -Wno-missing-field-initializers -Werror \
 	-I"/usr/include/$(uname -m)-linux-gnu" -c fiberlb.bpf.c -o "$object"
-# Without debugging information, but with BTF, by which the loader knows the maps.
+# Strip DWARF but keep BTF, from which the loader reads the map definitions.
 llvm-strip-14 -g "$object"

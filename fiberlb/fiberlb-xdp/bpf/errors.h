@@ -1,56 +1,62 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Errors of ICMP: that a packet was too large, or found nobody. They come to the service's address, and concern the member or the client who
- * has sent that packet. Who does not get them goes on sending what never arrives.
+ * Forwards ICMP errors. They arrive at the service's address, but concern the member or client that sent the
+ * quoted packet. Without them, path MTU discovery would fail.
  */
 #pragma once
 
 #include "flows.h"
 #include "rewrite.h"
 
-/* RFC 792 and RFC 4443 have the same header. That of Linux does not compile for this target. */
+/* The header of ICMP (RFC 792) and ICMPv6 (RFC 4443). `linux/icmp.h` does not compile for BPF. */
 struct icmp {
-	__u8 type, code;
+	__u8 type;
+	__u8 code;
 	__sum16 check;
 	__be32 rest;
 };
 
-/* Whether it is an error, which holds the packet that it is about: unreachable, too large, too many hops, malformed. */
-static __always_inline bool is_error(__u8 type, bool is_ipv6)
+/* Whether the type is Destination Unreachable, Packet Too Big, Time Exceeded or Parameter Problem. */
+static __always_inline bool is_icmp_error(__u8 type, bool is_ipv6)
 {
 	return is_ipv6 ? type >= 1 && type <= 4 : type == 3 || type == 11 || type == 12;
 }
 
-struct ports {
-	__be16 from, to;
+/* The first 8 bytes of a TCP or UDP header, which every ICMP error quotes. */
+struct quoted_ports {
+	__be16 from;
+	__be16 to;
 	__be32 rest;
 };
 
-/* The flow of those to whom the error's packet went, so that its own sender is where that flow goes. */
-static __always_inline struct flow *concerned(const struct frame *frame, const struct packet *packet)
+/*
+ * Returns the flow that a reply to the quoted packet would take, which leads to that packet's original
+ * sender. Returns NULL if there is none, or if the ICMP message is not an error.
+ */
+static __always_inline struct flow *lookup_quoted_flow(const struct frame *frame, const struct packet *packet)
 {
-	const struct icmp *icmp = AT(frame, packet->transport, struct icmp);
-	if (!icmp || !is_error(icmp->type, packet->is_ipv6))
+	const struct icmp *icmp = HEADER_AT(frame, packet->transport_offset, struct icmp);
+	if (!icmp || !is_icmp_error(icmp->type, packet->is_ipv6))
 		return NULL;
-	__u32 inner = packet->transport + sizeof(*icmp);
+	__u32 quote_offset = packet->transport_offset + sizeof(*icmp);
 	struct flow_key key = {};
-	const struct ports *ports;
+	const struct quoted_ports *ports;
 	if (packet->is_ipv6) {
-		const struct ipv6hdr *ip = AT(frame, inner, struct ipv6hdr);
+		const struct ipv6hdr *ip = HEADER_AT(frame, quote_offset, struct ipv6hdr);
 		if (!ip)
 			return NULL;
-		key.from = native(&ip->daddr);
-		key.to = native(&ip->saddr);
+		key.from = from_ipv6(&ip->daddr);
+		key.to = from_ipv6(&ip->saddr);
 		key.protocol = ip->nexthdr;
-		ports = AT(frame, inner + sizeof(*ip), struct ports);
+		ports = HEADER_AT(frame, quote_offset + sizeof(*ip), struct quoted_ports);
 	} else {
-		const struct iphdr *ip = AT(frame, inner, struct iphdr);
+		const struct iphdr *ip = HEADER_AT(frame, quote_offset, struct iphdr);
 		if (!ip || ip->version != 4 || ip->ihl != 5 || ip->frag_off & bpf_htons(FRAGMENT_OFFSET))
 			return NULL;
-		key.from = mapped(ip->daddr);
-		key.to = mapped(ip->saddr);
+		key.from = from_ipv4(ip->daddr);
+		key.to = from_ipv4(ip->saddr);
 		key.protocol = ip->protocol;
-		ports = AT(frame, inner + sizeof(*ip), struct ports);
+		ports = HEADER_AT(frame, quote_offset + sizeof(*ip), struct quoted_ports);
 	}
 	if (!ports || (key.protocol != IPPROTO_TCP && key.protocol != IPPROTO_UDP))
 		return NULL;
@@ -59,39 +65,52 @@ static __always_inline struct flow *concerned(const struct frame *frame, const s
 	return bpf_map_lookup_elem(&flows, &key);
 }
 
-/* Makes the packet in the error what its sender knows, and the error one for the sender. */
+/* Restores the quoted packet's addresses and ports from before NAT, and addresses the error to its sender. */
 static __always_inline bool translate_error(void *ctx, const struct frame *frame, const struct packet *packet,
 					    const struct flow *flow, bool is_xdp)
 {
 	bool is_ipv6 = packet->is_ipv6;
-	__u32 inner = packet->transport + sizeof(struct icmp), outside, inside;
-	struct ports *ports = AT(frame, inner + (is_ipv6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), struct ports);
+	__u32 quote_offset = packet->transport_offset + sizeof(struct icmp);
+	__u32 outer_diff;
+	__u32 inner_diff;
+	__u32 ports_offset = quote_offset + (is_ipv6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
+	struct quoted_ports *ports = HEADER_AT(frame, ports_offset, struct quoted_ports);
 	if (!ports)
 		return false;
-	__be32 before, after;
+	__be32 before;
+	__be32 after;
 	__builtin_memcpy(&before, ports, sizeof(before));
 	ports->from = flow->to_port;
 	ports->to = flow->from_port;
 	__builtin_memcpy(&after, ports, sizeof(after));
-	if (!readdress(frame, packet->ip, is_ipv6, &flow->from, &flow->to, &outside) ||
-	    !readdress(frame, inner, is_ipv6, &flow->to, &flow->from, &inside))
+	if (!rewrite_addresses(frame, packet->ip_offset, is_ipv6, &flow->from, &flow->to, &outer_diff) ||
+	    !rewrite_addresses(frame, quote_offset, is_ipv6, &flow->to, &flow->from, &inner_diff))
 		return false;
-	/* ICMP's checksum covers no address outside, and inside the header's own checksum makes up for them. That of IPv6 has both. */
-	struct change change = {is_ipv6 ? outside : 0, sum(difference(&before, &after, 1), is_ipv6 ? inside : 0)};
-	return adjust(ctx, frame, packet->transport + __builtin_offsetof(struct icmp, check), change, false, is_xdp);
+	/*
+	 * Addresses affect only the ICMPv6 checksum. ICMPv4 has no pseudo-header, and the quoted IPv4
+	 * header's own checksum cancels out its new addresses.
+	 */
+	struct l4_diff diff = {
+		.pseudo_header = is_ipv6 ? outer_diff : 0,
+		.segment = csum_add(csum_diff(&before, &after, 1), is_ipv6 ? inner_diff : 0),
+	};
+	__u32 check_offset = packet->transport_offset + __builtin_offsetof(struct icmp, check);
+	return update_l4_checksum(ctx, frame, check_offset, diff, false, is_xdp);
 }
 
-static __always_inline int pass_error(void *ctx, const struct frame *frame, const struct packet *packet, __u32 interface,
-				      bool is_xdp)
+/* Forwards an ICMP error that quotes a tracked flow. Other ICMP is left to the network stack. */
+static __always_inline int forward_error(void *ctx, const struct frame *frame, const struct packet *packet,
+					 __u32 interface, bool is_xdp)
 {
-	struct ends *ends = frame->data;
-	const struct flow *flow = packet->fragment == WHOLE ? concerned(frame, packet) : NULL;
-	if (!flow || !is_for_us(ends, interface))
+	struct macs *macs = frame->data;
+	const struct flow *flow = packet->fragment == UNFRAGMENTED ? lookup_quoted_flow(frame, packet) : NULL;
+	if (!flow || !is_for_this_node(macs, interface))
 		return is_xdp ? XDP_PASS : TC_ACT_UNSPEC;
 	struct hop hop = flow->hop;
-	*ends = hop.ends;
-	if (!take_hop(frame, packet) || (flow->kind != DIRECT && !translate_error(ctx, frame, packet, flow, is_xdp)))
+	*macs = hop.macs;
+	if (!decrement_ttl(frame, packet) ||
+	    (flow->kind != DIRECT && !translate_error(ctx, frame, packet, flow, is_xdp)))
 		return is_xdp ? XDP_DROP : TC_ACT_SHOT;
-	note(ERROR_PASSED_ON);
-	return send(&hop, interface, is_xdp);
+	count_verdict(VERDICT_ERROR_PASSED_ON);
+	return transmit(&hop, interface, is_xdp);
 }

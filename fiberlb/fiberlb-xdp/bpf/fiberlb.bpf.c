@@ -1,112 +1,119 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Balances packets before the kernel's own stack sees them.
+ * FiberLB's layer 4 data path, which balances packets before they reach the network stack.
  *
- * One look at `flows` tells what becomes of a packet, whichever way it goes. Only the first packet of a flow is looked up in the services and
- * in Maglev's table. Whatever this program does not do goes on to the stack, where the ordinary path listens at the same address: packets for
- * nobody here, clients while no member can be reached, connections that began there.
+ * A packet of a known flow needs one lookup in `flows`, in either direction. Only a flow's first packet is
+ * looked up in `services` and the Maglev table. Packets that the program does not handle continue to the
+ * stack, where the user-space proxy listens on the same addresses: those for no service, those of new clients
+ * while no member is reachable, and those of the proxy's own connections.
  *
- * The same source makes the program for XDP and the one for TC, for interfaces without XDP.
+ * The same code is compiled for XDP and, for interfaces without XDP, for TC. `src/attach.rs` finds the two
+ * entry points by name.
  */
 #include "errors.h"
 #include "flows.h"
 #include "rewrite.h"
 
-/* Headers that a frame has at most, if its packet is to be balanced; of those with more, TC reads what is there. */
+/* The number of leading bytes that TC pulls into the linear part. Later headers may be out of reach. */
 #define HEADERS_BYTES 128
 
-/* Gives a later fragment the ports of the first one. */
-static __always_inline bool recall(struct packet *packet)
+/* Completes a later fragment's key with the first fragment's ports. Returns false if they are unknown. */
+static __always_inline bool load_fragment_ports(struct packet *packet)
 {
 	const struct flow_key *key = packet->key;
-	struct fragment_key at = {key->from, key->to, packet->fragment_id, key->protocol};
-	const __u32 *ports = bpf_map_lookup_elem(&fragments, &at);
+	struct fragment_key fragment_key = {key->from, key->to, packet->fragment_id, key->protocol};
+	const __u32 *ports = bpf_map_lookup_elem(&fragments, &fragment_key);
 	if (ports)
 		__builtin_memcpy(&packet->key->from_port, ports, sizeof(*ports));
 	return ports;
 }
 
-static __always_inline void remember(const struct packet *packet)
+/* Stores a first fragment's ports for the later fragments. */
+static __always_inline void store_fragment_ports(const struct packet *packet)
 {
 	const struct flow_key *key = packet->key;
-	struct fragment_key at = {key->from, key->to, packet->fragment_id, key->protocol};
+	struct fragment_key fragment_key = {key->from, key->to, packet->fragment_id, key->protocol};
 	__u32 ports;
 	__builtin_memcpy(&ports, &key->from_port, sizeof(ports));
-	bpf_map_update_elem(&fragments, &at, &ports, BPF_ANY);
+	bpf_map_update_elem(&fragments, &fragment_key, &ports, BPF_ANY);
 }
 
-static __always_inline void count(struct flow *flow, const struct packet *packet)
+/* Updates the service's counters and the flow's TCP state. */
+static __always_inline void account_packet(struct flow *flow, const struct packet *packet)
 {
-	__u32 slot = flow->slot;
-	struct counters *count = bpf_map_lookup_elem(&counters, &slot);
-	if (!count)
+	__u32 service_slot = flow->service_slot;
+	struct counters *service_counters = bpf_map_lookup_elem(&counters, &service_slot);
+	if (!service_counters)
 		return;
 	if (flow->kind == TO_CLIENT) {
-		count->sent_packets++;
-		count->sent_bytes += packet->payload_bytes;
+		service_counters->sent_packets++;
+		service_counters->sent_bytes += packet->payload_bytes;
 	} else {
-		count->received_packets++;
-		count->received_bytes += packet->payload_bytes;
+		service_counters->received_packets++;
+		service_counters->received_bytes += packet->payload_bytes;
 	}
-	if (packet->key->protocol == IPPROTO_TCP && packet->fragment != LATER)
-		watch(flow, packet, count);
+	if (packet->key->protocol == IPPROTO_TCP && packet->fragment != LATER_FRAGMENT)
+		update_tcp_state(flow, packet, service_counters);
 }
 
-/* `ip` is where the packet begins. The last two are known when this is compiled, so each combination is a program of its own. */
-static __always_inline int pass_on(void *ctx, const struct frame *frame, __u32 ip, __u32 interface, bool is_ipv6, bool is_xdp)
+/* Handles an IP packet. `is_ipv6` and `is_xdp` are constants, so each combination is compiled separately. */
+static __always_inline int handle_ip(void *ctx, const struct frame *frame, __u32 ip_offset, __u32 interface,
+				     bool is_ipv6, bool is_xdp)
 {
-	const int pass = is_xdp ? XDP_PASS : TC_ACT_UNSPEC, drop = is_xdp ? XDP_DROP : TC_ACT_SHOT;
+	const int pass = is_xdp ? XDP_PASS : TC_ACT_UNSPEC;
+	const int drop = is_xdp ? XDP_DROP : TC_ACT_SHOT;
 	struct flow_key key = {};
-	struct packet packet = {.key = &key, .ip = ip, .is_ipv6 = is_ipv6};
-	if (!(is_ipv6 ? read_ipv6(frame, &packet) : read_ipv4(frame, &packet)))
+	struct packet packet = {.key = &key, .ip_offset = ip_offset, .is_ipv6 = is_ipv6};
+	if (!(is_ipv6 ? parse_ipv6(frame, &packet) : parse_ipv4(frame, &packet)))
 		return pass;
-	struct ends *ends = frame->data;
+	struct macs *macs = frame->data;
 	if (key.protocol == (is_ipv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP))
-		return pass_error(ctx, frame, &packet, interface, is_xdp);
-	if (packet.fragment == LATER && !recall(&packet))
+		return forward_error(ctx, frame, &packet, interface, is_xdp);
+	if (packet.fragment == LATER_FRAGMENT && !load_fragment_ports(&packet))
 		return pass;
-	__u32 tick = ticks();
+
+	__u32 tick = current_tick();
 	struct flow *flow = bpf_map_lookup_elem(&flows, &key);
-	if (!flow || must_choose(flow, &packet, tick)) {
-		struct flow *next = begin(ctx, &packet, ends, interface, tick);
-		if (!next) {
-			/* What follows has to go the same way as this packet. */
-			if (flow && is_for_us(ends, interface))
+	if (!flow || must_reselect(flow, &packet, tick)) {
+		struct flow *new_flow = create_flow(ctx, &packet, macs, interface, tick);
+		if (!new_flow) {
+			/* Delete the stale flow, so that the following packets reach the stack too. */
+			if (flow && is_for_this_node(macs, interface))
 				bpf_map_delete_elem(&flows, &key);
 			return pass;
 		}
-		flow = next;
+		flow = new_flow;
 	}
-	if (!are_same(ends, &flow->came)) {
-		if (!is_for_us(ends, interface))
+	if (!macs_equal(macs, &flow->ingress_macs)) {
+		if (!is_for_this_node(macs, interface))
 			return pass;
-		follow(flow, key.protocol, ends, interface);
+		update_return_path(flow, key.protocol, macs, interface);
 	}
-	if (flow->tick != tick)
-		flow->tick = tick;
-	if (packet.fragment == FIRST)
-		remember(&packet);
-	count(flow, &packet);
+	if (flow->last_tick != tick)
+		flow->last_tick = tick;
+	if (packet.fragment == FIRST_FRAGMENT)
+		store_fragment_ports(&packet);
+	account_packet(flow, &packet);
 
-	if (!take_hop(frame, &packet)) {
-		note(DROPPED_HOPS);
+	if (!decrement_ttl(frame, &packet)) {
+		count_verdict(VERDICT_HOPS_EXCEEDED);
 		return drop;
 	}
 	struct hop hop = flow->hop;
-	*ends = hop.ends;
+	*macs = hop.macs;
 	if (flow->kind != DIRECT && !translate(ctx, frame, &packet, flow, is_xdp))
 		return drop;
-	return send(&hop, interface, is_xdp);
+	return transmit(&hop, interface, is_xdp);
 }
 
-static __always_inline int balance(void *ctx, const struct frame *frame, __u32 interface, bool is_xdp)
+static __always_inline int handle_frame(void *ctx, const struct frame *frame, __u32 interface, bool is_xdp)
 {
-	__u32 ip = 0;
-	__be16 type = content(frame, &ip);
-	if (type == bpf_htons(ETH_P_IP))
-		return pass_on(ctx, frame, ip, interface, false, is_xdp);
-	if (type == bpf_htons(ETH_P_IPV6))
-		return pass_on(ctx, frame, ip, interface, true, is_xdp);
+	__u32 ip_offset = 0;
+	__be16 ether_type = parse_ethernet(frame, &ip_offset);
+	if (ether_type == bpf_htons(ETH_P_IP))
+		return handle_ip(ctx, frame, ip_offset, interface, false, is_xdp);
+	if (ether_type == bpf_htons(ETH_P_IPV6))
+		return handle_ip(ctx, frame, ip_offset, interface, true, is_xdp);
 	return is_xdp ? XDP_PASS : TC_ACT_UNSPEC;
 }
 
@@ -115,17 +122,17 @@ int fiberlb_xdp(struct xdp_md *ctx)
 {
 	struct frame frame = {(void *)(long)ctx->data, (void *)(long)ctx->data_end};
 	frame.bytes = frame.end - frame.data;
-	return balance(ctx, &frame, ctx->ingress_ifindex, true);
+	return handle_frame(ctx, &frame, ctx->ingress_ifindex, true);
 }
 
 SEC("classifier")
 int fiberlb_tc(struct __sk_buff *ctx)
 {
-	/* Most drivers leave the headers in one piece, but none has to. */
+	/* Most drivers put the headers in the linear part of the skb, but none has to. */
 	if (ctx->data_end - ctx->data < HEADERS_BYTES)
 		bpf_skb_pull_data(ctx, ctx->len < HEADERS_BYTES ? ctx->len : HEADERS_BYTES);
 	struct frame frame = {(void *)(long)ctx->data, (void *)(long)ctx->data_end, ctx->len};
-	return balance(ctx, &frame, ctx->ifindex, false);
+	return handle_frame(ctx, &frame, ctx->ifindex, false);
 }
 
 char LICENSE[] SEC("license") = "Apache-2.0";

@@ -1,225 +1,249 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Flows: how they begin, whose they are, and when they are over. */
+/* Connection tracking: creates flows, allocates their source ports, and follows their TCP state. */
 #pragma once
 
-#include "choice.h"
 #include "maps.h"
 #include "packet.h"
+#include "selection.h"
 
-/* Ports that a flow is offered towards its member. */
-#define PORTS_TRIED 8
-#define FIRST_PORT 1024
-#define TCP_LISTENS 10
+/* The number of source ports that are tried for a flow towards its member. */
+#define PORT_ATTEMPTS_MAX 8
+#define FIRST_UNPRIVILEGED_PORT 1024
 
-/* Some 1.07 s, of a clock that costs next to nothing. */
-static __always_inline __u32 ticks(void)
+/* Returns the time in ticks of 2^30 ns, or about 1.07 s. The coarse clock is cheap to read. */
+static __always_inline __u32 current_tick(void)
 {
 	return bpf_ktime_get_coarse_ns() >> 30;
 }
 
-/* The packets that go the other way, as they arrive. */
-static __always_inline struct flow_key other_way(const struct flow *flow, __u8 protocol)
+/* Returns the key of the opposite direction: the 5-tuple of replies to the flow's translated packets. */
+static __always_inline struct flow_key reverse_key(const struct flow *flow, __u8 protocol)
 {
 	return (struct flow_key){flow->to, flow->from, flow->to_port, flow->from_port, protocol};
 }
 
-static __always_inline struct ends turned(const struct ends *ends)
+static __always_inline struct macs swap_macs(const struct macs *macs)
 {
-	struct ends turned;
-	__builtin_memcpy(turned.to, ends->from, sizeof(turned.to));
-	__builtin_memcpy(turned.from, ends->to, sizeof(turned.from));
-	return turned;
+	struct macs swapped;
+	__builtin_memcpy(swapped.to, macs->from, sizeof(swapped.to));
+	__builtin_memcpy(swapped.from, macs->to, sizeof(swapped.from));
+	return swapped;
 }
 
-static __always_inline bool are_same(const struct ends *one, const struct ends *other)
+static __always_inline bool macs_equal(const struct macs *macs, const struct macs *other)
 {
-	const __u32 *a = (const void *)one, *b = (const void *)other;
+	const __u32 *a = (const void *)macs;
+	const __u32 *b = (const void *)other;
 	return a[0] == b[0] && a[1] == b[1] && a[2] == b[2];
 }
 
-static __always_inline bool is_address(const struct address *one, const struct address *other)
+static __always_inline bool address_equal(const struct address *a, const struct address *b)
 {
-	return one->words[0] == other->words[0] && one->words[1] == other->words[1] && one->words[2] == other->words[2] &&
-	       one->words[3] == other->words[3];
+	return a->words[0] == b->words[0] && a->words[1] == b->words[1] && a->words[2] == b->words[2] &&
+	       a->words[3] == b->words[3];
 }
 
-static __always_inline bool is_over(const struct flow *flow)
+/* Whether a TCP connection was reset, or closed by both sides. */
+static __always_inline bool is_tcp_closed(const struct flow *flow)
 {
-	return flow->seen & RESET || (flow->seen & CLIENT_ENDED && flow->seen & MEMBER_ENDED);
+	return flow->flags & FLOW_RST || (flow->flags & FLOW_CLIENT_FIN && flow->flags & FLOW_MEMBER_FIN);
 }
 
-static __always_inline bool is_silent(const struct flow *flow, __u32 tick)
+/* Whether a UDP flow has exceeded its idle timeout. */
+static __always_inline bool is_expired(const struct flow *flow, __u32 tick)
 {
-	return tick - flow->tick > flow->silence_ticks;
+	return tick - flow->last_tick > flow->idle_timeout_ticks;
 }
 
-/* Whether a frame is for this machine. Switches also send those whose way they do not know. */
-static __always_inline bool is_for_us(const struct ends *ends, __u32 interface)
+/* Whether the frame is addressed to the interface. Switches also flood frames that are for other hosts. */
+static __always_inline bool is_for_this_node(const struct macs *macs, __u32 interface)
 {
-	const __u64 *own = bpf_map_lookup_elem(&interfaces, &interface);
+	const __u64 *own_mac = bpf_map_lookup_elem(&interfaces, &interface);
 	__u64 to = 0;
-	__builtin_memcpy(&to, ends->to, sizeof(ends->to));
-	return own && *own == to;
+	__builtin_memcpy(&to, macs->to, sizeof(macs->to));
+	return own_mac && *own_mac == to;
 }
 
-/* Whether the kernel's own stack has this connection, which then began by the ordinary path. */
+/* Whether the node has a socket for this TCP connection, which then belongs to the user-space proxy. */
 static __always_inline bool has_socket(void *ctx, const struct packet *packet)
 {
 	const struct flow_key *key = packet->key;
 	struct bpf_sock_tuple tuple = {};
-	__u32 bytes = sizeof(tuple.ipv4);
+	__u32 tuple_bytes = sizeof(tuple.ipv4);
 	if (packet->is_ipv6) {
 		__builtin_memcpy(tuple.ipv6.saddr, key->from.words, sizeof(key->from));
 		__builtin_memcpy(tuple.ipv6.daddr, key->to.words, sizeof(key->to));
 		tuple.ipv6.sport = key->from_port;
 		tuple.ipv6.dport = key->to_port;
-		bytes = sizeof(tuple.ipv6);
+		tuple_bytes = sizeof(tuple.ipv6);
 	} else {
 		tuple.ipv4.saddr = key->from.words[3];
 		tuple.ipv4.daddr = key->to.words[3];
 		tuple.ipv4.sport = key->from_port;
 		tuple.ipv4.dport = key->to_port;
 	}
-	struct bpf_sock *found = bpf_skc_lookup_tcp(ctx, &tuple, bytes, BPF_F_CURRENT_NETNS, 0);
-	if (!found)
+	struct bpf_sock *socket = bpf_skc_lookup_tcp(ctx, &tuple, tuple_bytes, BPF_F_CURRENT_NETNS, 0);
+	if (!socket)
 		return false;
-	bool is_connection = found->state != TCP_LISTENS;
-	bpf_sk_release(found);
+	bool is_connection = socket->state != BPF_TCP_LISTEN;
+	bpf_sk_release(socket);
 	return is_connection;
 }
 
-/* Whether a packet begins a connection. */
-static __always_inline bool begins(const struct packet *packet)
+/* Whether the packet opens a TCP connection. */
+static __always_inline bool is_syn(const struct packet *packet)
 {
 	return (packet->tcp_flags & (FIN | SYN | RST | ACK)) == SYN;
 }
 
-/* Whether a packet of a client has to go to another member than those before it. */
-static __always_inline bool must_choose(const struct flow *flow, const struct packet *packet, __u32 tick)
+/*
+ * Whether a client's datagram or SYN must replace its existing flow, because the flow is finished or its
+ * member is unusable.
+ */
+static __always_inline bool must_reselect(const struct flow *flow, const struct packet *packet, __u32 tick)
 {
 	bool is_udp = packet->key->protocol == IPPROTO_UDP;
-	if (flow->kind == TO_CLIENT || !(is_udp || begins(packet)))
+	if (flow->kind == TO_CLIENT || !(is_udp || is_syn(packet)))
 		return false;
-	if (is_udp ? is_silent(flow, tick) : is_over(flow))
+	if (is_udp ? is_expired(flow, tick) : is_tcp_closed(flow))
 		return true;
-	__u32 number = flow->member;
-	const struct member *member = bpf_map_lookup_elem(&members, &number);
-	/* One that was removed keeps what it has. */
-	bool is_known = member && member->id == flow->member_id;
-	if (is_udp || flow->seen & ANSWERED)
-		return is_known && member->flags & IS_DOWN;
-	return !is_known || !(member->flags & TAKES);
+	__u32 member_slot = flow->member_slot;
+	const struct member *member = bpf_map_lookup_elem(&members, &member_slot);
+	bool is_current = member && member->id == flow->member_id;
+	/* A removed member keeps its UDP flows and established connections. */
+	if (is_udp || flow->flags & FLOW_ESTABLISHED)
+		return is_current && member->flags & IS_DOWN;
+	return !is_current || !(member->flags & TAKES_NEW_FLOWS);
 }
 
-/* Finds a port for a flow towards its member, and has the answers that come there go to the client. */
-static __always_inline bool take_port(struct flow *flow, const struct packet *packet, const struct flow *answers)
+/*
+ * Allocates the flow's source port towards its member, and inserts `reverse` for the replies to that port.
+ * Returns false if no port is free.
+ */
+static __always_inline bool allocate_port(struct flow *flow, const struct packet *packet,
+					  const struct flow *reverse)
 {
 	const struct flow_key *key = packet->key;
-	struct flow_key at = other_way(flow, key->protocol);
+	struct flow_key reply_key = reverse_key(flow, key->protocol);
 	__u64 random = client_hash(key, packet->is_ipv6, bpf_ntohs(key->from_port)) + bpf_ntohs(key->to_port);
-	/* The client's own port is the best one: members do not take a new connection for the last one of somebody else. */
-	at.to_port = key->from_port;
-	for (int attempt = 0; attempt < PORTS_TRIED; attempt++, random += GOLDEN) {
+	/*
+	 * Prefer the client's own port, so that the member is unlikely to mistake the new connection for
+	 * another client's previous one.
+	 */
+	reply_key.to_port = key->from_port;
+	for (int attempt = 0; attempt < PORT_ATTEMPTS_MAX; attempt++, random += GOLDEN) {
 		if (attempt)
-			at.to_port = bpf_htons(FIRST_PORT + below(mix(random), 65536 - FIRST_PORT));
-		const struct flow *other = bpf_map_lookup_elem(&flows, &at);
-		bool is_free = !other || is_over(other) || (key->protocol == IPPROTO_UDP && is_silent(other, answers->tick));
-		bool is_own = other && other->to_port == key->from_port && other->from_port == key->to_port &&
-			      is_address(&other->to, &key->from);
-		if ((is_free || is_own) && !bpf_map_update_elem(&flows, &at, answers, other ? BPF_ANY : BPF_NOEXIST)) {
-			flow->from_port = at.to_port;
+			reply_key.to_port = bpf_htons(FIRST_UNPRIVILEGED_PORT +
+						      below(mix(random), 65536 - FIRST_UNPRIVILEGED_PORT));
+		const struct flow *existing = bpf_map_lookup_elem(&flows, &reply_key);
+		bool is_free = !existing || is_tcp_closed(existing) ||
+			       (key->protocol == IPPROTO_UDP && is_expired(existing, reverse->last_tick));
+		bool is_own = existing && existing->to_port == key->from_port &&
+			      existing->from_port == key->to_port && address_equal(&existing->to, &key->from);
+		if ((is_free || is_own) &&
+		    !bpf_map_update_elem(&flows, &reply_key, reverse, existing ? BPF_ANY : BPF_NOEXIST)) {
+			flow->from_port = reply_key.to_port;
 			return true;
 		}
 	}
 	return false;
 }
 
-/* The flow that a client's packet begins. NULL: it goes on by the ordinary path, as does all that is for no service. */
-static __always_inline struct flow *begin(void *ctx, const struct packet *packet, const struct ends *came, __u32 interface,
-					  __u32 tick)
+/*
+ * Selects a member for a client's packet, and creates its flow. Returns NULL if the packet must be left to
+ * the network stack, for example because it matches no service.
+ */
+static __always_inline struct flow *create_flow(void *ctx, const struct packet *packet,
+						const struct macs *ingress_macs, __u32 interface, __u32 tick)
 {
 	const struct flow_key *key = packet->key;
-	struct service_key at = {key->to, key->to_port, key->protocol};
-	const struct service *service = bpf_map_lookup_elem(&services, &at);
-	if (!service || packet->fragment == LATER || !is_for_us(came, interface))
+	struct service_key service_key = {key->to, key->to_port, key->protocol};
+	const struct service *service = bpf_map_lookup_elem(&services, &service_key);
+	if (!service || packet->fragment == LATER_FRAGMENT || !is_for_this_node(ingress_macs, interface))
 		return NULL;
-	bool is_under_way = key->protocol == IPPROTO_TCP && !begins(packet);
-	if (is_under_way && (!(service->flags & ADOPTS) || packet->tcp_flags & (SYN | RST) || has_socket(ctx, packet))) {
-		note(NO_CONNECTION);
+	bool is_midstream = key->protocol == IPPROTO_TCP && !is_syn(packet);
+	if (is_midstream && (!(service->flags & ADOPTS_CONNECTIONS) || packet->tcp_flags & (SYN | RST) ||
+			     has_socket(ctx, packet))) {
+		count_verdict(VERDICT_NO_CONNECTION);
 		return NULL;
 	}
-	__u32 number = choose(service, packet);
-	const struct member *member = bpf_map_lookup_elem(&members, &number);
+	__u32 member_slot = select_member(service, packet);
+	const struct member *member = bpf_map_lookup_elem(&members, &member_slot);
 	if (!member || !member->hop.interface) {
-		note(member ? NO_NEIGHBOUR : NO_MEMBER);
+		count_verdict(member ? VERDICT_NO_NEIGHBOUR : VERDICT_NO_MEMBER);
 		return NULL;
 	}
 	struct flow flow = {
 		.from = key->to,
-		.to = member->at,
+		.to = member->address,
 		.to_port = member->port,
-		.slot = service->slot,
-		.member = number,
+		.service_slot = service->slot,
+		.member_slot = member_slot,
 		.member_id = member->id,
 		.hop = member->hop,
-		.came = *came,
-		.tick = tick,
-		.silence_ticks = service->silence_ticks,
+		.ingress_macs = *ingress_macs,
+		.last_tick = tick,
+		.idle_timeout_ticks = service->idle_timeout_ticks,
 		.kind = service->flags & IS_DIRECT ? DIRECT : TO_MEMBER,
-		.seen = is_under_way ? ANSWERED : 0,
+		.flags = is_midstream ? FLOW_ESTABLISHED : 0,
 	};
 	if (flow.kind == TO_MEMBER) {
-		struct flow answers = flow;
-		answers.to = key->from;
-		answers.from_port = key->to_port;
-		answers.to_port = key->from_port;
-		answers.hop = (struct hop){turned(came), interface};
-		answers.kind = TO_CLIENT;
-		if (!take_port(&flow, packet, &answers)) {
-			note(NO_PORT);
+		struct flow reverse = flow;
+		reverse.to = key->from;
+		reverse.from_port = key->to_port;
+		reverse.to_port = key->from_port;
+		reverse.hop = (struct hop){swap_macs(ingress_macs), interface};
+		reverse.kind = TO_CLIENT;
+		if (!allocate_port(&flow, packet, &reverse)) {
+			count_verdict(VERDICT_NO_PORT);
 			return NULL;
 		}
 	}
 	if (bpf_map_update_elem(&flows, key, &flow, BPF_ANY))
 		return NULL;
-	__u32 slot = flow.slot;
-	struct counters *count = bpf_map_lookup_elem(&counters, &slot);
-	if (count)
-		count->flows++;
+	__u32 service_slot = flow.service_slot;
+	struct counters *service_counters = bpf_map_lookup_elem(&counters, &service_slot);
+	if (service_counters)
+		service_counters->flows++;
 	return bpf_map_lookup_elem(&flows, key);
 }
 
-/* Notes what a packet says about the end of its connection, for both directions. */
-static __always_inline void watch(struct flow *flow, const struct packet *packet, struct counters *count)
+/* Updates the TCP state from a packet's flags. A FIN or RST is recorded in both directions' entries. */
+static __always_inline void update_tcp_state(struct flow *flow, const struct packet *packet,
+					     struct counters *service_counters)
 {
-	bool is_client = flow->kind != TO_CLIENT;
+	bool is_from_client = flow->kind != TO_CLIENT;
 	if (!(packet->tcp_flags & (FIN | RST))) {
-		if (is_client && !(flow->seen & ANSWERED) && !(packet->tcp_flags & SYN))
-			flow->seen |= ANSWERED;
+		if (is_from_client && !(flow->flags & FLOW_ESTABLISHED) && !(packet->tcp_flags & SYN))
+			flow->flags |= FLOW_ESTABLISHED;
 		return;
 	}
-	__u8 seen = packet->tcp_flags & RST ? RESET : is_client ? CLIENT_ENDED : MEMBER_ENDED;
-	if (flow->seen & seen)
+	__u8 flag = packet->tcp_flags & RST ? FLOW_RST : is_from_client ? FLOW_CLIENT_FIN : FLOW_MEMBER_FIN;
+	if (flow->flags & flag)
 		return;
-	bool was_over = is_over(flow);
-	flow->seen |= seen;
-	count->ended += !was_over && is_over(flow);
+	bool was_closed = is_tcp_closed(flow);
+	flow->flags |= flag;
+	service_counters->closed += !was_closed && is_tcp_closed(flow);
 	if (flow->kind == DIRECT)
 		return;
-	struct flow_key at = other_way(flow, IPPROTO_TCP);
-	struct flow *other = bpf_map_lookup_elem(&flows, &at);
-	if (other)
-		other->seen |= seen;
+	struct flow_key key = reverse_key(flow, IPPROTO_TCP);
+	struct flow *reverse = bpf_map_lookup_elem(&flows, &key);
+	if (reverse)
+		reverse->flags |= flag;
 }
 
-/* A router of the client's has changed its place, or the client has moved. Its answers go where its packets come from. */
-static __always_inline void follow(struct flow *flow, __u8 protocol, const struct ends *came, __u32 interface)
+/*
+ * Records that the flow's frames arrive with other MAC addresses, as after a router failover. Replies to a
+ * client go to the neighbour from which its latest packet came.
+ */
+static __always_inline void update_return_path(struct flow *flow, __u8 protocol,
+					       const struct macs *ingress_macs, __u32 interface)
 {
-	flow->came = *came;
+	flow->ingress_macs = *ingress_macs;
 	if (flow->kind != TO_MEMBER)
 		return;
-	struct flow_key at = other_way(flow, protocol);
-	struct flow *answers = bpf_map_lookup_elem(&flows, &at);
-	if (answers)
-		answers->hop = (struct hop){turned(came), interface};
+	struct flow_key key = reverse_key(flow, protocol);
+	struct flow *reverse = bpf_map_lookup_elem(&flows, &key);
+	if (reverse)
+		reverse->hop = (struct hop){swap_macs(ingress_macs), interface};
 }

@@ -1,39 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the program and the process that loads it have in common. `src/layout.rs` says the same in Rust; a test compares the sizes.
+ * Constants, map keys and map values shared with user space. `src/layout.rs` mirrors them in Rust.
  *
- * The maps outlive the process, and the next one goes on with them. So whoever changes anything here also changes FORMAT in `src/layout.rs`:
- * the new process then begins with maps of its own, and connections that are open go the way of those that nobody knows.
+ * Pinned maps outlive the process, and its successor reuses them. When a layout changes, increment `FORMAT`
+ * in `src/layout.rs`. The new process then creates new maps, and treats open connections as unknown flows.
  */
 #pragma once
 
 #include <linux/types.h>
 
-/* Of Maglev's table; `fiberlb-balance` has the same prime. */
-#define PLACES 65537
-/* Twice as many as there may be, since new ones come before old ones go. */
-#define SERVICES_MAX 2048
-#define MEMBERS_MAX 32768
+/* The number of entries in a Maglev table: the same prime as in `fiberlb-balance`. */
+#define MAGLEV_ENTRIES 65537
+/* Twice the limits, because new services and members are added before old ones are removed. */
+#define SERVICE_SLOTS 2048
+#define MEMBER_SLOTS 32768
 #define FLOWS_MAX (1 << 18)
 #define FRAGMENTS_MAX (1 << 12)
 #define INTERFACES_MAX 64
-/* A place that nobody has. */
-#define NOBODY 0xffff
+/* Marks an empty Maglev table entry. It is not a valid member slot. */
+#define NO_MEMBER 0xffff
 
-/* As IPv6 has it; an IPv4 address is ::ffff:a.b.c.d. */
+/* An IPv6 address, or an IPv4 address mapped to ::ffff:a.b.c.d. */
 struct address {
 	__be32 words[4];
 };
 
-/* The addresses and ports of a packet as it arrives. */
+/* The 5-tuple of a packet as it arrives. */
 struct flow_key {
-	struct address from, to;
-	__be16 from_port, to_port;
+	struct address from;
+	struct address to;
+	__be16 from_port;
+	__be16 to_port;
 	__u8 protocol;
 	__u8 zero[3];
 };
 
-/* Where clients connect. When a service goes, its flows go on. */
+/* A service's virtual address and port. Flows continue after their service is removed. */
 struct service_key {
 	struct address to;
 	__be16 port;
@@ -42,117 +44,130 @@ struct service_key {
 };
 
 enum service_flag {
-	/* The client's port does not count: all its flows go to one member. */
+	/* Hash only the source address, so that all of a client's flows go to one member. */
 	BY_ADDRESS = 1,
-	/* Members answer clients themselves. */
+	/* Direct server return: members reply to clients directly. */
 	IS_DIRECT = 2,
-	/* A TCP connection that began at another machine goes on here. */
-	ADOPTS = 4,
+	/* Accept TCP connections that were established through another node. */
+	ADOPTS_CONNECTIONS = 4,
 };
 
 struct service {
-	/* Its place in `rings` and `counters`. */
+	/* The service's index in `rings` and `counters`. */
 	__u32 slot;
-	/* A flow of UDP that was silent for so many ticks has ended. */
-	__u16 silence_ticks;
+	/* The idle timeout of UDP flows. */
+	__u16 idle_timeout_ticks;
+	/* A mask of `enum service_flag`. */
 	__u8 flags;
 	__u8 zero;
 };
 
-/* The first 12 bytes of a frame. */
-struct ends {
-	__u8 to[6], from[6];
+/* The destination and source MAC addresses: the first 12 bytes of a frame. */
+struct macs {
+	__u8 to[6];
+	__u8 from[6];
 } __attribute__((aligned(4)));
 
-/* How a neighbour is reached. */
+/* An Ethernet next hop. */
 struct hop {
-	struct ends ends;
-	/* 0: nobody knows. */
+	struct macs macs;
+	/* The output interface; 0 if the neighbour is unresolved. */
 	__u32 interface;
 };
 
 enum member_flag {
-	/* Gets new flows. */
-	TAKES = 1,
-	/* Its checks fail: flows of UDP leave it. */
+	TAKES_NEW_FLOWS = 1,
+	/* The member fails its health checks, so its UDP flows move to other members. */
 	IS_DOWN = 2,
 };
 
 struct member {
-	struct address at;
+	struct address address;
 	struct hop hop;
-	/* Another one for each member that ever has this place. */
+	/* Distinguishes the members that successively occupy a slot. */
 	__u32 id;
-	/* The slot of its service. The program does not need it, but the next process does. */
+	/* The slot of the member's service. Only a successor process reads it. */
 	__u32 service;
 	__be16 port;
+	/* A mask of `enum member_flag`. */
 	__u8 flags;
 	__u8 zero;
 };
 
-/* Maglev's table: who has which place, by the members' numbers. */
-struct ring {
-	__u16 members[PLACES];
+/* A Maglev lookup table whose entries are member slots. */
+struct maglev_table {
+	__u16 members[MAGLEV_ENTRIES];
 };
 
 enum flow_kind {
+	/* The two directions of a connection under full NAT. */
 	TO_MEMBER,
 	TO_CLIENT,
-	/* To a member that has the service's address as well. */
+	/* Direct server return: the member also has the service's address, so packets are not translated. */
 	DIRECT,
 };
 
-enum flow_seen {
-	/* The client has answered the member: the connection is made. */
-	ANSWERED = 1,
-	CLIENT_ENDED = 2,
-	MEMBER_ENDED = 4,
-	RESET = 8,
+/* The state of a TCP connection. */
+enum flow_flag {
+	/* The client has sent a packet after its SYN. */
+	FLOW_ESTABLISHED = 1,
+	FLOW_CLIENT_FIN = 2,
+	FLOW_MEMBER_FIN = 4,
+	FLOW_RST = 8,
 };
 
-/* What becomes of the packets of a flow. Each direction has its own. */
+/* A connection tracking entry. Each direction has its own. */
 struct flow {
-	/* What the packets get instead of their own. */
-	struct address from, to;
-	__be16 from_port, to_port;
-	/* The service's place in `counters`. */
-	__u32 slot;
-	__u32 member, member_id;
+	/* The addresses and ports after NAT. */
+	struct address from;
+	struct address to;
+	__be16 from_port;
+	__be16 to_port;
+	__u32 service_slot;
+	__u32 member_slot;
+	__u32 member_id;
 	struct hop hop;
-	/* Of its frames, as they arrive. */
-	struct ends came;
-	/* When the last packet was seen. */
-	__u32 tick;
-	__u16 silence_ticks;
-	__u8 kind, seen;
+	/* The MAC addresses with which the flow's frames arrive. */
+	struct macs ingress_macs;
+	/* The time of the latest packet. */
+	__u32 last_tick;
+	__u16 idle_timeout_ticks;
+	/* An `enum flow_kind`. */
+	__u8 kind;
+	/* A mask of `enum flow_flag`. */
+	__u8 flags;
 };
 
-/* Fragments have no ports, but for the first one. */
+/* Identifies the fragments of one packet. */
 struct fragment_key {
-	struct address from, to;
+	struct address from;
+	struct address to;
 	__u32 id;
 	__u32 protocol;
 };
 
+/* A service's traffic. "Received" is from clients, and "sent" is to clients. */
 struct counters {
 	__u64 flows;
-	/* Connections of TCP whose end was seen. */
-	__u64 ended;
-	/* Without the headers. */
-	__u64 received_bytes, sent_bytes;
-	__u64 received_packets, sent_packets;
+	/* TCP connections that were reset, or closed by both sides. */
+	__u64 closed;
+	/* Payload bytes, without headers. */
+	__u64 received_bytes;
+	__u64 sent_bytes;
+	__u64 received_packets;
+	__u64 sent_packets;
 };
 
-/* What became of packets for services, but for those that simply pass. `src/layout.rs` has their names. */
+/* The exceptional outcomes for a service's packets, in the order of `VERDICTS` in `src/layout.rs`. */
 enum verdict {
-	/* They go on by the ordinary path. */
-	NO_MEMBER,
-	NO_CONNECTION,
-	NO_NEIGHBOUR,
-	NO_PORT,
-	/* They are gone. */
-	DROPPED_HOPS,
-	/* ICMP errors that were given to whom they concern. */
-	ERROR_PASSED_ON,
+	/* These four leave the packet to the user-space proxy. */
+	VERDICT_NO_MEMBER,
+	VERDICT_NO_CONNECTION,
+	VERDICT_NO_NEIGHBOUR,
+	VERDICT_NO_PORT,
+	/* Dropped because the TTL or hop limit expired. */
+	VERDICT_HOPS_EXCEEDED,
+	/* An ICMP error was forwarded to the sender of the packet that it quotes. */
+	VERDICT_ERROR_PASSED_ON,
 	VERDICTS,
 };

@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the program remembers, and what it is told. `src/tables.rs` has the names of all tables. */
+/*
+ * Map definitions. The loader finds and pins maps by name (`src/tables.rs`), so renaming a map would lose its
+ * contents in an upgrade.
+ */
 #pragma once
 
 #include "layout.h"
 #include <bpf/bpf_helpers.h>
 #include <linux/bpf.h>
 
-/* Both directions of all flows. When there are too many, those go that were silent for long. */
+/* The connection tracking table. When it is full, the least recently used entries are evicted. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, FLOWS_MAX);
@@ -14,6 +17,7 @@ struct {
 	__type(value, struct flow);
 } flows SEC(".maps");
 
+/* The source and destination ports of first fragments. Later fragments have no transport header. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, FRAGMENTS_MAX);
@@ -21,39 +25,40 @@ struct {
 	__type(value, __u32);
 } fragments SEC(".maps");
 
-/* Not allocated ahead: then who reads a service while it is replaced still reads the old one, whole. */
+/* A preallocated map would reuse a replaced element at once, so a reader could see a mix of two services. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
-	__uint(max_entries, SERVICES_MAX);
+	__uint(max_entries, SERVICE_SLOTS);
 	__type(key, struct service_key);
 	__type(value, struct service);
 } services SEC(".maps");
 
+/* The members of all services, by member slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, MEMBERS_MAX);
+	__uint(max_entries, MEMBER_SLOTS);
 	__type(key, __u32);
 	__type(value, struct member);
 } members SEC(".maps");
 
-/* One element is a whole table, so that one system call writes it. */
-struct inner_ring {
+/* An inner map of `rings`. Its single element is a whole Maglev table, so that one system call writes it. */
+struct ring {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
 	__uint(key_size, sizeof(__u32));
-	__uint(value_size, sizeof(struct ring));
+	__uint(value_size, sizeof(struct maglev_table));
 };
 
-/* By services. A new table takes the place of the old one at once. */
+/* The Maglev tables, by service slot. User space replaces a table atomically by swapping the inner map. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY_OF_MAPS);
-	__uint(max_entries, SERVICES_MAX);
+	__uint(max_entries, SERVICE_SLOTS);
 	__type(key, __u32);
-	__array(values, struct inner_ring);
+	__array(values, struct ring);
 } rings SEC(".maps");
 
-/* Our own addresses on Ethernet. Frames for others are seen as well, and are not ours to answer. */
+/* The MAC addresses of this node's interfaces, by interface index; see `is_for_this_node`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, INTERFACES_MAX);
@@ -61,13 +66,15 @@ struct {
 	__type(value, __u64);
 } interfaces SEC(".maps");
 
+/* Traffic by service slot. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, SERVICES_MAX);
+	__uint(max_entries, SERVICE_SLOTS);
 	__type(key, __u32);
 	__type(value, struct counters);
 } counters SEC(".maps");
 
+/* The number of packets by `enum verdict`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, VERDICTS);
@@ -75,7 +82,7 @@ struct {
 	__type(value, __u64);
 } verdicts SEC(".maps");
 
-static __always_inline void note(enum verdict verdict)
+static __always_inline void count_verdict(enum verdict verdict)
 {
 	__u32 key = verdict;
 	__u64 *count = bpf_map_lookup_elem(&verdicts, &key);

@@ -14,7 +14,7 @@ use crate::Hop;
 pub(crate) const FORMAT: u32 = 1;
 
 /// The number of entries in a Maglev table.
-pub(crate) const PLACES: usize = 65_537;
+pub(crate) const MAGLEV_ENTRIES: usize = 65_537;
 /// The map capacities. They are twice the limits, because new services and members are added before old ones
 /// are removed.
 pub(crate) const SERVICE_SLOTS: u32 = 2_048;
@@ -30,16 +30,15 @@ pub(crate) type ServiceKey = [u8; 20];
 pub(crate) type ServiceValue = [u8; 8];
 pub(crate) type MemberValue = [u8; 44];
 /// A Maglev lookup table whose entries are member slots.
-pub(crate) type MaglevTable = [u16; PLACES];
+pub(crate) type MaglevTable = [u16; MAGLEV_ENTRIES];
 /// In order: flows, closed connections, bytes received, bytes sent, packets received, packets sent.
 pub(crate) type Counters = [u64; 6];
 
 // Flags of services and members, as in `bpf/layout.h`.
 const BY_ADDRESS: u8 = 1;
 const IS_DIRECT: u8 = 2;
-const ADOPTS: u8 = 4;
-/// The member accepts new flows.
-const TAKES: u8 = 1;
+const ADOPTS_CONNECTIONS: u8 = 4;
+const TAKES_NEW_FLOWS: u8 = 1;
 const IS_DOWN: u8 = 2;
 
 /// The metric labels of the exceptional outcomes for a service's packets. The flag is true if such packets
@@ -101,7 +100,11 @@ impl Service {
     }
 
     pub(crate) fn value(&self, slot: u32) -> ServiceValue {
-        let flags = [(self.is_by_address, BY_ADDRESS), (self.is_direct, IS_DIRECT), (self.adopts, ADOPTS)];
+        let flags = [
+            (self.is_by_address, BY_ADDRESS),
+            (self.is_direct, IS_DIRECT),
+            (self.adopts, ADOPTS_CONNECTIONS),
+        ];
         let flags = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum::<u8>();
         // The program's clock ticks every 2^30 ns.
         let ticks = u16::try_from(self.silence.as_nanos() >> 30).unwrap_or(u16::MAX);
@@ -131,7 +134,7 @@ impl Member {
     pub(crate) fn value(&self) -> MemberValue {
         let (to, from, interface) =
             self.hop.map_or(([0; 6], [0; 6], 0), |hop| (hop.to, hop.from, hop.interface));
-        let flags = u8::from(self.takes) * TAKES + u8::from(self.is_down) * IS_DOWN;
+        let flags = u8::from(self.takes) * TAKES_NEW_FLOWS + u8::from(self.is_down) * IS_DOWN;
         concat_padded(&[
             &octets(self.at.ip()),
             &to,

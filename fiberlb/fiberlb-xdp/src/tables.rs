@@ -9,7 +9,7 @@ use aya::{
 
 use crate::{
     Error, Interface,
-    layout::{Counters, MaglevTable, MemberValue, PLACES, ServiceKey, ServiceValue, VERDICTS},
+    layout::{Counters, MAGLEV_ENTRIES, MaglevTable, MemberValue, ServiceKey, ServiceValue, VERDICTS},
 };
 
 /// The names of the maps. Only the program itself uses the first two.
@@ -84,7 +84,7 @@ impl Tables {
         mut members: Vec<u16>,
         no_member: u16,
     ) -> Result<(), Error> {
-        members.resize(PLACES, no_member);
+        members.resize(MAGLEV_ENTRIES, no_member);
         let maglev: Box<MaglevTable> =
             members.into_boxed_slice().try_into().map_err(|_other_length| Error::Full("places"))?;
         let mut ring = Ring::create(1, 0)?;

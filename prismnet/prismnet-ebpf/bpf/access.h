@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps guests away from the nodes and their other networks. The sender's node decides, before any translation. */
+/*
+ * The node access policy, which keeps guests away from the nodes and their other networks. The sender's node
+ * enforces it, before it rewrites the packet.
+ */
 #pragma once
 
+#include "port_security.h"
 #include "routes.h"
 #include "rules.h"
-#include "senders.h"
 
 static __noinline bool is_closed(enum scope scope, const struct address *address, bool is_ipv6)
 {
 	struct route_key key = {
-		.bits = 8 * (sizeof(key) - sizeof(key.bits)),
+		.prefix_bits = 8 * (sizeof(key) - sizeof(key.prefix_bits)),
 		.network = scope,
 		.is_ipv6 = is_ipv6,
 		.address = *address,
@@ -18,50 +21,53 @@ static __noinline bool is_closed(enum scope scope, const struct address *address
 }
 
 /*
- * Whether a packet answers a flow that came from outside. The flow alone does not prove it: a neighbour of the guest can create one by sending
- * from the closed address.
+ * Whether the packet is a reply in a flow that came from outside the cloud. An inbound flow alone does not
+ * prove that: a neighbour of the guest can create one by sending from the closed address.
  */
-static __always_inline bool is_reply(const struct packet *packet, struct way *way)
+static __always_inline bool is_reply(const struct packet *packet, struct delivery *delivery)
 {
 	const struct flow *flow = bpf_map_lookup_elem(&flows, &packet->key);
-	if (!flow || flow->seen & BEGAN_HERE || way->shared_in)
+	if (!flow || flow->flags & FLOW_OUTBOUND || delivery->snat_network)
 		return false;
-	if (flow->seen & FROM_UPLINK)
+	if (flow->flags & FLOW_FROM_UPLINK)
 		return true;
-	/* The flow may have entered at another node. These packets cannot start a connection. */
-	way->is_reply_only = true;
-	return packet->key.protocol == IPPROTO_TCP ? (packet->tcp_flags & (SYN | ACK)) != SYN : is_icmp(packet) && !is_ping(packet);
+	/* The flow may have entered at another node. Allow only packets that cannot start a connection. */
+	delivery->is_reply_only = true;
+	return packet->key.protocol == IPPROTO_TCP ? (packet->tcp_flags & (SYN | ACK)) != SYN
+						   : is_icmp(packet) && !is_ping(packet);
 }
 
-/* Whether the operator's policy lets a port send a packet on its way. */
-static __noinline bool may_access(const struct packet *packet, const struct port *port, struct way *way)
+/* Whether the node access policy allows the port to send the packet to this destination. */
+static __noinline bool may_access(const struct packet *packet, const struct port *port,
+				  struct delivery *delivery)
 {
 	const struct policy *policy = bpf_map_lookup_elem(&policies, &packet->key.interface);
-	/* Load balancers' members are in the port's own network. */
+	/* A host port serves load balancers, whose members are in the port's own network. */
 	if (policy && policy->kind == HOST_PORT)
-		return !way->is_outside && way->network == port->network;
-	if (!way->is_outside)
+		return !delivery->is_outside && delivery->network == port->network;
+	if (!delivery->is_outside)
 		return true;
-	if (!is_closed(EVERY_PATH, &way->to, packet->is_ipv6)) {
+	if (!is_closed(EVERY_PATH, &delivery->to, packet->is_ipv6)) {
 		/* A router's route can name a node as its next hop. */
-		bool is_through_node = way->network == NAT_NETWORK || is_closed(EVERY_PATH, &way->next, packet->is_ipv6);
-		if (!is_through_node || !is_closed(THROUGH_NODE, &way->to, packet->is_ipv6))
+		bool is_through_node = delivery->network == NAT_NETWORK ||
+				       is_closed(EVERY_PATH, &delivery->next_hop, packet->is_ipv6);
+		if (!is_through_node || !is_closed(THROUGH_NODE, &delivery->to, packet->is_ipv6))
 			return true;
 	}
-	/* `ask_about` matches an ICMP error with its flow. */
-	if (packet->content == ERROR && is_guarded(port))
+	/* `check_icmp_error` will match the error with its flow. */
+	if (packet->kind == KIND_ICMP_ERROR && has_port_security(port))
 		return true;
 	if (policy) {
-		struct matter matter = {
+		struct rule_query query = {
 			.set = policy->exceptions,
-			.remote = way->to,
+			.remote = delivery->to,
 			.protocol = packet->key.protocol,
 			.service = packet->service,
 			.direction = EGRESS,
 			.is_ipv6 = packet->is_ipv6,
 		};
-		if (rule_for(&matter))
+		if (matching_rule(&query))
 			return true;
 	}
-	return is_reply(packet, way);
+	return is_reply(packet, delivery);
 }

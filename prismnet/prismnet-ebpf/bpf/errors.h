@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Errors of ICMP. Those that guests send pass if they are about a packet that has passed; others would be a way around the rules. And the network
- * has some itself to tell: that a packet was too large, or has met too many routers. Who does not hear it goes on sending what never arrives.
+ * Parses and generates ICMP errors.
+ *
+ * A guest's error passes only if it quotes a tracked flow; otherwise errors could bypass security groups.
+ * The network generates errors for packets that exceed the MTU or the hop limit. Without them, the sender
+ * would keep sending packets that never arrive.
  */
 #pragma once
 
@@ -9,142 +12,169 @@
 #include "neighbors.h"
 #include "rewrite.h"
 
-/* Of the packet that an error is about, so many bytes are in it at most. A header of TCP is always among them. */
-#define QUOTED_BYTES 128
+/* The maximum number of bytes that a generated error quotes. That is enough for the IP and TCP headers. */
+#define QUOTED_BYTES_MAX 128
 
-struct ports {
-	__be16 from, to;
+struct l4_ports {
+	__be16 from;
+	__be16 to;
 };
 
-/* Finds out which flow an error is about, as it is known where that flow's packet was sent. That was by who gets the error, or it is not sound. */
-static __noinline bool read_quoted(struct __sk_buff *ctx, const struct packet *packet, const struct address *to, struct flow_key *key)
+/*
+ * Parses the packet that an ICMP error quotes into a flow key, from the point of view of that packet's
+ * sender. Returns false if the quote is unusable, or if the error's `receiver` did not send that packet.
+ */
+static __noinline bool parse_quoted(struct __sk_buff *ctx, const struct packet *packet,
+				    const struct address *receiver, struct flow_key *key)
 {
-	__u32 at = packet->transport + sizeof(struct icmp);
-	struct ports ports = {};
+	__u32 offset = packet->transport_offset + sizeof(struct icmp);
+	struct l4_ports l4_ports = {};
 	struct icmp icmp;
 	if (packet->is_ipv6) {
 		struct ipv6hdr ip;
 		struct extension fragment;
-		if (bpf_skb_load_bytes(ctx, at, &ip, sizeof(ip)))
+		if (bpf_skb_load_bytes(ctx, offset, &ip, sizeof(ip)))
 			return false;
-		at += sizeof(ip);
-		key->local = native(&ip.saddr);
-		key->remote = native(&ip.daddr);
+		offset += sizeof(ip);
+		key->local = from_ipv6(&ip.saddr);
+		key->remote = from_ipv6(&ip.daddr);
 		key->protocol = ip.nexthdr;
 		if (ip.nexthdr == IPPROTO_FRAGMENT) {
-			if (bpf_skb_load_bytes(ctx, at, &fragment, sizeof(fragment)) || fragment.offset & bpf_htons(~7))
+			if (bpf_skb_load_bytes(ctx, offset, &fragment, sizeof(fragment)) ||
+			    fragment.offset & bpf_htons(~7))
 				return false;
-			at += sizeof(fragment);
-			key->protocol = fragment.next;
+			offset += sizeof(fragment);
+			key->protocol = fragment.next_header;
 		}
 	} else {
 		struct iphdr ip;
-		if (bpf_skb_load_bytes(ctx, at, &ip, sizeof(ip)) || ip.frag_off & bpf_htons(FRAGMENT_OFFSET))
+		if (bpf_skb_load_bytes(ctx, offset, &ip, sizeof(ip)) ||
+		    ip.frag_off & bpf_htons(FRAGMENT_OFFSET))
 			return false;
-		at += ip.ihl * 4;
-		key->local = mapped(ip.saddr);
-		key->remote = mapped(ip.daddr);
+		offset += ip.ihl * 4;
+		key->local = from_ipv4(ip.saddr);
+		key->remote = from_ipv4(ip.daddr);
 		key->protocol = ip.protocol;
 	}
-	if (!is_same(&key->local, to))
+	if (!address_equal(&key->local, receiver))
 		return false;
 	if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP || has_fixed_ports(key->protocol)) {
-		if (bpf_skb_load_bytes(ctx, at, &ports, sizeof(ports)))
+		if (bpf_skb_load_bytes(ctx, offset, &l4_ports, sizeof(l4_ports)))
 			return false;
 	} else if (key->protocol == packet->key.protocol) {
-		if (bpf_skb_load_bytes(ctx, at, &icmp, sizeof(icmp)) || !read_ping(&icmp, packet->is_ipv6, &ports.from, &ports.to))
+		if (bpf_skb_load_bytes(ctx, offset, &icmp, sizeof(icmp)) ||
+		    !parse_echo(&icmp, packet->is_ipv6, &l4_ports.from, &l4_ports.to))
 			return false;
 	}
-	key->local_port = ports.from;
-	key->remote_port = ports.to;
+	key->local_port = l4_ports.from;
+	key->remote_port = l4_ports.to;
 	return true;
 }
 
-static __always_inline __u32 sum_of(const void *words, __u32 bytes)
+/* Returns the one's complement sum of a buffer whose size is a multiple of 4. */
+static __always_inline __u32 csum_partial(const void *words, __u32 bytes)
 {
 	return bpf_csum_diff(NULL, 0, (void *)words, bytes, 0);
 }
 
-/* Leaves of a packet what an error quotes, with room for headers before it. Returns the sum of what is left. */
-static __always_inline bool quote(struct __sk_buff *ctx, __u32 quoted, __u32 headers, __u32 *total)
+/*
+ * Truncates the packet to `quoted_bytes`, and inserts `headers_bytes` of headroom for the error's headers.
+ * Adds the one's complement sum of the quote to `sum`.
+ */
+static __always_inline bool quote_packet(struct __sk_buff *ctx, __u32 quoted_bytes, __u32 headers_bytes,
+					 __u32 *sum)
 {
-	if (bpf_skb_change_tail(ctx, ETH_HLEN + quoted, 0) || bpf_skb_change_head(ctx, headers, 0))
+	if (bpf_skb_change_tail(ctx, ETH_HLEN + quoted_bytes, 0) ||
+	    bpf_skb_change_head(ctx, headers_bytes, 0))
 		return false;
 	struct frame frame = frame_of(ctx);
-	for (__u32 at = 0; at < QUOTED_BYTES && at < quoted; at += sizeof(__be32)) {
-		const __be32 *word = AT(&frame, ETH_HLEN + headers + at, __be32);
+	for (__u32 offset = 0; offset < QUOTED_BYTES_MAX && offset < quoted_bytes; offset += sizeof(__be32)) {
+		const __be32 *word = HEADER_AT(&frame, ETH_HLEN + headers_bytes + offset, __be32);
 		if (!word)
 			return false;
-		*total = sum(*total, *word);
+		*sum = csum_add(*sum, *word);
 	}
 	return true;
 }
 
-static __always_inline bool tell_ipv4(struct __sk_buff *ctx, const struct packet *packet, const struct address *from, struct icmp icmp, __u32 quoted)
+/* Turns an IPv4 packet into an ICMP error for its sender. The caller writes the Ethernet header. */
+static __always_inline bool build_ipv4_error(struct __sk_buff *ctx, const struct packet *packet,
+					     const struct address *from, struct icmp icmp, __u32 quoted_bytes)
 {
 	struct {
 		struct iphdr ip;
 		struct icmp icmp;
-	} head = {.icmp = icmp};
-	__u32 total = sum_of(&icmp, sizeof(icmp));
-	head.ip.version = 4;
-	head.ip.ihl = 5;
-	head.ip.ttl = 64;
-	head.ip.protocol = IPPROTO_ICMP;
-	head.ip.saddr = from->words[3];
-	head.ip.tot_len = bpf_htons(sizeof(head) + quoted);
-	head.ip.daddr = packet->key.local.words[3];
-	head.ip.check = ~folded(sum_of(&head.ip, sizeof(head.ip)));
-	if (!quote(ctx, quoted, sizeof(head), &total))
+	} headers = {.icmp = icmp};
+	__u32 sum = csum_partial(&icmp, sizeof(icmp));
+	headers.ip.version = 4;
+	headers.ip.ihl = 5;
+	headers.ip.ttl = 64;
+	headers.ip.protocol = IPPROTO_ICMP;
+	headers.ip.saddr = from->words[3];
+	headers.ip.tot_len = bpf_htons(sizeof(headers) + quoted_bytes);
+	headers.ip.daddr = packet->key.local.words[3];
+	headers.ip.check = ~csum_fold16(csum_partial(&headers.ip, sizeof(headers.ip)));
+	if (!quote_packet(ctx, quoted_bytes, sizeof(headers), &sum))
 		return false;
-	head.icmp.check = ~folded(total);
-	return !bpf_skb_store_bytes(ctx, ETH_HLEN, &head, sizeof(head), 0);
+	headers.icmp.check = ~csum_fold16(sum);
+	return !bpf_skb_store_bytes(ctx, ETH_HLEN, &headers, sizeof(headers), 0);
 }
 
-static __always_inline bool tell_ipv6(struct __sk_buff *ctx, const struct packet *packet, const struct address *from, struct icmp icmp, __u32 quoted)
+/* Turns an IPv6 packet into an ICMPv6 error for its sender. The caller writes the Ethernet header. */
+static __always_inline bool build_ipv6_error(struct __sk_buff *ctx, const struct packet *packet,
+					     const struct address *from, struct icmp icmp, __u32 quoted_bytes)
 {
 	struct {
 		struct ipv6hdr ip;
 		struct icmp icmp;
-	} head = {.icmp = icmp};
-	head.ip.version = 6;
-	head.ip.nexthdr = IPPROTO_ICMPV6;
-	head.ip.hop_limit = 64;
-	__builtin_memcpy(&head.ip.saddr, from, sizeof(*from));
-	__builtin_memcpy(&head.ip.daddr, &packet->key.local, sizeof(*from));
-	head.ip.payload_len = bpf_htons(sizeof(icmp) + quoted);
-	__u32 total = sum(sum_of(&head.ip.saddr, 2 * sizeof(*from) + sizeof(icmp)), bpf_htonl(sizeof(icmp) + quoted + IPPROTO_ICMPV6));
-	if (!quote(ctx, quoted, sizeof(head), &total))
+	} headers = {.icmp = icmp};
+	headers.ip.version = 6;
+	headers.ip.nexthdr = IPPROTO_ICMPV6;
+	headers.ip.hop_limit = 64;
+	__builtin_memcpy(&headers.ip.saddr, from, sizeof(*from));
+	__builtin_memcpy(&headers.ip.daddr, &packet->key.local, sizeof(*from));
+	headers.ip.payload_len = bpf_htons(sizeof(icmp) + quoted_bytes);
+	/* Sum the addresses and the ICMPv6 header, then the pseudo-header's length and protocol. */
+	__u32 sum = csum_add(csum_partial(&headers.ip.saddr, 2 * sizeof(*from) + sizeof(icmp)),
+			     bpf_htonl(sizeof(icmp) + quoted_bytes + IPPROTO_ICMPV6));
+	if (!quote_packet(ctx, quoted_bytes, sizeof(headers), &sum))
 		return false;
-	head.icmp.check = ~folded(total);
-	return !bpf_skb_store_bytes(ctx, ETH_HLEN, &head, sizeof(head), 0);
+	headers.icmp.check = ~csum_fold16(sum);
+	return !bpf_skb_store_bytes(ctx, ETH_HLEN, &headers, sizeof(headers), 0);
 }
 
-/* Drops a packet, and tells its sender why. `detail` is the size that would pass. */
-static __noinline int refuse(struct __sk_buff *ctx, const struct packet *packet, enum reason reason, __u32 detail)
+/* Drops a packet as TOO_LARGE for `mtu` or as HOPS_EXCEEDED, and sends the ICMP error to its sender. */
+static __noinline int reject(struct __sk_buff *ctx, const struct packet *packet, enum reason reason,
+			     __u32 mtu)
 {
 	int action = drop(ctx, reason);
 	bool is_ipv6 = packet->is_ipv6;
-	/* Guests hear it from the network itself. Outside, nobody knows that. */
+	/* The services' address is unknown outside the cloud, so use the packet's destination there. */
 	struct address from = packet->key.interface ? services_address(is_ipv6) : packet->key.remote;
-	/* Nobody is told about an error or a part: that would never end. */
-	if (packet->content == ERROR || packet->part == LATER)
+	/* Never send an error about an error or a later fragment (RFC 1122 §3.2.2). */
+	if (packet->kind == KIND_ICMP_ERROR || packet->fragment == LATER_FRAGMENT)
 		return action;
-	struct icmp icmp = {.type = is_ipv6 ? 2 : 3, .code = is_ipv6 ? 0 : 4, .sequence = bpf_htons(detail)};
+	struct icmp icmp = {
+		.type = is_ipv6 ? PACKET_TOO_BIG : DESTINATION_UNREACHABLE,
+		.code = is_ipv6 ? 0 : FRAGMENTATION_NEEDED,
+		/* Both errors have the MTU in these bytes. */
+		.sequence = bpf_htons(mtu),
+	};
 	if (reason == HOPS_EXCEEDED)
-		icmp = (struct icmp){.type = is_ipv6 ? 3 : 11};
-	struct ethhdr ends;
-	if (bpf_skb_load_bytes(ctx, 0, &ends, sizeof(ends)))
+		icmp = (struct icmp){.type = is_ipv6 ? TIME_EXCEEDED_6 : TIME_EXCEEDED};
+	struct ethhdr original;
+	if (bpf_skb_load_bytes(ctx, 0, &original, sizeof(original)))
 		return action;
-	__u32 quoted = packet->bytes < QUOTED_BYTES ? packet->bytes & ~3 : QUOTED_BYTES;
-	if (!(is_ipv6 ? tell_ipv6(ctx, packet, &from, icmp, quoted) : tell_ipv4(ctx, packet, &from, icmp, quoted)))
+	__u32 quoted_bytes = packet->bytes < QUOTED_BYTES_MAX ? packet->bytes & ~3 : QUOTED_BYTES_MAX;
+	if (!(is_ipv6 ? build_ipv6_error(ctx, packet, &from, icmp, quoted_bytes)
+		      : build_ipv4_error(ctx, packet, &from, icmp, quoted_bytes)))
 		return action;
 	struct frame frame = frame_of(ctx);
-	struct ethhdr *ethernet = AT(&frame, 0, struct ethhdr);
+	struct ethhdr *ethernet = HEADER_AT(&frame, 0, struct ethhdr);
 	if (!ethernet)
 		return action;
-	__builtin_memcpy(ethernet->h_dest, ends.h_source, ETH_ALEN);
-	__builtin_memcpy(ethernet->h_source, ends.h_dest, ETH_ALEN);
-	ethernet->h_proto = ends.h_proto;
+	__builtin_memcpy(ethernet->h_dest, original.h_source, ETH_ALEN);
+	__builtin_memcpy(ethernet->h_source, original.h_dest, ETH_ALEN);
+	ethernet->h_proto = original.h_proto;
 	return bpf_redirect(ctx->ingress_ifindex, 0);
 }

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Flows: how they begin, and when they are over.
+ * Connection tracking: creates, updates and expires flows.
  *
- * Each has a timer of the kernel's own, so flows end and make room for others for as long as the machine runs, whether or not there is a process.
- * A table that drops the oldest needs none, but there one port could take the flows of all others away; and who has a budget must be told
- * when something of it is free again.
+ * Each flow has a BPF timer, so flows expire even while no PrismNET process runs. An LRU map would need no
+ * timers, but one port could evict the flows of all others, and evictions could not be credited to budgets.
  */
 #pragma once
 
@@ -13,19 +12,23 @@
 #include "packet.h"
 #include "records.h"
 
-/* What is here for longer is looked after at times, lest it outlive its port. */
-#define TICKS_MAX 10
-#define TIMER_STEP_NS (1 << 22)
-/* In place of an interface: flows of an external network, as `outside.h` has them. */
-#define OF_NETWORK 0x80000000
+/* The longest timer interval. It bounds how long a flow outlives its port. */
+#define TIMER_TICKS_MAX 10
+#define TIMER_GRANULARITY_NS (1 << 22)
+/*
+ * Marks an entry of `flows` as an SNAT mapping. The other bits of its key's `interface` are the external
+ * network. See `allocate_snat_port`.
+ */
+#define SNAT_MAPPING 0x80000000
 
-static __always_inline __u32 ticks(void)
+/* Returns the time in ticks. The coarse clock is much cheaper to read than the precise one. */
+static __always_inline __u32 current_tick(void)
 {
 	return bpf_ktime_get_coarse_ns() >> TICK_BITS;
 }
 
-/* Makes a flow what it is for the other end, whose interface that is. */
-static __always_inline void turn(struct flow_key *key, __u32 interface)
+/* Converts a key to the point of view of the flow's other end, which is at `interface`. */
+static __always_inline void reverse_key(struct flow_key *key, __u32 interface)
 {
 	struct address address = key->local;
 	__be16 port = key->local_port;
@@ -36,180 +39,205 @@ static __always_inline void turn(struct flow_key *key, __u32 interface)
 	key->interface = interface;
 }
 
-static __always_inline bool is_over(const struct flow *flow)
+/* Whether a TCP connection was reset, or closed by both sides. */
+static __always_inline bool is_tcp_closed(const struct flow *flow)
 {
-	__u8 ended = flow->seen & (PORT_ENDED | OTHER_ENDED);
-	return flow->seen & RESET || ended == (PORT_ENDED | OTHER_ENDED);
+	__u8 fins = flow->flags & (FLOW_LOCAL_FIN | FLOW_REMOTE_FIN);
+	return flow->flags & FLOW_RST || fins == (FLOW_LOCAL_FIN | FLOW_REMOTE_FIN);
 }
 
-/* Counts flows that have begun or ended. */
-static __always_inline void count_flow(__u32 *used, __s32 change)
+/* Adds `delta` to a port's flow count and to the node's. */
+static __always_inline void count_flows(__u32 *port_flows, __s32 delta)
 {
-	__u32 first = 0;
-	__u32 *all = bpf_map_lookup_elem(&total, &first);
-	if (used)
-		__sync_fetch_and_add(used, change);
-	if (all)
-		__sync_fetch_and_add(all, change);
+	__u32 index = 0;
+	__u32 *all_flows = bpf_map_lookup_elem(&total, &index);
+	if (port_flows)
+		__sync_fetch_and_add(port_flows, delta);
+	if (all_flows)
+		__sync_fetch_and_add(all_flows, delta);
 }
 
 /*
- * How many flows a port may have: an eighth of those that are free for all. The fuller the table is, the less that is, so that it never gets full by
- * ports that want as much as they can get, however many they are. Each may have a few at any time.
+ * Returns the current limit of flows per port: an eighth of the free shared entries, clamped to
+ * PORT_FLOWS_MIN and PORT_FLOWS_MAX. It shrinks as the table fills, so that greedy ports cannot exhaust it.
  */
-static __always_inline __s32 budget(void)
+static __always_inline __s32 port_flow_limit(void)
 {
-	__u32 first = 0;
-	const __u32 *all = bpf_map_lookup_elem(&total, &first);
-	__s32 free = FLOWS_SHARED - (all ? (__s32)*all : 0);
-	if (free < FLOWS_OF_PORT_MIN * 8)
-		return FLOWS_OF_PORT_MIN;
-	return free > FLOWS_OF_PORT_MAX * 8 ? FLOWS_OF_PORT_MAX : free >> 3;
+	__u32 index = 0;
+	const __u32 *all_flows = bpf_map_lookup_elem(&total, &index);
+	__s32 free = FLOWS_SHARED - (all_flows ? (__s32)*all_flows : 0);
+	if (free < PORT_FLOWS_MIN * 8)
+		return PORT_FLOWS_MIN;
+	return free > PORT_FLOWS_MAX * 8 ? PORT_FLOWS_MAX : free >> 3;
 }
 
-/* How many ticks a flow may be silent. When its port has many, short ones make room sooner. */
-static __always_inline __u32 patience(const struct flow *flow, __u8 protocol, __s32 used)
+/*
+ * Returns a flow's idle timeout in ticks. Once the port uses more than half of its limit, all but
+ * established TCP connections expire sooner.
+ */
+static __always_inline __u32 idle_timeout(const struct flow *flow, __u8 protocol, __s32 port_flows)
 {
-	__u32 patience = 30;
+	__u32 timeout = 30;
 	if (protocol == IPPROTO_TCP) {
-		if ((flow->seen & (CONFIRMED | PORT_ENDED | OTHER_ENDED | RESET)) == CONFIRMED)
+		__u8 state = flow->flags & (FLOW_ESTABLISHED | FLOW_LOCAL_FIN | FLOW_REMOTE_FIN | FLOW_RST);
+		if (state == FLOW_ESTABLISHED)
 			return 5 * 24 * 3600;
-		patience = is_over(flow) ? TICKS_MAX : 120;
-	} else if (protocol == IPPROTO_UDP && flow->seen & ANSWERED && flow->tick - flow->began > 2) {
-		/* A question and its answer are no conversation. */
-		patience = 180;
+		timeout = is_tcp_closed(flow) ? TIMER_TICKS_MAX : 120;
+	} else if (protocol == IPPROTO_UDP && flow->flags & FLOW_REPLIED &&
+		   flow->last_tick - flow->first_tick > 2) {
+		/* A UDP stream, as opposed to a single request and its reply. */
+		timeout = 180;
 	}
-	return used > budget() / 2 ? patience / 8 + 1 : patience;
+	return port_flows > port_flow_limit() / 2 ? timeout / 8 + 1 : timeout;
 }
 
 /* Starts a flow's timer. The expiry is rounded up, so that the timers of many flows share one interrupt. */
-static __always_inline void wait(struct flow *flow, __u32 ticks)
+static __always_inline void start_timer(struct flow *flow, __u32 ticks)
 {
-	__u64 delay_ns = (__u64)(ticks < TICKS_MAX ? ticks : TICKS_MAX) << TICK_BITS;
-	bpf_timer_start(&flow->timer, delay_ns + (-bpf_ktime_get_ns() & (TIMER_STEP_NS - 1)), 0);
+	__u64 delay_ns = (__u64)(ticks < TIMER_TICKS_MAX ? ticks : TIMER_TICKS_MAX) << TICK_BITS;
+	bpf_timer_start(&flow->timer, delay_ns + (-bpf_ktime_get_ns() & (TIMER_GRANULARITY_NS - 1)), 0);
 }
 
-static __always_inline void end_flow(const struct flow_key *key, const struct flow *flow)
+static __always_inline void delete_flow(const struct flow_key *key, const struct flow *flow)
 {
-	charge(&flow->account, flow->charges, -1);
+	charge_account(&flow->account, flow->charges, -1);
 	__u32 interface = key->interface;
 	if (bpf_map_delete_elem(&flows, key))
 		return;
-	count_flow(bpf_map_lookup_elem(&usage, &interface), -1);
+	count_flows(bpf_map_lookup_elem(&usage, &interface), -1);
 }
 
-/* Whether somebody still needs a flow of an external network: the port's own flow is there. */
-static __always_inline bool is_needed(const struct flow_key *key, const struct flow *flow)
+/* Whether the port's flow for which an SNAT mapping was allocated still exists. */
+static __always_inline bool is_mapping_in_use(const struct flow_key *key, const struct flow *mapping)
 {
-	struct flow_key own = *key;
-	turn(&own, flow->way.interface);
-	own.local = flow->way.to;
-	own.local_port = flow->way.port;
-	return bpf_map_lookup_elem(&flows, &own);
+	struct flow_key port_key = *key;
+	reverse_key(&port_key, mapping->delivery.interface);
+	port_key.local = mapping->delivery.to;
+	port_key.local_port = mapping->delivery.nat_port;
+	return bpf_map_lookup_elem(&flows, &port_key);
 }
 
-/* A flow's timer is up. */
-static int look_after(void *map, struct flow_key *key, struct flow *flow)
+/*
+ * The timer callback of a flow. A port's flow expires when it is idle or the port is gone, and an SNAT
+ * mapping expires after its flow.
+ */
+static int on_flow_timer(void *map, struct flow_key *key, struct flow *flow)
 {
 	(void)map;
-	__u32 interface = key->interface, silence = ticks() - flow->tick;
-	const __u32 *used = bpf_map_lookup_elem(&usage, &interface);
+	__u32 interface = key->interface;
+	__u32 idle_ticks = current_tick() - flow->last_tick;
+	const __u32 *port_flows = bpf_map_lookup_elem(&usage, &interface);
 	const struct account *account = bpf_map_lookup_elem(&accounts, &flow->account);
-	__u32 limit = patience(flow, key->protocol, account && account->is_busy ? FLOWS_MAX : used ? *used : 0);
-	if (interface & OF_NETWORK ? is_needed(key, flow) : silence < limit && bpf_map_lookup_elem(&ports, &interface))
-		wait(flow, interface & OF_NETWORK ? limit : limit - silence);
-	else {
-		tell(key, flow, ENDED);
-		end_flow(key, flow);
+	/* All ports of a busy project get the short timeouts. */
+	__u32 timeout = idle_timeout(flow, key->protocol,
+				     account && account->is_busy ? FLOWS_MAX : port_flows ? *port_flows : 0);
+	if (interface & SNAT_MAPPING ? is_mapping_in_use(key, flow)
+				     : idle_ticks < timeout && bpf_map_lookup_elem(&ports, &interface)) {
+		start_timer(flow, interface & SNAT_MAPPING ? timeout : timeout - idle_ticks);
+	} else {
+		log_flow(key, flow, ENDED);
+		delete_flow(key, flow);
 	}
 	return 0;
 }
 
-/* Whether somebody may have one flow more. If rows were deleted, there may seem to be less than none. */
-static __always_inline bool has_room(__u32 interface, const __u32 *used)
+/*
+ * Whether a port or an external network may have another entry. The count is signed because it goes
+ * negative if its row in `usage` was deleted while flows existed.
+ */
+static __always_inline bool within_flow_limit(__u32 interface, const __u32 *count)
 {
-	return (__s32)*used < (interface & OF_NETWORK ? FLOWS_MAX : budget());
+	return (__s32)*count < (interface & SNAT_MAPPING ? FLOWS_MAX : port_flow_limit());
 }
 
-/* Remembers a flow, which may be a port's own. False: its port has as many as it may have. */
-static __always_inline bool insert(const struct flow_key *key, const struct flow *first, bool is_own)
+/* Inserts a port's flow or an SNAT mapping. Returns false at the flow limit, or if the kernel fails. */
+static __always_inline bool insert_flow(const struct flow_key *key, const struct flow *initial,
+					bool is_port_flow)
 {
 	__u32 interface = key->interface;
-	__u32 *used = usage_of(interface);
-	if (!used || !has_room(interface, used))
+	__u32 *count = usage_counter(interface);
+	if (!count || !within_flow_limit(interface, count))
 		return false;
-	/* Another processor may have been first. */
-	bool is_first = !bpf_map_update_elem(&flows, key, first, BPF_NOEXIST);
+	/* Another CPU may insert the same key concurrently. */
+	bool is_inserted = !bpf_map_update_elem(&flows, key, initial, BPF_NOEXIST);
 	struct flow *flow = bpf_map_lookup_elem(&flows, key);
-	if (!flow || !is_first)
+	if (!flow || !is_inserted)
 		return flow;
-	count_flow(used, 1);
-	charge(&flow->account, flow->charges, 1);
-	if (bpf_timer_init(&flow->timer, &flows, CLOCK_MONOTONIC) || bpf_timer_set_callback(&flow->timer, look_after)) {
-		end_flow(key, flow);
+	count_flows(count, 1);
+	charge_account(&flow->account, flow->charges, 1);
+	if (bpf_timer_init(&flow->timer, &flows, CLOCK_MONOTONIC) ||
+	    bpf_timer_set_callback(&flow->timer, on_flow_timer)) {
+		delete_flow(key, flow);
 		return false;
 	}
-	/* From where an external network's flows begin, there is no stack left for it. */
-	if (is_own)
-		tell(key, flow, BEGAN);
-	wait(flow, patience(flow, key->protocol, *used));
+	/* SNAT mappings are never logged, and their call chain has no stack left for this call. */
+	if (is_port_flow)
+		log_flow(key, flow, BEGAN);
+	start_timer(flow, idle_timeout(flow, key->protocol, *count));
 	return true;
 }
 
-static __noinline bool begin_flow(const struct packet *packet, bool is_sent, bool is_recorded)
+/* Creates a port's flow from its first packet. */
+static __noinline bool create_flow(const struct packet *packet, bool is_sent, bool is_recorded)
 {
-	const struct traffic one = {packet->parts, packet->parts_bytes}, none = {};
-	struct flow first = {
-		.epoch = packet->epoch,
-		.began = packet->tick,
-		.tick = packet->tick,
+	const struct traffic traffic = {packet->segments, packet->segments_bytes};
+	const struct traffic none = {};
+	struct flow initial = {
+		.rule_epoch = packet->epoch,
+		.first_tick = packet->tick,
+		.last_tick = packet->tick,
 		.service = packet->service,
-		.seen = is_sent ? BEGAN_HERE : packet->is_from_uplink * FROM_UPLINK,
+		.flags = is_sent ? FLOW_OUTBOUND : packet->is_from_uplink * FLOW_FROM_UPLINK,
 		.charges = packet->charges,
 		.account = packet->account,
 		.is_recorded = is_recorded,
 		.began_ns = bpf_ktime_get_ns(),
-		.sent = is_sent ? one : none,
-		.received = is_sent ? none : one,
+		.sent = is_sent ? traffic : none,
+		.received = is_sent ? none : traffic,
 		.rule = packet->rule,
 	};
-	return insert(&packet->key, &first, true);
+	return insert_flow(&packet->key, &initial, true);
 }
 
-/* The same ports are used for another connection. */
-static __noinline void begin_again(struct flow *flow, const struct packet *packet)
+/* Reuses a closed flow for a new TCP connection with the same addresses and ports. */
+static __noinline void reopen_flow(struct flow *flow, const struct packet *packet)
 {
-	tell(&packet->key, flow, ENDED);
-	flow->seen &= BEGAN_HERE;
-	flow->began = packet->tick;
+	log_flow(&packet->key, flow, ENDED);
+	flow->flags &= FLOW_OUTBOUND;
+	flow->first_tick = packet->tick;
 	flow->began_ns = bpf_ktime_get_ns();
-	flow->sent = flow->received = (struct traffic){};
-	tell(&packet->key, flow, BEGAN);
+	flow->received = (struct traffic){};
+	flow->sent = flow->received;
+	log_flow(&packet->key, flow, BEGAN);
 }
 
-/* Notes what a packet says about its flow. */
-static __always_inline void watch(struct flow *flow, const struct packet *packet, bool is_sent)
+/* Updates a flow's counters, timestamp and TCP state for a packet that the port sends or receives. */
+static __always_inline void update_flow(struct flow *flow, const struct packet *packet, bool is_sent)
 {
-	if ((packet->tcp_flags & (SYN | FIN | RST | ACK)) == SYN && is_over(flow))
-		begin_again(flow, packet);
-	count(is_sent ? &flow->sent : &flow->received, packet);
-	__u8 seen = flow->seen;
-	/* A connection that continues has ignored its RST. Only the other side's packets can still be in flight. */
-	if ((packet->tcp_flags & (SYN | RST | ACK)) == ACK && (flow->tick != packet->tick || is_sent == !!(seen & PORT_RESET)))
-		seen &= ~(RESET | PORT_RESET);
-	if (flow->tick != packet->tick)
-		flow->tick = packet->tick;
-	if (is_sent != !!(seen & BEGAN_HERE))
-		seen |= ANSWERED;
-	else if (seen & ANSWERED && !(packet->tcp_flags & SYN))
-		seen |= CONFIRMED;
+	if ((packet->tcp_flags & (SYN | FIN | RST | ACK)) == SYN && is_tcp_closed(flow))
+		reopen_flow(flow, packet);
+	count_traffic(is_sent ? &flow->sent : &flow->received, packet);
+	__u8 flags = flow->flags;
+	/*
+	 * An ACK after an RST shows that the RST was ignored. Within the same tick, only an ACK from the
+	 * RST's sender counts, because the other side's packets may still have been in flight.
+	 */
+	if ((packet->tcp_flags & (SYN | RST | ACK)) == ACK &&
+	    (flow->last_tick != packet->tick || is_sent == !!(flags & FLOW_LOCAL_RST)))
+		flags &= ~(FLOW_RST | FLOW_LOCAL_RST);
+	if (flow->last_tick != packet->tick)
+		flow->last_tick = packet->tick;
+	if (is_sent != !!(flags & FLOW_OUTBOUND))
+		flags |= FLOW_REPLIED;
+	else if (flags & FLOW_REPLIED && !(packet->tcp_flags & SYN))
+		flags |= FLOW_ESTABLISHED;
 	if (packet->tcp_flags & (SYN | FIN | RST)) {
 		if (packet->tcp_flags & RST)
-			seen = (seen & ~PORT_RESET) | RESET | (is_sent ? PORT_RESET : 0);
+			flags = (flags & ~FLOW_LOCAL_RST) | FLOW_RST | (is_sent ? FLOW_LOCAL_RST : 0);
 		else if (packet->tcp_flags & FIN)
-			seen |= is_sent ? PORT_ENDED : OTHER_ENDED;
+			flags |= is_sent ? FLOW_LOCAL_FIN : FLOW_REMOTE_FIN;
 	}
-	/* A closed connection needs no new timer: the running one expires within TICKS_MAX, which is also its timeout. */
-	if (seen != flow->seen)
-		flow->seen = seen;
+	/* Closing needs no new timer: the running one fires within TIMER_TICKS_MAX, the new timeout. */
+	if (flags != flow->flags)
+		flow->flags = flags;
 }

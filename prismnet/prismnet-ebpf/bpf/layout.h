@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the program and the process that loads it have in common. `src/layout.rs` says the same in Rust; a test compares names and sizes.
+ * Constants, map keys and map values shared with user space. `src/layout.rs` and its neighbours encode the
+ * same layouts in Rust.
  *
- * The maps outlive the process, and the next one goes on with them. So whoever changes anything here also changes FORMAT in `src/layout.rs`:
- * the new process then begins with maps of its own.
+ * Pinned maps outlive the process, and its successor reuses them. When a layout changes, increment `FORMAT`
+ * or `FLOW_FORMAT` in `src/layout.rs`, so that the new process creates new maps.
  */
 #pragma once
 
@@ -11,45 +12,49 @@
 #include <linux/types.h>
 
 #define FLOWS_MAX (1 << 21)
-/* What one port may have of them at most, and however many others have: the last quarter of the table is for those that have fewer. */
-#define FLOWS_OF_PORT_MAX (1 << 16)
-#define FLOWS_OF_PORT_MIN (1 << 8)
+/* The bounds of a port's flow limit, which shrinks as the table fills; see `port_flow_limit`. */
+#define PORT_FLOWS_MAX (1 << 16)
+#define PORT_FLOWS_MIN (1 << 8)
+/* The last quarter of the flow table is reserved for ports with fewer than PORT_FLOWS_MIN flows. */
 #define FLOWS_SHARED (FLOWS_MAX / 4 * 3)
 #define FRAGMENTS_MAX (1 << 16)
-/* Of one port here, or of one sender elsewhere. */
-#define FRAGMENTS_OF_PORT 64
-#define FRAGMENTS_OF_SENDER 8
-/* Of each network, senders elsewhere have so many shares. */
-#define SENDERS 128
-#define ASKERS_MAX (1 << 14)
-/* Of records that nobody has read yet: some 150,000 of them. */
+/* Slots for first fragments: per local port, and per bucket of remote senders. */
+#define PORT_FRAGMENT_SLOTS 64
+#define SENDER_FRAGMENT_SLOTS 8
+/* The number of buckets into which a network's remote senders are hashed. */
+#define SENDER_BUCKETS 128
+#define SERVICE_CLIENTS_MAX (1 << 14)
+/* The size of the flow log's ring buffer, which holds about 150,000 records. */
 #define RECORDS_BYTES (1 << 24)
-/* Kinds of refusals that are counted at a time: of all ports, and of one. What else a port has is of one kind more. */
+/* Concurrent refusal counters, in total and per port. A port's further drops share overflow counters. */
 #define REFUSALS_MAX (1 << 16)
-#define REFUSALS_OF_PORT 64
-/* Of rows. Only hash tables take memory ahead: 16 bytes for each. */
+#define PORT_REFUSALS_MAX 64
+/* Table capacities in rows. Only hash tables allocate memory up front: 16 bytes of bucket per row. */
 #define RULES_MAX (1 << 20)
 #define PEERS_MAX (1 << 18)
 #define ROUTES_MAX (1 << 18)
 #define ENDPOINTS_MAX (1 << 18)
 #define NETWORKS_MAX (1 << 14)
 #define PORTS_MAX (1 << 14)
-#define MACHINES_MAX (1 << 14)
+#define NODES_MAX (1 << 14)
 #define BLOCKS_MAX (1 << 10)
 #define UPLINKS_MAX (1 << 10)
 #define CLOSED_MAX (1 << 20)
 
-/* Numbers that no project's network has, as `prismnet_fabric::reserved` explains them. */
+/* Reserved VNIs that belong to no project; see `prismnet_fabric::reserved`. */
 #define NAT_NETWORK 4094
 #define NODE_NETWORK 4095
 #define NEXT_HOPS (1 << 24)
 
-/* As IPv6 has it; an IPv4 address is ::ffff:a.b.c.d, also in prefixes. */
+/* An IPv6 address, or an IPv4 address mapped to ::ffff:a.b.c.d. Prefixes use the same form. */
 struct address {
 	__be32 words[4];
 };
 
-/* Of a set of groups or a list of services. 0: none. Two halves, so that it needs no padding in keys. */
+/*
+ * The 64-bit number of a set of security groups, a list of services or a rule; 0 for none. It is split so
+ * that keys need no padding.
+ */
 struct number {
 	__u32 halves[2];
 };
@@ -58,18 +63,18 @@ struct mac {
 	__u8 bytes[6];
 };
 
-/* What the machine itself has. */
+/* Node-wide settings. */
 struct settings {
-	/* Another one after each change of any table. What was decided before is decided anew. */
+	/* Incremented after every change to a table, which invalidates the decisions cached in flows. */
 	__u32 epoch;
-	/* Interfaces; 0: there is none. */
+	/* The indexes of the VXLAN device and of the link to the guest services; 0 if absent. */
 	__u32 overlay;
 	__u32 services;
 };
 
-/* In keys with `bits`, so many of those behind it count. */
+/* In this and the other LPM trie keys, `prefix_bits` is the prefix length of the fields after it. */
 struct service_key {
-	__u32 bits;
+	__u32 prefix_bits;
 	struct number list;
 	__u8 protocol;
 	__u8 zero;
@@ -78,8 +83,9 @@ struct service_key {
 
 enum direction { INGRESS, EGRESS };
 
+/* Matches a peer by its address. */
 struct remote_key {
-	__u32 bits;
+	__u32 prefix_bits;
 	struct number set;
 	__u8 direction;
 	__u8 is_ipv6;
@@ -87,32 +93,37 @@ struct remote_key {
 	struct address address;
 };
 
+/* Matches a peer by its security groups. */
 struct peer_key {
 	struct number set;
-	struct number other;
+	struct number peer_set;
 	__u8 direction;
 	__u8 is_ipv6;
 	__u8 zero[2];
 };
 
 struct network {
-	/* 0: all of it is at machines of the cloud. */
+	/* The uplink's interface index; 0 for an overlay network. */
 	__u32 interface;
+	/* In the row of NODE_NETWORK, this is the UDP port of VXLAN instead. */
 	__u16 mtu;
 	__u8 zero[2];
 };
 
 struct route_key {
-	__u32 bits;
+	__u32 prefix_bits;
 	__u32 network;
 	__u32 is_ipv6;
 	struct address address;
 };
 
-enum route_kind { TO_NETWORK, TO_PORT, TO_OUTSIDE };
+enum route_kind { ROUTE_NETWORK, ROUTE_PORT, ROUTE_OUTSIDE };
 
 struct route {
-	/* The port's, or the one that senders get outside; zero: none. */
+	/*
+	 * ROUTE_PORT: the next hop. ROUTE_OUTSIDE: the SNAT address or, in an external network's own routes,
+	 * the upstream gateway. Zero if there is none.
+	 */
 	struct address address;
 	__u32 network;
 	__u32 kind;
@@ -123,44 +134,57 @@ struct endpoint_key {
 	struct address address;
 };
 
-enum endpoint_kind { HERE, THERE, GATEWAY, FLOAT };
+enum endpoint_kind {
+	/* A port on this node. */
+	ENDPOINT_HERE,
+	/* A port on another node. */
+	ENDPOINT_THERE,
+	ENDPOINT_GATEWAY,
+	/* A floating IP. */
+	ENDPOINT_FLOAT,
+};
 
+/* The owner of an address. */
 struct endpoint {
-	/* Of the machine, or the one that a floating IP stands for. */
+	/* The tunnel address of a remote port's node, or the fixed IP to which a floating IP maps. */
 	struct address address;
 	struct number set;
 	__u32 interface;
-	/* Of whoever has the floating IP. */
+	/* The network of a floating IP's fixed IP. */
 	__u32 network;
 	struct mac mac;
 	__u8 kind;
 	__u8 is_namespace;
 };
 
+/* An additional source prefix that a port may use. */
 struct source_key {
-	__u32 bits;
+	__u32 prefix_bits;
 	__u32 interface;
-	/* Zero: the port's own. */
+	/* Zero stands for the port's own MAC address. */
 	struct mac mac;
 	__u8 is_ipv6;
 	__u8 zero;
 	struct address address;
 };
 
+/* A port on this node. */
 struct port {
-	/* Zero: it has none of that family. */
-	struct address ipv4, ipv6;
+	/* The first address of each family; zero if there is none. */
+	struct address ipv4;
+	struct address ipv6;
+	/* The set of security groups; 0 if port security is off. */
 	struct number set;
 	__u32 network;
 	struct mac mac;
-	/* Nobody writes down what it sends and gets. */
+	/* Flow logs are disabled. */
 	__u8 is_unrecorded;
 	__u8 zero;
 };
 
 enum port_kind { GUEST_PORT, HOST_PORT, VIP_PORT };
 
-/* The limits of a port and of its project. `src/isolation.rs` writes it. */
+/* The limits of a port and of its project. `src/isolation.rs` writes them. */
 struct policy {
 	/* The set of rules that open closed destinations. */
 	struct number exceptions;
@@ -168,19 +192,25 @@ struct policy {
 	__u32 kind;
 	__u32 flows_max;
 	/* Entries in the host's connection table: for the project, and for all projects together. */
-	__u32 host_flows_max, host_flows_shared;
+	__u32 host_flows_max;
+	__u32 host_flows_shared;
 	__u32 service_packets_per_s;
-	/* 0: unlimited. */
+	/* 0 means unlimited. */
 	__u32 bandwidth_mbps;
 };
 
+/* The budgets that a flow counts against: this program's flow table, and the host's connection table. */
 enum charge { FLOW_TABLE = 1, HOST_TABLE = 2 };
 
 /* A project's usage on this node. */
 struct account {
-	__s64 flows, host_flows;
+	__s64 flows;
+	__s64 host_flows;
 	__u64 service_packets;
-	__u64 flow_drops, host_flow_drops, service_drops, bandwidth_drops;
+	__u64 flow_drops;
+	__u64 host_flow_drops;
+	__u64 service_drops;
+	__u64 bandwidth_drops;
 	/* The state of the rate limit for service packets. */
 	__u64 service_due_ns;
 	/* More than half of a budget is in use, so idle flows expire sooner. */
@@ -189,118 +219,132 @@ struct account {
 
 /* The state of a port's bandwidth limit. */
 struct meter {
-	__u64 sent_due_ns, received_due_ns;
+	__u64 sent_due_ns;
+	__u64 received_due_ns;
 };
 
-/* In place of a network in the keys of `closed`. */
+/* The paths on which a destination is closed. It takes the place of the network in the keys of `closed`. */
 enum scope { EVERY_PATH, THROUGH_NODE };
 
-/* A flow as a port sees it, whichever way a packet goes. */
+/* A flow from the point of view of the port at `interface`. Both directions have the same key. */
 struct flow_key {
-	struct address local, remote;
+	struct address local;
+	struct address remote;
 	__u32 interface;
-	__be16 local_port, remote_port;
+	__be16 local_port;
+	__be16 remote_port;
 	__u8 protocol;
 	__u8 zero[3];
 };
 
-/* Where packets of a port go. */
-struct way {
-	/* Of the machine where the receiver is; outside, of the router that is next, or zero. */
-	struct address next;
-	/* By which both ends are known where packets arrive. */
-	struct address from, to;
-	/* Where they leave this machine: at the receiver, or outside; else 0. */
+/* The result of routing a packet. */
+struct delivery {
+	/* The tunnel address of the receiver's node. For an external destination, its next hop or zero. */
+	struct address next_hop;
+	/* The source and destination addresses after NAT. */
+	struct address from;
+	struct address to;
+	/* The output interface: a local port or an uplink. 0 if the packet is tunnelled. */
 	__u32 interface;
-	/* The receiver's. */
+	/* The destination network. */
 	__u32 network;
+	/* The receiving port's MAC address. */
 	struct mac mac;
 	__u16 mtu;
-	/* What a port becomes that stands for others, too: the sender's on the way out, and the receiver's on the way back. */
-	__be16 port;
-	/* It is another network than the sender's. */
+	/* The new source port under SNAT, or the restored destination port of a reply; otherwise 0. */
+	__be16 nat_port;
+	/* The destination network is not the sender's. */
 	__u8 is_routed;
+	/* The receiver is a network namespace rather than a virtual machine. */
 	__u8 is_namespace;
-	/* It leaves the cloud. */
+	/* The packet leaves the cloud. */
 	__u8 is_outside;
-	/* The addresses or the port are not those that the sender has written. */
+	/* NAT changes an address or a port. */
 	__u8 is_translated;
-	/* The sender has chosen the receiver as its next hop. */
-	__u8 is_next_hop;
-	/* The destination is closed, so the way is not cached and each packet must be a reply. */
+	/* The sender chose the receiving port as its next hop, through the destination MAC address. */
+	__u8 is_via_port;
+	/* The destination is closed, so the delivery is not cached and each packet must be a reply. */
 	__u8 is_reply_only;
-	/* The external network in which `from` is the address of other ports, too; 0: it is nobody else's. */
-	__u32 shared_in;
+	/* The external network in which `from` is a shared SNAT address; 0 without SNAT. */
+	__u32 snat_network;
 };
 
-enum flow_seen {
-	/* The port has begun it. */
-	BEGAN_HERE = 1,
-	/* Whoever did not begin it has sent something as well. */
-	ANSWERED = 2,
-	/* Of TCP: who has ended the connection. */
-	PORT_ENDED = 4,
-	OTHER_ENDED = 8,
-	RESET = 16,
-	/* Whoever began it has gone on after that. So his address is his own, and not invented for a flood of connections. */
-	CONFIRMED = 32,
-	/* Its first packet arrived at an uplink of this node, so no guest has forged it. */
-	FROM_UPLINK = 64,
-	/* The port has sent the latest RST. */
-	PORT_RESET = 128,
+enum flow_flag {
+	/* The port initiated the flow. */
+	FLOW_OUTBOUND = 1,
+	/* The responder has sent a packet. */
+	FLOW_REPLIED = 2,
+	/* The port, or its peer, has sent a FIN. */
+	FLOW_LOCAL_FIN = 4,
+	FLOW_REMOTE_FIN = 8,
+	/* Either side has sent an RST. */
+	FLOW_RST = 16,
+	/* The initiator continued after the reply, which the spoofed sources of a SYN flood do not. */
+	FLOW_ESTABLISHED = 32,
+	/* The first packet arrived at an uplink of this node, so no guest forged it. */
+	FLOW_FROM_UPLINK = 64,
+	/* The latest RST came from the port. */
+	FLOW_LOCAL_RST = 128,
 };
 
 struct traffic {
-	__u64 packets, bytes;
+	__u64 packets;
+	__u64 bytes;
 };
 
+/* A connection tracking entry. */
 struct flow {
 	struct bpf_timer timer;
-	/* Where the port's packets go, if `way_epoch` is the present one. */
-	struct way way;
-	/* When the rules last allowed it. */
-	__u32 epoch;
-	__u32 way_epoch;
-	/* When it began, and when its last packet was seen. */
-	__u32 began, tick;
-	/* The port's own, from which it sends. */
+	/* The cached delivery of the port's packets. Valid while `delivery_epoch` is current. */
+	struct delivery delivery;
+	/* The epoch in which the rules last allowed the flow. */
+	__u32 rule_epoch;
+	__u32 delivery_epoch;
+	/* The times of the first and the latest packet. */
+	__u32 first_tick;
+	__u32 last_tick;
+	/* The source MAC address that port security checked when the delivery was cached. */
 	struct mac mac;
-	/* What rules know it by: where its first packet went. */
+	/* The `service` of the first packet, on which rules match. */
 	__be16 service;
-	__u8 seen;
+	/* A mask of `enum flow_flag`. */
+	__u8 flags;
 	__u8 is_recorded;
-	/* A mask of `enum charge`, and the account that pays. Flows of older programs have zeros here. */
+	/* A mask of `enum charge`, and the charged account. Flows of older programs have zeros here. */
 	__u8 charges;
 	__u8 zero;
 	__u32 account;
-	/* When it began, since the machine did. */
+	/* The start time on the monotonic clock. */
 	__u64 began_ns;
-	/* What the port has sent and got. */
-	struct traffic sent, received;
-	/* The rule that allows it; 0: none was asked. */
+	/* Traffic sent and received by the port. */
+	struct traffic sent;
+	struct traffic received;
+	/* The rule that allows the flow; 0 if no rule was evaluated. */
 	struct number rule;
 };
 
 enum event { BEGAN, ENDED, REFUSED };
 
-/* What the process writes down. */
+/* A flow log record. */
 struct record {
-	/* Of packets that were refused, those of the first one. */
+	/* For REFUSED, the key of the first dropped packet. */
 	struct flow_key key;
 	__u8 event;
-	/* Of refusals. */
+	/* For REFUSED, an `enum reason`. */
 	__u8 reason;
-	/* The port has begun it, or has sent what was refused. */
+	/* The port initiated the flow, or sent the dropped packets. */
 	__u8 is_sent;
 	__u8 zero;
 	struct number rule;
-	/* Since the machine began: the flow, and what is told. */
-	__u64 began_ns, ns;
-	/* Refused packets are here as well. */
-	struct traffic sent, received;
+	/* The times of the flow's start and of the event, on the monotonic clock. */
+	__u64 began_ns;
+	__u64 at_ns;
+	/* For REFUSED, the dropped traffic. */
+	struct traffic sent;
+	struct traffic received;
 };
 
-/* Packets that are refused for the same reason, and differ only in the port that they come from. */
+/* Groups a port's dropped packets for the flow log. It omits the source port, which varies in a flood. */
 struct refusal_key {
 	struct address remote;
 	__u32 interface;
@@ -311,101 +355,112 @@ struct refusal_key {
 	__u8 zero[3];
 };
 
+/* A counter of dropped packets. */
 struct refusal {
 	struct bpf_timer timer;
-	/* Since they were last written down. */
+	/* The traffic dropped since the last record. */
 	struct traffic traffic;
-	/* The flow of the first one. */
+	/* The key of the first dropped packet. */
 	struct flow_key first;
 	__u8 zero[4];
 };
 
-/* What the program has decided about a packet that only tries the way. */
+/* The kind of a step in a test run. */
 enum decision {
 	/* The sender is a port of the network, and may send from its address. */
 	SENDER,
-	/* The receiver is in the network, by these addresses. */
+	/* The destination was found in the network. */
 	RECEIVER,
-	/* The packet belongs to a flow that is there already. */
+	/* The packet belongs to an existing flow. */
 	KNOWN_FLOW,
-	/* The sender's rule, and the receiver's. */
+	/* The sender's egress rules allow the packet. */
 	LET_OUT,
+	/* The receiver's ingress rules allow the packet. */
 	LET_IN,
 	DECISIONS,
 };
 
 struct step {
-	__u32 decision, network;
+	__u32 decision;
+	__u32 network;
 	struct number rule;
-	struct address from, to;
+	struct address from;
+	struct address to;
 };
 
 #define STEPS_MAX 8
 
 struct steps {
-	__u32 count, zero;
+	__u32 count;
+	__u32 zero;
 	struct step steps[STEPS_MAX];
 };
 
-/* What a frame has as its mark that only tries the way. It counts for test runs alone, and no packet is one. */
-#define TRIAL 0x504e5452
-/* The mark of a frame that the slow path has sent back. */
-#define REINJECTED 0x504e5249
+/* The skb mark of a simulated frame. It has no effect on a real packet; see `is_test_run`. */
+#define TEST_RUN_MARK 0x504e5452
+/* The skb mark of a frame that the slow path has reinjected. */
+#define REINJECTED_MARK 0x504e5249
 
-/* So many ports of shared addresses are one block, which one machine gives out. So whichever one an answer comes to knows where it belongs. */
+/*
+ * The size of a block of SNAT ports. One node allocates each block, so the node at which a reply arrives
+ * can tell from the destination port which node has the mapping.
+ */
 #define BLOCK_PORTS 64
 
-/* Of another machine. */
+/* A block of SNAT ports that another node owns. */
 struct block {
-	struct address machine;
-	/* One of this machine's own; 0: it has none. */
-	__u32 instead;
+	/* The owner's tunnel address. */
+	struct address node;
+	/* The local block to allocate from instead; 0 if this node has none. */
+	__u32 fallback;
 };
 
-/* A floating IP, by whom it is for. */
+/* The key of the reverse mapping, from a fixed IP to its floating IP in an external network. */
 struct float_key {
-	__u32 external, network;
+	__u32 external_network;
+	__u32 network;
 	struct address address;
 };
 
-/* Where an external network is reached. */
+/* The interface of an external network. */
 struct uplink {
 	__u32 network;
-	/* That of the interface. */
 	struct mac mac;
 	/* The interface has an IPv4 address. */
 	__u8 has_ipv4;
 	__u8 zero;
 };
 
-/* Fragments have no ports, but for the first one. */
+/* The slot in which a first fragment is tracked. */
 struct fragment_key {
-	/* Where it comes from: a port's interface, or a network between machines. */
-	__u32 interface, network;
-	/* Whoever sends has only so many, and another first fragment may take the place of an earlier one. */
-	__u32 place;
+	/* The origin: a local port's interface, or the network of a packet from the overlay or an uplink. */
+	__u32 interface;
+	__u32 network;
+	/* See `fragment_slot`. A first fragment overwrites an earlier one in the same slot. */
+	__u32 slot;
 };
 
-/* What the first one has. */
+/* The identity and transport header of a first fragment. Later fragments have no transport header. */
 struct fragment {
-	/* Which packet it belongs to. */
-	struct address from, to;
+	struct address from;
+	struct address to;
 	__u32 id;
-	__be16 local_port, remote_port;
+	__be16 local_port;
+	__be16 remote_port;
 	__be16 service;
 	__u8 protocol;
-	__u8 content;
+	__u8 kind;
 };
 
-/* Who has asked the network's services, by what their answers will have. */
-struct asker_key {
+/* Identifies a client of the guest services by the fields that their replies carry. */
+struct service_client_key {
 	__u32 interface;
 	__be16 port;
 	__u8 protocol;
 	__u8 is_ipv6;
 };
 
-/* Why packets are dropped: as `prismnet_fabric::REASONS`. */
+/* Drop reasons, with the names and order of `prismnet_fabric::REASONS`. `Reason` there describes each. */
 enum reason {
 	TAGGED,
 	MALFORMED,
@@ -429,18 +484,19 @@ enum reason {
 	REASONS,
 };
 
-/* What has become of a frame, as test runs are told. Behind it come the reason, the interface or the machine, and the network. */
-enum fate {
+/* The final action on a frame. `set_disposition` stores it in the skb's control block. */
+enum disposition {
 	DROPPED = 1,
+	/* Discarded without counting a drop reason. */
 	IGNORED,
-	/* The network itself has answered. */
-	REPLIED,
-	/* To a port here. */
+	/* Answered by the program itself. */
+	ANSWERED,
+	/* Delivered to a local port. */
 	DELIVERED,
-	/* To another machine. */
+	/* Tunnelled to another node. */
 	CARRIED,
-	/* To the network's services. */
+	/* Passed to the guest services or the slow path. */
 	SERVED,
-	/* Out of the cloud. */
+	/* Sent out of the cloud. */
 	RELEASED,
 };

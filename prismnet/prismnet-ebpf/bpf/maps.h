@@ -1,39 +1,48 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the program remembers, and what it is told. `src/tables.rs` has the names of all tables. */
+/*
+ * Map definitions. The loader finds and pins maps by name (`src/tables.rs`), so renaming a pinned map would
+ * lose its contents in an upgrade.
+ */
 #pragma once
 
 #include "layout.h"
 #include "packet.h"
 #include <bpf/bpf_helpers.h>
 
-/* A table that the process writes. Not allocated ahead: then who reads a row while it is replaced still reads the old one, whole. */
-#define ROWS(name, kind, max, key_type, value_type)                                                                    \
-	struct {                                                                                                       \
-		__uint(type, kind);                                                                                    \
-		__uint(map_flags, BPF_F_NO_PREALLOC);                                                                  \
-		__uint(max_entries, max);                                                                              \
-		__type(key, key_type);                                                                                 \
-		__type(value, value_type);                                                                             \
+/*
+ * Defines a table without preallocation. A preallocated map reuses a replaced element at once, so a
+ * concurrent reader could see a mix of two rows.
+ */
+#define TABLE(name, map_type, capacity, key_type, value_type) \
+	struct {                                              \
+		__uint(type, map_type);                       \
+		__uint(map_flags, BPF_F_NO_PREALLOC);         \
+		__uint(max_entries, capacity);                \
+		__type(key, key_type);                        \
+		__type(value, value_type);                    \
 	} name SEC(".maps")
 
-ROWS(services, BPF_MAP_TYPE_LPM_TRIE, RULES_MAX, struct service_key, struct number);
-ROWS(remotes, BPF_MAP_TYPE_LPM_TRIE, RULES_MAX, struct remote_key, struct number);
-ROWS(peers, BPF_MAP_TYPE_HASH, PEERS_MAX, struct peer_key, struct number);
-ROWS(machines, BPF_MAP_TYPE_HASH, MACHINES_MAX, struct address, __u8);
-ROWS(blocks, BPF_MAP_TYPE_HASH, BLOCKS_MAX, __u32, struct block);
-ROWS(networks, BPF_MAP_TYPE_HASH, NETWORKS_MAX, __u32, struct network);
-ROWS(routes, BPF_MAP_TYPE_LPM_TRIE, ROUTES_MAX, struct route_key, struct route);
-ROWS(endpoints, BPF_MAP_TYPE_HASH, ENDPOINTS_MAX, struct endpoint_key, struct endpoint);
-ROWS(floats, BPF_MAP_TYPE_HASH, ROUTES_MAX, struct float_key, struct address);
-ROWS(uplinks, BPF_MAP_TYPE_HASH, UPLINKS_MAX, __u32, struct uplink);
-ROWS(sources, BPF_MAP_TYPE_LPM_TRIE, ROUTES_MAX, struct source_key, __u8);
-ROWS(ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct port);
-ROWS(policies, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct policy);
-ROWS(closed, BPF_MAP_TYPE_LPM_TRIE, CLOSED_MAX, struct route_key, __u8);
+/* User space writes these tables. `prismnet_fabric::rows::Rows` and `src/layout.rs` describe them. */
+TABLE(services, BPF_MAP_TYPE_LPM_TRIE, RULES_MAX, struct service_key, struct number);
+TABLE(remotes, BPF_MAP_TYPE_LPM_TRIE, RULES_MAX, struct remote_key, struct number);
+TABLE(peers, BPF_MAP_TYPE_HASH, PEERS_MAX, struct peer_key, struct number);
+TABLE(machines, BPF_MAP_TYPE_HASH, NODES_MAX, struct address, __u8);
+TABLE(blocks, BPF_MAP_TYPE_HASH, BLOCKS_MAX, __u32, struct block);
+TABLE(networks, BPF_MAP_TYPE_HASH, NETWORKS_MAX, __u32, struct network);
+TABLE(routes, BPF_MAP_TYPE_LPM_TRIE, ROUTES_MAX, struct route_key, struct route);
+TABLE(endpoints, BPF_MAP_TYPE_HASH, ENDPOINTS_MAX, struct endpoint_key, struct endpoint);
+TABLE(floats, BPF_MAP_TYPE_HASH, ROUTES_MAX, struct float_key, struct address);
+TABLE(uplinks, BPF_MAP_TYPE_HASH, UPLINKS_MAX, __u32, struct uplink);
+TABLE(sources, BPF_MAP_TYPE_LPM_TRIE, ROUTES_MAX, struct source_key, __u8);
+TABLE(ports, BPF_MAP_TYPE_HASH, PORTS_MAX, __u32, struct port);
 
-/* The process creates and deletes these rows, and the program updates them. */
-ROWS(accounts, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct account);
-ROWS(meters, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct meter);
+/* The ports' limits by interface, and the closed destinations. `src/isolation.rs` writes them. */
+TABLE(policies, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct policy);
+TABLE(closed, BPF_MAP_TYPE_LPM_TRIE, CLOSED_MAX, struct route_key, __u8);
+
+/* User space creates and deletes these rows, and the program updates them. */
+TABLE(accounts, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct account);
+TABLE(meters, BPF_MAP_TYPE_HASH, 2 * PORTS_MAX, __u32, struct meter);
 
 /* The sum of `host_flows` over all accounts. */
 struct {
@@ -50,7 +59,7 @@ struct {
 	__type(value, struct settings);
 } settings SEC(".maps");
 
-/* The source of tunnel packets; zero lets the kernel choose. Not pinned: each process sets its own. */
+/* The source address of tunnel packets; zero lets the kernel choose. Not pinned: each process sets it. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -58,10 +67,13 @@ struct {
 	__type(value, struct address);
 } tunnel_source SEC(".maps");
 
-/* Of each port, the flows that it has begun or been reached by. Each is forgotten by a timer of its own. */
-ROWS(flows, BPF_MAP_TYPE_HASH, FLOWS_MAX, struct flow_key, struct flow);
+/* The connection tracking table: the flows of local ports, and SNAT mappings. Each expires by its timer. */
+TABLE(flows, BPF_MAP_TYPE_HASH, FLOWS_MAX, struct flow_key, struct flow);
 
-/* How many flows ports have, by their interfaces, and how many kinds of refusals. Those of ports that are gone make room for others. */
+/*
+ * The number of flows by interface, and of refusal counters by `REFUSAL_USAGE | interface`. LRU eviction
+ * removes the entries of deleted ports.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 2 * PORTS_MAX);
@@ -69,7 +81,7 @@ struct {
 	__type(value, __u32);
 } usage SEC(".maps");
 
-/* How many flows all of them have. */
+/* The number of entries in `flows`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -84,14 +96,15 @@ struct {
 	__type(value, struct fragment);
 } fragments SEC(".maps");
 
+/* The original source address of each client of the guest services, to which replies are addressed. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, ASKERS_MAX);
-	__type(key, struct asker_key);
+	__uint(max_entries, SERVICE_CLIENTS_MAX);
+	__type(key, struct service_client_key);
 	__type(value, struct address);
 } askers SEC(".maps");
 
-/* How many packets were dropped, by their reasons. */
+/* The number of dropped packets by reason. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, REASONS);
@@ -99,13 +112,13 @@ struct {
 	__type(value, __u64);
 } dropped SEC(".maps");
 
-/* What is to be written down. The process reads it when it has time, or the next one does. */
+/* The flow log. Records stay here until this process or its successor reads them. */
 struct {
 	__uint(type, BPF_MAP_TYPE_RINGBUF);
 	__uint(max_entries, RECORDS_BYTES);
 } records SEC(".maps");
 
-/* How many records had no room there. */
+/* The number of records lost because the ring buffer was full. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -113,9 +126,9 @@ struct {
 	__type(value, __u64);
 } lost SEC(".maps");
 
-ROWS(refusals, BPF_MAP_TYPE_HASH, REFUSALS_MAX, struct refusal_key, struct refusal);
+TABLE(refusals, BPF_MAP_TYPE_HASH, REFUSALS_MAX, struct refusal_key, struct refusal);
 
-/* The way of the last packet that has only tried it. There is one at a time. */
+/* The steps of the latest test run. User space performs one test run at a time. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -124,18 +137,21 @@ struct {
 } steps SEC(".maps");
 
 /*
- * What is being done. It is too much for the stack, and there the kernel would follow each value that it can have when it checks the program.
- * Nobody else uses it meanwhile: each processor has its own, and no packet comes in between while one is looked at. Only into a trial, packets come,
- * so that has a place of its own.
+ * The state of one packet's evaluation. It is too large for the BPF stack, where the verifier would also
+ * track every value that it can take.
  */
-struct work {
+struct evaluation {
 	struct packet packet;
-	struct way way;
+	struct delivery delivery;
 };
 
+/*
+ * Per-CPU scratch space, indexed by `is_test_run`. Real packets do not interrupt each other on a CPU, but
+ * they can interrupt a test run, which therefore has its own entry.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
 	__uint(max_entries, 2);
 	__type(key, __u32);
-	__type(value, struct work);
-} works SEC(".maps");
+	__type(value, struct evaluation);
+} scratch SEC(".maps");

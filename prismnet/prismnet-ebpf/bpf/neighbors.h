@@ -1,209 +1,243 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Answers who looks for a MAC address, by ARP and neighbour discovery. The network has all addresses that packets can be sent to. So guests hear
- * nothing of each other but packets, and nobody can claim to be somebody else.
+ * Proxy ARP and neighbour discovery (NDP), and replies to pings.
+ *
+ * The network answers for every reachable address. Guests never see each other's ARP or NDP messages, so
+ * they cannot poison a neighbour's cache.
  */
 #pragma once
 
 #include "deliver.h"
+#include "port_security.h"
 #include "rewrite.h"
 #include "routes.h"
-#include "senders.h"
 #include "slow_path.h"
 
-#define ARP_QUESTION 1
-#define ARP_ANSWER 2
-#define IS_ROUTER 0x80
-#define IS_SOLICITED 0x40
-#define OVERRIDES 0x20
-/* Options of neighbour discovery: the MAC address of who asks, and that of who is there. */
-#define OPTION_SOURCE 1
-#define OPTION_TARGET 2
+#define ARP_REQUEST 1
+#define ARP_REPLY 2
+/* The flags of a neighbour advertisement (RFC 4861 §4.4). */
+#define NDP_ROUTER 0x80
+#define NDP_SOLICITED 0x40
+#define NDP_OVERRIDE 0x20
+/* The source and target link-layer address options (RFC 4861 §4.6.1). */
+#define NDP_SOURCE_MAC 1
+#define NDP_TARGET_MAC 2
 
+/* ARP for IPv4 over Ethernet (RFC 826). */
 struct arp {
-	__be16 hardware, protocol;
-	__u8 hardware_bytes, protocol_bytes;
+	__be16 hardware;
+	__be16 protocol;
+	__u8 hardware_bytes;
+	__u8 protocol_bytes;
 	__be16 operation;
-	struct mac from_mac;
-	__u8 from[4];
-	struct mac to_mac;
-	__u8 to[4];
+	struct mac sender_mac;
+	__u8 sender_ip[4];
+	struct mac target_mac;
+	__u8 target_ip[4];
 };
 
-struct neighbor {
-	__u8 type, code;
+/* A neighbour solicitation or advertisement with one link-layer address option. */
+struct ndp {
+	__u8 type;
+	__u8 code;
 	__sum16 check;
-	__u8 flags, zero[3];
+	__u8 flags;
+	__u8 zero[3];
 	struct address target;
-	__u8 option, option_words;
+	__u8 option;
+	/* In units of 8 bytes. */
+	__u8 option_length;
 	struct mac mac;
 };
 
-/* All neighbours: ff02::1. */
-static __always_inline struct address everybody(void)
+/* The all-nodes multicast address, ff02::1. */
+static __always_inline struct address all_nodes_address(void)
 {
 	return (struct address){{bpf_htonl(0xff020000), 0, 0, bpf_htonl(1)}};
 }
 
-/* Where guests ask for names and for what they are told about themselves: 169.254.169.254 and fd00:ec2::254. */
+/* The address of the guest services, such as DNS and metadata: 169.254.169.254 or fd00:ec2::254. */
 static __always_inline struct address services_address(bool is_ipv6)
 {
 	if (is_ipv6)
 		return (struct address){{bpf_htonl(0xfd000ec2), 0, 0, bpf_htonl(0x254)}};
-	return mapped(bpf_htonl(0xa9fea9fe));
+	return from_ipv4(bpf_htonl(0xa9fea9fe));
 }
 
-/* Whether the network answers for an address. Who has it himself would take an answer for somebody else who has it as well. */
-static __noinline bool is_looked_for(const struct port *port, __u32 interface, const struct address *from,
-					  const struct address *target, bool is_ipv6)
+/*
+ * Whether the network answers a port's request for `target`. A guest gets no reply for its own address,
+ * which it would take for a duplicate.
+ */
+static __noinline bool should_proxy(const struct port *port, __u32 interface, const struct address *from,
+				    const struct address *target, bool is_ipv6)
 {
-	struct address own = network_address(), served = services_address(is_ipv6);
-	if (is_same(from, target))
+	struct address link_local = network_link_local();
+	struct address services_ip = services_address(is_ipv6);
+	if (address_equal(from, target))
 		return false;
-	if (is_same(target, &served) || (is_ipv6 && is_same(target, &own)))
+	if (address_equal(target, &services_ip) || (is_ipv6 && address_equal(target, &link_local)))
 		return true;
-	const struct endpoint *endpoint = endpoint_at(port->network, target);
+	const struct endpoint *endpoint = lookup_endpoint(port->network, target);
 	if (endpoint)
-		return endpoint->kind != HERE || endpoint->interface != interface;
-	/* Only a holder answers a probe for duplicates (RFC 5227 §2.1.1). */
+		return endpoint->kind != ENDPOINT_HERE || endpoint->interface != interface;
+	/* A route does not own the address, so it must not answer a duplicate probe (RFC 5227 §2.1.1). */
 	bool is_probe = is_ipv6 ? is_zero(from) : !from->words[3];
-	return !is_probe && route_to(port->network, target, is_ipv6);
+	return !is_probe && lookup_route(port->network, target, is_ipv6);
 }
 
-/* Makes an ARP question its answer: the address is at `own`. */
-static __always_inline int answer_arp(struct __sk_buff *ctx, struct arp *arp, const struct mac *own)
+/* Turns an ARP request into a reply that resolves its target to `mac`, and sends it back. */
+static __always_inline int reply_to_arp(struct __sk_buff *ctx, struct arp *arp, const struct mac *mac)
 {
-	struct mac asker = arp->from_mac;
+	struct mac requester = arp->sender_mac;
 	__u8 target[4];
-	arp->operation = bpf_htons(ARP_ANSWER);
-	__builtin_memcpy(target, arp->to, sizeof(target));
-	__builtin_memcpy(arp->to, arp->from, sizeof(arp->to));
-	__builtin_memcpy(arp->from, target, sizeof(arp->from));
-	arp->to_mac = asker;
-	arp->from_mac = *own;
-	return answer(ctx, &asker, own);
+	arp->operation = bpf_htons(ARP_REPLY);
+	__builtin_memcpy(target, arp->target_ip, sizeof(target));
+	__builtin_memcpy(arp->target_ip, arp->sender_ip, sizeof(arp->target_ip));
+	__builtin_memcpy(arp->sender_ip, target, sizeof(arp->sender_ip));
+	arp->target_mac = requester;
+	arp->sender_mac = *mac;
+	return send_reply(ctx, &requester, mac);
 }
 
-/* What a port says by ARP. */
-static __noinline int hear_arp(struct __sk_buff *ctx)
+/* Handles an ARP request or reply from a port. */
+static __noinline int evaluate_arp(struct __sk_buff *ctx)
 {
 	__u32 interface = ctx->ingress_ifindex;
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	if (!port)
 		return drop(ctx, NO_PORT);
 	struct frame frame = frame_of(ctx);
-	const struct ethhdr *ethernet = AT(&frame, 0, struct ethhdr);
-	struct arp *arp = AT(&frame, ETH_HLEN, struct arp);
+	const struct ethhdr *ethernet = HEADER_AT(&frame, 0, struct ethhdr);
+	struct arp *arp = HEADER_AT(&frame, ETH_HLEN, struct arp);
 	if (!ethernet || !arp)
 		return drop(ctx, MALFORMED);
-	struct mac mac, claimed = arp->from_mac;
-	__be32 words[2];
+	struct mac mac;
+	struct mac claimed_mac = arp->sender_mac;
+	__be32 sender_ip;
+	__be32 target_ip;
 	__builtin_memcpy(&mac, ethernet->h_source, sizeof(mac));
-	__builtin_memcpy(&words[0], arp->from, sizeof(words[0]));
-	__builtin_memcpy(&words[1], arp->to, sizeof(words[1]));
-	struct address from = mapped(words[0]), target = mapped(words[1]);
-	struct mac own = network_mac();
-	if (!may_send_from(port, interface, &mac, &from, false))
+	__builtin_memcpy(&sender_ip, arp->sender_ip, sizeof(sender_ip));
+	__builtin_memcpy(&target_ip, arp->target_ip, sizeof(target_ip));
+	struct address from = from_ipv4(sender_ip);
+	struct address target = from_ipv4(target_ip);
+	struct mac reply_mac = network_mac();
+	if (!may_use_mac(port, interface, &mac, &from, false))
 		return drop(ctx, SPOOFED_MAC);
-	if (!may_claim(port, interface, &mac, &claimed, &from, false))
+	if (!may_claim(port, interface, &mac, &claimed_mac, &from, false))
 		return drop(ctx, SPOOFED_NEIGHBOR);
-	if (words[0] == words[1] && !is_same(&from, &port->ipv4))
+	/* Gratuitous ARP for another address than the port's first may announce a shared address. */
+	if (sender_ip == target_ip && !address_equal(&from, &port->ipv4))
 		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
-	if (arp->operation != bpf_htons(ARP_QUESTION) || !is_looked_for(port, interface, &from, &target, false))
+	if (arp->operation != bpf_htons(ARP_REQUEST) || !should_proxy(port, interface, &from, &target, false))
 		return ignore(ctx);
-	const struct endpoint *neighbor = endpoint_at(port->network, &target);
-	if (neighbor && (neighbor->kind == HERE || neighbor->kind == THERE))
-		own = next_hop_mac(words[1]);
-	return answer_arp(ctx, arp, &own);
+	const struct endpoint *neighbor = lookup_endpoint(port->network, &target);
+	if (neighbor && (neighbor->kind == ENDPOINT_HERE || neighbor->kind == ENDPOINT_THERE))
+		reply_mac = next_hop_mac(target_ip);
+	return reply_to_arp(ctx, arp, &reply_mac);
 }
 
-/* Makes a neighbour solicitation its answer. Who has no address yet hears it as everybody does (RFC 4861 §7.2.4). */
-static __noinline int answer_neighbor(struct __sk_buff *ctx, const struct address *from, const struct address *target,
-				      const struct mac *own)
+/*
+ * Turns a neighbour solicitation into an advertisement that resolves `target` to `mac`, and sends it back.
+ * The reply to the unspecified address goes to the all-nodes address (RFC 4861 §7.2.4).
+ */
+static __noinline int reply_to_solicitation(struct __sk_buff *ctx, const struct address *from,
+					    const struct address *target, const struct mac *mac)
 {
 	struct {
 		struct ipv6hdr ip;
-		struct neighbor neighbor;
-	} told = {};
-	struct mac asker;
-	if (bpf_skb_load_bytes(ctx, ETH_ALEN, &asker, sizeof(asker)) || bpf_skb_change_tail(ctx, ETH_HLEN + sizeof(told), 0))
+		struct ndp ndp;
+	} reply = {};
+	struct mac requester;
+	if (bpf_skb_load_bytes(ctx, ETH_ALEN, &requester, sizeof(requester)) ||
+	    bpf_skb_change_tail(ctx, ETH_HLEN + sizeof(reply), 0))
 		return drop(ctx, FAILED);
-	told.ip.version = 6;
-	told.ip.payload_len = bpf_htons(sizeof(struct neighbor));
-	told.ip.nexthdr = IPPROTO_ICMPV6;
-	told.ip.hop_limit = 255;
-	told.neighbor.type = NEIGHBOR_ADVERTISEMENT;
-	told.neighbor.option = OPTION_TARGET;
-	told.neighbor.option_words = 1;
-	told.neighbor.mac = *own;
-	told.neighbor.flags = IS_ROUTER | OVERRIDES | (is_zero(from) ? 0 : IS_SOLICITED);
-	told.neighbor.target = *target;
-	__builtin_memcpy(&told.ip.saddr, target, sizeof(*target));
-	__builtin_memcpy(&told.ip.daddr, from, sizeof(*from));
+	reply.ip.version = 6;
+	reply.ip.payload_len = bpf_htons(sizeof(struct ndp));
+	reply.ip.nexthdr = IPPROTO_ICMPV6;
+	reply.ip.hop_limit = 255;
+	reply.ndp.type = NEIGHBOR_ADVERTISEMENT;
+	reply.ndp.option = NDP_TARGET_MAC;
+	reply.ndp.option_length = 1;
+	reply.ndp.mac = *mac;
+	reply.ndp.flags = NDP_ROUTER | NDP_OVERRIDE | (is_zero(from) ? 0 : NDP_SOLICITED);
+	reply.ndp.target = *target;
+	__builtin_memcpy(&reply.ip.saddr, target, sizeof(*target));
+	__builtin_memcpy(&reply.ip.daddr, from, sizeof(*from));
 	if (is_zero(from)) {
-		struct address to = everybody();
-		__builtin_memcpy(&told.ip.daddr, &to, sizeof(to));
+		struct address to = all_nodes_address();
+		__builtin_memcpy(&reply.ip.daddr, &to, sizeof(to));
 	}
-	/* The rest of what the checksum covers besides: the length and the protocol. */
-	__u32 besides = bpf_htonl(sizeof(struct neighbor) + IPPROTO_ICMPV6);
-	__s64 total = bpf_csum_diff(NULL, 0, (__be32 *)&told.ip.saddr, 2 * sizeof(*from) + sizeof(struct neighbor), besides);
-	told.neighbor.check = ~folded(total);
-	if (total < 0 || bpf_skb_store_bytes(ctx, ETH_HLEN, &told, sizeof(told), 0))
+	/* The pseudo-header's addresses precede the message. Its length and protocol are the seed. */
+	__u32 seed = bpf_htonl(sizeof(struct ndp) + IPPROTO_ICMPV6);
+	__u32 summed_bytes = 2 * sizeof(*from) + sizeof(struct ndp);
+	__s64 sum = bpf_csum_diff(NULL, 0, (__be32 *)&reply.ip.saddr, summed_bytes, seed);
+	reply.ndp.check = ~csum_fold16(sum);
+	if (sum < 0 || bpf_skb_store_bytes(ctx, ETH_HLEN, &reply, sizeof(reply), 0))
 		return drop(ctx, FAILED);
-	return answer(ctx, &asker, own);
+	return send_reply(ctx, &requester, mac);
 }
 
-/* What a port says by neighbour discovery. What it asks routers, is for the services. */
-static __noinline int hear_neighbor(struct __sk_buff *ctx, const struct packet *packet, const struct port *port)
+/* Handles NDP or MLD from a port. Returns UNDECIDED for a router solicitation, which the services answer. */
+static __noinline int evaluate_ndp(struct __sk_buff *ctx, const struct packet *packet,
+				   const struct port *port)
 {
 	__u8 type = bpf_ntohs(packet->service) >> 8;
 	__u32 interface = packet->key.interface;
 	if (type == LISTENER_REPORT || type == LISTENER_DONE || type == LISTENER_REPORT_2)
 		return ignore(ctx);
-	if (type == ROUTER_ADVERTISEMENT || type == REDIRECT)
+	if (type == ROUTER_ADVERTISEMENT || type == REDIRECT_6)
 		return drop(ctx, IMPOSTOR);
-	struct neighbor neighbor = {};
+	struct ndp ndp = {};
 	struct mac mac;
 	if (bpf_skb_load_bytes(ctx, ETH_ALEN, &mac, sizeof(mac)))
 		return drop(ctx, FAILED);
-	neighbor.mac = mac;
-	if (type == ROUTER_SOLICITATION)
-		return may_claim(port, interface, &mac, &mac, &packet->key.local, true) ? UNDECIDED : drop(ctx, SPOOFED_NEIGHBOR);
-	bool is_question = type == NEIGHBOR_SOLICITATION;
-	__u32 bytes = packet->bytes + ETH_HLEN - packet->transport;
-	if (bytes < __builtin_offsetof(struct neighbor, option) ||
-	    bpf_skb_load_bytes(ctx, packet->transport, &neighbor, __builtin_offsetof(struct neighbor, option)))
+	ndp.mac = mac;
+	if (type == ROUTER_SOLICITATION) {
+		bool is_allowed = may_claim(port, interface, &mac, &mac, &packet->key.local, true);
+		return is_allowed ? UNDECIDED : drop(ctx, SPOOFED_NEIGHBOR);
+	}
+
+	bool is_solicitation = type == NEIGHBOR_SOLICITATION;
+	__u32 bytes = packet->bytes + ETH_HLEN - packet->transport_offset;
+	const __u32 fixed_bytes = __builtin_offsetof(struct ndp, option);
+	if (bytes < fixed_bytes || bpf_skb_load_bytes(ctx, packet->transport_offset, &ndp, fixed_bytes))
 		return drop(ctx, MALFORMED);
-	if (bytes >= sizeof(neighbor) && bpf_skb_load_bytes(ctx, packet->transport, &neighbor, sizeof(neighbor)))
+	if (bytes >= sizeof(ndp) && bpf_skb_load_bytes(ctx, packet->transport_offset, &ndp, sizeof(ndp)))
 		return drop(ctx, FAILED);
-	if (neighbor.option != (is_question ? OPTION_SOURCE : OPTION_TARGET))
-		neighbor.mac = mac;
-	const struct address *target = &neighbor.target;
-	if (!may_claim(port, interface, &mac, &neighbor.mac, &packet->key.local, true) ||
-	    (!is_question && !may_claim(port, interface, &mac, &neighbor.mac, target, true)))
+	/* Without a link-layer address option, the claimed MAC address is the frame's source. */
+	if (ndp.option != (is_solicitation ? NDP_SOURCE_MAC : NDP_TARGET_MAC))
+		ndp.mac = mac;
+	const struct address *target = &ndp.target;
+	if (!may_claim(port, interface, &mac, &ndp.mac, &packet->key.local, true) ||
+	    (!is_solicitation && !may_claim(port, interface, &mac, &ndp.mac, target, true)))
 		return drop(ctx, SPOOFED_NEIGHBOR);
-	if (!is_question && !is_same(target, &port->ipv6) && !is_link_local(target, true))
+	/* An advertisement for another address than the port's first may announce a shared address. */
+	if (!is_solicitation && !address_equal(target, &port->ipv6) && !is_link_local(target, true))
 		return punt(ctx, CLAIM, 0) ? TC_ACT_REDIRECT : ignore(ctx);
-	if (!is_question || !is_looked_for(port, interface, &packet->key.local, target, true))
+	if (!is_solicitation || !should_proxy(port, interface, &packet->key.local, target, true))
 		return ignore(ctx);
-	const struct mac own = network_mac();
-	return answer_neighbor(ctx, &packet->key.local, target, &own);
+	const struct mac reply_mac = network_mac();
+	return reply_to_solicitation(ctx, &packet->key.local, target, &reply_mac);
 }
 
-/* Makes a ping, or a later part of one, its answer. */
-static __noinline int answer_ping(struct __sk_buff *ctx, const struct packet *packet)
+/* Turns an echo request, or a later fragment of one, into the reply, and sends it back. */
+static __noinline int reply_to_ping(struct __sk_buff *ctx, const struct packet *packet)
 {
 	bool is_ipv6 = packet->is_ipv6;
-	const __be16 types[] = {bpf_htons((is_ipv6 ? ECHO_REQUEST_6 : ECHO_REQUEST) << 8), bpf_htons((is_ipv6 ? ECHO_REPLY_6 : ECHO_REPLY) << 8)};
-	const struct mac own = network_mac();
-	struct mac asker;
-	if (bpf_skb_load_bytes(ctx, ETH_ALEN, &asker, sizeof(asker)) ||
-	    !readdress(ctx, packet, &packet->key.remote, &packet->key.local, is_ipv6))
+	/* The type and code of the request and of the reply. */
+	const __be16 types[] = {
+		bpf_htons((is_ipv6 ? ECHO_REQUEST_6 : ECHO_REQUEST) << 8),
+		bpf_htons((is_ipv6 ? ECHO_REPLY_6 : ECHO_REPLY) << 8),
+	};
+	const struct mac reply_mac = network_mac();
+	struct mac requester;
+	if (bpf_skb_load_bytes(ctx, ETH_ALEN, &requester, sizeof(requester)) ||
+	    !rewrite_addresses(ctx, packet, &packet->key.remote, &packet->key.local, is_ipv6))
 		return drop(ctx, FAILED);
-	if (packet->part != LATER &&
-	    (bpf_skb_store_bytes(ctx, packet->transport, &types[1], sizeof(types[1]), 0) ||
-	     bpf_l4_csum_replace(ctx, packet->transport + __builtin_offsetof(struct icmp, check), types[0], types[1],
-				 sizeof(types[1]))))
+	if (packet->fragment != LATER_FRAGMENT &&
+	    (bpf_skb_store_bytes(ctx, packet->transport_offset, &types[1], sizeof(types[1]), 0) ||
+	     bpf_l4_csum_replace(ctx, packet->transport_offset + __builtin_offsetof(struct icmp, check),
+				 types[0], types[1], sizeof(types[1]))))
 		return drop(ctx, FAILED);
-	return answer(ctx, &asker, &own);
+	return send_reply(ctx, &requester, &reply_mac);
 }

@@ -1,174 +1,189 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What becomes of packets in PrismNET's networks.
+ * PrismNET's data path: the TC entry points, which `src/hooks.rs` finds by name, and the fast path.
  *
- * A packet of a known flow takes one look at `flows` for its sender, and one for its receiver if that is here as well: there is what was decided
- * about it. All else is decided by the tables, in the order of `prismnet_fabric::Fabric::judge`, and then remembered. It is decided anew when the
- * tables have changed.
+ * A packet of a known flow needs one lookup in `flows` for its sender, and another for its receiver if that
+ * is on the same node. Other packets are evaluated against the tables, in the same order as in
+ * `prismnet_fabric::Fabric::judge`, and the result is cached in the flow until a table changes.
  *
- * Timers of the kernel are only for programs with a licence that goes with the GPL. So the object has two; its sources have the project's.
+ * The kernel offers BPF timers only to programs with a GPL-compatible licence. The object therefore declares
+ * a dual licence, while the sources have the project's.
  */
-#include "decide.h"
+#include "evaluate.h"
 #include "vip.h"
 
-/* Gives a packet to a port here, if that lets it in. From here on, the packet's flow is that of the receiver. */
-static __always_inline int give(struct __sk_buff *ctx, struct packet *packet, const struct way *way)
+/* Delivers a packet to a local port if its rules allow it. Reverses `packet->key` to that port's view. */
+static __always_inline int forward_to_port(struct __sk_buff *ctx, struct packet *packet,
+					   const struct delivery *delivery)
 {
-	turn(&packet->key, way->interface);
-	struct flow *flow = flow_of(packet);
-	if (flow && flow->epoch == packet->epoch && !packet->is_trial) {
-		watch(flow, packet, false);
+	reverse_key(&packet->key, delivery->interface);
+	struct flow *flow = lookup_flow(packet);
+	if (flow && flow->rule_epoch == packet->epoch && !packet->is_test_run) {
+		update_flow(flow, packet, false);
 	} else {
-		enum reason reason = admit(ctx, packet);
-		if (reason != PASSES)
+		enum reason reason = evaluate_ingress(ctx, packet);
+		if (reason != ALLOWED)
 			return drop(ctx, reason);
 	}
-	return within_bandwidth(ctx, way->interface, false) ? deliver(ctx, way) : ignore(ctx);
+	return within_bandwidth(ctx, delivery->interface, false) ? send_to_port(ctx, delivery) : ignore(ctx);
 }
 
-/* Whether a packet is larger than a network takes. Of one that is cut later, each part counts. */
-static __always_inline bool is_too_large(const struct __sk_buff *ctx, const struct packet *packet, __u32 mtu)
+/* The length of the IP and transport headers, which GSO repeats in each segment. */
+#define GSO_HEADERS_BYTES(packet)                \
+	((packet)->transport_offset - ETH_HLEN + \
+	 ((packet)->key.protocol == IPPROTO_TCP ? (packet)->tcp_header_bytes : sizeof(struct udphdr)))
+
+/* Whether the packet exceeds the MTU. For a GSO packet, the size of a segment counts. */
+static __always_inline bool exceeds_mtu(const struct __sk_buff *ctx, const struct packet *packet, __u32 mtu)
 {
 	if (packet->bytes <= mtu)
 		return false;
-	__u32 headers = packet->transport - ETH_HLEN + (packet->key.protocol == IPPROTO_TCP ? packet->tcp_bytes : sizeof(struct udphdr));
-	return !ctx->gso_size || headers + ctx->gso_size > mtu;
+	__u32 headers_bytes = GSO_HEADERS_BYTES(packet);
+	return !ctx->gso_size || headers_bytes + ctx->gso_size > mtu;
 }
 
-/* Whether a frame is from an address to a single one. */
-static __always_inline bool is_from(const struct __sk_buff *ctx, const struct mac *mac)
+/* Whether the frame has the source `mac` and a unicast destination. */
+static __always_inline bool is_unicast_from(const struct __sk_buff *ctx, const struct mac *mac)
 {
 	struct frame frame = frame_of(ctx);
-	const struct ethhdr *ethernet = AT(&frame, 0, struct ethhdr);
-	return ethernet && is_same_mac(mac, ethernet->h_source) && !(ethernet->h_dest[0] & 1);
+	const struct ethhdr *ethernet = HEADER_AT(&frame, 0, struct ethhdr);
+	return ethernet && mac_equal(mac, ethernet->h_source) && !(ethernet->h_dest[0] & 1);
 }
 
-/* How many packets one is that is cut later. */
-static __always_inline void count_parts(const struct __sk_buff *ctx, struct packet *packet)
+/* Computes the number and total length of the packet's segments on the wire. */
+static __always_inline void count_segments(const struct __sk_buff *ctx, struct packet *packet)
 {
-	__u32 headers = packet->transport - ETH_HLEN + (packet->key.protocol == IPPROTO_TCP ? packet->tcp_bytes : sizeof(struct udphdr));
-	packet->parts = 1;
-	packet->parts_bytes = packet->bytes;
-	if (!ctx->gso_size || packet->bytes <= headers)
+	__u32 headers_bytes = GSO_HEADERS_BYTES(packet);
+	packet->segments = 1;
+	packet->segments_bytes = packet->bytes;
+	if (!ctx->gso_size || packet->bytes <= headers_bytes)
 		return;
-	packet->parts = (packet->bytes - headers + ctx->gso_size - 1) / ctx->gso_size;
-	packet->parts_bytes += (packet->parts - 1) * headers;
+	packet->segments = (packet->bytes - headers_bytes + ctx->gso_size - 1) / ctx->gso_size;
+	packet->segments_bytes += (packet->segments - 1) * headers_bytes;
 }
 
-/* Begins with a packet. NULL: there is nothing to do it with. */
-static __always_inline struct work *begin(struct __sk_buff *ctx, const struct settings *settings, __u32 interface)
+/*
+ * Parses an IP packet into the scratch space. `interface` is that of the sending port, or 0 if the packet is
+ * not from a local port. Returns NULL if the scratch space cannot be looked up.
+ */
+static __always_inline struct evaluation *begin_evaluation(struct __sk_buff *ctx,
+							   const struct settings *settings, __u32 interface)
 {
-	__u32 place = is_trial(ctx);
-	struct work *work = bpf_map_lookup_elem(&works, &place);
-	if (!work)
+	__u32 index = is_test_run(ctx);
+	struct evaluation *evaluation = bpf_map_lookup_elem(&scratch, &index);
+	if (!evaluation)
 		return NULL;
-	__builtin_memset(&work->packet, 0, sizeof(work->packet));
-	work->packet.key.interface = interface;
-	work->packet.tick = ticks();
-	work->packet.epoch = settings->epoch;
-	work->packet.is_trial = place;
-	if (ctx->mark == REINJECTED) {
-		work->packet.is_reinjected = true;
+	__builtin_memset(&evaluation->packet, 0, sizeof(evaluation->packet));
+	evaluation->packet.key.interface = interface;
+	evaluation->packet.tick = current_tick();
+	evaluation->packet.epoch = settings->epoch;
+	evaluation->packet.is_test_run = index;
+	if (ctx->mark == REINJECTED_MARK) {
+		evaluation->packet.is_reinjected = true;
 		ctx->mark = 0;
 	}
-	read_packet(ctx, &work->packet);
-	count_parts(ctx, &work->packet);
-	return work;
+	parse_packet(ctx, &evaluation->packet);
+	count_segments(ctx, &evaluation->packet);
+	return evaluation;
 }
 
-/* Has a packet go its way. */
-static __always_inline int go(struct __sk_buff *ctx, struct packet *packet, const struct way *way, const struct settings *settings)
+/* Forwards a routed packet: checks the hop limit and the MTU, applies NAT, and sends it. */
+static __always_inline int forward(struct __sk_buff *ctx, struct packet *packet,
+				   const struct delivery *delivery, const struct settings *settings)
 {
-	if (way->is_routed && packet->hops <= 1)
-		return refuse(ctx, packet, HOPS_EXCEEDED, 0);
-	if (is_too_large(ctx, packet, way->mtu))
-		return fragment(ctx, packet, way->mtu) ? TC_ACT_REDIRECT : refuse(ctx, packet, TOO_LARGE, way->mtu);
-	if (way->is_routed)
-		take_hop(ctx, packet->is_ipv6);
-	if (way->is_translated && !translate(ctx, packet, way))
+	if (delivery->is_routed && packet->hops <= 1)
+		return reject(ctx, packet, HOPS_EXCEEDED, 0);
+	if (exceeds_mtu(ctx, packet, delivery->mtu))
+		return punt_for_fragmentation(ctx, packet, delivery->mtu)
+			       ? TC_ACT_REDIRECT
+			       : reject(ctx, packet, TOO_LARGE, delivery->mtu);
+	if (delivery->is_routed)
+		decrement_ttl(ctx, packet->is_ipv6);
+	if (delivery->is_translated && !translate(ctx, packet, delivery))
 		return drop(ctx, FAILED);
-	if (way->is_outside)
-		return release(ctx, way);
-	return way->interface ? give(ctx, packet, way) : carry(ctx, way, settings->overlay);
+	if (delivery->is_outside)
+		return send_to_uplink(ctx, delivery);
+	return delivery->interface ? forward_to_port(ctx, packet, delivery)
+				   : send_to_overlay(ctx, delivery, settings->overlay);
 }
 
-/* Has it written down if a packet was refused, and so all that is known of it. */
-static __always_inline int conclude(struct __sk_buff *ctx, int action)
+/* Adds the packet in the scratch space to the flow log if it was dropped. Returns `action`. */
+static __always_inline int log_if_dropped(struct __sk_buff *ctx, int action)
 {
-	__u32 place = is_trial(ctx), interface = ctx->ingress_ifindex;
+	__u32 index = is_test_run(ctx);
+	__u32 interface = ctx->ingress_ifindex;
 	if (action == TC_ACT_UNSPEC || ctx->cb[0] != DROPPED)
 		return action;
-	const struct work *work = bpf_map_lookup_elem(&works, &place);
-	if (work)
-		note_refusal(&work->packet, ctx->cb[1], work->packet.key.interface == interface);
+	const struct evaluation *evaluation = bpf_map_lookup_elem(&scratch, &index);
+	if (evaluation)
+		log_refusal(&evaluation->packet, ctx->cb[1], evaluation->packet.key.interface == interface);
 	return action;
 }
 
-/* Takes a packet from a guest. */
-static __always_inline int send(struct __sk_buff *ctx, const struct settings *settings)
+/* Handles an IP packet from a local port. */
+static __always_inline int handle_guest_ip(struct __sk_buff *ctx, const struct settings *settings)
 {
-	struct work *work = begin(ctx, settings, ctx->ingress_ifindex);
-	if (!work)
+	struct evaluation *evaluation = begin_evaluation(ctx, settings, ctx->ingress_ifindex);
+	if (!evaluation)
 		return drop(ctx, FAILED);
-	struct packet *packet = &work->packet;
-	const struct way *way;
-	if (packet->part != WHOLE && !packet->is_malformed)
-		follow(packet, 0);
-	if (delay(ctx, packet))
+	struct packet *packet = &evaluation->packet;
+	const struct delivery *delivery;
+	if (packet->fragment != UNFRAGMENTED && !packet->is_malformed)
+		track_fragment(packet, 0);
+	if (punt_early_fragment(ctx, packet))
 		return TC_ACT_REDIRECT;
-	struct flow *flow = flow_of(packet);
-	if (flow && flow->way_epoch == packet->epoch && is_from(ctx, &flow->mac) && !packet->is_trial) {
-		way = &flow->way;
-		watch(flow, packet, true);
+	struct flow *flow = lookup_flow(packet);
+	if (flow && flow->delivery_epoch == packet->epoch && is_unicast_from(ctx, &flow->mac) &&
+	    !packet->is_test_run) {
+		delivery = &flow->delivery;
+		update_flow(flow, packet, true);
 	} else {
-		int action = decide(ctx, packet, &work->way, settings->services);
+		int action = evaluate_egress(ctx, packet, &evaluation->delivery, settings->services);
 		if (action != UNDECIDED)
 			return action;
-		way = &work->way;
+		delivery = &evaluation->delivery;
 	}
-	return go(ctx, packet, way, settings);
+	return forward(ctx, packet, delivery, settings);
 }
 
-/* For what guests send: at the machine's end of their interfaces. */
+/* Handles a guest's frames, at the ingress of its interface's host side. */
 SEC("classifier")
 int prismnet_guest(struct __sk_buff *ctx)
 {
-	const struct settings *settings = here();
+	const struct settings *settings = lookup_settings();
 	__u32 interface = ctx->ingress_ifindex;
 	if (!settings)
 		return drop(ctx, FAILED);
 	if (!within_bandwidth(ctx, interface, true))
 		return ignore(ctx);
-	/* The kernel takes a tag out of the frame, which then looks as if it had none. */
+	/* The kernel moves the outer VLAN tag to the skb's metadata, so the frame itself looks untagged. */
 	if (ctx->vlan_present)
 		return drop(ctx, TAGGED);
-	gather(ctx);
+	pull_headers(ctx);
 	if (is_ip(ctx))
-		return conclude(ctx, send(ctx, settings));
+		return log_if_dropped(ctx, handle_guest_ip(ctx, settings));
 	if (ctx->protocol == bpf_htons(ETH_P_ARP))
-		return hear_arp(ctx);
+		return evaluate_arp(ctx);
 	if (ctx->protocol == bpf_htons(ETH_P_8021Q) || ctx->protocol == bpf_htons(ETH_P_8021AD))
 		return drop(ctx, TAGGED);
 	return drop(ctx, bpf_map_lookup_elem(&ports, &interface) ? NO_IP : NO_PORT);
 }
 
-/*
- * From which machine a packet comes, and for which network. Test runs have no tunnel. They are told by where they seem to run: a packet that is
- * received has the same interface twice. They say both in the frame's control block.
- */
-static __always_inline bool read_tunnel(const struct __sk_buff *ctx, __u32 *network, struct address *machine)
+/* Reads the VNI and the sending node's address from the tunnel metadata. */
+static __always_inline bool read_tunnel_key(const struct __sk_buff *ctx, __u32 *network, struct address *node)
 {
 	struct bpf_tunnel_key key = {};
+	/* Only a test run has different indexes. It has no tunnel, so the control block has the values. */
 	if (ctx->ifindex != ctx->ingress_ifindex) {
 		*network = ctx->cb[0];
-		*machine = (struct address){{ctx->cb[1], ctx->cb[2], ctx->cb[3], ctx->cb[4]}};
+		*node = (struct address){{ctx->cb[1], ctx->cb[2], ctx->cb[3], ctx->cb[4]}};
 		return true;
 	}
 	if (!bpf_skb_get_tunnel_key((void *)ctx, &key, sizeof(key), 0)) {
-		*machine = mapped(bpf_htonl(key.remote_ipv4));
+		*node = from_ipv4(bpf_htonl(key.remote_ipv4));
 	} else if (!bpf_skb_get_tunnel_key((void *)ctx, &key, sizeof(key), BPF_F_TUNINFO_IPV6)) {
 		for (int word = 0; word < 4; word++)
-			machine->words[word] = key.remote_ipv6[word];
+			node->words[word] = key.remote_ipv6[word];
 	} else {
 		return false;
 	}
@@ -176,224 +191,245 @@ static __always_inline bool read_tunnel(const struct __sk_buff *ctx, __u32 *netw
 	return true;
 }
 
-/* Takes a packet from another machine, where its sender was looked at. */
-static __always_inline int receive(struct __sk_buff *ctx, const struct settings *settings, __u32 network)
+/* Handles an IP packet from another node, which has already applied the sender's checks. */
+static __always_inline int handle_overlay_ip(struct __sk_buff *ctx, const struct settings *settings,
+					     __u32 network)
 {
-	struct work *work = begin(ctx, settings, 0);
-	if (!work)
+	struct evaluation *evaluation = begin_evaluation(ctx, settings, 0);
+	if (!evaluation)
 		return drop(ctx, FAILED);
-	struct packet *packet = &work->packet;
-	struct way *way = &work->way;
+	struct packet *packet = &evaluation->packet;
+	struct delivery *delivery = &evaluation->delivery;
 	if (packet->is_malformed)
 		return drop(ctx, MALFORMED);
-	if (packet->part != WHOLE)
-		follow(packet, network);
-	if (packet->is_lost)
+	if (packet->fragment != UNFRAGMENTED)
+		track_fragment(packet, network);
+	if (packet->is_lost_fragment)
 		return drop(ctx, LOST_FRAGMENT);
-	*way = (struct way){.from = packet->key.local, .to = packet->key.remote};
-	enum place place = find_next_hop(ctx, packet, network, way) ? AT_PORT : find(network, way, packet->is_ipv6);
-	if (place == AT_GATEWAY && find_asker(ctx, packet, way, true)) {
-		place = AT_PORT;
-		if (!way->interface && way->network == network && packet->hops > 1) {
-			take_hop(ctx, packet->is_ipv6);
-			return carry(ctx, way, settings->overlay);
+	*delivery = (struct delivery){.from = packet->key.local, .to = packet->key.remote};
+	enum target target = route_to_next_hop(ctx, packet, network, delivery)
+				     ? TARGET_PORT
+				     : route_packet(network, delivery, packet->is_ipv6);
+	if (target == TARGET_GATEWAY && route_snat_reply(ctx, packet, delivery, true)) {
+		target = TARGET_PORT;
+		/* The mapping is on another node, so relay the reply along the ring. */
+		if (!delivery->interface && delivery->network == network && packet->hops > 1) {
+			decrement_ttl(ctx, packet->is_ipv6);
+			return send_to_overlay(ctx, delivery, settings->overlay);
 		}
 	}
-	/* What is not for a port here has come too far: it was sent by tables that are older than ours, or newer. */
-	if (place != AT_PORT || !way->interface)
+	/* If the destination is not a local port, the sending node's tables are older or newer than ours. */
+	if (target != TARGET_PORT || !delivery->interface)
 		return drop(ctx, NO_RECEIVER);
-	note_step(packet, RECEIVER, way->network, way);
-	if (is_translated(packet, way) && !translate(ctx, packet, way))
+	record_step(packet, RECEIVER, delivery->network, delivery);
+	if (needs_translation(packet, delivery) && !translate(ctx, packet, delivery))
 		return drop(ctx, FAILED);
-	return give(ctx, packet, way);
+	return forward_to_port(ctx, packet, delivery);
 }
 
-/* For what other machines send: at the device for VXLAN. */
+/* Handles frames from other nodes, at the ingress of the VXLAN device. */
 SEC("classifier")
 int prismnet_overlay(struct __sk_buff *ctx)
 {
-	const struct settings *settings = here();
-	struct address machine = {};
+	const struct settings *settings = lookup_settings();
+	struct address node = {};
 	__u32 network = 0;
 	if (!settings)
 		return drop(ctx, FAILED);
-	if (!read_tunnel(ctx, &network, &machine) || !bpf_map_lookup_elem(&machines, &machine))
+	if (!read_tunnel_key(ctx, &network, &node) || !bpf_map_lookup_elem(&machines, &node))
 		return drop(ctx, STRANGER);
 	if (ctx->vlan_present)
 		return drop(ctx, TAGGED);
-	if (!network && ctx->protocol == bpf_htons(PROBE))
-		return receive_probe(ctx, settings, &machine);
+	if (!network && ctx->protocol == bpf_htons(PROBE_ETHER_TYPE))
+		return receive_probe(ctx, settings, &node);
 	if (!is_ip(ctx))
 		return drop(ctx, NO_IP);
-	gather(ctx);
-	return conclude(ctx, receive(ctx, settings, network));
+	pull_headers(ctx);
+	return log_if_dropped(ctx, handle_overlay_ip(ctx, settings, network));
 }
 
-/* For what the network's services answer: at the machine's end of their link. */
+/* Handles frames from the guest services, the slow path and probes, at the host side of their link. */
 SEC("classifier")
 int prismnet_services(struct __sk_buff *ctx)
 {
-	gather(ctx);
+	pull_headers(ctx);
 	if (ctx->protocol == bpf_htons(ETH_P_ARP))
-		return answer_services(ctx);
-	if (ctx->protocol == bpf_htons(SLOW_PATH))
+		return proxy_alias_arp(ctx);
+	if (ctx->protocol == bpf_htons(SLOW_PATH_ETHER_TYPE))
 		return reinject(ctx);
-	const struct settings *settings = here();
-	if (settings && ctx->protocol == bpf_htons(PROBE))
+	const struct settings *settings = lookup_settings();
+	if (settings && ctx->protocol == bpf_htons(PROBE_ETHER_TYPE))
 		return send_probe(ctx, settings);
-	struct work *work = is_ip(ctx) && settings ? begin(ctx, settings, 0) : NULL;
-	if (!work || work->packet.is_malformed)
+	struct evaluation *evaluation = is_ip(ctx) && settings ? begin_evaluation(ctx, settings, 0) : NULL;
+	if (!evaluation || evaluation->packet.is_malformed)
 		return ignore(ctx);
-	if (work->packet.content == NEIGHBOR && work->packet.service == bpf_htons(NEIGHBOR_SOLICITATION << 8))
-		return answer_services_6(ctx, &work->packet);
-	return give_answer(ctx, &work->packet);
+	if (evaluation->packet.kind == KIND_NEIGHBOR &&
+	    evaluation->packet.service == bpf_htons(NEIGHBOR_SOLICITATION << 8))
+		return proxy_alias_ndp(ctx, &evaluation->packet);
+	return deliver_service_reply(ctx, &evaluation->packet);
 }
 
-/* Takes a packet from outside. What is for nobody here, the machine's own stack gets, as if there were no program. */
-static __always_inline int let_in(struct __sk_buff *ctx, const struct settings *settings, const struct uplink *uplink)
+/* Handles an IP packet from an uplink. A packet that is not for the cloud continues to the node's stack. */
+static __always_inline int handle_uplink_ip(struct __sk_buff *ctx, const struct settings *settings,
+					    const struct uplink *uplink)
 {
-	struct work *work = begin(ctx, settings, 0);
-	if (!work || work->packet.is_malformed)
+	struct evaluation *evaluation = begin_evaluation(ctx, settings, 0);
+	if (!evaluation || evaluation->packet.is_malformed)
 		return TC_ACT_UNSPEC;
-	struct packet *packet = &work->packet;
-	struct way *way = &work->way;
+	struct packet *packet = &evaluation->packet;
+	struct delivery *delivery = &evaluation->delivery;
 	__u32 network = uplink->network;
-	enum place place = NOWHERE;
-	if (packet->content == NEIGHBOR)
-		return answer_outside_6(ctx, packet, uplink);
-	/* Switches also send what is for other machines. */
+	enum target target = TARGET_NONE;
+	if (packet->kind == KIND_NEIGHBOR)
+		return proxy_uplink_ndp(ctx, packet, uplink);
+	/* Switches also flood frames that are for other hosts. */
 	if (ctx->pkt_type != PACKET_HOST)
 		return TC_ACT_UNSPEC;
-	*way = (struct way){.from = packet->key.local, .to = packet->key.remote};
-	if (!arrive(network, way, &place)) {
-		const struct route *route = route_to(network, &way->to, packet->is_ipv6);
-		if (!route || route->kind != TO_NETWORK || !arrive(route->network, way, &place))
+	*delivery = (struct delivery){.from = packet->key.local, .to = packet->key.remote};
+	if (!route_to_endpoint(network, delivery, &target)) {
+		const struct route *route = lookup_route(network, &delivery->to, packet->is_ipv6);
+		if (!route || route->kind != ROUTE_NETWORK ||
+		    !route_to_endpoint(route->network, delivery, &target))
 			return TC_ACT_UNSPEC;
 	}
-	/* Of the node's own address, only answers to guests that share it are taken. */
-	bool is_nodes = is_node_address(&packet->key.remote);
-	if (is_nodes && place != AT_GATEWAY)
+	/* The node's own address may also be an SNAT address. Take only the replies to guests from it. */
+	bool is_for_node = is_local_node_address(&packet->key.remote);
+	if (is_for_node && target != TARGET_GATEWAY)
 		return TC_ACT_UNSPEC;
-	if (packet->part != WHOLE)
-		follow(packet, network);
-	if (!is_nodes && delay(ctx, packet))
+	if (packet->fragment != UNFRAGMENTED)
+		track_fragment(packet, network);
+	if (!is_for_node && punt_early_fragment(ctx, packet))
 		return TC_ACT_REDIRECT;
-	if (!is_nodes && place == AT_GATEWAY && is_ping(packet)) {
-		int action = answer_ping(ctx, packet);
+	if (!is_for_node && target == TARGET_GATEWAY && is_ping(packet)) {
+		int action = reply_to_ping(ctx, packet);
 		bpf_skb_store_bytes(ctx, ETH_ALEN, &uplink->mac, ETH_ALEN, 0);
 		return action;
 	}
-	if (place == AT_GATEWAY && !packet->is_lost && find_asker(ctx, packet, way, false))
-		place = AT_PORT;
-	/* A node that forwards packets would send these back here. */
-	if (place != AT_PORT)
-		return is_nodes ? TC_ACT_UNSPEC : ignore(ctx);
-	if (!is_stranger(network, way->network, &packet->key.local, packet->is_ipv6))
+	if (target == TARGET_GATEWAY && !packet->is_lost_fragment &&
+	    route_snat_reply(ctx, packet, delivery, false))
+		target = TARGET_PORT;
+	/* Discard other packets for the cloud's addresses. With IP forwarding, the stack would loop them. */
+	if (target != TARGET_PORT)
+		return is_for_node ? TC_ACT_UNSPEC : ignore(ctx);
+	if (!is_external_source(network, delivery->network, &packet->key.local, packet->is_ipv6))
 		return drop(ctx, SPOOFED_ADDRESS);
-	if (packet->is_lost)
+	if (packet->is_lost_fragment)
 		return drop(ctx, LOST_FRAGMENT);
 	packet->is_from_uplink = true;
-	way->is_routed = way->network != network;
-	way->is_translated = is_translated(packet, way);
-	return go(ctx, packet, way, settings);
+	delivery->is_routed = delivery->network != network;
+	delivery->is_translated = needs_translation(packet, delivery);
+	return forward(ctx, packet, delivery, settings);
 }
 
-/* For what comes from outside: at an interface of an external network. */
+/* Handles frames from an external network, at the ingress of its uplink. */
 SEC("classifier")
 int prismnet_outside(struct __sk_buff *ctx)
 {
-	const struct settings *settings = here();
+	const struct settings *settings = lookup_settings();
 	__u32 interface = ctx->ingress_ifindex;
 	const struct uplink *uplink = bpf_map_lookup_elem(&uplinks, &interface);
 	if (!settings || !uplink || ctx->vlan_present)
 		return TC_ACT_UNSPEC;
-	gather(ctx);
+	pull_headers(ctx);
 	if (ctx->protocol == bpf_htons(ETH_P_ARP))
-		return answer_outside(ctx, uplink);
-	return is_ip(ctx) ? conclude(ctx, let_in(ctx, settings, uplink)) : TC_ACT_UNSPEC;
+		return proxy_uplink_arp(ctx, uplink);
+	return is_ip(ctx) ? log_if_dropped(ctx, handle_uplink_ip(ctx, settings, uplink)) : TC_ACT_UNSPEC;
 }
 
 /*
- * For what the machine itself sends by an interface of an external network. No switch sends a frame back where it came from, so addresses that are
- * here are answered with the interface's own MAC address, and frames for that arrive at once.
+ * Handles the node's own frames, at the egress of an uplink.
  *
- * If the interface has no IPv4 address, the machine asks for neighbours with any other one of its own. Routers do not answer that, but they do answer
- * who has no address yet.
+ * A switch never sends a frame back out of its ingress port, so the node could not reach the cloud's
+ * addresses on the same node. The program resolves them to the uplink's own MAC address, and hairpins frames
+ * for that address to the uplink's ingress.
+ *
+ * If the uplink has no IPv4 address, the kernel sends ARP requests from an address of another interface,
+ * which routers ignore. The program turns them into ARP probes from 0.0.0.0, which routers answer.
  */
 SEC("classifier")
 int prismnet_asking(struct __sk_buff *ctx)
 {
 	__u32 interface = ctx->ifindex;
 	const struct uplink *uplink = bpf_map_lookup_elem(&uplinks, &interface);
-	const struct settings *settings = here();
+	const struct settings *settings = lookup_settings();
 	struct frame frame = frame_of(ctx);
-	const struct ethhdr *ethernet = AT(&frame, 0, struct ethhdr);
+	const struct ethhdr *ethernet = HEADER_AT(&frame, 0, struct ethhdr);
 	if (!uplink || !settings || !ethernet || uplink->network == NAT_NETWORK || ctx->vlan_present)
 		return TC_ACT_UNSPEC;
-	bool is_back = is_same_mac(&uplink->mac, ethernet->h_dest);
+	bool is_hairpin = mac_equal(&uplink->mac, ethernet->h_dest);
 	if (ctx->protocol == bpf_htons(ETH_P_ARP)) {
-		struct arp *arp = AT(&frame, ETH_HLEN, struct arp);
-		__be32 asker, target;
+		struct arp *arp = HEADER_AT(&frame, ETH_HLEN, struct arp);
+		__be32 sender_ip;
+		__be32 target_ip;
 		if (!arp)
 			return TC_ACT_UNSPEC;
-		__builtin_memcpy(&asker, arp->from, sizeof(asker));
-		__builtin_memcpy(&target, arp->to, sizeof(target));
+		__builtin_memcpy(&sender_ip, arp->sender_ip, sizeof(sender_ip));
+		__builtin_memcpy(&target_ip, arp->target_ip, sizeof(target_ip));
 		if (uplink->has_ipv4)
-			is_back = answer_outside(ctx, uplink) == TC_ACT_REDIRECT;
-		else if (arp->operation == bpf_htons(ARP_QUESTION) && asker != target)
-			__builtin_memset(arp->from, 0, sizeof(arp->from));
-	} else if (ctx->protocol == bpf_htons(ETH_P_IPV6) && (is_back || ethernet->h_dest[0] & 1)) {
-		const struct work *work = begin(ctx, settings, 0);
-		if (work && !work->packet.is_malformed && work->packet.content == NEIGHBOR)
-			is_back = answer_outside_6(ctx, &work->packet, uplink) == TC_ACT_REDIRECT;
+			is_hairpin = proxy_uplink_arp(ctx, uplink) == TC_ACT_REDIRECT;
+		else if (arp->operation == bpf_htons(ARP_REQUEST) && sender_ip != target_ip)
+			__builtin_memset(arp->sender_ip, 0, sizeof(arp->sender_ip));
+	} else if (ctx->protocol == bpf_htons(ETH_P_IPV6) && (is_hairpin || ethernet->h_dest[0] & 1)) {
+		const struct evaluation *evaluation = begin_evaluation(ctx, settings, 0);
+		if (evaluation && !evaluation->packet.is_malformed &&
+		    evaluation->packet.kind == KIND_NEIGHBOR)
+			is_hairpin = proxy_uplink_ndp(ctx, &evaluation->packet, uplink) == TC_ACT_REDIRECT;
 	}
-	return is_back ? bpf_redirect(interface, BPF_F_INGRESS) : TC_ACT_UNSPEC;
+	return is_hairpin ? bpf_redirect(interface, BPF_F_INGRESS) : TC_ACT_UNSPEC;
 }
 
-/* Begins with a packet at the node's end of a load balancer's port. */
-static __always_inline struct work *begin_at_vip(struct __sk_buff *ctx)
+/* Parses a packet at the node's end of a load balancer's port. Returns NULL unless it is valid IPv4. */
+static __always_inline struct evaluation *begin_vip_evaluation(struct __sk_buff *ctx)
 {
-	const struct settings *settings = here();
-	gather(ctx);
-	struct work *work = settings && ctx->protocol == bpf_htons(ETH_P_IP) ? begin(ctx, settings, 0) : NULL;
-	if (!work || work->packet.is_malformed)
+	const struct settings *settings = lookup_settings();
+	pull_headers(ctx);
+	struct evaluation *evaluation =
+		settings && ctx->protocol == bpf_htons(ETH_P_IP) ? begin_evaluation(ctx, settings, 0) : NULL;
+	if (!evaluation || evaluation->packet.is_malformed)
 		return NULL;
-	work->way = (struct way){.from = work->packet.key.local, .to = work->packet.key.remote};
-	return work;
+	evaluation->delivery = (struct delivery){
+		.from = evaluation->packet.key.local,
+		.to = evaluation->packet.key.remote,
+	};
+	return evaluation;
 }
 
-/* For what guests send to a load balancer. */
+/* Translates the VIP to its alias in packets to a load balancer, at the ingress of the node's end. */
 SEC("classifier")
 int prismnet_to_vip(struct __sk_buff *ctx)
 {
-	struct work *work = begin_at_vip(ctx);
-	if (!work)
+	struct evaluation *evaluation = begin_vip_evaluation(ctx);
+	if (!evaluation)
 		return TC_ACT_SHOT;
-	struct packet *packet = &work->packet;
+	struct packet *packet = &evaluation->packet;
 	if (is_ping(packet)) {
-		struct mac own;
-		bpf_skb_load_bytes(ctx, 0, &own, ETH_ALEN);
-		int action = answer_ping(ctx, packet);
-		bpf_skb_store_bytes(ctx, ETH_ALEN, &own, ETH_ALEN, 0);
+		struct mac vip_mac;
+		bpf_skb_load_bytes(ctx, 0, &vip_mac, ETH_ALEN);
+		int action = reply_to_ping(ctx, packet);
+		bpf_skb_store_bytes(ctx, ETH_ALEN, &vip_mac, ETH_ALEN, 0);
 		return action;
 	}
-	work->way.to = alias_of(ctx);
-	if (!translate(ctx, packet, &work->way))
+	evaluation->delivery.to = vip_alias(ctx);
+	if (!translate(ctx, packet, &evaluation->delivery))
 		return drop(ctx, FAILED);
-	/* Of errors, only that a packet was too large matters to a listener. */
-	if (packet->part == LATER || (packet->content == ERROR && packet->service == bpf_htons(3 << 8 | 4)))
+	/* The only ICMP error that a listener needs is the one for path MTU discovery. */
+	if (packet->fragment == LATER_FRAGMENT ||
+	    (packet->kind == KIND_ICMP_ERROR &&
+	     packet->service == bpf_htons(DESTINATION_UNREACHABLE << 8 | FRAGMENTATION_NEEDED)))
 		return TC_ACT_OK;
 	return is_for_listener(ctx, &packet->key) ? TC_ACT_OK : drop(ctx, NO_RECEIVER);
 }
 
-/* For what it answers. */
+/* Translates the alias back to the VIP in a load balancer's replies, at the egress of the node's end. */
 SEC("classifier")
 int prismnet_from_vip(struct __sk_buff *ctx)
 {
-	struct work *work = begin_at_vip(ctx);
-	if (!work || bpf_skb_load_bytes(ctx, ETH_ALEN + 2, &work->way.from.words[3], sizeof(__be32)))
+	struct evaluation *evaluation = begin_vip_evaluation(ctx);
+	/* The VIP is the last four bytes of the source MAC address. */
+	if (!evaluation ||
+	    bpf_skb_load_bytes(ctx, ETH_ALEN + 2, &evaluation->delivery.from.words[3], sizeof(__be32)))
 		return TC_ACT_SHOT;
-	return translate(ctx, &work->packet, &work->way) ? TC_ACT_OK : TC_ACT_SHOT;
+	return translate(ctx, &evaluation->packet, &evaluation->delivery) ? TC_ACT_OK : TC_ACT_SHOT;
 }
 
 char LICENSE[] SEC("license") = "Dual BSD/GPL";

@@ -1,25 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who has an address, and where packets for it go on. */
+/* Address ownership and route lookup. Mirrors `routing.rs` in `prismnet-fabric`. */
 #pragma once
 
 #include "maps.h"
 #include "packet.h"
 
-/* Where packets go. */
-enum place {
-	NOWHERE,
-	AT_PORT,
-	AT_GATEWAY,
-	OUTSIDE,
+/* The kind of a packet's destination. */
+enum target {
+	/* The destination is unreachable. */
+	TARGET_NONE,
+	TARGET_PORT,
+	/* An address of the network itself: a gateway or a shared SNAT address. */
+	TARGET_GATEWAY,
+	TARGET_OUTSIDE,
 };
 
-/* That of the network itself, made of its MAC address: fe80::850:4eff:fe00:1. */
-static __always_inline struct address network_address(void)
+/* The network's own link-local address, derived from `network_mac`: fe80::850:4eff:fe00:1. */
+static __always_inline struct address network_link_local(void)
 {
 	return (struct address){{bpf_htonl(0xfe800000), 0, bpf_htonl(0x08504eff), bpf_htonl(0xfe000001)}};
 }
 
-/* Whether an address means something to neighbours alone. */
+/* Whether the address is in fe80::/10 or 169.254.0.0/16. */
 static __always_inline bool is_link_local(const struct address *address, bool is_ipv6)
 {
 	if (is_ipv6)
@@ -27,31 +29,32 @@ static __always_inline bool is_link_local(const struct address *address, bool is
 	return (address->words[3] & bpf_htonl(0xffff0000)) == bpf_htonl(0xa9fe0000);
 }
 
-/* Whether an address stands for several receivers. */
-static __always_inline bool is_group(const struct address *address, bool is_ipv6)
+static __always_inline bool is_multicast_or_broadcast(const struct address *address, bool is_ipv6)
 {
 	if (is_ipv6)
 		return (address->words[0] & bpf_htonl(0xff000000)) == bpf_htonl(0xff000000);
-	return (address->words[3] & bpf_htonl(0xf0000000)) == bpf_htonl(0xe0000000) || address->words[3] == 0xffffffff;
+	return (address->words[3] & bpf_htonl(0xf0000000)) == bpf_htonl(0xe0000000) ||
+	       address->words[3] == 0xffffffff;
 }
 
-static __always_inline const struct endpoint *endpoint_at(__u32 network, const struct address *address)
+static __always_inline const struct endpoint *lookup_endpoint(__u32 network, const struct address *address)
 {
 	struct endpoint_key key = {network, *address};
 	return bpf_map_lookup_elem(&endpoints, &key);
 }
 
-/* Whether this node itself has an address. */
-static __always_inline bool is_node_address(const struct address *address)
+/* Whether the address belongs to this node itself. */
+static __always_inline bool is_local_node_address(const struct address *address)
 {
-	return endpoint_at(NODE_NETWORK, address);
+	return lookup_endpoint(NODE_NETWORK, address);
 }
 
-/* The route that what is for an address takes. */
-static __always_inline const struct route *route_to(__u32 network, const struct address *address, bool is_ipv6)
+/* Returns the network's longest matching route, or NULL. Link-local destinations match no route. */
+static __always_inline const struct route *lookup_route(__u32 network, const struct address *address,
+							bool is_ipv6)
 {
 	struct route_key key = {
-		.bits = 8 * (sizeof(key) - sizeof(key.bits)),
+		.prefix_bits = 8 * (sizeof(key) - sizeof(key.prefix_bits)),
 		.network = network,
 		.is_ipv6 = is_ipv6,
 		.address = *address,
@@ -59,123 +62,147 @@ static __always_inline const struct route *route_to(__u32 network, const struct 
 	return is_link_local(address, is_ipv6) ? NULL : bpf_map_lookup_elem(&routes, &key);
 }
 
-/* The groups of the port that has an address, as it is known in a network: there, or where its routes lead. */
-static __always_inline struct number groups_at(__u32 network, const struct address *address, bool is_ipv6)
+/*
+ * Returns the security group set of the port that has `address`, in `network` or in the network that its
+ * route points to. Returns 0 if there is no such port.
+ */
+static __always_inline struct number lookup_peer_set(__u32 network, const struct address *address,
+						     bool is_ipv6)
 {
-	const struct endpoint *endpoint = endpoint_at(network, address);
+	const struct endpoint *endpoint = lookup_endpoint(network, address);
 	if (!endpoint) {
-		const struct route *route = route_to(network, address, is_ipv6);
-		if (route && route->kind != TO_PORT)
-			endpoint = endpoint_at(route->network, address);
+		const struct route *route = lookup_route(network, address, is_ipv6);
+		if (route && route->kind != ROUTE_PORT)
+			endpoint = lookup_endpoint(route->network, address);
 	}
-	return endpoint && (endpoint->kind == HERE || endpoint->kind == THERE) ? endpoint->set : (struct number){};
+	return endpoint && (endpoint->kind == ENDPOINT_HERE || endpoint->kind == ENDPOINT_THERE)
+		       ? endpoint->set
+		       : (struct number){};
 }
 
-/* Whether a network takes a sender of another one for somebody else: there, what is for the sender's address goes elsewhere. */
-static __noinline bool is_mistaken(__u32 network, __u32 home, const struct address *from, bool is_ipv6)
+/*
+ * Whether `network` would send traffic for `from` somewhere other than `source_network`, and so misidentify
+ * the sender.
+ */
+static __noinline bool fails_reverse_path(__u32 network, __u32 source_network, const struct address *from,
+					  bool is_ipv6)
 {
-	if (endpoint_at(network, from))
+	if (lookup_endpoint(network, from))
 		return true;
-	const struct route *back = route_to(network, from, is_ipv6);
-	if (!back || back->kind == TO_PORT || back->network == home)
+	const struct route *reverse = lookup_route(network, from, is_ipv6);
+	if (!reverse || reverse->kind == ROUTE_PORT || reverse->network == source_network)
 		return false;
-	return back->kind == TO_NETWORK || endpoint_at(back->network, from);
+	return reverse->kind == ROUTE_NETWORK || lookup_endpoint(reverse->network, from);
 }
 
-/* Only a port will do. */
-static __always_inline enum place arrive_at_port(__u32 network, const struct address *address, struct way *way)
+/* Directs the delivery to the port that has `address`. Returns TARGET_NONE unless a port has it. */
+static __always_inline enum target route_to_port(__u32 network, const struct address *address,
+						 struct delivery *delivery)
 {
-	const struct endpoint *endpoint = endpoint_at(network, address);
+	const struct endpoint *endpoint = lookup_endpoint(network, address);
 	const struct network *site = bpf_map_lookup_elem(&networks, &network);
-	if (!site || !endpoint || (endpoint->kind != HERE && endpoint->kind != THERE))
-		return NOWHERE;
-	way->next = endpoint->address;
-	way->interface = endpoint->interface;
-	way->network = network;
-	way->mac = endpoint->mac;
-	way->mtu = site->mtu;
-	way->is_namespace = endpoint->is_namespace;
-	return AT_PORT;
+	if (!site || !endpoint || (endpoint->kind != ENDPOINT_HERE && endpoint->kind != ENDPOINT_THERE))
+		return TARGET_NONE;
+	delivery->next_hop = endpoint->address;
+	delivery->interface = endpoint->interface;
+	delivery->network = network;
+	delivery->mac = endpoint->mac;
+	delivery->mtu = site->mtu;
+	delivery->is_namespace = endpoint->is_namespace;
+	return TARGET_PORT;
 }
 
-/* Whoever has the address in the network; false: nobody has. */
-static __always_inline bool arrive(__u32 network, struct way *way, enum place *place)
+/*
+ * Directs the delivery to the owner of `delivery->to` in `network`, and translates a floating IP to its
+ * fixed IP. Returns false if the address has no owner there.
+ */
+static __always_inline bool route_to_endpoint(__u32 network, struct delivery *delivery, enum target *target)
 {
-	struct address at = way->to;
-	const struct endpoint *endpoint = endpoint_at(network, &at);
+	struct address address = delivery->to;
+	const struct endpoint *endpoint = lookup_endpoint(network, &address);
 	if (!endpoint)
 		return false;
-	way->network = network;
-	if (endpoint->kind == GATEWAY) {
-		*place = AT_GATEWAY;
+	delivery->network = network;
+	if (endpoint->kind == ENDPOINT_GATEWAY) {
+		*target = TARGET_GATEWAY;
 		return true;
 	}
-	if (endpoint->kind == FLOAT) {
-		way->to = at = endpoint->address;
+	if (endpoint->kind == ENDPOINT_FLOAT) {
+		address = endpoint->address;
+		delivery->to = address;
 		network = endpoint->network;
 	}
-	*place = arrive_at_port(network, &at, way);
+	*target = route_to_port(network, &address, delivery);
 	return true;
 }
 
-/* By which address a sender is known in an external network. False: it does not get there. */
-static __always_inline bool is_known_outside(const struct route *route, __u32 network, struct way *way, bool is_ipv6)
+/*
+ * Selects the sender's source address in the route's external network: its floating IP, else the SNAT
+ * address, else its own address. Returns false if replies could not reach the sender.
+ */
+static __always_inline bool select_external_source(const struct route *route, __u32 network,
+						   struct delivery *delivery, bool is_ipv6)
 {
-	struct float_key key = {route->network, network, way->from};
+	struct float_key key = {route->network, network, delivery->from};
 	if (route->network == network)
 		return true;
-	const struct address *own = bpf_map_lookup_elem(&floats, &key);
-	if (!own && is_zero(&route->address)) {
+	const struct address *floating_ip = bpf_map_lookup_elem(&floats, &key);
+	if (!floating_ip && is_zero(&route->address)) {
 		/* Without NAT, the external network must route the sender's address back to it. */
-		const struct route *back = route_to(route->network, &way->from, is_ipv6);
-		return back && back->kind == TO_NETWORK && back->network == network;
+		const struct route *reverse = lookup_route(route->network, &delivery->from, is_ipv6);
+		return reverse && reverse->kind == ROUTE_NETWORK && reverse->network == network;
 	}
-	way->from = own ? *own : route->address;
-	way->shared_in = own ? 0 : route->network;
+	delivery->from = floating_ip ? *floating_ip : route->address;
+	delivery->snat_network = floating_ip ? 0 : route->network;
 	return true;
 }
 
-/* Finds where a packet arrives that somebody in a network sends, and by which addresses both ends are known there: `from` and `to` of the way. */
-static __noinline enum place find(__u32 network, struct way *way, bool is_ipv6)
+/*
+ * Routes a packet sent in `network`, and fills in the delivery. Its `from` and `to` are the packet's
+ * addresses on entry, and the addresses after NAT on return.
+ */
+static __noinline enum target route_packet(__u32 network, struct delivery *delivery, bool is_ipv6)
 {
-	struct address own = network_address();
-	enum place place = NOWHERE;
-	if (is_ipv6 && is_same(&way->to, &own))
-		return AT_GATEWAY;
-	if (arrive(network, way, &place))
-		return place;
-	const struct route *route = route_to(network, &way->to, is_ipv6);
-	if (route && route->kind == TO_NETWORK) {
+	struct address link_local = network_link_local();
+	enum target target = TARGET_NONE;
+	if (is_ipv6 && address_equal(&delivery->to, &link_local))
+		return TARGET_GATEWAY;
+	if (route_to_endpoint(network, delivery, &target))
+		return target;
+
+	const struct route *route = lookup_route(network, &delivery->to, is_ipv6);
+	if (route && route->kind == ROUTE_NETWORK) {
 		network = route->network;
-		if (arrive(network, way, &place))
-			return place;
+		if (route_to_endpoint(network, delivery, &target))
+			return target;
 		/* A router's routes lead to ports of the networks that it connects. */
-		route = route_to(network, &way->to, is_ipv6);
-		if (route && route->kind != TO_PORT)
-			return NOWHERE;
+		route = lookup_route(network, &delivery->to, is_ipv6);
+		if (route && route->kind != ROUTE_PORT)
+			return TARGET_NONE;
 	}
 	if (!route)
-		return NOWHERE;
-	if (route->kind == TO_PORT)
-		return arrive_at_port(network, &route->address, way);
-	if (!is_known_outside(route, network, way, is_ipv6))
-		return NOWHERE;
-	const struct route *chosen = route_to(NEXT_HOPS | network, &way->to, is_ipv6);
+		return TARGET_NONE;
+	if (route->kind == ROUTE_PORT)
+		return route_to_port(network, &route->address, delivery);
+
+	if (!select_external_source(route, network, delivery, is_ipv6))
+		return TARGET_NONE;
+	const struct route *gateway_override = lookup_route(NEXT_HOPS | network, &delivery->to, is_ipv6);
 	network = route->network;
-	if (arrive(network, way, &place))
-		return place;
+	if (route_to_endpoint(network, delivery, &target))
+		return target;
 	const struct network *site = bpf_map_lookup_elem(&networks, &network);
 	if (!site)
-		return NOWHERE;
-	/* The external network's own routes have the router outside that is next; without one, the receiver is a neighbour. */
-	route = route_to(network, &way->to, is_ipv6);
-	if (route && route->kind == TO_OUTSIDE)
-		way->next = is_zero(&route->address) ? way->to : route->address;
-	if (chosen && chosen->kind == TO_PORT)
-		way->next = chosen->address;
-	way->interface = site->interface;
-	way->network = network;
-	way->mtu = site->mtu;
-	way->is_outside = true;
-	return OUTSIDE;
+		return TARGET_NONE;
+	/* The external network's route names the upstream gateway, unless the destination is on-link. */
+	route = lookup_route(network, &delivery->to, is_ipv6);
+	if (route && route->kind == ROUTE_OUTSIDE)
+		delivery->next_hop = is_zero(&route->address) ? delivery->to : route->address;
+	if (gateway_override && gateway_override->kind == ROUTE_PORT)
+		delivery->next_hop = gateway_override->address;
+	delivery->interface = site->interface;
+	delivery->network = network;
+	delivery->mtu = site->mtu;
+	delivery->is_outside = true;
+	return TARGET_OUTSIDE;
 }

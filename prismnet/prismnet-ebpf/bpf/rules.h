@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who may send what to whom. Rules only allow, so what nobody has written down is refused. */
+/* Security group rule lookup. Rules only allow traffic, so a packet that matches none is denied. */
 #pragma once
 
 #include "maps.h"
 #include "packet.h"
 
-/* Between a port and somebody else. */
-struct matter {
-	/* The port's, and that of the other end. */
-	struct number set, other;
+/* The fields on which security group rules match. */
+struct rule_query {
+	/* The security group sets of the port whose rules apply, and of its peer. */
+	struct number set;
+	struct number peer_set;
 	struct address remote;
 	__u32 protocol;
 	__be16 service;
@@ -21,36 +22,38 @@ static __always_inline bool is_none(const struct number *number)
 	return !(number->halves[0] | number->halves[1]);
 }
 
-/* The rule that has something in a list; NULL: none has. */
-static __always_inline const struct number *rule_in(const struct number *list, const struct matter *matter)
+/* Returns the rule in a list of services that covers the query's protocol and port, or NULL. */
+static __always_inline const struct number *lookup_service(const struct number *list,
+							   const struct rule_query *query)
 {
 	struct service_key key = {
-		.bits = 8 * (sizeof(key) - sizeof(key.bits)),
+		.prefix_bits = 8 * (sizeof(key) - sizeof(key.prefix_bits)),
 		.list = *list,
-		.protocol = matter->protocol,
-		.port = matter->service,
+		.protocol = query->protocol,
+		.port = query->service,
 	};
 	return bpf_map_lookup_elem(&services, &key);
 }
 
-/* The rule that allows it: one for the groups of the other end, or one for its address. NULL: none does. */
-static __always_inline const struct number *rule_for(const struct matter *matter)
+/* Returns a rule that matches the peer's security groups or, failing that, its address. NULL if none does. */
+static __always_inline const struct number *matching_rule(const struct rule_query *query)
 {
-	const struct number *list, *rule;
-	if (!is_none(&matter->other)) {
-		struct peer_key key = {matter->set, matter->other, matter->direction, matter->is_ipv6};
+	const struct number *list;
+	const struct number *rule;
+	if (!is_none(&query->peer_set)) {
+		struct peer_key key = {query->set, query->peer_set, query->direction, query->is_ipv6};
 		list = bpf_map_lookup_elem(&peers, &key);
-		rule = list ? rule_in(list, matter) : NULL;
+		rule = list ? lookup_service(list, query) : NULL;
 		if (rule)
 			return rule;
 	}
 	struct remote_key key = {
-		.bits = 8 * (sizeof(key) - sizeof(key.bits)),
-		.set = matter->set,
-		.direction = matter->direction,
-		.is_ipv6 = matter->is_ipv6,
-		.address = matter->remote,
+		.prefix_bits = 8 * (sizeof(key) - sizeof(key.prefix_bits)),
+		.set = query->set,
+		.direction = query->direction,
+		.is_ipv6 = query->is_ipv6,
+		.address = query->remote,
 	};
 	list = bpf_map_lookup_elem(&remotes, &key);
-	return list ? rule_in(list, matter) : NULL;
+	return list ? lookup_service(list, query) : NULL;
 }

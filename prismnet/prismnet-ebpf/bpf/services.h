@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What guests ask the network itself reaches a process over a link of two interfaces. There, each guest has an address made of the number of its
- * interface, so that ordinary sockets know who asks, whatever address the guest has or does not have yet.
+ * Forwards packets between guests and the guest services: DHCP, router advertisements, DNS and metadata.
+ *
+ * The services listen in a network namespace behind a veth pair. There, each guest has an alias address that
+ * encodes its interface index. Ordinary sockets can thus identify the guest, even if its address overlaps
+ * with another guest's or it has none yet.
  */
 #pragma once
 
@@ -10,111 +13,125 @@
 #include "neighbors.h"
 #include "rewrite.h"
 
-/* 240.0.0.0/4 and fd50:4e50::/96. */
-#define GUESTS 0xf0000000
-#define GUESTS_6 0xfd504e50
-#define GUEST_BITS 0x0fffffff
+/* The aliases are in 240.0.0.0/4 and fd50:4e50::/96. */
+#define ALIAS_PREFIX 0xf0000000
+#define ALIAS_PREFIX_6 0xfd504e50
+#define ALIAS_HOST_MASK 0x0fffffff
 
-#define DHCP_SERVER 67
-#define DHCP_CLIENT 68
-#define DHCP_SERVER_6 547
-#define DHCP_CLIENT_6 546
+#define DNS_PORT 53
+#define METADATA_PORT 80
+#define S3_PORT 9000
+#define DHCP_SERVER_PORT 67
+#define DHCP_CLIENT_PORT 68
+#define DHCP_SERVER_PORT_6 547
+#define DHCP_CLIENT_PORT_6 546
 
-static __always_inline struct address guest_address(__u32 interface, bool is_ipv6)
+static __always_inline struct address guest_alias(__u32 interface, bool is_ipv6)
 {
 	if (is_ipv6)
-		return (struct address){{bpf_htonl(GUESTS_6), 0, 0, bpf_htonl(interface)}};
-	return mapped(bpf_htonl(GUESTS | (interface & GUEST_BITS)));
+		return (struct address){{bpf_htonl(ALIAS_PREFIX_6), 0, 0, bpf_htonl(interface)}};
+	return from_ipv4(bpf_htonl(ALIAS_PREFIX | (interface & ALIAS_HOST_MASK)));
 }
 
-/* Who gets the answer to a packet, or who has asked for this one. */
-static __always_inline struct asker_key asker_of(__u32 interface, const struct packet *packet, __be16 port)
+/* Returns the key in `askers` for a request or a reply. `port` is the guest's transport port. */
+static __always_inline struct service_client_key client_key(__u32 interface, const struct packet *packet,
+							    __be16 port)
 {
-	return (struct asker_key){interface, port, packet->key.protocol, packet->is_ipv6};
+	return (struct service_client_key){interface, port, packet->key.protocol, packet->is_ipv6};
 }
 
-/* Gives a guest's packet to the services. */
-static __noinline int serve(struct __sk_buff *ctx, const struct packet *packet, __u32 services)
+/* Passes a guest's packet to the services, through the link whose interface index is `services_link`. */
+static __noinline int send_to_services(struct __sk_buff *ctx, const struct packet *packet,
+				       __u32 services_link)
 {
 	__u32 interface = ctx->ingress_ifindex;
 	bool is_ipv6 = packet->is_ipv6;
-	struct asker_key key = asker_of(interface, packet, packet->key.local_port);
-	struct address from = guest_address(interface, is_ipv6), to = services_address(is_ipv6);
-	/* An established TCP connection has a queue of its own. */
+	struct service_client_key key = client_key(interface, packet, packet->key.local_port);
+	struct address from = guest_alias(interface, is_ipv6);
+	struct address to = services_address(is_ipv6);
+	/* An established TCP connection has its own socket queue, so only its SYN is rate-limited. */
 	if ((packet->key.protocol != IPPROTO_TCP || packet->tcp_flags & SYN) && !within_service_rate(ctx))
 		return ignore(ctx);
-	const struct address *known = bpf_map_lookup_elem(&askers, &key);
-	if (!packet->is_trial && (!known || !is_same(known, &packet->key.local)))
+	const struct address *client = bpf_map_lookup_elem(&askers, &key);
+	if (!packet->is_test_run && (!client || !address_equal(client, &packet->key.local)))
 		bpf_map_update_elem(&askers, &key, &packet->key.local, BPF_ANY);
-	if (!services || !readdress(ctx, packet, &from, &to, is_ipv6))
+	if (!services_link || !rewrite_addresses(ctx, packet, &from, &to, is_ipv6))
 		return drop(ctx, FAILED);
-	hand_over(ctx, services);
-	return note(ctx, SERVED, interface, 0);
+	redirect_to_peer(ctx, services_link);
+	return set_disposition(ctx, SERVED, interface, 0);
 }
 
-/* Whom a packet of the services is for, and from where it seems to come. */
-static __always_inline void answer_addresses(const struct packet *packet, const struct port *port, __u32 interface,
-					     struct address *from, struct address *to)
+/* Selects the source and destination addresses with which a packet from the services reaches the guest. */
+static __always_inline void select_reply_addresses(const struct packet *packet, const struct port *port,
+						   __u32 interface, struct address *from, struct address *to)
 {
 	bool is_ipv6 = packet->is_ipv6;
-	struct asker_key key = asker_of(interface, packet, packet->key.remote_port);
-	const struct address *known = bpf_map_lookup_elem(&askers, &key);
+	struct service_client_key key = client_key(interface, packet, packet->key.remote_port);
+	const struct address *client = bpf_map_lookup_elem(&askers, &key);
 	bool is_dhcp = packet->key.protocol == IPPROTO_UDP &&
-		       packet->key.remote_port == bpf_htons(is_ipv6 ? DHCP_CLIENT_6 : DHCP_CLIENT);
-	*to = known ? *known : is_ipv6 ? port->ipv6 : port->ipv4;
+		       packet->key.remote_port == bpf_htons(is_ipv6 ? DHCP_CLIENT_PORT_6 : DHCP_CLIENT_PORT);
+	*to = client ? *client : is_ipv6 ? port->ipv6 : port->ipv4;
 	*from = packet->key.local;
 	if (is_ipv6) {
-		/* Guests take neither from anybody but a neighbour. */
-		bool is_advertisement = packet->content == NEIGHBOR;
+		/* Guests accept DHCPv6 replies and router advertisements only from a link-local address. */
+		bool is_advertisement = packet->kind == KIND_NEIGHBOR;
 		if (is_dhcp || is_advertisement)
-			*from = network_address();
+			*from = network_link_local();
 		if (is_advertisement)
-			*to = everybody();
-	} else if (is_dhcp && !(known && known->words[3])) {
-		*to = mapped(bpf_htonl(0xffffffff));
+			*to = all_nodes_address();
+	} else if (is_dhcp && !(client && client->words[3])) {
+		/* The client has no address yet, so broadcast the reply. */
+		*to = from_ipv4(bpf_htonl(0xffffffff));
 	}
 }
 
-/* Gives a packet of the services to the guest that it is for. */
-static __always_inline int give_answer(struct __sk_buff *ctx, const struct packet *packet)
+/* Delivers a packet from the services to the guest whose alias is its destination. */
+static __always_inline int deliver_service_reply(struct __sk_buff *ctx, const struct packet *packet)
 {
 	bool is_ipv6 = packet->is_ipv6;
 	__u32 interface = bpf_ntohl(packet->key.remote.words[3]);
 	if (!is_ipv6)
-		interface &= GUEST_BITS;
-	struct address from, to, guest = guest_address(interface, is_ipv6);
-	if (!is_same(&packet->key.remote, &guest))
+		interface &= ALIAS_HOST_MASK;
+	struct address from;
+	struct address to;
+	struct address alias = guest_alias(interface, is_ipv6);
+	if (!address_equal(&packet->key.remote, &alias))
 		return ignore(ctx);
 	const struct port *port = bpf_map_lookup_elem(&ports, &interface);
 	if (!port)
 		return drop(ctx, NO_RECEIVER);
 	if (!within_bandwidth(ctx, interface, false))
 		return ignore(ctx);
-	answer_addresses(packet, port, interface, &from, &to);
-	struct mac mac = port->mac;
-	const struct mac own = network_mac();
-	if (!readdress(ctx, packet, &from, &to, is_ipv6) || !address_frame(ctx, &mac, &own))
+	select_reply_addresses(packet, port, interface, &from, &to);
+	struct mac to_mac = port->mac;
+	const struct mac from_mac = network_mac();
+	if (!rewrite_addresses(ctx, packet, &from, &to, is_ipv6) || !set_macs(ctx, &to_mac, &from_mac))
 		return drop(ctx, FAILED);
 	bpf_redirect(interface, 0);
-	return note(ctx, DELIVERED, interface, 0);
+	return set_disposition(ctx, DELIVERED, interface, 0);
 }
 
-/* The services look for their guests as for any neighbour. */
-static __always_inline int answer_services(struct __sk_buff *ctx)
+/* Proxy ARP for the guests' aliases, which the services' namespace resolves like any neighbour. */
+static __always_inline int proxy_alias_arp(struct __sk_buff *ctx)
 {
-	const struct mac own = network_mac();
+	const struct mac mac = network_mac();
 	struct frame frame = frame_of(ctx);
-	struct arp *arp = AT(&frame, ETH_HLEN, struct arp);
-	if (!arp || arp->operation != bpf_htons(ARP_QUESTION) || (arp->to[0] & 0xf0) != GUESTS >> 24)
+	struct arp *arp = HEADER_AT(&frame, ETH_HLEN, struct arp);
+	if (!arp || arp->operation != bpf_htons(ARP_REQUEST) ||
+	    (arp->target_ip[0] & 0xf0) != ALIAS_PREFIX >> 24)
 		return ignore(ctx);
-	return answer_arp(ctx, arp, &own);
+	return reply_to_arp(ctx, arp, &mac);
 }
 
-static __always_inline int answer_services_6(struct __sk_buff *ctx, const struct packet *packet)
+/* Proxy NDP for the guests' aliases. */
+static __always_inline int proxy_alias_ndp(struct __sk_buff *ctx, const struct packet *packet)
 {
-	const struct mac own = network_mac();
-	struct address wanted;
-	if (bpf_skb_load_bytes(ctx, packet->transport + __builtin_offsetof(struct neighbor, target), &wanted, sizeof(wanted)))
+	const struct mac mac = network_mac();
+	struct address target;
+	__u32 target_offset = packet->transport_offset + __builtin_offsetof(struct ndp, target);
+	if (bpf_skb_load_bytes(ctx, target_offset, &target, sizeof(target)))
 		return ignore(ctx);
-	return wanted.words[0] == bpf_htonl(GUESTS_6) ? answer_neighbor(ctx, &packet->key.local, &wanted, &own) : ignore(ctx);
+	return target.words[0] == bpf_htonl(ALIAS_PREFIX_6)
+		       ? reply_to_solicitation(ctx, &packet->key.local, &target, &mac)
+		       : ignore(ctx);
 }

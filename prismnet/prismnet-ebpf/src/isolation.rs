@@ -22,8 +22,8 @@ use crate::{
     tables::{table_error, take_map},
 };
 
-/// `OF_NETWORK` in `bpf/flows.h`.
-const OF_NETWORK: u32 = 1 << 31;
+/// `SNAT_MAPPING` in `bpf/flows.h`.
+const SNAT_MAPPING: u32 = 1 << 31;
 
 /// The policy that protects the node from projects and limits each project's share of its resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -288,6 +288,6 @@ impl FlowTable {
         source: SocketAddr,
         destination: SocketAddr,
     ) -> Result<bool, Error> {
-        self.contains(OF_NETWORK | NAT_NETWORK, protocol, destination, source)
+        self.contains(SNAT_MAPPING | NAT_NETWORK, protocol, destination, source)
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     tables::table_error,
 };
 
-/// Must match `TRIAL` in `bpf/layout.h`.
+/// Must match `TEST_RUN_MARK` in `bpf/layout.h`.
 const MARK: u32 = 0x504e_5452;
 /// Any interface index other than that of loopback, on which the kernel executes test runs.
 const NON_LOOPBACK_INTERFACE: u32 = 2;
@@ -159,7 +159,7 @@ fn context(origin: Origin) -> [u8; CONTEXT_BYTES] {
     context
 }
 
-/// Parses `enum fate` of `bpf/layout.h` from the control block.
+/// Parses `enum disposition` of `bpf/layout.h` from the control block.
 fn parse_disposition(context_out: &[u8]) -> Option<Disposition> {
     let read_word =
         |index: usize| read_array(context_out, CONTROL_BLOCK_OFFSET + 4 * index).map(u32::from_ne_bytes);

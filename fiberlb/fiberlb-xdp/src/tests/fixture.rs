@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::frames::{Packet, SYN};
 use crate::{
     AttachMode, Hop, Interface, Service, Transport,
-    layout::{Member, NO_MEMBER, PLACES},
+    layout::{MAGLEV_ENTRIES, Member, NO_MEMBER},
     tables::Tables,
 };
 
@@ -147,8 +147,8 @@ impl Site<'_> {
 
     /// Fills the Maglev table with these member slots in rotation.
     pub(super) fn fill_ring(&mut self, slots: &[u16]) {
-        let places = slots.iter().copied().cycle().take(PLACES).collect();
-        self.tables.put_ring(self.slot, places, NO_MEMBER).unwrap();
+        let entries = slots.iter().copied().cycle().take(MAGLEV_ENTRIES).collect();
+        self.tables.put_ring(self.slot, entries, NO_MEMBER).unwrap();
     }
 
     /// Applies `change` to the service and writes it.
