@@ -1,5 +1,7 @@
 //! Automatic and manual compaction.
 
+use std::time::{Duration, Instant};
+
 use chainfire_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     request_op::Request as Op,
@@ -90,17 +92,29 @@ async fn physical_compaction_may_take_longer_than_other_requests() {
         RequestOp { request: Some(Op::RequestPut(put)) }
     };
     let request = TxnRequest { success: (0..2_000).map(put).collect(), ..TxnRequest::default() };
-    for _ in 0..50 {
-        node.kv().txn(request.clone()).await.unwrap();
+    let mut revisions = Vec::new();
+    for _ in 0..2 {
+        for _ in 0..10 {
+            node.kv().txn(request.clone()).await.unwrap();
+        }
+        revisions.push(node.put("a", "1").await.unwrap());
     }
-    let revision = node.put("a", "1").await.unwrap();
     let mut config = node.config.clone();
     node.stop().await;
-    // About a fifth of the time that this compaction takes.
     config.server.request_timeout_ms = 250;
+    let request_timeout = config.server.request_timeout();
     let node = cloud.start(config).await.unwrap();
     node.ready().await;
-    node.kv().compact(CompactionRequest { revision, physical: true }).await.unwrap();
+
+    // Garbage collection starts once a second. On a host that finishes the first compaction in time, the
+    // second one therefore has to wait for most of a second.
+    let mut longest = Duration::ZERO;
+    for revision in revisions {
+        let started = Instant::now();
+        node.kv().compact(CompactionRequest { revision, physical: true }).await.unwrap();
+        longest = longest.max(started.elapsed());
+    }
+    assert!(longest > request_timeout, "no compaction exceeded the request timeout: {longest:?}");
     node.stop().await;
 }
 
@@ -121,7 +135,7 @@ async fn range_of_any_size_is_deleted_by_one_request() {
     }
     node.put("logt", "stays").await.unwrap();
     let request = DeleteRangeRequest { key: "logs/".into(), range_end: "logs0".into(), prev_kv: false };
-    let started = std::time::Instant::now();
+    let started = Instant::now();
     let response = node.kv().delete_range(request).await.unwrap().into_inner();
     photon_testkit::budget::time("deleting the range", started.elapsed(), default_timeout);
     assert_eq!(usize::try_from(response.deleted).unwrap(), KEYS);

@@ -1,9 +1,13 @@
 //! Records entered with `photon dns` are published as the user intended, even after the shell has removed
 //! their quoting.
 
-use std::{fmt::Write as _, path::Path, time::Duration};
+use std::{
+    fmt::Write as _,
+    path::Path,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use tokio::task::yield_now;
 
 use super::{Run, print_note};
@@ -115,20 +119,35 @@ async fn check_dangling_cname_note(cloud: &Cloud, log: &Path) -> Result<()> {
     Ok(())
 }
 
-/// An import continues while the server makes progress, even beyond `--timeout-s`.
+/// An import continues while the server makes progress, even beyond `--timeout-s`. The zone's size doubles
+/// until its import takes long enough to show that.
 pub(super) async fn zone_import_outlasts_cli_timeout(run: Run) -> Result<()> {
-    const HOSTS: usize = 30_000;
+    const HOST_COUNTS: [usize; 6] = [30_000, 60_000, 120_000, 240_000, 480_000, 960_000];
+    /// Twice the timeout, because the measured time includes the CLI's startup.
+    const DURATION_MIN: Duration = Duration::from_secs(2);
     let layout = Layout { backend: Backend::Embedded, ..Layout::default() };
     let cloud = Cloud::start(&run.dir.join("ours"), layout).await?;
+    let file = run.dir.join("large.zone").display().to_string();
+    for hosts in HOST_COUNTS {
+        let zone = format!("hosts-{hosts}.test");
+        std::fs::write(&file, zone_file(hosts)?)?;
+        let started = Instant::now();
+        cloud.photon(&["--timeout-s", "1", "dns", "zone", "import", &zone, &file])?;
+        let elapsed = started.elapsed();
+        let last = dig(cloud.dns_port(), &format!("host-{}.{zone}", hosts - 1), "A")?;
+        ensure!(last.len() == 1, "the last host is served as {last:?}");
+        if elapsed > DURATION_MIN {
+            print_note(&format!("importing {hosts} hosts took {elapsed:.1?}, with a timeout of 1 s"));
+            return Ok(());
+        }
+    }
+    bail!("no import took {DURATION_MIN:?}, so the timeout was not tested");
+}
+
+fn zone_file(hosts: usize) -> Result<String> {
     let mut text = "$TTL 1h\n@ SOA ns1 h 1 2h 1h 2w 5m\n@ NS ns1\nns1 A 192.0.2.1\n".to_owned();
-    for host in 0..HOSTS {
+    for host in 0..hosts {
         writeln!(text, "host-{host} A 198.51.100.{}", host % 254 + 1)?;
     }
-    let file = run.dir.join("large.zone");
-    std::fs::write(&file, text)?;
-    let file = file.display().to_string();
-    cloud.photon(&["--timeout-s", "1", "dns", "zone", "import", ZONE, &file])?;
-    let last = dig(cloud.dns_port(), &format!("host-{}.{ZONE}", HOSTS - 1), "A")?;
-    ensure!(last.len() == 1, "the last host is served as {last:?}");
-    Ok(())
+    Ok(text)
 }

@@ -5,7 +5,7 @@ mod floods;
 mod members;
 mod raw;
 
-use std::{net::SocketAddr, thread, time::Duration};
+use std::{net::SocketAddr, sync::mpsc, thread, time::Duration};
 
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest, handshake};
@@ -83,13 +83,15 @@ fn streams_complete_in_any_order() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let address = site.address;
+    let (report_second, second_received) = mpsc::channel();
     thread::scope(|scope| {
         let client = scope.spawn(move || {
             run(async {
                 let mut client = Client::connect(address).await;
-                let responses = ["/1", "/2"].map(|path| client.post(path, "text/plain", b"data"));
-                let [first, second] = responses.map(FullResponse::read);
-                (first.await, second.await)
+                let [first, second] = ["/1", "/2"].map(|path| client.post(path, "text/plain", b"data"));
+                let second = FullResponse::read(second).await;
+                report_second.send(()).unwrap();
+                (FullResponse::read(first).await, second)
             })
         });
         let [mut first, mut second] = ["/1", "/2"].map(|path| {
@@ -99,6 +101,7 @@ fn streams_complete_in_any_order() {
         });
         second.send("HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\nnone");
         drop(second);
+        second_received.recv().expect("the second stream must complete while the first has no response");
         first.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 1\r\n\r\n");
         let (first, second) = client.join().unwrap();
         assert_eq!((first.status.as_u16(), &first.body[..], second.status.as_u16()), (200, &b"ok"[..], 404));

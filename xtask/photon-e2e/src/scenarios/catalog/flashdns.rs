@@ -21,5 +21,5 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    84 public_dns::signed_zones_move_from_knot_while_unbound_validates "root ip jq dig delv knotd keymgr unbound dnssec-keygen",
     Full Flaredb    58 public_dns::delegations_maintain_themselves "root ip jq curl dig nsupdate keymgr unbound",
     Full Flaredb    20 dns_changes::dns_changes_are_served_within_100_ms "dig" timed,
-    Full Embedded    2 dns_cli::zone_import_outlasts_cli_timeout "dig",
+    Full Embedded    6 dns_cli::zone_import_outlasts_cli_timeout "dig",
 };
