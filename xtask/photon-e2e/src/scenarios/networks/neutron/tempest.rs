@@ -1,8 +1,9 @@
 //! Runs OpenStack's Tempest tests for networks, subnets, ports, security groups, routers and floating IPs.
 //!
-//! Tempest skips the tests of extensions that PrismNET does not advertise.
+//! Tempest skips the tests of extensions that its settings do not list. The extensions, the skips and the
+//! number of passes are therefore fixed here, so that a lost feature fails the scenario.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use anyhow::{Result, ensure};
 
@@ -27,16 +28,79 @@ const SETTINGS: &str = include_str!("tempest.conf");
 const PROJECTS: usize = 8;
 const ADMINISTRATORS: usize = 4;
 
+/// The extensions that PrismNET must advertise, and that Tempest tests.
+const EXTENSIONS: [&str; 38] = [
+    "address-group",
+    "agent",
+    "allowed-address-pairs",
+    "availability_zone",
+    "binding",
+    "dns-integration",
+    "empty-string-filtering",
+    "ext-gw-mode",
+    "external-net",
+    "extraroute",
+    "extraroute-atomic",
+    "filter-validation",
+    "ip-substring-filtering",
+    "net-mtu",
+    "net-mtu-writable",
+    "network_availability_zone",
+    "pagination",
+    "port-security",
+    "port-security-groups-filtering",
+    "project-id",
+    "provider",
+    "quota-check-limit",
+    "quota_details",
+    "quotas",
+    "revision-if-match",
+    "router",
+    "router_availability_zone",
+    "security-group",
+    "security-groups-normalized-cidr",
+    "security-groups-remote-address-group",
+    "sorting",
+    "standard-attr-description",
+    "standard-attr-revisions",
+    "standard-attr-tag",
+    "standard-attr-timestamp",
+    "subnet-external-network",
+    "tag",
+    "tag-ports-during-bulk-creation",
+];
+/// The number of selected tests that are neither known failures nor accepted skips.
+const PASSED_MIN: u32 = 243;
+
 /// Expected failures, with their reasons.
 const KNOWN_FAILURES: [(&str, &str); 3] = [
     ("TagsExtTest", "subnet pools are not supported"),
     ("test_create_router_setting_project_id", "projects are created by photon, not by Keystone's API"),
     ("SearchCriteriaTest", "each test creates a project through Keystone's API"),
 ];
-/// Skip messages that indicate an unsupported feature.
-const ALLOWED_SKIPS: [&str; 3] = ["extension", "service is not available", "DHCP agent"];
+/// Parts of the names of the tests and test classes that may be skipped.
+const ACCEPTED_SKIPS: [&str; 15] = [
+    // PrismNET lacks their extensions.
+    "DHCPAgentSchedulersTestJSON",
+    "DvrRoutersNegativeTest",
+    "ExtraDHCPOptionsIpV6TestJSON",
+    "ExtraDHCPOptionsTestJSON",
+    "MeteringIpV6TestJSON",
+    "MeteringTestJSON",
+    "RoutersTestDVR",
+    "ServiceProvidersTest",
+    "SubnetPoolsTestJSON",
+    "SubnetServiceTypeTestJSON",
+    "test_create_update_port_with_dns_domain",
+    // These need Nova.
+    "test_create_port_binding_ext_attr",
+    "test_list_ports_binding_ext_attr",
+    "test_update_port_binding_ext_attr",
+    // This needs a DHCP agent.
+    "test_port_shut_down",
+];
 
-/// Only the known failures may fail, and tests may be skipped only for unsupported features.
+/// Only [`KNOWN_FAILURES`] may fail, and only [`ACCEPTED_SKIPS`] may be skipped.
 pub(in crate::scenarios) async fn neutron_tempest_tests_pass(run: Run) -> Result<()> {
     let venv = venv(&PACKAGES)?;
     let cloud = Cloud::start(&run.dir, Layout { dns: false, nets: 1, ..Layout::default() }).await?;
@@ -46,9 +110,8 @@ pub(in crate::scenarios) async fn neutron_tempest_tests_pass(run: Run) -> Result
         client.run(command)?;
     }
     let public = client.run("network show public -f value -c id")?;
-    let extensions = client.run("extension list --network -f value -c Alias")?;
-    let extensions = extensions.split_whitespace().collect::<Vec<_>>().join(",");
-    let settings = SETTINGS.replace("PUBLIC", public.trim()).replace("EXTENSIONS", &extensions);
+    check_extensions(&client)?;
+    let settings = SETTINGS.replace("PUBLIC", public.trim()).replace("EXTENSIONS", &EXTENSIONS.join(","));
     let tempest = Tempest::new(&venv, &run.dir, cloud.neutron_endpoint(), &accounts)?;
     let outcome = tempest.run(&settings, TESTS)?;
 
@@ -62,9 +125,22 @@ pub(in crate::scenarios) async fn neutron_tempest_tests_pass(run: Run) -> Result
         let fails = outcome.failed.iter().any(|line| line.contains(name));
         ensure!(fails, "{name} does not fail any more, although {reason}");
     }
-    let is_allowed_skip = |line: &str| ALLOWED_SKIPS.iter().any(|reason| line.contains(reason));
-    let unexpected: Vec<_> = outcome.skipped.into_iter().filter(|line| !is_allowed_skip(line)).collect();
+    let is_accepted = |line: &str| ACCEPTED_SKIPS.iter().any(|name| line.contains(name));
+    let unexpected: Vec<_> = outcome.skipped.into_iter().filter(|line| !is_accepted(line)).collect();
     ensure!(unexpected.is_empty(), "these tests are skipped:\n{}", unexpected.join("\n"));
+    ensure!(passed >= PASSED_MIN, "only {passed} tests passed; expected at least {PASSED_MIN}");
+    Ok(())
+}
+
+/// Checks that the server advertises exactly [`EXTENSIONS`].
+fn check_extensions(client: &Client) -> Result<()> {
+    let listing = client.run("extension list --network -f value -c Alias")?;
+    let advertised: BTreeSet<&str> = listing.split_whitespace().collect();
+    let expected = BTreeSet::from(EXTENSIONS);
+    let missing = &expected - &advertised;
+    ensure!(missing.is_empty(), "these extensions are not advertised: {missing:?}");
+    let untested = &advertised - &expected;
+    ensure!(untested.is_empty(), "these extensions are advertised, but not in EXTENSIONS: {untested:?}");
     Ok(())
 }
 
