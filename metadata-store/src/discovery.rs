@@ -1,27 +1,62 @@
 //! Service discovery.
 //!
 //! For a service on FlareDB, looks up FlareDB's nodes in ChainFire's registry and checks whether the
-//! service's records are still in ChainFire.
+//! service's records are still in ChainFire. A process that has found FlareDB once does not depend on the
+//! registry.
 
-use std::time::Duration;
+mod known_nodes;
+
+use std::{pin::pin, time::Duration};
 
 use chainfire_client::{Client, Error, Registry, registry::Instance};
 use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 use flaredb_client::RdbClient;
+use futures::{FutureExt as _, future::select_ok};
 
+pub(crate) use self::known_nodes::KnownNodes;
 use crate::{
-    Backend, Location, Namespace, OpenError, SERVICES, StoreError,
+    Backend, Credentials, Location, Namespace, OpenError, SERVICES, StoreError,
     chainfire::{self, gate},
+    flaredb,
 };
 
 /// The name under which FlareDB's nodes are registered.
 const FLAREDB: &str = "flaredb";
 /// How often the registry is polled for new nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the registry is tried alone, before the known nodes are tried too.
+const REGISTRY_HEAD_START: Duration = Duration::from_millis(500);
+
+/// Connects to the FlareDB nodes that the registry lists, or else to those that it listed earlier. Returns
+/// the client and its endpoints.
+pub(crate) async fn connect_flaredb(
+    chainfire: &Client,
+    known: &KnownNodes,
+    timeout: Duration,
+    credentials: &Credentials,
+) -> Result<(RdbClient, Vec<String>), OpenError> {
+    let connect = |endpoints: Vec<String>| async move {
+        let client = flaredb::connect(endpoints.clone(), timeout, credentials.clone()).await?;
+        Ok::<_, OpenError>((client, endpoints))
+    };
+    let mut registered = pin!(async {
+        let endpoints = flaredb_endpoints(chainfire.clone()).await?;
+        endpoints.iter().for_each(|endpoint| known.add(endpoint));
+        connect(endpoints).await
+    });
+    let early_result = tokio::time::timeout(REGISTRY_HEAD_START, &mut registered).await.ok();
+    let fallback = known.endpoints();
+    match early_result {
+        Some(Err(OpenError::Store(_))) if !fallback.is_empty() => connect(fallback).await,
+        Some(result) => result,
+        None if fallback.is_empty() => registered.await,
+        None => Ok(select_ok([registered.boxed(), connect(fallback).boxed()]).await?.0),
+    }
+}
 
 /// Returns the endpoints of the available FlareDB nodes. Fails with a transient error if the registry is
 /// unreachable or lists none.
-pub(crate) async fn flaredb_endpoints(chainfire: Client) -> Result<Vec<String>, OpenError> {
+async fn flaredb_endpoints(chainfire: Client) -> Result<Vec<String>, OpenError> {
     let result = Registry::new(chainfire).of_service(FLAREDB).await;
     let (catalog, _) = result.map_err(chainfire::connect_error)?;
     let endpoints: Vec<_> = catalog.available().map(|instance| instance.address.clone()).collect();
@@ -61,9 +96,12 @@ fn if_permitted<T>(result: Result<T, Error>) -> Result<Option<T>, OpenError> {
 }
 
 /// Keeps adding registered nodes to `client`, so that a client that started with one node survives its loss.
-pub(crate) async fn refresh_endpoints(chainfire: Client, client: RdbClient) {
+pub(crate) async fn refresh_endpoints(chainfire: Client, client: RdbClient, known: KnownNodes) {
     // While the registry is unreachable, the client keeps its known nodes.
-    let learn = |instance: &Instance| client.learn(&instance.address);
+    let learn = |instance: &Instance| {
+        client.learn(&instance.address);
+        known.add(&instance.address);
+    };
     Registry::new(chainfire).poll_instances(FLAREDB, POLL_INTERVAL, learn).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, path::PathBuf};
 
-use crate::{ConfigIssue, IdempotencyId, Location, Record, Version};
+use crate::{ConfigIssue, IdempotencyId, Location, Record, Version, WrongDatabase};
 
 /// The underlying source of an error.
 pub type Cause = Box<dyn Error + Send + Sync>;
@@ -214,6 +214,9 @@ pub enum OpenError {
         /// The cause, and what to do.
         message: String,
     },
+    /// The store is not the database that the process used before.
+    #[error(transparent)]
+    WrongDatabase(#[from] WrongDatabase),
     /// The store is the source of an offline copy, or the target of an unfinished one.
     #[error(
         "the records of {service} are in {to}; set [metadata] to that store. If `photon migrate copy` was \

@@ -19,7 +19,9 @@ use tokio::task::JoinSet;
 
 use crate::{
     Commit, ConfigIssue, Credentials, Event, IdempotencyId, Location, MetadataStore, Namespace, OpenError,
-    Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, delimiter, wire,
+    Page, Record, Revision, Scan, StoreError, Token, Version, Watch, check, delimiter,
+    discovery::{self, KnownNodes},
+    wire,
 };
 
 /// A service's metadata in a FlareDB cluster. Clones share the connections.
@@ -83,9 +85,9 @@ impl FlareDbStore {
     }
 
     /// Keeps discovering new FlareDB nodes through the registry in `chainfire`.
-    pub(crate) fn with_discovery(self, chainfire: chainfire_client::Client) -> Self {
+    pub(crate) fn with_discovery(self, chainfire: chainfire_client::Client, known: KnownNodes) -> Self {
         let mut task = JoinSet::new();
-        task.spawn(crate::discovery::refresh_endpoints(chainfire.following_members(), self.client.clone()));
+        task.spawn(discovery::refresh_endpoints(chainfire.following_members(), self.client.clone(), known));
         Self { _discovery: Arc::new(task), ..self }
     }
 

@@ -1,41 +1,53 @@
-//! Keeps a service from starting on an empty store while its records are in another.
+//! Keeps a service from using an empty store, or another database, in place of the one with its records.
 //!
-//! A store is accepted if it has resources, or if the process used it last time. Otherwise the guard checks
-//! the previous store and the cloud's clusters. Data directories from earlier releases record no previous
-//! store; for them, local data is the evidence that records exist. A rejected cluster is left unchanged.
+//! A process remembers its database's identity, and accepts another only after a restore, on the
+//! operator's word, or if the configuration changed and the previous store has no resources.
+//!
+//! A process that remembers no identity accepts a store that has resources, or that it used last time.
+//! Otherwise the guard checks the previous store and the cloud's clusters. Data directories from earlier
+//! releases record no previous store; for them, local data is the evidence that records exist. A rejected
+//! cluster is left unchanged.
 
+mod checks;
 mod contents;
+mod identity;
 mod last_store;
+mod pinned;
+mod refusal;
 
 use std::{
     fmt,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
-use flaredb_proto::limits::REVISION_GAP;
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::sleep};
 
-use self::{contents::Contents, last_store::LastStore};
+use self::{
+    contents::Contents,
+    identity::{Evidence, Identity},
+    last_store::LastStore,
+    pinned::{Pin, PinnedStore},
+    refusal::Subject,
+};
+pub use self::{
+    identity::{identity_key, mark_restored},
+    last_store::remembers_identity,
+    refusal::WrongDatabase,
+};
 use crate::{
-    Backend, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, StoreError, Version,
-    error::error_chain, lazy::OPEN_BACKOFF,
+    Backend, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, StoreError,
+    discovery::KnownNodes, lazy::OPEN_BACKOFF, open::require_store,
 };
 
-/// If a service's data directory has a file of this name, its next start accepts an empty store.
+/// If a service's data directory has a file of this name, its next start accepts an empty store or another
+/// database.
 pub const ACCEPT_EMPTY_FILE: &str = "accept-empty-metadata";
-
-/// The longest wait for a cluster that the process is not known to have used.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type OpenResult = Result<Arc<dyn MetadataStore>, OpenError>;
 type WaitCallback<'a> = &'a (dyn Fn(&OpenError) + Sync);
 
-/// Opens a service's store at start-up, unless it is empty and the records are elsewhere.
+/// Opens a service's store at start-up, unless it is not the database that has the service's records.
 pub struct StoreGuard {
     config: MetadataConfig,
     namespace: Namespace,
@@ -43,6 +55,7 @@ pub struct StoreGuard {
     create_dir: bool,
     registry: Vec<String>,
     has_local_data: Arc<dyn Fn() -> bool + Send + Sync>,
+    refusal: watch::Sender<Option<WrongDatabase>>,
 }
 
 impl StoreGuard {
@@ -55,6 +68,7 @@ impl StoreGuard {
             create_dir: true,
             registry: Vec::new(),
             has_local_data: Arc::new(|| false),
+            refusal: watch::Sender::default(),
         }
     }
 
@@ -84,8 +98,45 @@ impl StoreGuard {
         &self.config
     }
 
-    /// Opens the store through `open`. While a store is unavailable, it retries and passes the error to
-    /// `on_wait`.
+    /// Reports why the database is refused, both while [`Self::open`] waits and afterwards.
+    pub fn refusals(&self) -> watch::Receiver<Option<WrongDatabase>> {
+        self.refusal.subscribe()
+    }
+
+    /// Loads the FlareDB nodes that the registry listed before this start, so that the process's stores open
+    /// without ChainFire. The returned future keeps saving them, and should run until shutdown.
+    pub fn remember_nodes(&self) -> impl Future<Output = ()> + Send + use<> {
+        // A service on ChainFire is configured with the same endpoints as its registry after a migration.
+        let is_on_chainfire = self.config.backend == Backend::Chainfire;
+        let known =
+            KnownNodes::of(if is_on_chainfire { &self.config.endpoints } else { &self.config.registry });
+        known.load(&self.data_dir);
+        let data_dir = self.has_data_dir().then(|| self.data_dir.clone());
+        async move {
+            if let Some(data_dir) = data_dir {
+                known.save_changes(&data_dir).await;
+            }
+        }
+    }
+
+    /// Checks the result of opening a store against the database that the directory's process uses. Changes
+    /// nothing, so a command can call it while the process runs.
+    ///
+    /// # Errors
+    /// [`OpenError::WrongDatabase`], and the errors of the store.
+    pub async fn verify(&self, opened: OpenResult) -> Result<(), OpenError> {
+        let Some(expected) = LastStore::load(&self.data_dir).and_then(|last| last.identity) else {
+            return Ok(());
+        };
+        let evidence = self.identify(if_exists(opened)?.as_ref()).await?;
+        if expected.accepts(&evidence) {
+            return Ok(());
+        }
+        Err(self.subject().other_database(&expected, &evidence).into())
+    }
+
+    /// Opens the store through `open`. While a store is unavailable or is the wrong database, it retries and
+    /// passes the error to `on_wait`. The opened store is unavailable whenever its database is the wrong one.
     ///
     /// # Errors
     /// [`OpenError::EmptyStore`] or [`OpenError::Moved`] if the records are elsewhere, and the permanent
@@ -98,8 +149,16 @@ impl StoreGuard {
     ) -> OpenResult {
         let mut delay = OPEN_BACKOFF.0;
         loop {
-            match Box::pin(self.try_open(&open, credentials, &on_wait)).await {
-                Err(error @ (OpenError::Store(_) | OpenError::Unverified { .. })) => on_wait(&error),
+            let result = Box::pin(self.try_open(&open, credentials, &on_wait)).await;
+            self.refusal.send_replace(match &result {
+                Err(OpenError::WrongDatabase(refusal)) => Some(refusal.clone()),
+                _ => None,
+            });
+            match result {
+                Err(
+                    error
+                    @ (OpenError::Store(_) | OpenError::Unverified { .. } | OpenError::WrongDatabase(_)),
+                ) => on_wait(&error),
                 result => return result,
             }
             sleep(delay).await;
@@ -113,10 +172,24 @@ impl StoreGuard {
         credentials: &Credentials,
         on_wait: WaitCallback<'_>,
     ) -> OpenResult {
+        let is_overridden = self.data_dir.join(ACCEPT_EMPTY_FILE).exists();
+        let last = LastStore::load(&self.data_dir).filter(|_| !is_overridden);
+        let expected = last.as_ref().and_then(|last| last.identity.as_ref());
         let read_only = MetadataConfig { create_namespace: false, ..self.config.clone() };
-        let mut existing = if_exists(open(read_only.clone(), credentials.clone()).await)?;
+        // Opening would create an embedded store, perhaps in place of a disk that is not mounted.
+        let is_missing = self.config.data_dir.as_ref().is_some_and(|dir| require_store(dir).is_err());
+        let mut existing = match expected {
+            Some(_) if is_missing => None,
+            _ => if_exists(open(read_only.clone(), credentials.clone()).await)?,
+        };
         let mut contents = self.inspect(existing.as_ref(), on_wait).await?;
-        if let Err(error) = self.check(contents, credentials).await {
+        let evidence = self.identify(existing.as_ref()).await?;
+        if let Some((last, expected)) = last.as_ref().zip(expected) {
+            if !expected.accepts(&evidence) {
+                let refusal = self.subject().other_database(expected, &evidence);
+                self.check_replacement(last, contents, refusal, credentials).await?;
+            }
+        } else if !is_overridden && let Err(error) = self.check(last.as_ref(), contents, credentials).await {
             // Two configurations can name one store, which another process may have just written to.
             if existing.is_none() {
                 existing = if_exists(open(read_only, credentials.clone()).await)?;
@@ -130,12 +203,56 @@ impl StoreGuard {
             Some(store) => store,
             None => open(self.config.clone(), credentials.clone()).await?,
         };
-        if self.create_dir || self.data_dir.exists() {
-            LastStore::new(&self.config, contents.has_resources).save(&self.data_dir).await;
+        let identity = match (evidence, expected) {
+            (Evidence::Identified(identity), _) => Some(identity),
+            (Evidence::Restored, Some(expected)) => {
+                let assigned = expected.clone().assign(store.as_ref(), self.namespace).await?;
+                assigned.or_else(|| Some(expected.clone()))
+            }
+            _ => Identity::random().assign(store.as_ref(), self.namespace).await?,
+        };
+        Ok(self.adopt(store, LastStore::new(&self.config, contents.has_resources, identity)).await)
+    }
+
+    /// Records the accepted store, and pins it to its database.
+    async fn adopt(&self, store: Arc<dyn MetadataStore>, last: LastStore) -> Arc<dyn MetadataStore> {
+        if self.has_data_dir() {
+            last.save(&self.data_dir).await;
         } else {
             tracing::info!("set data_dir to let this process detect a change of its metadata store");
         }
-        Ok(store)
+        // An open embedded store cannot be replaced.
+        if self.config.backend == Backend::Embedded {
+            return store;
+        }
+        let (identity, identities) = watch::channel(last.identity.clone());
+        let pin = Pin {
+            namespace: self.namespace,
+            backend: self.config.backend,
+            subject: self.subject(),
+            identity,
+            refusal: self.refusal.clone(),
+            is_owner: true,
+        };
+        let mut pinned = PinnedStore::new(store, pin);
+        if self.has_data_dir() {
+            pinned.spawn(last.follow(identities, self.data_dir.clone()));
+        }
+        Arc::new(pinned)
+    }
+
+    fn has_data_dir(&self) -> bool {
+        self.create_dir || self.data_dir.exists()
+    }
+
+    fn subject(&self) -> Subject {
+        let accept_file = self.has_data_dir().then(|| self.data_dir.join(ACCEPT_EMPTY_FILE));
+        Subject { service: self.namespace.name, store: describe(&self.config), accept_file }
+    }
+
+    async fn identify(&self, store: Option<&Arc<dyn MetadataStore>>) -> Result<Evidence, OpenError> {
+        let Some(store) = store else { return Ok(Evidence::Unidentified) };
+        Evidence::read(store.as_ref(), self.namespace, self.config.backend).await.map_err(classify)
     }
 
     /// Keeps the store open while it waits, because an open store rolls back an abandoned cutover.
@@ -146,7 +263,7 @@ impl StoreGuard {
     ) -> Result<Contents, OpenError> {
         let Some(store) = store else { return Ok(Contents::default()) };
         loop {
-            match Contents::read(store.as_ref(), self.namespace).await {
+            match Contents::read(store.as_ref(), self.namespace).await.map_err(classify) {
                 Err(error @ OpenError::Store(StoreError::Moved { .. } | StoreError::Unavailable { .. })) => {
                     on_wait(&error);
                 }
@@ -155,140 +272,34 @@ impl StoreGuard {
             sleep(OPEN_BACKOFF.0).await;
         }
     }
-
-    async fn check(&self, contents: Contents, credentials: &Credentials) -> Result<(), OpenError> {
-        if contents.has_resources || self.data_dir.join(ACCEPT_EMPTY_FILE).exists() {
-            return Ok(());
-        }
-        let Some(last) = LastStore::load(&self.data_dir) else {
-            self.check_clusters(credentials).await?;
-            return self.check_local_data(contents).await;
-        };
-        if last.metadata.location().is_same_store(&self.config.location()) {
-            return Ok(());
-        }
-        self.check_clusters(credentials).await?;
-        self.check_previous(&last, contents, credentials).await
-    }
-
-    /// Searches the cloud's other backends for the records. Unreachable clusters are ignored.
-    async fn check_clusters(&self, credentials: &Credentials) -> Result<(), OpenError> {
-        let registry = if self.registry.is_empty() { &self.config.registry } else { &self.registry };
-        if registry.is_empty() {
-            return Ok(());
-        }
-        let default = MetadataConfig::default;
-        let clusters = [
-            MetadataConfig { backend: Backend::Chainfire, endpoints: registry.clone(), ..default() },
-            MetadataConfig { backend: Backend::Flaredb, registry: registry.clone(), ..default() },
-        ];
-        for cluster in clusters {
-            if cluster.backend != self.config.backend
-                && let Ok(Ok(true)) = timeout(PROBE_TIMEOUT, self.has_resources(&cluster, credentials)).await
-            {
-                return Err(self.empty_store_error(&cluster));
-            }
-        }
-        Ok(())
-    }
-
-    async fn check_previous(
-        &self,
-        last: &LastStore,
-        contents: Contents,
-        credentials: &Credentials,
-    ) -> Result<(), OpenError> {
-        let error = match self.has_resources(&last.metadata, credentials).await {
-            Ok(true) => return Err(self.empty_store_error(&last.metadata)),
-            Ok(false) => return Ok(()),
-            Err(OpenError::Moved { to, .. }) if to.is_same_store(&self.config.location()) => return Ok(()),
-            Err(error) => error,
-        };
-        // Migrations and restores raise the revision this far. Their source may be decommissioned.
-        if contents.revision.0 >= REVISION_GAP {
-            return Ok(());
-        }
-        if matches!(error, OpenError::Moved { .. }) {
-            return Err(error);
-        }
-        // A service without resources whose store has a new address.
-        if last.metadata.backend == self.config.backend
-            && !last.had_resources
-            && !self.local_data_exists().await
-        {
-            return Ok(());
-        }
-        let previous = describe(&last.metadata);
-        let reason = format!(
-            "it last used {previous}, which cannot be checked ({}). Make that store available, or correct \
-             [metadata]",
-            error_chain(&error)
-        );
-        Err(OpenError::Unverified { message: self.message(&reason) })
-    }
-
-    async fn check_local_data(&self, contents: Contents) -> Result<(), OpenError> {
-        // Local data can outlive its records. ChainFire's revision also counts other services' writes.
-        let has_history = self.config.backend != Backend::Chainfire && contents.revision > Version::ABSENT;
-        if contents.has_records || has_history || !self.local_data_exists().await {
-            return Ok(());
-        }
-        let reason = format!(
-            "the data in {} shows that it had records. Restore the previous [metadata] section, or move the \
-             records first with `photon migrate run` or `photon migrate copy`",
-            self.data_dir.display()
-        );
-        Err(OpenError::EmptyStore { message: self.message(&reason) })
-    }
-
-    async fn local_data_exists(&self) -> bool {
-        let exists = Arc::clone(&self.has_local_data);
-        spawn_blocking(move || exists()).await.unwrap_or(true)
-    }
-
-    /// Checks another store for resources without creating it.
-    async fn has_resources(
-        &self,
-        config: &MetadataConfig,
-        credentials: &Credentials,
-    ) -> Result<bool, OpenError> {
-        if let Some(dir) = &config.data_dir {
-            crate::open::require_store(dir)?;
-        }
-        let config = MetadataConfig { create_namespace: false, ..config.clone() };
-        let result = Box::pin(crate::open(&config, self.namespace, credentials.clone())).await;
-        let Some(store) = if_exists(result)? else { return Ok(false) };
-        Ok(Contents::read(store.as_ref(), self.namespace).await?.has_resources)
-    }
-
-    fn empty_store_error(&self, other: &MetadataConfig) -> OpenError {
-        let service = self.namespace.name;
-        let command = match (other.backend, self.config.backend) {
-            (Backend::Chainfire, Backend::Flaredb) => format!("run {service}"),
-            _ => format!("copy {service} --from {} --to {}", argument(other), argument(&self.config)),
-        };
-        let reason = format!(
-            "its records are in {}. Set [metadata] to that store, or move them first with \
-             `photon migrate {command}`",
-            describe(other)
-        );
-        OpenError::EmptyStore { message: self.message(&reason) }
-    }
-
-    fn message(&self, reason: &str) -> String {
-        format!(
-            "{} is configured for {}, which is empty, but {reason}. To start without the records, create the \
-             file {}",
-            self.namespace.name,
-            describe(&self.config),
-            self.data_dir.join(ACCEPT_EMPTY_FILE).display()
-        )
-    }
 }
 
 impl fmt::Debug for StoreGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StoreGuard").field("data_dir", &self.data_dir).finish_non_exhaustive()
+    }
+}
+
+/// Pins a namespace that another process owns to the first identity that is read from it.
+pub(crate) fn pin_shared(store: Arc<dyn MetadataStore>, namespace: Namespace) -> Arc<dyn MetadataStore> {
+    let pin = Pin {
+        namespace,
+        backend: Backend::Flaredb,
+        subject: Subject { service: namespace.name, store: "FlareDB".to_owned(), accept_file: None },
+        identity: watch::Sender::default(),
+        refusal: watch::Sender::default(),
+        is_owner: false,
+    };
+    Arc::new(PinnedStore::new(store, pin))
+}
+
+/// A redirect to an embedded store is permanent, because it is never followed.
+fn classify(error: StoreError) -> OpenError {
+    match error {
+        StoreError::Moved { service, to } if to.backend == Backend::Embedded => {
+            OpenError::Moved { service, to }
+        }
+        error => error.into(),
     }
 }
 
@@ -304,13 +315,4 @@ fn describe(config: &MetadataConfig) -> String {
         return config.location().to_string();
     }
     format!("the FlareDB registered at {}", config.registry.join(", "))
-}
-
-/// The store as an argument of `photon migrate copy`.
-fn argument(config: &MetadataConfig) -> String {
-    let backend = config.backend.name();
-    if config.registry.is_empty() {
-        return format!("{backend}:{}", config.location().endpoints.join(","));
-    }
-    backend.to_owned()
 }

@@ -17,7 +17,7 @@
 //!
 //! [`migrate`] moves a running service's records from ChainFire to FlareDB, and the store returned by
 //! [`open()`] follows the migration. [`migrate::offline`] copies between any two backends, and [`StoreGuard`]
-//! rejects a store that lacks the records.
+//! rejects a store that lacks the records or is another database.
 //!
 //! Every backend passes the [`conformance`] suite. The suite fails every backend in `tests/it/broken`, each
 //! of which violates one guarantee.
@@ -53,6 +53,7 @@ mod record;
 mod redirecting;
 mod rewrite;
 mod scan;
+mod state_file;
 mod store;
 mod token;
 mod wire;
@@ -70,7 +71,9 @@ pub use entity::{Entity, UpgradeError, decode, encode};
 pub use error::{Cause, Conflict, Found, OpenError, StoreError};
 pub use flaredb::FlareDbStore;
 pub use follow::{Follow, Lost, Update};
-pub use guard::{ACCEPT_EMPTY_FILE, StoreGuard};
+pub use guard::{
+    ACCEPT_EMPTY_FILE, StoreGuard, WrongDatabase, identity_key, mark_restored, remembers_identity,
+};
 pub use lazy::LazyStore;
 pub use location::Location;
 pub use namespace::{Namespace, SERVICES};

@@ -6,7 +6,9 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 use crate::EmbeddedStore;
 use crate::{
     Backend, ClusterTls, ClusterUser, ConfigIssue, FlareDbStore, Location, MetadataConfig, MetadataStore,
-    Namespace, OpenError, chainfire, discovery,
+    Namespace, OpenError, chainfire,
+    discovery::{self, KnownNodes},
+    guard,
     redirecting::{ClusterStore, RedirectingStore, open_at},
 };
 
@@ -99,30 +101,42 @@ pub async fn open(
         return Ok(Arc::new(RedirectingStore::new(cluster, namespace, timeout, redirect_credentials)));
     }
     let chainfire = chainfire::registry_client(config.registry.clone(), timeout, credentials.clone())?;
-    let chainfire_records = discovery::count_records(&chainfire, namespace).await?;
-    let location = Location {
-        backend: Backend::Flaredb,
-        endpoints: discovery::flaredb_endpoints(chainfire.clone()).await?,
+    let known = KnownNodes::of(&config.registry);
+    let (client, endpoints) =
+        Box::pin(discovery::connect_flaredb(&chainfire, &known, timeout, &credentials)).await?;
+    let store = match FlareDbStore::over(client.clone(), namespace, false).await {
+        Err(error @ OpenError::Namespace { .. }) if config.create_namespace => {
+            // Never create an empty namespace while the service has records in ChainFire.
+            let chainfire_records = discovery::count_records(&chainfire, namespace).await?;
+            if chainfire_records > 0 {
+                return Err(discovery::not_migrated_error(error, chainfire_records));
+            }
+            FlareDbStore::over(client, namespace, true).await?
+        }
+        result => result?,
     };
-    // Never create an empty namespace while the service has records in ChainFire.
-    let create = config.create_namespace && chainfire_records == 0;
-    let store =
-        FlareDbStore::open(location.endpoints.clone(), timeout, credentials.clone(), namespace, create).await;
-    let store = store.map_err(|error| {
-        if chainfire_records > 0 { discovery::not_migrated_error(error, chainfire_records) } else { error }
-    })?;
-    let store = Arc::new(store.with_discovery(chainfire));
+    let location = Location { backend: Backend::Flaredb, endpoints };
+    let store = Arc::new(store.with_discovery(chainfire, known));
     let cluster = ClusterStore { location, store, credentials };
     Ok(Arc::new(RedirectingStore::new(cluster, namespace, timeout, redirect_credentials)))
 }
 
 /// Opens a namespace that all services read, in FlareDB. A service on ChainFire finds FlareDB through the
 /// registry or a migration's gate. If there is no FlareDB or no such namespace, the error is
-/// [`OpenError::Namespace`].
+/// [`OpenError::Namespace`]. The store is unavailable while the database is not the one that it first read.
 ///
 /// # Errors
 /// Those of [`open()`].
 pub async fn open_shared(
+    config: &MetadataConfig,
+    namespace: Namespace,
+    credentials: Credentials,
+) -> Result<Arc<dyn MetadataStore>, OpenError> {
+    let store = Box::pin(connect_shared(config, namespace, credentials)).await?;
+    Ok(guard::pin_shared(store, namespace))
+}
+
+async fn connect_shared(
     config: &MetadataConfig,
     namespace: Namespace,
     credentials: Credentials,
@@ -138,14 +152,16 @@ pub async fn open_shared(
     }
     let credentials = credentials.with_overrides(config)?;
     let timeout = Duration::from_millis(config.timeout_ms);
-    let open = |endpoints| FlareDbStore::open(endpoints, timeout, credentials.clone(), namespace, false);
     if config.registry.is_empty() {
-        return Ok(Arc::new(open(config.endpoints.clone()).await?));
+        let store =
+            FlareDbStore::open(config.endpoints.clone(), timeout, credentials, namespace, false).await?;
+        return Ok(Arc::new(store));
     }
     let chainfire = chainfire::registry_client(config.registry.clone(), timeout, credentials.clone())?;
-    let endpoints = discovery::flaredb_endpoints(chainfire.clone()).await?;
-    let store = open(endpoints).await?;
-    Ok(Arc::new(store.with_discovery(chainfire)))
+    let known = KnownNodes::of(&config.registry);
+    let (client, _) = Box::pin(discovery::connect_flaredb(&chainfire, &known, timeout, &credentials)).await?;
+    let store = FlareDbStore::over(client, namespace, false).await?;
+    Ok(Arc::new(store.with_discovery(chainfire, known)))
 }
 
 async fn open_shared_from_chainfire(
@@ -160,10 +176,13 @@ async fn open_shared_from_chainfire(
         let problem = "ChainFire knows of no FlareDB cluster".to_owned();
         return Err(OpenError::Namespace { name: namespace.name.to_owned(), problem });
     };
+    // After a migration, the service finds FlareDB through these nodes even if ChainFire is down.
+    let known = KnownNodes::of(&config.endpoints);
+    endpoints.iter().for_each(|endpoint| known.add(endpoint));
     // Choose the credentials as for a migration redirect.
     let credentials = if own_credentials.ca_pem.is_some() { own_credentials } else { configured };
     let store = FlareDbStore::open(endpoints, timeout, credentials, namespace, false).await?;
-    Ok(Arc::new(store.with_discovery(chainfire)))
+    Ok(Arc::new(store.with_discovery(chainfire, known)))
 }
 
 /// Fails unless `dir` holds an embedded store, since opening it would create one.

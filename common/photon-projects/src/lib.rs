@@ -46,7 +46,7 @@ pub use self::{
     machine::{JoinError, JoinTokenSpec, JoiningNode, Machine, MachineKeys},
     project::{DEFAULT_ACCOUNT, DEFAULT_PROJECT, Project, SYSTEM_ACCOUNT, SYSTEM_PROJECT},
     records::{Grant, NAMESPACE, StoredToken, TokenRecord},
-    store::{attach, attach_guarded},
+    store::{attach, attach_guarded, supervise_guard},
 };
 
 #[allow(deprecated, reason = "released names keep their paths")]

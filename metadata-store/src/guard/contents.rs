@@ -1,6 +1,6 @@
 //! Finds out whether a store has any resources.
 
-use crate::{Backend, MetadataStore, Namespace, OpenError, Scan, StoreError, Version, prefix_end};
+use crate::{MetadataStore, Namespace, Scan, StoreError, Version, prefix_end};
 
 /// Prefixes that nodes and backups write automatically. They are ignored, so that one misconfigured node
 /// cannot make an empty store acceptable to the others.
@@ -16,12 +16,12 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Reads one key of each bookkeeping directory, and at most one more.
-    pub(super) async fn read(store: &dyn MetadataStore, namespace: Namespace) -> Result<Self, OpenError> {
+    pub(super) async fn read(store: &dyn MetadataStore, namespace: Namespace) -> Result<Self, StoreError> {
         let bookkeeping = BOOKKEEPING.map(|dir| format!("{}{dir}", namespace.prefix));
         let mut scan = Scan { limit: 1, value_bytes_max: Some(0), ..Scan::under(namespace.prefix) };
         let mut contents = Self::default();
         loop {
-            let page = store.page(&scan, None).await.map_err(classify)?;
+            let page = store.page(&scan, None).await?;
             contents.revision = page.revision;
             let Some(record) = page.records.first() else {
                 let Some(next) = page.next else { return Ok(contents) };
@@ -35,15 +35,5 @@ impl Contents {
                 None => return Ok(Self { has_resources: true, ..contents }),
             }
         }
-    }
-}
-
-/// A redirect to an embedded store is permanent, because it is never followed.
-fn classify(error: StoreError) -> OpenError {
-    match error {
-        StoreError::Moved { service, to } if to.backend == Backend::Embedded => {
-            OpenError::Moved { service, to }
-        }
-        error => error.into(),
     }
 }

@@ -4,6 +4,7 @@ use std::{fs, path::Path, sync::Arc};
 
 use metadata_store::{
     ACCEPT_EMPTY_FILE, Credentials, MetadataConfig, MetadataStore, Namespace, SERVICES, StoreGuard,
+    identity_key, mark_restored,
 };
 use tokio::sync::mpsc;
 
@@ -83,6 +84,70 @@ async fn released_data_directory_accepts_only_a_used_store() {
         assert!(error.contains("shows that it had records"), "{error}");
     }
     start(guard(dir, "used").with_local_data(|| true)).await.unwrap();
+}
+
+/// Removes the identity from a store and from the process's memory, as earlier releases left them.
+async fn downgrade(dir: &Path, store: Arc<dyn MetadataStore>) {
+    let key = identity_key(NAMESPACE);
+    store.compare_and_delete(&key, store.fetch(&key).await.unwrap().version).await.unwrap();
+    let file = dir.join("metadata-store.json");
+    let mut memory: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    memory.as_object_mut().unwrap().remove("identity").unwrap();
+    fs::write(file, memory.to_string()).unwrap();
+}
+
+#[tokio::test]
+async fn lost_directory_is_refused_and_not_recreated() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    start_and_create(dir, "store", RESOURCE).await;
+    fs::rename(dir.join("store"), dir.join("unmounted")).unwrap();
+
+    let reason = start(guard(dir, "store")).await.unwrap_err();
+
+    assert!(reason.starts_with("waiting: ") && reason.contains("is an empty database"), "{reason}");
+    fs::rename(dir.join("unmounted"), dir.join("store")).unwrap();
+    start(guard(dir, "store")).await.unwrap().fetch(RESOURCE).await.unwrap();
+}
+
+#[tokio::test]
+async fn another_database_needs_a_restore_or_the_override() {
+    for is_restored in [false, true] {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path();
+        let other_dir = dir.join("other");
+        start_and_create(dir, "store", RESOURCE).await;
+        start_and_create(&other_dir, "store", RESOURCE).await;
+
+        let reason = start(guard(dir, "other/store")).await.unwrap_err();
+        assert!(reason.contains("is another database"), "{reason}");
+
+        if is_restored {
+            let other = start(guard(&other_dir, "store")).await.unwrap();
+            mark_restored(other.as_ref(), NAMESPACE).await.unwrap();
+        } else {
+            fs::write(dir.join(ACCEPT_EMPTY_FILE), "").unwrap();
+        }
+        start(guard(dir, "other/store")).await.unwrap();
+        let reason = start(guard(dir, "store")).await.unwrap_err();
+        assert!(reason.contains("is another database"), "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn upgrade_assigns_an_identity_unless_the_store_is_lost() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    start_and_create(dir, "store", RESOURCE).await;
+    downgrade(dir, start(guard(dir, "store")).await.unwrap()).await;
+    fs::rename(dir.join("store"), dir.join("unmounted")).unwrap();
+
+    let reason = start(guard(dir, "store")).await.unwrap_err();
+    assert!(reason.contains("is an empty database"), "{reason}");
+
+    let store = start(guard(dir, "unmounted")).await.unwrap();
+    store.fetch(&identity_key(NAMESPACE)).await.unwrap();
+    assert!(metadata_store::remembers_identity(dir));
 }
 
 #[tokio::test]
