@@ -1,6 +1,11 @@
 //! Server startup: opens the port, disks and metadata store, and starts the background tasks.
 
-use std::{io::ErrorKind, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::try_join_all;
 use lightningstor_extents::{Disk, OpenError as DiskOpenError, Options};
@@ -223,13 +228,19 @@ async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), St
     Ok((local_disks, errors.into_iter().map(describe).collect()))
 }
 
-/// The guard keeps its state on the first disk, because `data_dir` is unused if disks are listed.
+/// The guard keeps its state on the first disk, because `data_dir` need not exist if disks are listed. Under
+/// systemd, the service may write only to a subdirectory of that disk.
 fn store_guard(config: &Config, disks: &[LocalDisk]) -> StoreGuard {
-    let dir = config.disks.folders.first().unwrap_or(&config.data_dir);
+    let is_usable = |dir: &&PathBuf| !config.data_dir.exists() || is_writable(dir);
+    let dir = config.disks.folders.first().filter(is_usable).unwrap_or(&config.data_dir);
     let has_blocks = disks.iter().any(|disk| disk.disk().usage().is_ok_and(|usage| usage.blocks > 0));
     StoreGuard::new(config.metadata.clone(), NAMESPACE, dir)
         .with_local_data(move || has_blocks)
         .with_registry(&config.registry.endpoints)
+}
+
+fn is_writable(dir: &Path) -> bool {
+    rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
 }
 
 /// Starts the task that commits changes.

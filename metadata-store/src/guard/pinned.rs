@@ -191,7 +191,7 @@ impl Shared {
         next: Version,
     ) -> Result<Revision, StoreError> {
         let revision = item.inspect_err(|error| self.note_failure(error))?;
-        // A replica may lag, so its revision says nothing about the database.
+        // A replica may lag, so a lower revision does not indicate another database.
         if revision.version >= next || !revision.events.is_empty() {
             self.confirm_at(revision.version, Version::ABSENT).await?;
         }

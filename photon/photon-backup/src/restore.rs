@@ -7,6 +7,7 @@
 mod backends;
 mod credentials;
 mod gaps;
+mod identity;
 mod in_place;
 mod inputs;
 mod instances;

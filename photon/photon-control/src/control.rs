@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use crate::{CONTROL_NAMESPACE, Config, CredentialStore, STANDALONE_NODE};
 
 const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const DATABASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A voter's control component. Clones share it.
 #[derive(Clone)]
@@ -31,7 +32,7 @@ pub(crate) struct Control {
 impl Control {
     /// Starts the background tasks, without waiting for the store.
     pub(crate) fn start(editor: Editor, config: &Config, context: &Context) -> Result<Self, StartError> {
-        let store = open_store(CONTROL_NAMESPACE, config, context)?;
+        let store = open_store(CONTROL_NAMESPACE, editor.clone(), config, context)?;
         let identity = identity::Identity::start(editor, Arc::clone(&store), config, context)?;
         let state_dir = config.join.state_dir();
         let node = if config.join.name.is_empty() { STANDALONE_NODE } else { &config.join.name };
@@ -58,6 +59,7 @@ impl std::fmt::Debug for Control {
 /// certificate needs access.
 fn open_store(
     namespace: Namespace,
+    editor: Editor,
     config: &Config,
     context: &Context,
 ) -> Result<Arc<dyn MetadataStore>, StartError> {
@@ -69,6 +71,10 @@ fn open_store(
     let store = LazyStore::default();
     let handle = Arc::new(store.clone());
     let open = async move {
+        // The editor's store works only in the cloud's own database. A namespace in another would block its restore.
+        while editor.machines_version().await.is_err() {
+            sleep(DATABASE_POLL_INTERVAL).await;
+        }
         while let Err(error) = store.open(&metadata, namespace, &credentials, |_| ()).await {
             tracing::warn!(error = %chain(&error), "cannot open the {} namespace", namespace.name);
             sleep(OPEN_RETRY_INTERVAL).await;

@@ -2,10 +2,10 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use metadata_store::LazyStore;
+use metadata_store::{LazyStore, StoreGuard};
 use photon_console::Console;
 use photon_join_proto::{FILE_DESCRIPTOR_SET, v1::joining_server::JoiningServer};
-use photon_projects::{Editor, Projects, credentials};
+use photon_projects::{Editor, NAMESPACE, Projects, credentials, supervise_guard};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, HasCommon as _, OpenPort, Service, StartError, Started,
 };
@@ -68,6 +68,8 @@ impl Service for PhotonJoin {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let credential_store = CredentialStore::new(&config.join.credentials);
+        let guard = StoreGuard::new(config.metadata.clone(), NAMESPACE, &config.join.state_dir());
+        supervise_guard(&guard, &context);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));
         let audit = Audit::start(&config.join, Arc::clone(&projects), &context);
         let console = start_console(&config, Arc::clone(&projects), &context).await;
@@ -98,7 +100,7 @@ impl Service for PhotonJoin {
         let control = Control::start(records.editor.clone(), &config, &context)?;
         let (started, logins) = serve(Some(records.clone()), Some(control));
         let join = config.join.clone();
-        voter::start(config, store, records.clone(), &context)?;
+        voter::start(config.join, guard, store, records.clone(), &context)?;
         if join.name.is_empty() {
             return Ok(started);
         }

@@ -8,12 +8,12 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use metadata_store::{Credentials, LazyStore, OpenError};
+use metadata_store::{Credentials, LazyStore, OpenError, StoreGuard};
 use photon_projects::{EditError, JoiningNode, Machine, NAMESPACE, credentials};
 use photon_runtime::{Condition, Context, StartError, errors::chain, next_tick};
 
 use crate::{
-    config::{Config, JoinConfig},
+    config::JoinConfig,
     credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER},
     promotion::obtain_votes,
     records::Records,
@@ -54,12 +54,12 @@ fn log_renewal(renewed: &[String]) {
 /// Starts the certificate and roster tasks. Opens the store with the operator's token, because services have
 /// only read access to these records.
 pub(crate) fn start(
-    config: Config,
+    join: JoinConfig,
+    guard: StoreGuard,
     store: LazyStore,
     records: Records,
     context: &Context,
 ) -> Result<(), StartError> {
-    let Config { metadata, join, .. } = config;
     let credential_store = CredentialStore::new(&join.credentials);
     let is_standalone = join.name.is_empty();
     let lifetime = (!is_standalone).then(|| join.lifetime());
@@ -81,7 +81,10 @@ pub(crate) fn start(
     context.tasks.spawn_critical("roster", async move {
         let report_unavailable = |error: &OpenError| condition.not_ready(chain(error).to_string());
         let sync_loop = async {
-            store.open(&metadata, NAMESPACE, &credentials, report_unavailable).await?;
+            let open = |config, credentials| async move {
+                metadata_store::open(&config, NAMESPACE, credentials).await
+            };
+            store.attach(guard.open(open, &credentials, report_unavailable).await?);
             if is_standalone {
                 condition.ok();
                 return std::future::pending().await;

@@ -52,9 +52,7 @@ impl Backends {
 
     /// Finds the node that has this file, such as the CA certificate, in its credential directory.
     pub fn beside(credential: &Path) -> Option<Self> {
-        let data = credential.parent()?.parent()?;
-        let candidates = [Paths::find(Some(data)).ok(), Paths::find(None).ok()];
-        candidates.into_iter().flatten().find(|paths| paths.data == data && paths.configs.is_dir()).map(Self)
+        Paths::of_node(credential.parent()?.parent()?).map(Self)
     }
 
     /// A service's current settings, if it has a configuration file.
@@ -181,13 +179,13 @@ impl Backends {
 }
 
 /// Marks the databases' address change as expected. Otherwise a service without resources would wait for the
-/// old address, to check that it left no records there.
+/// old address, to check that it left no records there. One that knows its database's identity needs no help.
 pub(crate) fn accept_new_address(layout: &Layout) -> Result<()> {
     for service in SERVICES {
         let metadata = |dir: &Path| Some(StoreSettings::read(dir, service.name).ok()??.metadata);
         let is_generated = metadata(&layout.config_folder) == metadata(&layout.folder.join("written"));
         let (data_dir, _) = layout.data_dirs(service.name);
-        if is_generated && data_dir.exists() {
+        if is_generated && data_dir.exists() && !metadata_store::remembers_identity(&data_dir) {
             write(&data_dir.join(ACCEPT_EMPTY_FILE), "", PUBLIC_MODE)?;
         }
     }

@@ -56,11 +56,6 @@ impl Deployment {
         Ok(deployment)
     }
 
-    /// Whether this node was completely set up by an earlier start.
-    pub(crate) fn has_run(&self) -> bool {
-        self.layout.config("plasmavmc").exists()
-    }
-
     /// Returns true if this node has been promoted to voter but still has a worker's layout.
     pub(crate) fn is_promoted(&self) -> bool {
         self.layout.agent.is_some() && self.paths.credential_store().authority_key().exists()

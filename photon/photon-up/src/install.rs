@@ -20,7 +20,9 @@ use nix::{
 };
 
 use crate::{
+    Options,
     binaries::Servers,
+    databases::{self, Acceptance},
     deployment::Deployment,
     exits,
     files::{PUBLIC_MODE, create_private_dir, write},
@@ -47,14 +49,16 @@ const ROOT_ONLY_FILES: [&str; 5] =
 /// root and systemd.
 pub(crate) fn run(
     paths: &Paths,
-    nodes: Option<u16>,
+    options: &Options,
     photon: &Path,
     servers: Servers,
     signals: &Receiver<Signal>,
 ) -> Result<()> {
     let started = Instant::now();
     check(paths, servers)?;
-    let deployment = Deployment::prepare(paths, nodes, &install_executable(photon)?, servers)?;
+    let deployment = Deployment::prepare(paths, options.nodes, &install_executable(photon)?, servers)?;
+    let _acceptance = Acceptance::new(&deployment.layout, options.accept_database)?;
+    let startable = databases::startable_processes(&deployment.layout)?;
     create_service_user()?;
     let processes = deployment.layout.processes();
     set_ownership(&deployment.layout, &processes)?;
@@ -83,13 +87,19 @@ pub(crate) fn run(
     };
     installed_units().iter().filter(is_obsolete).try_for_each(|unit| remove_unit(unit))?;
     run_command("systemctl", &["daemon-reload"])?;
-    let (initial, deferred) = processes.split_at(processes.len() - deployment.layout.hosts.len());
-    let has_run = deployment.has_run();
-    if !start(initial, has_run, || deployment.add_database(), signals)? {
+    let (initial, deferred) = startable.split_at(startable.len() - deployment.layout.hosts.len());
+    // systemd keeps restarting the units even if this wait fails.
+    let wait = ReadinessWait {
+        log_hint: "`journalctl -u` with this name shows its log",
+        waits_for_peers: false,
+        tolerates_failures: deployment.layout.has_run(),
+        needs_chainfire: databases::needs_chainfire(&deployment.layout),
+    };
+    if !start(initial, wait, || deployment.add_database(), signals)? {
         return Ok(());
     }
     deployment.prepare_plasmavmc()?;
-    if !start(deferred, has_run, || Ok(()), signals)? {
+    if !start(deferred, wait, || Ok(()), signals)? {
         return Ok(());
     }
     run_command(
@@ -242,7 +252,7 @@ fn chown_recursive(path: &Path, user: &str) -> Result<()> {
 /// interrupted by a signal.
 fn start(
     processes: &[Process],
-    tolerates_failures: bool,
+    wait: ReadinessWait<'_>,
     prepare: impl FnOnce() -> Result<()>,
     signals: &Receiver<Signal>,
 ) -> Result<bool> {
@@ -252,12 +262,6 @@ fn start(
     // Use `restart`, so that running units load their new configuration.
     run_command("systemctl", &[&["restart"], &names[..]].concat())?;
     prepare()?;
-    // systemd keeps restarting the units even if this wait fails.
-    let wait = ReadinessWait {
-        log_hint: "`journalctl -u` with this name shows its log",
-        waits_for_peers: false,
-        tolerates_failures,
-    };
     wait.until_ready(processes, signals, || Ok(Vec::new()))
 }
 

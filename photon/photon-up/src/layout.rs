@@ -184,6 +184,11 @@ impl Layout {
         self.config_folder.join(format!("{process}.toml"))
     }
 
+    /// Whether this node was completely set up by an earlier start.
+    pub(crate) fn has_run(&self) -> bool {
+        self.config("plasmavmc").exists()
+    }
+
     /// Client URLs of the ChainFire nodes, local ones first.
     pub fn member_urls(&self) -> Vec<String> {
         let local = self.members.iter().map(|node| self.endpoint(node.client_port));

@@ -14,6 +14,7 @@ mod address;
 pub mod admin;
 pub mod backends;
 mod binaries;
+mod databases;
 mod deployment;
 mod deprecated;
 pub mod exits;
@@ -55,6 +56,7 @@ use photon_cluster::JoinToken;
 pub use self::{binaries::Servers, unit_hooks::UnitEvent};
 use crate::{
     backends::{Backends, Cluster},
+    databases::Acceptance,
     deployment::Deployment,
     paths::Paths,
     startup_wait::ReadinessWait,
@@ -106,6 +108,10 @@ pub struct Options {
     /// Run the cloud under systemd, now and at every boot.
     #[arg(long)]
     install: bool,
+    /// Give up this node's earlier records, and start with a database that is empty or is another one. Applies
+    /// to this start only.
+    #[arg(long)]
+    accept_database: bool,
 }
 
 /// Starts the cloud, prints its endpoints, and supervises it until Ctrl-C. With `--install`, systemd
@@ -145,13 +151,13 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
     // The records may have been copied elsewhere while the node was stopped.
     backends.take_request()?;
     if options.install {
-        return install::run(&paths, options.nodes, &photon, servers, &signals);
+        return install::run(&paths, options, &photon, servers, &signals);
     }
     let mut deployment = Deployment::prepare(&paths, options.nodes, &photon, servers)?;
     let _supervisor = stop::lock_supervisor_file(&paths);
     logs::start_rotation(deployment.layout.logs())?;
     let mut supervisor = Supervisor::new(&deployment.layout, &deployment.binaries)?;
-    let outcome = start(&deployment, &mut supervisor, &signals).and_then(|is_ready| {
+    let outcome = start(&deployment, &mut supervisor, options, &signals).and_then(|is_ready| {
         if !is_ready {
             return Ok(());
         }
@@ -178,11 +184,17 @@ pub fn run(options: &Options, servers: Servers) -> Result<()> {
 
 /// Starts all processes and waits until they are ready. On first start, PlasmaVMC comes last because its
 /// setup calls the other services. Returns false if interrupted by a signal.
-fn start(deployment: &Deployment, supervisor: &mut Supervisor, signals: &Receiver<Signal>) -> Result<bool> {
-    let processes = deployment.layout.processes();
+fn start(
+    deployment: &Deployment,
+    supervisor: &mut Supervisor,
+    options: &Options,
+    signals: &Receiver<Signal>,
+) -> Result<bool> {
+    let _acceptance = Acceptance::new(&deployment.layout, options.accept_database)?;
+    let processes = databases::startable_processes(&deployment.layout)?;
     // Guests with `--recovers` survive only a short PlasmaVMC outage, so delay PlasmaVMC only if its image
     // store key must be created first.
-    let is_restart = deployment.has_run() && deployment.layout.images_key().exists();
+    let is_restart = deployment.layout.has_run() && deployment.layout.images_key().exists();
     if is_restart {
         deployment.prepare_plasmavmc()?;
     }
@@ -194,11 +206,12 @@ fn start(deployment: &Deployment, supervisor: &mut Supervisor, signals: &Receive
     let wait = ReadinessWait {
         log_hint: &log_hint,
         waits_for_peers: !deployment.layout.voters.is_empty(),
-        tolerates_failures: deployment.has_run(),
+        tolerates_failures: deployment.layout.has_run(),
+        needs_chainfire: databases::needs_chainfire(&deployment.layout),
     };
     let check_crashes = |supervisor: &mut Supervisor| {
         if wait.tolerates_failures {
-            supervisor.restart_crashed()
+            supervisor.restart_crashed(wait.needs_chainfire)
         } else {
             supervisor.ensure_all_running().map(|()| Vec::new())
         }

@@ -34,6 +34,12 @@ impl Paths {
         CredentialStore::new(self.pki())
     }
 
+    /// Returns the paths of the existing node with this data directory.
+    pub(crate) fn of_node(data: &Path) -> Option<Self> {
+        let candidates = [Self::find(Some(data)).ok(), Self::find(None).ok()];
+        candidates.into_iter().flatten().find(|paths| paths.data == data && paths.configs.is_dir())
+    }
+
     /// Returns the paths for the `requested` data directory, or the current user's defaults.
     pub(crate) fn find(requested: Option<&Path>) -> Result<Self> {
         let requested =

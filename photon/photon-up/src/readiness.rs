@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use photon_runtime::health::Warning;
+
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 const RESPONSE_BYTES_MAX: u64 = 16 << 10;
@@ -34,6 +36,14 @@ pub(crate) fn reason(port: u16) -> String {
         }
         Err(error) => format!("it does not answer ({error})"),
     }
+}
+
+/// Returns the process's explanation, if it refuses its database.
+pub(crate) fn database_refusal(port: u16) -> Option<String> {
+    let response = get_readyz(port).ok()?;
+    let report: serde_json::Value = serde_json::from_str(response.split("\r\n\r\n").nth(1)?).ok()?;
+    let warning = Warning::parse(report["conditions"]["database"]["reason"].as_str()?)?;
+    Some(format!("{}. {}", warning.problem, warning.fix))
 }
 
 fn unmet_conditions(report: &str) -> Option<String> {

@@ -13,13 +13,13 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use photon_runtime::output::remark;
 
 pub use self::edits::ConfigEdits;
 use crate::{
     admin::{Admin, Workspace},
-    backends,
+    backends, databases,
     deployment::{self, Deployment},
     exits::now_s,
     files::{PUBLIC_MODE, create_private_dir, write},
@@ -124,6 +124,12 @@ impl Recovery {
             ensure!(
                 !is_reachable,
                 "the voter at {voter} still answers; recover only when all other voters are stopped for good"
+            );
+        }
+        if let Some(dir) = databases::lost_dir(&old_layout, "flaredb") {
+            bail!(
+                "{} is missing or empty; recover on a voter that has its data, or restore a backup",
+                dir.display()
             );
         }
         begin(paths, Some(&node), "photon node recover")?;

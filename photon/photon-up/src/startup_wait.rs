@@ -16,6 +16,9 @@ use crate::{layout::Process, readiness};
 /// Total time for all processes to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const REFUSAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a ChainFire that no service needs may take after all other processes are ready.
+const CHAINFIRE_GRACE: Duration = Duration::from_secs(10);
 
 /// Options for waiting on process readiness.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +29,8 @@ pub(crate) struct ReadinessWait<'a> {
     pub(crate) waits_for_peers: bool,
     /// Set if the cloud has run before. On timeout, warn and continue without the unready process.
     pub(crate) tolerates_failures: bool,
+    /// Set if a service has its records in ChainFire.
+    pub(crate) needs_chainfire: bool,
 }
 
 impl ReadinessWait<'_> {
@@ -40,13 +45,26 @@ impl ReadinessWait<'_> {
         let bar = progress_bar(processes.len());
         let mut started = Instant::now();
         let mut pending: Vec<&Process> = processes.iter().collect();
+        let mut refusals_checked = Instant::now();
+        let mut required_pending_at = Instant::now();
         loop {
             let crashed = check_crashes()?;
             pending.retain(|process| {
                 !crashed.contains(&process.name) && !readiness::is_ready(process.admin_port)
             });
+            if refusals_checked.elapsed() >= REFUSAL_POLL_INTERVAL {
+                pending = self.without_refusals(pending)?;
+                refusals_checked = Instant::now();
+            }
             bar.set_position(u64::try_from(processes.len() - pending.len())?);
             let Some(slowest) = pending.first() else { break };
+            if pending.iter().any(|process| self.is_required(process)) {
+                required_pending_at = Instant::now();
+            } else if required_pending_at.elapsed() > CHAINFIRE_GRACE {
+                let reason = readiness::reason(slowest.admin_port);
+                remark(&format!("{} is not ready: {reason}. The services run without it", slowest.name));
+                break;
+            }
             if started.elapsed() > READY_TIMEOUT {
                 let name = &slowest.name;
                 let reason = readiness::reason(slowest.admin_port);
@@ -69,6 +87,25 @@ impl ReadinessWait<'_> {
         // crashed.
         check_crashes()?;
         Ok(true)
+    }
+
+    fn is_required(self, process: &Process) -> bool {
+        process.binary != "chainfire" || self.needs_chainfire || !self.tolerates_failures
+    }
+
+    /// Reports and drops the processes that refuse their database. If that is the cloud's own database and no
+    /// other voter can bring it back, the start fails.
+    fn without_refusals(self, pending: Vec<&Process>) -> Result<Vec<&Process>> {
+        let mut remaining = Vec::new();
+        for process in pending {
+            let Some(refusal) = readiness::database_refusal(process.admin_port) else {
+                remaining.push(process);
+                continue;
+            };
+            ensure!(process.binary != "photon-join" || self.waits_for_peers, refusal);
+            remark(&format!("{} refuses its database: {refusal}", process.name));
+        }
+        Ok(remaining)
     }
 }
 

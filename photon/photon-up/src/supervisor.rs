@@ -153,15 +153,18 @@ impl Supervisor {
     }
 
     /// Restarts exited processes during the startup of an existing cloud, and returns the names of the
-    /// services that are down. Only a store that keeps exiting is an error.
-    pub(crate) fn restart_crashed(&mut self) -> Result<Vec<String>> {
+    /// optional ones that are down. Only a store that the services need is an error if it keeps exiting.
+    pub(crate) fn restart_crashed(&mut self, needs_chainfire: bool) -> Result<Vec<String>> {
         self.ensure_not_removed()?;
+        let is_required = |child: &SupervisedProcess| {
+            child.spec.binary == "flaredb" || (child.spec.binary == "chainfire" && needs_chainfire)
+        };
         for child in &mut self.children {
-            if child.is_store() && child.exit_history.times >= STORE_RESTARTS_MAX {
+            if is_required(child) && child.exit_history.times >= STORE_RESTARTS_MAX {
                 child.ensure_running()?;
             }
             child.poll(&self.binaries, &self.data_dir)?;
-            if child.is_store() && matches!(child.state, State::Failed) {
+            if is_required(child) && matches!(child.state, State::Failed) {
                 bail!(
                     "{} ended ({}); see {}",
                     child.spec.name,
@@ -173,7 +176,7 @@ impl Supervisor {
         let down = self
             .children
             .iter()
-            .filter(|child| !child.is_store() && !matches!(child.state, State::Running(_)));
+            .filter(|child| !is_required(child) && !matches!(child.state, State::Running(_)));
         Ok(down.map(|child| child.spec.name.clone()).collect())
     }
 
@@ -367,7 +370,7 @@ mod tests {
         let started = Instant::now();
         let error = loop {
             assert!(started.elapsed() < Duration::from_secs(20));
-            match supervisor.restart_crashed() {
+            match supervisor.restart_crashed(false) {
                 Ok(abandoned) => assert!(abandoned.is_empty()),
                 Err(error) => break error.to_string(),
             }

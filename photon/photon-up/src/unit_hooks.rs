@@ -12,10 +12,14 @@ use photon_cluster::CredentialStore;
 
 use crate::{
     backends::Backends,
+    databases,
     deployment::reissue_invalid_certificates,
     exits::{self, ExitHistory},
     guests,
     install::run_command,
+    layout::Process,
+    paths::Paths,
+    plan::plan,
     units::{GUESTS_UNIT, TARGET},
 };
 
@@ -44,13 +48,16 @@ enum Event {
     ResumeGuests,
     /// Services were migrated to FlareDB. FILE lists them.
     Migrated,
+    /// A database is about to start, and must not replace lost data by an empty one.
+    CheckData,
 }
 
 impl UnitEvent {
     /// Handles the event.
     ///
     /// # Errors
-    /// If the exit history or a migrated service's configuration cannot be updated.
+    /// If the exit history or a migrated service's configuration cannot be updated, or a database's directory
+    /// is lost.
     pub fn run(&self) -> Result<()> {
         match self.event {
             Event::Starts => {
@@ -63,6 +70,7 @@ impl UnitEvent {
             Event::Migrated => {
                 Backends::beside(&self.file).context("the file belongs to no node")?.apply_request()
             }
+            Event::CheckData => self.check_data(),
             Event::Ended => self.stop_removed_node().and_then(|()| self.record_exit()),
             Event::StopGuests => {
                 guests::shut_down(&self.file, || false);
@@ -73,6 +81,15 @@ impl UnitEvent {
                 Ok(())
             }
         }
+    }
+
+    /// A node whose layout cannot be read starts unchecked. Its services still compare identities.
+    fn check_data(&self) -> Result<()> {
+        let paths = self.file.ancestors().nth(2).and_then(Paths::of_node);
+        let Some(layout) = paths.and_then(|paths| plan(&paths, None).ok()) else { return Ok(()) };
+        let is_subject = |process: &Process| exits::history_file(&layout.folder, &process.name) == self.file;
+        let process = layout.processes().into_iter().find(is_subject);
+        process.map_or(Ok(()), |process| databases::ensure_present(&layout, process.binary))
     }
 
     /// Returns the credentials in the data directory that contains the exit history.

@@ -213,12 +213,20 @@ pub(crate) fn process_unit(process: &layout::Process, layout: &Layout, binaries:
     } else {
         after_directive(layout.processes().into_iter().filter(is_store))
     };
+    let data_check = if is_store(process) {
+        format!(
+            "# Never replace a lost directory by an empty database.\nExecStartPre=+{photon} unit check-data {history_path}\n"
+        )
+    } else {
+        String::new()
+    };
     let unit = Unit {
         service: process.binary,
         unit_lines: format!("PartOf={TARGET}\n{after}"),
         service_lines: format!(
             "# Record each exit and delay the restart. The history directory is owned by root.\n\
              ExecStartPre=+-{photon} unit starts {history_path}\n\
+             {data_check}\
              ExecStopPost=+-{photon} unit ended {history_path} {}\n\
              RestartSec=100ms\nReadWritePaths={}\n",
             process.endpoint,

@@ -9,6 +9,7 @@ mod conformance;
 mod console;
 pub(crate) mod containers;
 mod cpus;
+mod databases;
 mod day_two;
 mod dead_voter;
 pub(crate) mod debian_qemu;

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use flaredb_client::{ClientConfig, RdbClient, Tls};
 use flaredb_proto::v1::{self, r#move::State};
 use metadata_store::{
-    Backend, Credentials, FlareDbStore, MetadataStore, Namespace, SERVICES,
+    Backend, Credentials, FlareDbStore, MetadataConfig, MetadataStore, Namespace, SERVICES, StoreGuard,
     maintenance::{ChainFireAdmin, EmbeddedAdmin, GateState},
 };
 use photon_cluster::backends::StoreSettings;
@@ -76,6 +76,7 @@ impl<'a> Stores<'a> {
     /// Finds each service's current store, without creating anything.
     pub(crate) async fn locate(admin: &'a Admin) -> Result<Self> {
         let mut stores = Self::new(admin, StoreMap::new())?;
+        Box::pin(stores.ensure_own_database()).await?;
         for service in SERVICES {
             let name = service.name;
             let settings = Backends::of(&admin.layout).settings(name)?;
@@ -93,6 +94,17 @@ impl<'a> Stores<'a> {
             stores.map.insert(name.to_owned(), store);
         }
         Ok(stores)
+    }
+
+    /// A backup of the wrong database would displace good ones, and a restore in place would keep its nodes.
+    async fn ensure_own_database(&self) -> Result<()> {
+        let layout = &self.admin.layout;
+        let endpoints = layout.database_endpoints();
+        let config = MetadataConfig { backend: Backend::Flaredb, endpoints, ..MetadataConfig::default() };
+        let guard = StoreGuard::new(config, photon_projects::NAMESPACE, &layout.folder.join("photon-join"));
+        let opened = FlareDbStore::over(self.flaredb.clone(), photon_projects::NAMESPACE, false).await;
+        let opened = opened.map(|store| Arc::new(store) as Arc<dyn MetadataStore>);
+        guard.verify(opened).await.context(NO_FLAREDB)
     }
 
     pub(crate) fn store_for(&self, service: Namespace) -> &Store {

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, Source, UNFINISHED,
     credentials::{self, Unrevoked},
-    gaps,
+    gaps, identity,
     nodes::REPORTS,
     objects,
     records::{Records, edit, forget_pending_uploads, last_segment, read},
@@ -132,6 +132,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     Box::pin(journal.apply(&scratch, restore)).await?;
     Box::pin(zones::prepare(&scratch, journal.zones.as_ref(), backup_unix_ms)).await?;
     let paused = replication::pause_all(&scratch).await?;
+    identity::mark_restored(&scratch).await?;
     let targets = transfer.split(&skipped).await?;
     if !file.exists() {
         let current = Destinations::read(&Stores::locate(&admin).await?).await?;

@@ -13,7 +13,7 @@ use photon_up::{
 
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, SINGLE_NODE_NAME, START_HINT, Source, backends, gaps,
-    in_place, nodes, objects,
+    identity, in_place, nodes, objects,
     records::{self, Records},
     replication, transfer, users, zones,
 };
@@ -72,6 +72,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let inputs = Rebuild { node, keys: &keys, edits: &manifest.edits, flaredb, chainfire };
     let recovery = Recovery::rebuild(workspace, &inputs)?;
     let stores = backends::rebuild(&recovery.admin, &backup.archive).await?;
+    identity::mark_restored(&stores).await?;
     let cloud = Cloud { stores: &stores, is_new_host: true };
     nodes::replace_voters(&stores, Some(manifest.address), &lost_nodes).await?;
     let paused = replication::pause_all(&stores).await?;

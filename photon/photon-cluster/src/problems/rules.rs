@@ -28,7 +28,7 @@ const VOTES: &str = "votes";
 
 /// The kinds of notices that are errors. All others are warnings.
 const ERROR_NOTICES: &[&str] =
-    &["disk-failed", "disk-missing", "dnssec", "host-access", "objects-lost", "overlay"];
+    &["database", "disk-failed", "disk-missing", "dnssec", "host-access", "objects-lost", "overlay"];
 /// The kinds of notices about one of LightningSTOR's disks.
 const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.

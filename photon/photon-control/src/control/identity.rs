@@ -97,8 +97,9 @@ impl Identity {
         context: &Context,
     ) -> Result<Self, photon_runtime::StartError> {
         let has_cluster = config.metadata.backend != Backend::Embedded;
-        let uses =
-            has_cluster.then(|| super::open_store(token_uses::NAMESPACE, config, context)).transpose()?;
+        let uses = has_cluster
+            .then(|| super::open_store(token_uses::NAMESPACE, editor.clone(), config, context))
+            .transpose()?;
         let identity = Self(Arc::new(Shared {
             editor,
             store,

@@ -119,9 +119,10 @@ impl Layout {
         admin_port: u16,
         peers: impl Iterator<Item = (u64, u16)>,
     ) -> String {
-        // A joining node has no initial members. It learns the membership from the cluster.
+        // A joining node has no initial members. It learns the membership from the cluster. So does the first
+        // voter once it has peers, or it could form a second cluster after losing its directory.
         let members: String = peers
-            .filter(|_| !self.joins)
+            .filter(|_| !self.joins && self.voters.is_empty())
             .map(|(id, port)| format!("    {{ id = {id}, endpoint = \"{}\" }},\n", self.endpoint(port)))
             .collect();
         format!(

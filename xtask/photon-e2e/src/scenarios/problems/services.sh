@@ -23,6 +23,11 @@ remove_webhook() {
     photon storage event remove events broken
     photon storage webhook delete broken --force
 }
+hide_identity() {
+    identity=$(n1/bin/flaredb get --raw flashdns /flashdns/cluster/identity)
+    n1/bin/flaredb delete flashdns /flashdns/cluster/identity
+}
+restore_identity() { n1/bin/flaredb put flashdns /flashdns/cluster/identity "$identity"; }
 start_without_disk() {
     rm "${broken_disks[@]}"
     photon vm start broken --no-wait
@@ -48,6 +53,7 @@ for bucket in paused failing; do
 done
 add_channels
 round services
+round database
 
 head -c 2M /dev/urandom > disk.raw
 photon image import disk.raw --name blank
