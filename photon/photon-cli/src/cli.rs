@@ -164,7 +164,7 @@ pub(crate) struct Cli {
 
 impl Cli {
     pub(crate) fn is_dns_command(&self) -> bool {
-        matches!(self.command, Command::Dns(_))
+        matches!(&self.command, Command::Dns(command) if !matches!(command, dns::Command::Domain(_)))
     }
 }
 

@@ -3,11 +3,10 @@
 //! The member list comes from the cluster. Each member's status is then queried concurrently. An unreachable
 //! member still gets a row, which shows the error.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use chainfire_client::Registry;
 use chainfire_proto::etcdserverpb::{
-    Member, MemberListRequest, StatusRequest, StatusResponse, cluster_client::ClusterClient,
-    maintenance_client::MaintenanceClient,
+    Member, StatusRequest, StatusResponse, maintenance_client::MaintenanceClient,
 };
 use clap::Subcommand;
 use futures::future::join_all;
@@ -17,7 +16,7 @@ use std::time::Duration;
 use tonic::Status;
 
 use crate::{
-    connect::{Credentials, request},
+    connect::{Credentials, chainfire::list_members, request},
     context,
     failure::Misuse,
     output::{Output, Row},
@@ -102,27 +101,6 @@ async fn print_services(registry: &Registry, name: Option<&str>, output: Output)
         None => output.rows(&listing::services(registry).await?)?,
     }
     Ok(())
-}
-
-/// Returns the member list from the first endpoint that responds.
-pub(crate) async fn list_members(
-    credentials: &Credentials,
-    endpoints: &[String],
-    timeout: Duration,
-) -> Result<Vec<Member>> {
-    let mut last_error = None;
-    for endpoint in endpoints {
-        let mut cluster = ClusterClient::new(credentials.channel(endpoint)?);
-        // A serializable read also works without a leader, which is when operators need this list.
-        let result = cluster.member_list(request(MemberListRequest { linearizable: false }, timeout)).await;
-        match result {
-            Ok(response) => return Ok(response.into_inner().members),
-            Err(status) => last_error = Some((status, endpoint)),
-        }
-    }
-    let (status, endpoint) = last_error.context("no ChainFire endpoints are configured")?;
-    let message = credentials.explain(&status);
-    Err(Status::new(status.code(), format!("{endpoint}: {message}"))).context("no ChainFire node responded")
 }
 
 async fn member_row(credentials: &Credentials, member: Member, timeout: Duration) -> MemberRow {

@@ -1,16 +1,11 @@
 //! Exit codes and hints for errors of `photon`. All CLIs share the format ([`photon_runtime::operator`]).
 
-use std::{error::Error, process::ExitCode};
+use std::process::ExitCode;
 
-use http::StatusCode;
-use lightningstor_client::S3Error;
-use metadata_store::migrate::{MigrateError, offline::CopyError};
-use photon_projects::EditError;
-use photon_runtime::operator::{ContextError, Exit};
+use photon_client::failure::{exit_code, find_cause};
+use photon_runtime::operator::Exit;
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 use tonic::{Code, Status};
-
-use crate::service::NotApplied;
 
 /// Some processes are not ready. Returned after the status table is printed, and exits with code 5.
 #[derive(Debug, thiserror::Error)]
@@ -30,70 +25,8 @@ pub(crate) fn report(error: &anyhow::Error, is_dns_command: bool) -> ExitCode {
     if let Some(GuestExit(code)) = find_cause(error) {
         return u8::try_from(*code).unwrap_or(u8::MAX).into();
     }
-    photon_runtime::operator::report(error.as_ref(), next_step(error, is_dns_command), exit_code(error))
-}
-
-fn find_cause<E: Error + 'static>(error: &anyhow::Error) -> Option<&E> {
-    error.chain().find_map(|cause| cause.downcast_ref())
-}
-
-fn exit_code(error: &anyhow::Error) -> Exit {
-    if let Some(error) = find_cause::<S3Error>(error) {
-        return exit_for_s3_error(error);
-    }
-    if find_cause::<Misuse>(error).is_some() || find_cause::<ContextError>(error).is_some() {
-        return Exit::Usage;
-    }
-    if find_cause::<Unhealthy>(error).is_some() || find_cause::<NotApplied>(error).is_some() {
-        return Exit::Unavailable;
-    }
-    let status = find_cause::<Status>(error).map(|status| Exit::of(status.code()));
-    status.or_else(|| error.chain().find_map(exit_for_cause)).unwrap_or(Exit::Failure)
-}
-
-fn exit_for_s3_error(error: &S3Error) -> Exit {
-    match error.status() {
-        Some(StatusCode::NOT_FOUND) => Exit::NotFound,
-        Some(StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED) => Exit::Conflict,
-        _ if error.is_retryable() || matches!(error, S3Error::Unreached { .. }) => Exit::Unavailable,
-        _ => Exit::Failure,
-    }
-}
-
-/// Maps one cause in an error chain to an exit code. ChainFire and FlareDB client errors already carry a gRPC
-/// code.
-fn exit_for_cause(cause: &(dyn Error + 'static)) -> Option<Exit> {
-    let chainfire = cause.downcast_ref().map(chainfire_client::Error::code);
-    let flaredb = || cause.downcast_ref().map(flaredb_client::Error::code);
-    if let Some(code) = chainfire.or_else(flaredb) {
-        return Some(Exit::of(code));
-    }
-    if let Some(exit) = cause.downcast_ref().and_then(exit_for_edit_error) {
-        return Some(exit);
-    }
-    if cause.downcast_ref().is_some_and(CopyError::is_conflict) {
-        return Some(Exit::Conflict);
-    }
-    let is_conflict = |error: &MigrateError| {
-        use MigrateError::{Adrift, Differs, LockLost, Locked, NotNow, Occupied, Source, Target};
-        match error {
-            Locked { .. } | LockLost | Occupied { .. } | Adrift { .. } | NotNow { .. } | Differs { .. } => {
-                true
-            }
-            Source(_) | Target(_) => false,
-        }
-    };
-    cause.downcast_ref().filter(|error| is_conflict(error)).map(|_| Exit::Conflict)
-}
-
-/// Returns `None` for store errors, which are classified by their source.
-fn exit_for_edit_error(error: &EditError) -> Option<Exit> {
-    match error {
-        EditError::Invalid { .. } => Some(Exit::Usage),
-        EditError::Taken { .. } | EditError::Full { .. } | EditError::NoVoter { .. } => Some(Exit::Conflict),
-        EditError::Missing { .. } => Some(Exit::NotFound),
-        EditError::Store(_) => None,
-    }
+    let exit = if find_cause::<Unhealthy>(error).is_some() { Exit::Unavailable } else { exit_code(error) };
+    photon_runtime::operator::report(error.as_ref(), next_step(error, is_dns_command), exit)
 }
 
 fn next_step(error: &anyhow::Error, is_dns_command: bool) -> Option<&'static str> {
@@ -146,27 +79,5 @@ mod tests {
         assert!(next("example.org.: does not exist").is_some_and(|next| next.contains("dns")));
         assert_eq!(next("there is no disk \"7\"; `photon storage disk list` shows all"), None);
         assert_eq!(next_step(&wrap_status(Status::not_found("there is no key")), false), None);
-    }
-
-    #[test]
-    fn s3_errors_map_to_standard_exit_codes() {
-        for (status, exit) in [
-            (StatusCode::NOT_FOUND, Exit::NotFound),
-            (StatusCode::CONFLICT, Exit::Conflict),
-            (StatusCode::PRECONDITION_FAILED, Exit::Conflict),
-            (StatusCode::SERVICE_UNAVAILABLE, Exit::Unavailable),
-            (StatusCode::FORBIDDEN, Exit::Failure),
-        ] {
-            let error = S3Error::Refused { status, code: String::new(), message: String::new() };
-            assert_eq!(exit_for_s3_error(&error), exit, "{status}");
-        }
-    }
-
-    #[test]
-    fn migration_errors_map_to_exit_codes() {
-        let locked = MigrateError::Locked { holder: "process 7 on db1".to_owned() };
-        assert_eq!(exit_code(&anyhow::Error::from(locked)), Exit::Conflict);
-        let not_found = flaredb_client::Error::NotFound { message: "no such namespace".to_owned() };
-        assert_eq!(exit_code(&anyhow::Error::from(MigrateError::Target(not_found))), Exit::NotFound);
     }
 }

@@ -26,6 +26,7 @@ mod pki;
 mod project;
 #[cfg(test)]
 mod reference;
+mod route;
 mod service;
 mod status;
 mod storage;

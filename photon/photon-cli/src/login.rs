@@ -19,6 +19,8 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use photon_client::session::LOGINS_DIR;
+pub(crate) use photon_client::session::is_login;
 use photon_cluster::{
     ROSTER,
     cloud::{Empty, ListNodesResponse, Node, nodes_client::NodesClient},
@@ -43,8 +45,6 @@ use crate::{
     outcome::report,
 };
 
-/// The directory next to the contexts file that has one subdirectory per login.
-const LOGINS_DIR: &str = "logins";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a voter may take to respond before the next one is tried as well.
@@ -130,11 +130,6 @@ fn name(text: &str) -> Result<String, &'static str> {
     (is_plain && !text.trim_matches('.').is_empty())
         .then(|| text.to_owned())
         .ok_or("expected letters, digits, '-', '_' and '.'")
-}
-
-/// Whether the context was created by `photon login`.
-pub(crate) fn is_login(context: &Context) -> bool {
-    context.ca.ancestors().nth(2).is_some_and(|dir| dir.ends_with(LOGINS_DIR))
 }
 
 fn voters(context: &Context) -> Vec<String> {

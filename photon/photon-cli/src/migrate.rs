@@ -346,10 +346,7 @@ impl Clusters {
     }
 
     fn migration(&self, namespace: Namespace) -> Result<Migration> {
-        let Context { chainfire_endpoints: chainfire, flaredb_endpoints: flaredb, .. } = &self.context;
-        let source = self.credentials.chainfire(chainfire.clone(), self.timeout)?;
-        let target = self.flaredb()?;
-        Ok(Migration::new(namespace, (source, chainfire.clone()), (target, flaredb.clone())))
+        self.credentials.migration(&self.context, namespace, self.timeout)
     }
 }
 

@@ -1,28 +1,14 @@
 //! `photon node`: manages the nodes of the cloud.
 
-mod absences;
-mod drain;
 mod list;
-mod maintenance;
-mod remove;
-mod voters;
-
-use std::time::Duration;
+mod operation;
 
 use anyhow::Result;
 use clap::Subcommand;
-use photon_cluster::cloud::{NodeRequest, SwitchNodeRequest};
-use photon_projects::{EditError, Editor, Machine};
-use photon_runtime::operator::{NonInteractive, confirm, with_progress};
+use photon_client::operations::nodes::{Operation, not_found};
+use photon_runtime::operator::{NonInteractive, confirm};
 
-use crate::{
-    connect::{if_supported, nodes},
-    context::{self, Context},
-    login::is_login,
-    outcome::report,
-    output::Output,
-    project,
-};
+use crate::{context, output::Output, route::Route};
 
 /// Subcommands for nodes. All but `recover` need a running cloud.
 #[derive(Debug, Subcommand)]
@@ -70,23 +56,7 @@ pub(crate) enum OnlineCommand {
     },
 }
 
-/// The node that a command acts on, with the other nodes and access to the cloud.
-struct TargetNode<'a> {
-    node: Machine,
-    others: Vec<Machine>,
-    editor: Editor,
-    context: &'a Context,
-    timeout_s: u64,
-}
-
-impl TargetNode<'_> {
-    fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout_s)
-    }
-}
-
-/// Runs a `photon node` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
-/// rejects the change.
+/// Runs a `photon node` subcommand.
 pub(crate) async fn run(
     command: OnlineCommand,
     context: Option<&str>,
@@ -94,55 +64,21 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     let context = context::load(context)?;
-    let find = async |name: &str| {
-        let editor = project::open(&context, timeout_s).await?.ok_or_else(|| node_not_found(name))?;
-        let mut others = editor.machines().await?;
-        let index =
-            others.iter().position(|node| node.is_called(name)).ok_or_else(|| node_not_found(name))?;
-        anyhow::Ok(TargetNode { node: others.remove(index), others, editor, context: &context, timeout_s })
-    };
-    match command {
-        OnlineCommand::List => list::run(&context, output, timeout_s).await,
-        OnlineCommand::Maintenance { node, cancel } => {
-            // Only a voter sees the votes in ChainFire.
-            if is_login(&context) {
-                let request = SwitchNodeRequest { node: node.clone(), cancel };
-                let mut client = nodes::client_for_voter(&context, "")?;
-                let progress = || format!("waiting for {node} and its instances");
-                if let Some(outcome) =
-                    if_supported(with_progress(client.set_maintenance(request), progress).await)?
-                {
-                    return Ok(report(&outcome.message)?);
-                }
-            }
-            maintenance::run(&find(&node).await?, cancel).await
-        }
-        // ChainFire requires a client certificate, which only nodes have, so delegate to a voter.
-        OnlineCommand::Promote { node } if is_login(&context) => {
-            let mut client = nodes::client_for_voter(&context, "")?;
-            let response = client.promote_node(NodeRequest { node }).await?;
-            Ok(report(&response.into_inner().message)?)
-        }
-        OnlineCommand::Drain { node, cancel } => drain::run(&find(&node).await?, cancel).await,
-        OnlineCommand::Promote { node } => voters::promote(&find(&node).await?).await,
+    let (node, operation) = match command {
+        OnlineCommand::List => return list::run(&context, output, timeout_s).await,
+        OnlineCommand::Maintenance { node, cancel } => (node, Operation::Maintenance { cancel }),
+        OnlineCommand::Drain { node, cancel } => (node, Operation::Drain { cancel }),
+        OnlineCommand::Promote { node } => (node, Operation::Promote),
         OnlineCommand::Remove { node, yes } => {
-            let target = find(&node).await?;
-            let name = &target.node.name;
-            confirm(
-                &format!("This removes {name} from the cloud, and revokes its certificates."),
-                yes,
-                NonInteractive::Done,
-            )?;
-            if !is_login(&context) {
-                return remove::run(&target).await;
-            }
-            let mut client = nodes::client_for_voter(&context, name)?;
-            let response = client.remove_node(NodeRequest { node }).await?;
-            Ok(report(&response.into_inner().message)?)
+            let nodes = list::list_nodes(&Route::select(context.clone(), timeout_s).await?).await?;
+            let found =
+                nodes.into_iter().find(|other| other.name == node || other.number.to_string() == node);
+            let name = found.ok_or_else(|| not_found(&node))?.name;
+            let question = format!("This removes {name} from the cloud, and revokes its certificates.");
+            confirm(&question, yes, NonInteractive::Done)?;
+            // A voter cannot remove itself, because it loses its access halfway.
+            return operation::run(context, &node, Operation::Remove, &name, timeout_s).await;
         }
-    }
-}
-
-fn node_not_found(node: &str) -> EditError {
-    EditError::Missing { what: "node", name: node.to_owned() }
+    };
+    operation::run(context, &node, operation, "", timeout_s).await
 }

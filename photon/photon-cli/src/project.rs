@@ -1,23 +1,25 @@
 //! `photon project`: manages projects, which isolate one team's resources from those of others.
 
-mod delete;
 mod limits;
-mod remote;
-
-use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 use clap::Subcommand;
-use flaredb_client::RdbClient;
-use metadata_store::{FlareDbStore, OpenError};
-use photon_projects::{EditError, Editor, NAMESPACE, Project};
+use photon_client::operations::projects::{Deletion, to_proto};
+use photon_cluster::cloud::{
+    CreateProjectRequest, DeleteProjectRequest, Empty, Project, ProjectDeletion, RenameProjectRequest,
+    project_deletions_client::ProjectDeletionsClient, projects_client::ProjectsClient,
+};
+use photon_projects::EditError;
+use photon_runtime::operator::{NonInteractive, confirm};
 use serde::Serialize;
 
 use crate::{
-    connect::{Credentials, failover},
-    context::{self, Context},
-    failure::Misuse,
+    connect::{AuthChannel, if_supported},
+    context,
+    outcome::report,
     output::{Output, Row},
+    route::{Route, full_as_conflict},
+    user::Voter,
 };
 
 /// Subcommands for projects.
@@ -76,8 +78,7 @@ impl Row for ProjectRow {
     }
 }
 
-/// Runs a `photon project` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
-/// rejects the change.
+/// Runs a `photon project` subcommand.
 pub(crate) async fn run(
     command: ProjectCommand,
     context: Option<&str>,
@@ -85,80 +86,87 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     let context = context::load(context)?;
-    if crate::login::session::read(&context).is_some() {
-        return remote::run(command, context, output, timeout_s).await;
-    }
-    run_directly(command, context, output, timeout_s).await
-}
-
-async fn run_directly(
-    command: ProjectCommand,
-    context: Context,
-    output: Output,
-    timeout_s: u64,
-) -> Result<()> {
+    let route = async || Route::select(context.clone(), timeout_s).await;
     match command {
         ProjectCommand::Create { name } => {
-            let project = open_or_create(&context, timeout_s).await?.create_project(&name).await?;
-            Ok(output.row(&ProjectRow::from(project))?)
+            Ok(output.row(&ProjectRow::from(create(&route().await?, name).await?))?)
         }
         ProjectCommand::List => {
-            let projects = match open(&context, timeout_s).await? {
-                Some(editor) => editor.projects().await?,
-                None => vec![Project::default()],
-            };
-            let rows: Vec<_> = projects.into_iter().map(ProjectRow::from).collect();
+            let rows: Vec<_> = list(&route().await?).await?.into_iter().map(ProjectRow::from).collect();
             Ok(output.rows(&rows)?)
         }
         ProjectCommand::Rename { project, name } => {
-            let editor = open(&context, timeout_s).await?;
-            let editor =
-                editor.ok_or_else(|| EditError::Missing { what: "project", name: project.clone() })?;
-            let renamed_project = editor.rename_project(&project, &name).await?;
-            Ok(output.row(&ProjectRow::from(renamed_project))?)
+            let renamed = rename(&route().await?, RenameProjectRequest { project, name }).await?;
+            Ok(output.row(&ProjectRow::from(renamed))?)
         }
         ProjectCommand::Show { project } => {
             limits::show(&project.unwrap_or_default(), &context, timeout_s, output).await
         }
         ProjectCommand::Limit(limit) => limits::limit(*limit, &context, timeout_s, output).await,
-        ProjectCommand::Delete { project, yes } => delete::run(&project, yes, &context, timeout_s).await,
+        ProjectCommand::Delete { project, yes } => Ok(report(&delete(&route().await?, project, yes).await?)?),
     }
 }
 
-/// Opens the store of projects and tokens. Returns `None` if its namespace has not been created yet.
-pub(crate) async fn open(context: &Context, timeout_s: u64) -> Result<Option<Editor>> {
-    match connect(context, timeout_s, false).await? {
-        Ok(editor) => Ok(Some(editor)),
-        Err(OpenError::Namespace { .. }) => Ok(None),
-        Err(error) => Err(error.into()),
+fn client(voter: &Voter) -> ProjectsClient<AuthChannel> {
+    ProjectsClient::new(voter.channel.clone())
+}
+
+async fn create(route: &Route, name: String) -> Result<Project> {
+    match route {
+        Route::Api(voter) => {
+            let response = client(voter).create_project(voter.request(CreateProjectRequest { name })).await;
+            Ok(response.map_err(full_as_conflict)?.into_inner())
+        }
+        Route::Direct(access) => Ok(to_proto(access.open_or_create().await?.create_project(&name).await?)),
     }
 }
 
-/// Like [`open`], but creates the namespace if it is missing, which requires write access.
-pub(crate) async fn open_or_create(context: &Context, timeout_s: u64) -> Result<Editor> {
-    Ok(connect(context, timeout_s, true).await??)
+pub(crate) async fn list(route: &Route) -> Result<Vec<Project>> {
+    match route {
+        Route::Api(voter) => {
+            Ok(client(voter).list_projects(voter.request(Empty {})).await?.into_inner().projects)
+        }
+        Route::Direct(access) => match access.open().await? {
+            Some(editor) => Ok(editor.projects().await?.into_iter().map(to_proto).collect()),
+            None => Ok(vec![to_proto(photon_projects::Project::default())]),
+        },
+    }
 }
 
-async fn connect(context: &Context, timeout_s: u64, create: bool) -> Result<Result<Editor, OpenError>> {
-    let store = FlareDbStore::over(database(context, timeout_s)?, NAMESPACE, create).await;
-    Ok(store.map(|store| Editor::new(Arc::new(store))))
+async fn rename(route: &Route, request: RenameProjectRequest) -> Result<Project> {
+    match route {
+        Route::Api(voter) => Ok(client(voter).rename_project(voter.request(request)).await?.into_inner()),
+        Route::Direct(access) => {
+            let missing = || EditError::Missing { what: "project", name: request.project.clone() };
+            let editor = access.open().await?.ok_or_else(missing)?;
+            Ok(to_proto(editor.rename_project(&request.project, &request.name).await?))
+        }
+    }
 }
 
-/// Returns a client for the context's FlareDB.
-pub(crate) fn database(context: &Context, timeout_s: u64) -> Result<RdbClient> {
-    let voters = failover::roster(context).into_iter().filter(|node| node.voter);
-    let endpoints = failover::with_node_endpoints(context.flaredb_endpoints.clone(), voters);
-    if endpoints.is_empty() && crate::login::is_login(context) {
-        return Err(Misuse(
-            "this requires an operator's token from tokens.toml; to get one, run on a voter: photon login --print".to_owned(),
-        )
-        .into());
+/// Deletes an empty project after confirmation, and returns the message to print.
+async fn delete(route: &Route, project: String, yes: bool) -> Result<String> {
+    let ask = |summary: &ProjectDeletion| {
+        confirm(&format!("This deletes {}.", summary.description), yes, NonInteractive::Done)
+    };
+    match route {
+        // These calls have no deadline, because the voter limits each of its calls to the five services.
+        Route::Api(voter) => {
+            let mut deletions = ProjectDeletionsClient::new(voter.channel.clone());
+            let check =
+                deletions.check_project_deletion(DeleteProjectRequest { project: project.clone() }).await;
+            let summary = if_supported(check)?.unwrap_or_else(|| ProjectDeletion {
+                description: format!("project {project} with its tokens and roles"),
+                project_id: project,
+            });
+            ask(&summary)?;
+            let request = DeleteProjectRequest { project: summary.project_id };
+            Ok(client(voter).delete_project(request).await?.into_inner().message)
+        }
+        Route::Direct(access) => {
+            let deletion = Deletion::check(access, &project).await?;
+            ask(&deletion.summary)?;
+            deletion.run().await
+        }
     }
-    if endpoints.is_empty() {
-        let message = "the context has no FlareDB, which keeps projects and their tokens. A cloud without it has the project \
-                     default alone, and operators by photon pki token. If it has one: photon context update NAME \
-                     --flaredb-endpoint URL";
-        return Err(Misuse(message.to_owned()).into());
-    }
-    Credentials::read(context)?.flaredb(endpoints, Duration::from_secs(timeout_s))
 }

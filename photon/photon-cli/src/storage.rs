@@ -3,7 +3,7 @@
 
 mod bucket;
 mod clear;
-pub(crate) mod disk;
+mod disk;
 mod doctor;
 mod event;
 mod field_case;

@@ -3,25 +3,28 @@
 //! A token is printed only once, at creation, because the cloud stores only its hash.
 
 mod join;
-mod remote;
 
 use std::{collections::HashMap, time::Duration};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use metadata_store::FlareDbStore;
-use photon_projects::{DEFAULT_PROJECT, EditError, Grant, StoredToken, TokenRecord, token_uses};
+use photon_client::operations::tokens;
+use photon_cluster::cloud::{
+    CreateExpiringTokenRequest, CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, TokenDetails,
+    token_lifetimes_client::TokenLifetimesClient, tokens_client::TokensClient,
+};
+use photon_projects::{DEFAULT_PROJECT, EditError, token_uses};
 use serde::Serialize;
 
 use crate::{
     context::{self, Context},
     failure::Misuse,
-    login::session,
     outcome::report,
     output::{Output, Row, line, remark},
     project,
-    service::duration::parse_duration,
-    user::{Voter, time_or},
+    route::{Route, full_as_conflict},
+    service::{collect_pages, duration::parse_duration},
+    user::{Voter, known_time, time_or},
 };
 
 /// Subcommands for tokens.
@@ -116,19 +119,16 @@ struct TokenRow {
 }
 
 impl TokenRow {
-    /// `names` maps project IDs to names, and `uses` maps hashes to the time of their last use.
-    fn new(stored: StoredToken, names: &HashMap<String, String>, uses: &HashMap<String, u64>) -> Self {
-        let TokenRecord { name, grant, created_unix_ms } = stored.token;
-        let project = grant.project().map(str::to_owned);
-        let project_name = project.as_ref().and_then(|id| names.get(id)).cloned();
+    /// `names` maps project IDs to names.
+    fn new(token: TokenDetails, names: &HashMap<String, String>) -> Self {
         Self {
-            name,
-            role: grant.role().to_owned(),
-            project,
-            project_name,
-            created_unix_ms,
-            expires_unix_ms: stored.expires_unix_ms,
-            last_used_unix_ms: uses.get(&stored.sha256).copied(),
+            name: token.name,
+            role: token.role,
+            project_name: names.get(&token.project_id).cloned(),
+            project: Some(token.project_id).filter(|id| !id.is_empty()),
+            created_unix_ms: token.created_unix_ms,
+            expires_unix_ms: known_time(token.expires_unix_ms),
+            last_used_unix_ms: known_time(token.last_used_unix_ms),
         }
     }
 }
@@ -149,8 +149,7 @@ impl Row for TokenRow {
     }
 }
 
-/// Runs a `photon token` subcommand. Fails if the context has no FlareDB, or if FlareDB is unreachable or
-/// rejects the change.
+/// Runs a `photon token` subcommand.
 pub(crate) async fn run(
     command: TokenCommand,
     context: Option<&str>,
@@ -160,25 +159,35 @@ pub(crate) async fn run(
     let context = context::load(context)?;
     match command {
         TokenCommand::Create(args) => create(args, &context, output, timeout_s).await,
-        TokenCommand::List { join: true } => join::list(&context, output, timeout_s).await,
-        TokenCommand::List { join: false } => Ok(output.rows(&list(&context, timeout_s).await?)?),
+        TokenCommand::List { join } => {
+            let route = Route::select(context, timeout_s).await?;
+            if join { join::print(&route, output).await } else { Ok(output.rows(&list(&route).await?)?) }
+        }
         TokenCommand::Revoke { name, join } => {
-            revoke(&name, join, context, timeout_s).await?;
+            let route = Route::select(context, timeout_s).await?;
+            if join {
+                join::revoke(&route, &name).await?;
+            } else {
+                revoke(&route, &name).await?;
+            }
             Ok(report(&format!("revoked {name}; services refuse it within seconds"))?)
         }
     }
 }
 
-async fn revoke(name: &str, is_join_token: bool, context: Context, timeout_s: u64) -> Result<()> {
-    if !is_join_token && session::read(&context).is_some() {
-        return remote::revoke(&Voter::connect(context, timeout_s)?, name.to_owned()).await;
-    }
-    let editor = project::open(&context, timeout_s).await?;
-    let editor = editor.ok_or_else(|| EditError::Missing { what: "token", name: name.to_owned() })?;
-    if is_join_token {
-        editor.revoke_join_token(name).await?;
-    } else {
-        editor.revoke_token(name).await?;
+fn not_found(name: &str) -> EditError {
+    EditError::Missing { what: "token", name: name.to_owned() }
+}
+
+async fn revoke(route: &Route, name: &str) -> Result<()> {
+    match route {
+        Route::Api(voter) => {
+            let request = voter.request(RevokeTokenRequest { name: name.to_owned() });
+            TokensClient::new(voter.channel.clone()).revoke_token(request).await?;
+        }
+        Route::Direct(access) => {
+            access.open().await?.ok_or_else(|| not_found(name))?.revoke_token(name).await?
+        }
     }
     Ok(())
 }
@@ -186,7 +195,7 @@ async fn revoke(name: &str, is_join_token: bool, context: Context, timeout_s: u6
 async fn create(args: Create, context: &Context, output: Output, timeout_s: u64) -> Result<()> {
     let Create { name, project, role, join, login, expires_in, ticket } = args;
     if join {
-        return join::create(&ticket, context, output, timeout_s).await;
+        return join::create(&ticket, &Route::select(context.clone(), timeout_s).await?, output).await;
     }
     let (Some(name), Some(role)) = (name, role) else {
         return Err(Misuse("give a name and --role, or --join".to_owned()).into());
@@ -196,19 +205,26 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
         return Err(Misuse(message.to_owned()).into());
     }
     let command = login.then(|| crate::login::command_prefix(context, &name)).transpose()?;
-    let (token, project) = if expires_in.is_some() || session::read(context).is_some() {
-        remote::create(&Voter::connect(context.clone(), timeout_s)?, name.clone(), role, project, expires_in)
-            .await?
-    } else {
-        let editor = project::open_or_create(context, timeout_s).await?;
-        let project = editor.project(project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?.id;
-        let grant = match role {
-            Role::Viewer => Grant::Viewer { project },
-            Role::Editor => Grant::Editor { project },
-            Role::Admin => Grant::Admin,
-        };
-        let project = grant.project().map(str::to_owned);
-        (editor.create_token(&name, grant).await?.expose().to_owned(), project)
+    let route = match expires_in {
+        // Only a voter knows whether all nodes understand expiry.
+        Some(_) => Route::Api(Voter::connect(context.clone(), timeout_s)?),
+        None => Route::select(context.clone(), timeout_s).await?,
+    };
+    let project = match role {
+        Role::Admin => None,
+        _ => Some(project_id(&route, project.as_deref().unwrap_or(DEFAULT_PROJECT)).await?),
+    };
+    let request = CreateTokenRequest {
+        name: name.clone(),
+        role: role.name().to_owned(),
+        project: project.clone().unwrap_or_default(),
+    };
+    let token = match &route {
+        Route::Api(voter) => create_at(voter, request, expires_in).await?,
+        Route::Direct(access) => {
+            let (token, _project_id) = tokens::create(&access.open_or_create().await?, request, None).await?;
+            token.expose().to_owned()
+        }
     };
     let login = command.map(|command| command + &token);
     let hint = match login {
@@ -229,6 +245,28 @@ async fn create(args: Create, context: &Context, output: Output, timeout_s: u64)
     Ok(())
 }
 
+async fn project_id(route: &Route, id_or_name: &str) -> Result<String> {
+    let projects = project::list(route).await?;
+    let by_id = projects.iter().find(|project| project.id == id_or_name);
+    let found = by_id.or_else(|| projects.iter().find(|project| project.name == id_or_name));
+    Ok(found.ok_or_else(|| EditError::Missing { what: "project", name: id_or_name.to_owned() })?.id.clone())
+}
+
+/// Returns the new token's secret.
+async fn create_at(voter: &Voter, request: CreateTokenRequest, lifetime: Option<Duration>) -> Result<String> {
+    let channel = voter.channel.clone();
+    let response = match lifetime {
+        Some(lifetime) => {
+            let CreateTokenRequest { name, role, project } = request;
+            let lifetime_s = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
+            let request = CreateExpiringTokenRequest { name, role, project, lifetime_s };
+            TokenLifetimesClient::new(channel).create_expiring_token(voter.request(request)).await
+        }
+        None => TokensClient::new(channel).create_token(voter.request(request)).await,
+    };
+    Ok(response.map_err(full_as_conflict)?.into_inner().token)
+}
+
 /// Returns instructions for setting up a context with the new token.
 fn setup_hint(name: &str, context: &Context) -> String {
     let storage = context.lightningstor_endpoint.as_deref().unwrap_or("URL");
@@ -245,25 +283,42 @@ fn setup_hint(name: &str, context: &Context) -> String {
     )
 }
 
-async fn list(context: &Context, timeout_s: u64) -> Result<Vec<TokenRow>> {
-    if session::read(context).is_some() {
-        return remote::list(&Voter::connect(context.clone(), timeout_s)?).await;
-    }
-    let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
-    if let count @ 1.. = editor.join_tokens().await?.len() {
+async fn list(route: &Route) -> Result<Vec<TokenRow>> {
+    let tokens = list_details(route).await?;
+    // An older voter cannot list join tokens.
+    if let Ok(count @ 1..) = join::list(route).await.map(|tokens| tokens.len()) {
         remark(&format!("join tokens that still work: {count}; see: photon token list --join"));
     }
-    let projects = editor.projects().await?.into_iter();
-    let names = projects.map(|project| (project.id, project.name)).collect();
-    let uses = match FlareDbStore::over(project::database(context, timeout_s)?, token_uses::NAMESPACE, false)
-        .await
-    {
-        // A cloud without `photon-join` records no uses.
-        Err(metadata_store::OpenError::Namespace { .. }) => HashMap::new(),
-        store => token_uses::read_all(&store?).await?,
-    };
-    let tokens = editor.stored_tokens().await?.into_iter();
-    let mut rows: Vec<_> = tokens.map(|stored| TokenRow::new(stored, &names, &uses)).collect();
+    let names = project::list(route).await?.into_iter().map(|project| (project.id, project.name)).collect();
+    let mut rows: Vec<_> = tokens.into_iter().map(|token| TokenRow::new(token, &names)).collect();
     rows.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(rows)
+}
+
+async fn list_details(route: &Route) -> Result<Vec<TokenDetails>> {
+    match route {
+        Route::Api(voter) => {
+            let mut client = TokenLifetimesClient::new(voter.channel.clone());
+            collect_pages(async |page_token| {
+                let request = voter.request(ListTokensRequest { page_token });
+                let page = client.list_token_details(request).await?.into_inner();
+                Ok((page.tokens, page.next_page_token))
+            })
+            .await
+        }
+        Route::Direct(access) => {
+            let Some(editor) = access.open().await? else { return Ok(Vec::new()) };
+            let uses = match access.open_store(token_uses::NAMESPACE).await? {
+                Some(store) => token_uses::read_all(&store).await?,
+                // A cloud without `photon-join` records no uses.
+                None => HashMap::new(),
+            };
+            Ok(editor
+                .stored_tokens()
+                .await?
+                .into_iter()
+                .map(|stored| tokens::details(stored, &uses))
+                .collect())
+        }
+    }
 }

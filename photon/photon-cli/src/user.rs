@@ -79,7 +79,7 @@ pub(crate) enum Command {
     ChangePassword,
 }
 
-/// A connection to a voter's API for users.
+/// A connection to a voter's API.
 pub(crate) struct Voter {
     pub(crate) context: Context,
     pub(crate) channel: AuthChannel,
@@ -88,8 +88,13 @@ pub(crate) struct Voter {
 
 impl Voter {
     pub(crate) fn connect(context: Context, timeout_s: u64) -> Result<Self> {
+        Self::connect_without(context, "", timeout_s)
+    }
+
+    /// Connects to any voter other than the one named `except`.
+    pub(crate) fn connect_without(context: Context, except: &str, timeout_s: u64) -> Result<Self> {
         Ok(Self {
-            channel: nodes::voter_channel(&context)?,
+            channel: nodes::channel_to_voter(&context, except)?,
             context,
             timeout: Duration::from_secs(timeout_s),
         })

@@ -15,7 +15,7 @@ mod key;
 mod launch;
 mod migration;
 mod network;
-pub(crate) mod node;
+mod node;
 mod operation;
 mod orphan;
 pub(crate) mod parse;
@@ -33,7 +33,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use photon_client::vm::errors;
+use photon_client::{
+    reporter::Reporter,
+    vm::{Compute, errors},
+};
 use photon_runtime::output::Output;
 use tonic::{Response, Status};
 
@@ -231,6 +234,12 @@ enum VmCommand {
 
 /// The client and options shared by all `photon vm` commands.
 pub(crate) type Session = service::Session<PlasmaVmc>;
+
+impl Session {
+    fn compute(&self) -> Compute<'_> {
+        Compute { client: &self.client, project: &self.project, reporter: &Reporter::Terminal }
+    }
+}
 
 impl service::Service for PlasmaVmc {
     const TRANSLATION: service::Translation = errors::TRANSLATION;

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "an accessor is named after the gRPC service whose client it returns")]
 
+pub mod chainfire;
 pub mod failover;
 pub mod nodes;
 mod plasmavmc;
@@ -30,6 +31,7 @@ use lightningstor_proto::v1::{
     recovery_client::RecoveryClient, replications_client::ReplicationsClient,
     sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
 };
+use metadata_store::{Namespace, migrate::Migration};
 use photon_runtime::{
     ClientTls,
     client::{BearerToken, ClientError, CredentialFiles},
@@ -116,6 +118,14 @@ impl Credentials {
             ..flaredb_client::ClientConfig::default()
         };
         Ok(RdbClient::new(config)?)
+    }
+
+    /// Returns the migration of a service's records between the context's ChainFire and FlareDB.
+    pub fn migration(&self, context: &Context, service: Namespace, timeout: Duration) -> Result<Migration> {
+        let Context { chainfire_endpoints: chainfire, flaredb_endpoints: flaredb, .. } = context;
+        let source = self.chainfire(chainfire.clone(), timeout)?;
+        let target = self.flaredb(flaredb.clone(), timeout)?;
+        Ok(Migration::new(service, (source, chainfire.clone()), (target, flaredb.clone())))
     }
 
     /// Returns a lazily connected channel to one endpoint. Fails if the URL is invalid or the token would

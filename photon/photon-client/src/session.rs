@@ -1,4 +1,4 @@
-//! The project in which a user's session acts during this command.
+//! Logins, and the project in which a user's session acts during this command.
 
 use std::sync::{
     OnceLock,
@@ -8,6 +8,9 @@ use std::sync::{
 use photon_runtime::{ClientTls, Token, read_text};
 
 use crate::context::Context;
+
+/// The directory next to the contexts file that has one subdirectory per login.
+pub const LOGINS_DIR: &str = "logins";
 
 static SELECTED_PROJECT: OnceLock<String> = OnceLock::new();
 static IS_IN_USE: AtomicBool = AtomicBool::new(false);
@@ -42,4 +45,9 @@ pub fn read(context: &Context) -> Option<Token> {
 pub fn current_project(context: &Context) -> Option<String> {
     let session = read(context)?;
     SELECTED_PROJECT.get().map(String::as_str).or_else(|| session.scope()).map(str::to_owned)
+}
+
+/// Whether the context was created by `photon login`.
+pub fn is_login(context: &Context) -> bool {
+    context.ca.ancestors().nth(2).is_some_and(|dir| dir.ends_with(LOGINS_DIR))
 }

@@ -1,5 +1,6 @@
-//! S3 clients and uploads.
+//! S3 clients, uploads and disks.
 
+pub mod disks;
 pub mod progress;
 pub mod upload;
 

@@ -1,11 +1,14 @@
-//! The control API for projects, users, tokens and nodes: authorization and helpers shared by its handlers.
+//! The control API for projects, users, tokens, domains and nodes: authorization and helpers of its handlers.
 
 mod backups;
 mod diagnosis;
+mod domains;
 mod load;
 mod logins;
+mod node_operations;
 mod nodes;
 mod notifications;
+mod operations;
 mod problems;
 mod projects;
 mod roles;
@@ -14,21 +17,18 @@ mod single_sign_on;
 mod tokens;
 mod users;
 
-use std::{
-    path::PathBuf,
-    process::{Command, Output},
-    sync::Arc,
-};
+use std::{path::PathBuf, sync::Arc};
 
 use photon_console::Console;
 use photon_join_proto::{
     FILE_DESCRIPTOR_SET,
     cloud::{
-        Outcome, backups_server::BackupsServer, nodes_server::NodesServer,
+        backups_server::BackupsServer, domains_server::DomainsServer, join_tokens_server::JoinTokensServer,
+        node_operations_server::NodeOperationsServer, nodes_server::NodesServer,
         notifications_server::NotificationsServer, problems_server::ProblemsServer,
-        projects_server::ProjectsServer, single_sign_on_server::SingleSignOnServer,
-        token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
-        user_sessions_server::UserSessionsServer, users_server::UsersServer,
+        project_deletions_server::ProjectDeletionsServer, projects_server::ProjectsServer,
+        single_sign_on_server::SingleSignOnServer, token_lifetimes_server::TokenLifetimesServer,
+        tokens_server::TokensServer, user_sessions_server::UserSessionsServer, users_server::UsersServer,
     },
 };
 use photon_projects::{EditError, Editor, Projects};
@@ -41,20 +41,25 @@ use tonic::{Code, Request, Response, Status};
 
 use self::logins::LoginApi;
 use crate::{
-    CONTEXT_FILE, JoinConfig,
+    JoinConfig,
     control::{Control, identity::Identity},
     records::Records,
 };
 
-const COMMANDS_MAX: usize = 8;
 /// Calls that may outlast the server's request timeout.
 const LONG_CALLS: &[&str] = &[
+    "/photon.cloud.v1.NodeOperations/DrainNode",
+    "/photon.cloud.v1.NodeOperations/PromoteNode",
+    "/photon.cloud.v1.NodeOperations/RemoveNode",
+    "/photon.cloud.v1.NodeOperations/SetMaintenance",
     "/photon.cloud.v1.Nodes/Diagnose",
     "/photon.cloud.v1.Nodes/DrainNode",
     "/photon.cloud.v1.Nodes/PromoteNode",
     "/photon.cloud.v1.Nodes/RemoveNode",
     "/photon.cloud.v1.Nodes/SetMaintenance",
     "/photon.cloud.v1.Problems/ListProblems",
+    "/photon.cloud.v1.ProjectDeletions/CheckProjectDeletion",
+    "/photon.cloud.v1.Projects/DeleteProject",
 ];
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -72,7 +77,8 @@ pub(crate) struct Api {
     /// Resolves the sessions of users.
     projects: Projects,
     audit_log: AuditLog,
-    commands: Arc<Semaphore>,
+    /// Has a permit for each operation that may still start.
+    operations: Arc<Semaphore>,
     config_dir: PathBuf,
     diagnosis: Arc<diagnosis::Cache>,
     /// The web console, or the reason why it is not running.
@@ -96,7 +102,7 @@ impl Api {
             operators: context.authenticator.clone(),
             projects,
             audit_log: context.audit.clone(),
-            commands: Arc::new(Semaphore::new(COMMANDS_MAX)),
+            operations: Arc::new(Semaphore::new(operations::RUNNING_MAX)),
             diagnosis: Arc::default(),
             console,
         }
@@ -115,6 +121,10 @@ impl Api {
             .service(UsersServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(UserSessionsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(SingleSignOnServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(DomainsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(JoinTokensServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(NodeOperationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(ProjectDeletionsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }
@@ -171,42 +181,6 @@ impl Api {
         result
             .map_err(|error| Status::internal(error.to_string()))?
             .map_err(|error| edit_error_status(&error))
-    }
-
-    /// Runs `photon` for a change that spans several services. Returns its stdout and stderr, or a status
-    /// derived from its exit code.
-    async fn run_photon_checked(&self, arguments: &[&str]) -> Result<[String; 2], Status> {
-        let output = self.run_photon(arguments).await?;
-        let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        let code = match output.status.code() {
-            Some(0) => return Ok([stdout, stderr]),
-            Some(3) => Code::NotFound,
-            Some(4) => Code::FailedPrecondition,
-            Some(5) => Code::Unavailable,
-            Some(64) => Code::InvalidArgument,
-            _ => Code::Unknown,
-        };
-        Err(Status::new(code, stderr.split_once("error: ").map_or(&*stderr, |(_, error)| error)))
-    }
-
-    async fn run_photon(&self, arguments: &[&str]) -> Result<Output, Status> {
-        let permit = Arc::clone(&self.commands).try_acquire_owned();
-        let permit = permit
-            .map_err(|_full| Status::resource_exhausted(format!("{COMMANDS_MAX} such calls are running")))?;
-        let mut command = Command::new(self.pki.with_file_name("bin/photon"));
-        command.args(arguments).env_clear().env("PHOTON_CONFIG", self.pki.with_file_name(CONTEXT_FILE));
-        let output = spawn_blocking(move || {
-            let _permit = permit;
-            command.output()
-        })
-        .await;
-        Ok(output.map_err(|error| Status::internal(error.to_string()))??)
-    }
-
-    async fn run_subcommand(&self, subcommand: &[&str], subject: &str) -> Reply<Outcome> {
-        let output = self.run_photon_checked(&[subcommand, &["--", subject]].concat()).await?;
-        Ok(Response::new(Outcome { message: output.join("\n").trim().to_owned() }))
     }
 }
 

@@ -27,6 +27,8 @@ pub(crate) struct Control {
     pub(crate) identity: identity::Identity,
     pub(crate) notifications: notifications::Notifications,
     pub(crate) problems: problems::Monitor,
+    /// The control namespace.
+    pub(crate) store: Arc<dyn MetadataStore>,
 }
 
 impl Control {
@@ -45,7 +47,7 @@ impl Control {
             problems.rounds(),
             context,
         );
-        Ok(Self { backups, identity, notifications, problems })
+        Ok(Self { backups, identity, notifications, problems, store })
     }
 }
 

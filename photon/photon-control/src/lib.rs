@@ -4,8 +4,8 @@
 //! lists the certificates the other processes accept. A voter uses the CA key and FlareDB for this; other
 //! nodes call a voter. It also collects the audit log and serves the web console.
 //!
-//! A voter also admits new nodes, serves the API for projects, users, tokens and nodes, and runs the control
-//! component, which owns logins, problems, notifications and backup schedules.
+//! A voter also admits new nodes, serves the API for projects, users, tokens, domains and nodes, and runs the
+//! control component, which owns logins, problems, notifications and backup schedules.
 //!
 //! # Invariants
 //! - A voter renews its own certificates, so a cloud can start after any length of downtime.

@@ -1,24 +1,23 @@
 //! `photon dns domain`: the domain suffixes that the operator has granted to projects.
 
-use std::collections::HashMap;
-
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use flashdns_proto::v1::GetQuotaRequest;
-use photon_projects::{EditError, domains::normalize};
-use photon_runtime::{
-    ClientTls,
-    client::CredentialFiles,
-    feature_level::{self, FeatureLevelError, PROJECT_ISOLATION},
+use photon_client::{operations::domains, session};
+use photon_cluster::cloud::{
+    DomainGrant, Empty, GrantDomainRequest, RevokeDomainRequest, domains_client::DomainsClient,
 };
+use photon_projects::{EditError, domains::normalize};
 use serde::Serialize;
+use tonic::Code;
 
 use crate::{
-    connect::FlashDns,
+    connect::{AuthChannel, FlashDns},
     context::{self, Context},
     outcome::report,
     output::{Output, Row},
-    project,
+    route::{Route, full_as_conflict},
+    user::Voter,
 };
 
 /// Subcommands for domain grants.
@@ -50,6 +49,13 @@ struct GrantRow {
     project_name: Option<String>,
 }
 
+impl From<DomainGrant> for GrantRow {
+    fn from(DomainGrant { domain, project_id, project_name }: DomainGrant) -> Self {
+        let project_name = Some(project_name).filter(|name| !name.is_empty());
+        Self { domain, project_id: Some(project_id), project_name }
+    }
+}
+
 impl Row for GrantRow {
     const COLUMNS: &'static [&'static str] = &["DOMAIN", "PROJECT"];
 
@@ -68,51 +74,69 @@ pub(super) async fn run(
     let context = context::load(context)?;
     match command {
         Command::Grant { domain, project } => {
-            let editor = project::open_or_create(&context, timeout_s).await?;
-            refuse_outdated_nodes(&context).await?;
-            editor.grant_domain(&domain, &project).await?;
-            Ok(report(&format!("granted {} to project {project}", normalize(&domain)))?)
+            let message = format!("granted {} to project {project}", normalize(&domain));
+            grant(&Route::select(context, timeout_s).await?, GrantDomainRequest { domain, project }).await?;
+            Ok(report(&message)?)
         }
         Command::Revoke { domain } => {
-            let editor = project::open(&context, timeout_s).await?;
-            let editor =
-                editor.ok_or_else(|| EditError::Missing { what: "dns domain", name: domain.clone() })?;
-            editor.revoke_domain(&domain).await?;
+            revoke(&Route::select(context, timeout_s).await?, &domain).await?;
             Ok(report(&format!("revoked {}", normalize(&domain)))?)
         }
-        Command::List => Ok(output.rows(&list(&context, timeout_s).await?)?),
+        Command::List => {
+            let rows = match list_all(&context, timeout_s).await? {
+                Some(grants) => grants.into_iter().map(GrantRow::from).collect(),
+                None => list_own(&FlashDns::from_context(&context, timeout_s)?).await?,
+            };
+            Ok(output.rows(&rows)?)
+        }
     }
 }
 
-/// Fails if a node is too old to enforce grants. Unreachable nodes are ignored, so that they cannot stop the
-/// operator from resolving a conflict.
-async fn refuse_outdated_nodes(context: &Context) -> Result<()> {
-    let files = CredentialFiles {
-        ca: Some(context.ca.clone()),
-        identity: context.cert.clone().zip(context.key.clone()),
-        token: Some(context.token_file.clone()),
-    };
-    match feature_level::require(PROJECT_ISOLATION, &context.ca, &ClientTls::read(&files)?).await {
-        Err(error @ FeatureLevelError::Outdated { .. }) => Err(error).context("the domain was not granted"),
-        _ => Ok(()),
+fn client(voter: &Voter) -> DomainsClient<AuthChannel> {
+    DomainsClient::new(voter.channel.clone())
+}
+
+async fn grant(route: &Route, request: GrantDomainRequest) -> Result<()> {
+    match route {
+        Route::Api(voter) => {
+            client(voter).grant_domain(voter.request(request)).await.map_err(full_as_conflict)?;
+            Ok(())
+        }
+        Route::Direct(access) => {
+            domains::grant(&access.open_or_create().await?, &access.context, &request).await
+        }
     }
 }
 
-async fn list(context: &Context, timeout_s: u64) -> Result<Vec<GrantRow>> {
-    // Members have no access to the database.
-    if context.flaredb_endpoints.is_empty() {
-        return list_own(&FlashDns::from_context(context, timeout_s)?).await;
+async fn revoke(route: &Route, domain: &str) -> Result<()> {
+    match route {
+        Route::Api(voter) => {
+            let request = RevokeDomainRequest { domain: domain.to_owned() };
+            client(voter).revoke_domain(voter.request(request)).await?;
+        }
+        Route::Direct(access) => {
+            let missing = || EditError::Missing { what: "dns domain", name: domain.to_owned() };
+            access.open().await?.ok_or_else(missing)?.revoke_domain(domain).await?;
+        }
     }
-    let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
-    let projects = editor.projects().await?;
-    let names: HashMap<_, _> = projects.into_iter().map(|project| (project.id, project.name)).collect();
-    let grants = editor.domains().await?;
-    let rows = grants.iter().map(|grant| GrantRow {
-        domain: grant.suffix.to_owned(),
-        project_id: Some(grant.project.to_owned()),
-        project_name: names.get(grant.project).cloned(),
-    });
-    Ok(rows.collect())
+    Ok(())
+}
+
+/// Returns `None` for a project member, and for any user of a cloud whose API is older.
+async fn list_all(context: &Context, timeout_s: u64) -> Result<Option<Vec<DomainGrant>>> {
+    if context.flaredb_endpoints.is_empty() && session::read(context).is_none() {
+        return Ok(None);
+    }
+    match Route::select(context.clone(), timeout_s).await? {
+        Route::Api(voter) => match client(&voter).list_domain_grants(voter.request(Empty {})).await {
+            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => Ok(None),
+            response => Ok(Some(response?.into_inner().grants)),
+        },
+        Route::Direct(access) => match access.open().await? {
+            Some(editor) => Ok(Some(domains::list(&editor).await?)),
+            None => Ok(Some(Vec::new())),
+        },
+    }
 }
 
 async fn list_own(client: &FlashDns) -> Result<Vec<GrantRow>> {

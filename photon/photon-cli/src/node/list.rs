@@ -4,18 +4,24 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Result;
 use futures::future::join_all;
-use photon_cluster::cloud::{Empty, Node};
-use photon_projects::Machine;
-use photon_up::layout::JoinService;
+use photon_client::{
+    operations::nodes::{absent_numbers, is_listening, read_absences, to_proto},
+    reporter::Reporter,
+    vm::Compute,
+};
+use photon_cluster::{
+    API_PORT,
+    cloud::{Empty, Node, node_operations_client::NodeOperationsClient, nodes_client::NodesClient},
+};
 use serde::Serialize;
 
-use super::{absences, maintenance, voters::is_listening};
 use crate::{
-    connect::{failover::is_forwarded, nodes, request},
+    connect::{PlasmaVmc, failover::is_forwarded, nodes, request},
     context::Context,
     login::is_login,
     output::{Output, Row},
-    project, vm,
+    route::Route,
+    user::Voter,
 };
 
 #[derive(Debug, Serialize)]
@@ -52,12 +58,18 @@ impl Row for NodeRow {
 }
 
 pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let nodes = list_nodes(context, timeout_s).await?;
+    let route = if is_login(context) && context.flaredb_endpoints.is_empty() {
+        // The API lists the nodes for any token.
+        Route::Api(Voter::connect(context.clone(), timeout_s)?)
+    } else {
+        Route::select(context.clone(), timeout_s).await?
+    };
+    let nodes = list_nodes(&route).await?;
     let are_up = probe_nodes(context, &nodes, timeout_s).await;
     // Only operators may read these two.
-    let absent = absent_node_numbers(context, timeout_s).await.unwrap_or_default();
+    let absent = absent_node_numbers(&route).await.unwrap_or_default();
     let cordoned = cordoned_node_names(context, timeout_s).await.unwrap_or_default();
-    let row = |(Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }, is_up)| {
+    let row = |(Node { number, name, address, voter, may_vote, joined_unix_ms }, is_up)| {
         let in_maintenance = absent.contains(&number);
         let status = match is_up {
             Some(true) if in_maintenance || cordoned.contains(&name) => "maintenance",
@@ -65,26 +77,19 @@ pub(super) async fn run(context: &Context, output: Output, timeout_s: u64) -> Re
             Some(false) => "down",
             None => "unknown",
         };
-        NodeRow {
-            number,
-            name,
-            address: address.to_string(),
-            voter,
-            may_vote,
-            joined_unix_ms,
-            status,
-            in_maintenance,
-        }
+        NodeRow { number, name, address, voter, may_vote, joined_unix_ms, status, in_maintenance }
     };
     let rows: Vec<_> = nodes.into_iter().zip(are_up).map(row).collect();
     Ok(output.rows(&rows)?)
 }
 
 /// Returns whether each node is up. Through NAT, only a voter can find that out, and only for an operator.
-async fn probe_nodes(context: &Context, nodes: &[Machine], timeout_s: u64) -> Vec<Option<bool>> {
+async fn probe_nodes(context: &Context, nodes: &[Node], timeout_s: u64) -> Vec<Option<bool>> {
     if !is_forwarded(context) {
-        let probes = nodes.iter().map(|node| is_listening(node, JoinService::USUAL.port));
-        return join_all(probes).await.into_iter().map(Some).collect();
+        let probes = nodes
+            .iter()
+            .map(|node| async move { Some(is_listening(node.address.parse().ok()?, API_PORT).await) });
+        return join_all(probes).await;
     }
     let responding = responding_node_names(context, timeout_s).await.ok();
     nodes.iter().map(|node| Some(responding.as_ref()?.contains(&node.name))).collect()
@@ -97,36 +102,34 @@ async fn responding_node_names(context: &Context, timeout_s: u64) -> Result<BTre
     Ok(responding.map(|process| process.node).collect())
 }
 
-async fn absent_node_numbers(context: &Context, timeout_s: u64) -> Result<BTreeSet<u64>> {
-    let Some(editor) = project::open(context, timeout_s).await? else { return Ok(BTreeSet::new()) };
-    let absences = absences::read(context, timeout_s).await?;
-    let absent = editor.machines().await?.into_iter().filter(|node| absences.of(node).is_some());
-    Ok(absent.map(|node| node.number).collect())
+async fn absent_node_numbers(route: &Route) -> Result<Vec<u64>> {
+    match route {
+        Route::Api(voter) => {
+            let mut client = NodeOperationsClient::new(voter.channel.clone());
+            Ok(client.list_absent_nodes(voter.request(Empty {})).await?.into_inner().numbers)
+        }
+        Route::Direct(access) => match access.open().await? {
+            Some(editor) => Ok(absent_numbers(&editor.machines().await?, &read_absences(access).await?)),
+            None => Ok(Vec::new()),
+        },
+    }
 }
 
-async fn list_nodes(context: &Context, timeout_s: u64) -> Result<Vec<Machine>> {
-    if is_login(context) {
-        let response = nodes::client_for_voter(context, "")?
-            .list_nodes(request(Empty {}, Duration::from_secs(timeout_s)))
-            .await?;
-        let from_proto = |Node { number, name, address, voter, may_vote, joined_unix_ms }| {
-            Ok(Machine {
-                number,
-                name,
-                address: address.parse()?,
-                voter,
-                may_vote,
-                keys: [].into(),
-                joined_unix_ms,
-            })
-        };
-        return response.into_inner().nodes.into_iter().map(from_proto).collect();
+pub(super) async fn list_nodes(route: &Route) -> Result<Vec<Node>> {
+    match route {
+        Route::Api(voter) => {
+            let mut client = NodesClient::new(voter.channel.clone());
+            Ok(client.list_nodes(voter.request(Empty {})).await?.into_inner().nodes)
+        }
+        Route::Direct(access) => match access.open().await? {
+            Some(editor) => Ok(editor.machines().await?.iter().map(to_proto).collect()),
+            None => Ok(Vec::new()),
+        },
     }
-    let Some(editor) = project::open(context, timeout_s).await? else { return Ok(Vec::new()) };
-    Ok(editor.machines().await?)
 }
 
 async fn cordoned_node_names(context: &Context, timeout_s: u64) -> Result<BTreeSet<String>> {
-    let nodes = vm::node::list_nodes(&maintenance::session(context, timeout_s)?).await?;
+    let client = PlasmaVmc::from_context(context, timeout_s)?;
+    let nodes = Compute { client: &client, project: "", reporter: &Reporter::Terminal }.nodes().await?;
     Ok(nodes.into_iter().filter(|node| node.is_cordoned).map(|node| node.name).collect())
 }

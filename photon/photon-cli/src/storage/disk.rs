@@ -1,23 +1,17 @@
 //! `photon storage disk`: lists, drains and removes storage disks.
 
-use std::{io::IsTerminal as _, time::Duration};
-
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
-use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, ListDisksRequest, RemoveDiskRequest};
+use indicatif::HumanBytes;
+use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, RemoveDiskRequest};
+use photon_client::{reporter::Reporter, storage::disks};
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::{Output, Row},
 };
 use serde::Serialize;
-use tokio::time::sleep;
-use tonic::Status;
 
 use crate::{connect::LightningStor, outcome::report};
-
-/// How often to poll the progress of a drain.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Subcommands for disks.
 #[derive(Debug, Subcommand)]
@@ -126,26 +120,17 @@ impl Row for DiskRow {
 pub(crate) async fn run(command: DiskCommand, client: &LightningStor, output: Output) -> Result<()> {
     match command {
         DiskCommand::List => {
-            let rows: Vec<_> = disks(client).await?.into_iter().map(DiskRow::from).collect();
+            let rows: Vec<_> = disks::list(client).await?.into_iter().map(DiskRow::from).collect();
             Ok(output.rows(&rows)?)
         }
         DiskCommand::Drain { id, no_wait, cancel, reduce_redundancy } => {
             let request = DrainDiskRequest {
-                id: id.clone(),
+                id,
                 is_cancelled: cancel,
                 is_gone: false,
                 reduces_redundancy: reduce_redundancy,
             };
-            let result = drain(client, request.clone()).await;
-            result.with_context(|| format!("could not update disk {id}"))?;
-            if cancel {
-                return Ok(report(&format!("disk {id} is in use"))?);
-            }
-            if no_wait {
-                return Ok(report(&format!("disk {id} is being drained"))?);
-            }
-            wait_until_empty(client, &request).await?;
-            Ok(report(&format!("disk {id} is empty; to remove it: photon storage disk remove {id}"))?)
+            disks::drain(client, request, !no_wait, &Reporter::Terminal).await
         }
         DiskCommand::Remove { id, yes } => {
             confirm(
@@ -158,46 +143,5 @@ pub(crate) async fn run(command: DiskCommand, client: &LightningStor, output: Ou
             response.with_context(|| format!("disk {id} was not removed"))?;
             Ok(report(&format!("removed {id}"))?)
         }
-    }
-}
-
-async fn drain(client: &LightningStor, request: DrainDiskRequest) -> Result<(), Status> {
-    client.disks().drain_disk(client.request(request)).await.map(drop)
-}
-
-/// Lists all disks.
-pub(crate) async fn disks(client: &LightningStor) -> Result<Vec<Disk>> {
-    let response = client.disks().list_disks(client.request(ListDisksRequest {})).await;
-    Ok(response.context("the disks cannot be listed")?.into_inner().disks)
-}
-
-/// Waits until all of a disk's data has moved to other disks.
-async fn wait_until_empty(client: &LightningStor, request: &DrainDiskRequest) -> Result<()> {
-    let id = request.id.as_str();
-    let mut bar: Option<ProgressBar> = None;
-    loop {
-        let disks = disks(client).await?;
-        let remaining_slots = disks.iter().find(|disk| disk.id == id).map_or(0, |disk| disk.slots);
-        let filling_slots: u32 = disks.iter().map(|disk| disk.filling_slots).sum();
-        let has_data = request.reduces_redundancy
-            && disks.iter().any(|disk| disk.id == id && disk.used_bytes != Some(0));
-        if remaining_slots + filling_slots == 0 && !has_data {
-            return Ok(());
-        }
-        if filling_slots == 0 {
-            // Repeat the request: the server can only tell whether the remaining data fits elsewhere once no
-            // other data is moving.
-            drain(client, request.clone()).await.with_context(|| format!("disk {id} is not empty"))?;
-        }
-        if std::io::stderr().is_terminal() {
-            let bar = bar.get_or_insert_with(|| {
-                let style = ProgressStyle::with_template("{spinner} {msg}");
-                ProgressBar::new_spinner()
-                    .with_style(style.unwrap_or_else(|_error| ProgressStyle::default_spinner()))
-            });
-            bar.set_message(format!("{remaining_slots} slots left to move, {filling_slots} being filled"));
-            bar.tick();
-        }
-        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,18 +1,21 @@
 //! Join tokens, which admit new nodes to the cloud.
 
-use std::{fs, time::Duration};
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
-use photon_cluster::{JoinToken, join_service_address};
-use photon_runtime::{CaPin, authority_sha256, pki::sha256_hex};
+use photon_client::operations::tokens::{self, JOIN_MINUTES_DEFAULT, JOIN_MINUTES_MAX, JOIN_USES_MAX};
+use photon_cluster::{
+    JoinToken,
+    cloud::{
+        CreateJoinTokenRequest, Empty, JoinTokenDetails, RevokeJoinTokenRequest,
+        join_tokens_client::JoinTokensClient, tokens_client::TokensClient,
+    },
+};
 use serde::Serialize;
 
+use super::not_found;
 use crate::{
-    context::Context,
-    failure::Misuse,
     output::{Output, Row, line, remark},
-    project,
+    route::Route,
 };
 
 /// Options of a join token.
@@ -23,10 +26,10 @@ pub(crate) struct JoinTokenOptions {
     #[arg(long, requires = "join")]
     voter: bool,
     /// Number of nodes that may join with the token.
-    #[arg(long, requires = "join", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, requires = "join", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(JOIN_USES_MAX)))]
     uses: u32,
     /// Minutes until the join token expires.
-    #[arg(long, requires = "join", value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_080))]
+    #[arg(long, requires = "join", value_name = "N", default_value_t = JOIN_MINUTES_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=i64::from(JOIN_MINUTES_MAX)))]
     minutes: u32,
 }
 
@@ -40,29 +43,19 @@ struct CreatedJoinToken {
 
 /// Creates a join token and prints the command to run on the new node. Fails in a single-node cloud that
 /// advertises no address.
-pub(crate) async fn create(
-    ticket: &JoinTokenOptions,
-    context: &Context,
-    output: Output,
-    timeout_s: u64,
-) -> Result<()> {
-    let editor = project::open_or_create(context, timeout_s).await?;
-    let nodes = editor.machines().await?;
-    let join_endpoints: Vec<_> =
-        nodes.iter().filter(|node| node.voter).map(|node| join_service_address(node.address)).collect();
-    if join_endpoints.is_empty() {
-        let message =
-            "this is a single-node cloud; to let other nodes join, stop it and run `photon up --address IP`";
-        return Err(Misuse(message.to_owned()).into());
-    }
-    let ca = fs::read(&context.ca).with_context(|| format!("{} cannot be read", context.ca.display()))?;
-    let ca_fingerprint =
-        authority_sha256(&ca).with_context(|| format!("{} holds no certificate", context.ca.display()))?;
-    let token = JoinToken::generate(CaPin(ca_fingerprint), &join_endpoints);
-    let JoinTokenOptions { voter, uses, minutes } = *ticket;
-    let lifetime = Duration::from_secs(u64::from(minutes) * 60);
-    let limits = photon_projects::JoinTokenSpec { uses, lifetime, voter };
-    editor.create_join_token(&sha256_hex(token.secret()), limits).await?;
+pub(super) async fn create(options: &JoinTokenOptions, route: &Route, output: Output) -> Result<()> {
+    let JoinTokenOptions { voter, uses, minutes } = *options;
+    let request = CreateJoinTokenRequest { voter, uses, minutes };
+    let token: JoinToken = match route {
+        Route::Api(api) => {
+            let response =
+                TokensClient::new(api.channel.clone()).create_join_token(api.request(request)).await?;
+            response.into_inner().token.parse()?
+        }
+        Route::Direct(access) => {
+            tokens::create_join_token(&access.open_or_create().await?, &access.context.ca, request).await?
+        }
+    };
     match output {
         Output::Table => line(&format!("photon up --join {}", token.expose()))?,
         Output::Json => {
@@ -72,7 +65,7 @@ pub(crate) async fn create(
     }
     let nodes = if uses == 1 { "one node".to_owned() } else { format!("{uses} nodes") };
     remark(&format!("Run this on the new node. It admits {nodes} within {minutes} minutes."));
-    if !voter && join_endpoints.len() < 3 {
+    if !voter && token.addresses().len() < 3 {
         remark(
             "warning: the cloud tolerates no failure before it has three voters, and this adds none; use --voter",
         );
@@ -101,16 +94,34 @@ impl Row for JoinRow {
     }
 }
 
-pub(super) async fn list(context: &Context, output: Output, timeout_s: u64) -> Result<()> {
-    let mut rows = Vec::new();
-    if let Some(editor) = project::open(context, timeout_s).await? {
-        let row = |(id, photon_projects::JoinTokenSpec { uses, lifetime, voter })| JoinRow {
-            id,
-            uses,
-            minutes: lifetime.as_secs().div_ceil(60),
-            voter,
-        };
-        rows.extend(editor.join_tokens().await?.into_iter().map(row));
-    }
+pub(super) async fn print(route: &Route, output: Output) -> Result<()> {
+    let to_row = |JoinTokenDetails { id, uses, minutes, voter }| JoinRow { id, uses, minutes, voter };
+    let rows: Vec<_> = list(route).await?.into_iter().map(to_row).collect();
     Ok(output.rows(&rows)?)
+}
+
+pub(super) async fn list(route: &Route) -> Result<Vec<JoinTokenDetails>> {
+    match route {
+        Route::Api(voter) => {
+            let mut client = JoinTokensClient::new(voter.channel.clone());
+            Ok(client.list_join_tokens(voter.request(Empty {})).await?.into_inner().tokens)
+        }
+        Route::Direct(access) => match access.open().await? {
+            Some(editor) => Ok(tokens::join_tokens(&editor).await?),
+            None => Ok(Vec::new()),
+        },
+    }
+}
+
+pub(super) async fn revoke(route: &Route, id: &str) -> Result<()> {
+    match route {
+        Route::Api(voter) => {
+            let request = voter.request(RevokeJoinTokenRequest { id: id.to_owned() });
+            JoinTokensClient::new(voter.channel.clone()).revoke_join_token(request).await?;
+        }
+        Route::Direct(access) => {
+            access.open().await?.ok_or_else(|| not_found(id))?.revoke_join_token(id).await?
+        }
+    }
+    Ok(())
 }

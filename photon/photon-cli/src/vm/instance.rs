@@ -9,15 +9,15 @@ use photon_runtime::{
     output::remark,
 };
 use plasmavmc_proto::v1::{
-    DeleteInstanceRequest, GetInstanceRequest, Instance, ListInstancesRequest, Power, Tags,
-    UpdateInstanceRequest, UpdateVolumeRequest,
+    DeleteInstanceRequest, GetInstanceRequest, Instance, Power, Tags, UpdateInstanceRequest,
+    UpdateVolumeRequest,
 };
 
 use self::row::InstanceRow;
 use super::{
     Session,
     change::NameArgs,
-    check_response, collect_pages, details, group,
+    check_response, details, group,
     hardware::{Devices, Platform},
     names::Names,
     operation::{self, Wait},
@@ -78,7 +78,7 @@ pub(super) struct Delete {
 
 /// Lists instances.
 pub(super) async fn list(node: &str, session: &Session) -> Result<()> {
-    let instances = list_all(&session.project, node, session).await?;
+    let instances = session.compute().instances(node).await?;
     let images = image::names(session).await?;
     let rows: Vec<_> = instances.into_iter().map(|instance| InstanceRow::new(instance, &images)).collect();
     Ok(session.output.rows(&rows)?)
@@ -188,23 +188,9 @@ pub(super) async fn delete(args: Delete, session: &Session) -> Result<()> {
     Ok(report(&format!("{state} {instance}"))?)
 }
 
-/// Lists the instances of `project`, or all instances visible to the caller if it is empty. A non-empty
-/// `node` filters by node.
-pub(super) async fn list_all(project: &str, node: &str, session: &Session) -> Result<Vec<Instance>> {
-    collect_pages(async |page_token| {
-        let project = project.to_owned();
-        let node = node.to_owned();
-        let request = ListInstancesRequest { project, page_size: 0, page_token, machine: node };
-        let response = session.client.instances().list_instances(session.request(request)).await;
-        let page = check_response(response, || "the instances cannot be listed".to_owned())?;
-        Ok((page.instances, page.next_page_token))
-    })
-    .await
-}
-
 /// Returns the names of the project's instances by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    let instances = list_all(&session.project, "", session).await?;
+    let instances = session.compute().instances("").await?;
     Ok(instances.into_iter().map(|instance| (instance.id, instance.name)).collect())
 }
 

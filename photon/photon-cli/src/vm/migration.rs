@@ -1,18 +1,13 @@
-//! `photon vm move` and `photon vm node drain`: migrate instances to other nodes.
+//! `photon vm move`: migrates an instance to another node.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
-use photon_runtime::output::remark;
-use plasmavmc_proto::v1::{Instance, MoveInstanceRequest, MoveMode, Power, Volume};
-use tonic::Status;
+use plasmavmc_proto::v1::{MoveInstanceRequest, MoveMode};
 
 use super::{
-    Session, check_response, instance, name_or_id,
-    operation::{self, Wait},
+    Session, instance,
     power::{ShutdownArgs, TargetArgs},
-    transfer, volume,
 };
-use crate::outcome::report;
 
 /// Arguments of `photon vm move`.
 #[derive(Debug, Args)]
@@ -52,64 +47,6 @@ pub(super) async fn run(Move { shutdown, node, mode, cancel }: Move, session: &S
         mode: mode.map_or(0, |mode| mode as i32),
         patience_s: shutdown.shutdown_timeout_s(),
     };
-    let migrated = migrate(request, wait, session).await?;
+    let migrated = session.compute().move_instance(request, !wait.no_wait).await?;
     instance::print(migrated, session).await
-}
-
-/// Moves all instances and detached volumes off a node, one at a time. Fails if any remain.
-pub(super) async fn drain(node: &str, session: &Session) -> Result<()> {
-    let mut remaining = Vec::new();
-    for Instance { id, name, .. } in instance::list_all(&session.project, node, session).await? {
-        let name = name_or_id(&name, &id);
-        let request = MoveInstanceRequest { instance: id, ..Default::default() };
-        match migrate(request, &Wait { no_wait: false }, session).await {
-            Ok(moved) => {
-                let destination = moved.map(|instance| instance.machine).unwrap_or_default();
-                report(&format!("moved {name} to {destination}"))?;
-            }
-            Err(error) => {
-                remark(&format!("{name} stays: {}", failure_reason(&error)));
-                remaining.push(name);
-            }
-        }
-    }
-    for Volume { id, name, .. } in volume::list_detached_on(node, session).await? {
-        let name = format!("volume {}", name_or_id(&name, &id));
-        match transfer::move_volume(&id, String::new(), session).await {
-            Ok(()) => report(&format!("moved {name}"))?,
-            Err(error) => {
-                remark(&format!("{name} stays: {}", failure_reason(&error)));
-                remaining.push(name);
-            }
-        }
-    }
-    match remaining.as_slice() {
-        [] => Ok(report(&format!("no instances are left at {node}"))?),
-        remaining => bail!(
-            "{} of its instances and volumes are still at node {node}: {}",
-            remaining.len(),
-            remaining.join(", ")
-        ),
-    }
-}
-
-fn failure_reason(error: &anyhow::Error) -> String {
-    error
-        .downcast_ref::<Status>()
-        .map_or_else(|| error.root_cause().to_string(), |status| status.message().to_owned())
-}
-
-async fn migrate(request: MoveInstanceRequest, wait: &Wait, session: &Session) -> Result<Option<Instance>> {
-    let name_or_id = request.instance.clone();
-    let error_context = || format!("instance {name_or_id} was not moved");
-    let response = session.client.instances().move_instance(session.request(request)).await;
-    let pending = check_response(response, error_context)?;
-    if let Some(instance) = pending
-        .instance
-        .as_ref()
-        .filter(|instance| instance.move_mode() == MoveMode::Restart && instance.power() != Power::Off)
-    {
-        remark(&format!("{} is restarted on {}", instance.name, instance.destination));
-    }
-    operation::wait_until_done(pending, wait, session).await.with_context(error_context)
 }

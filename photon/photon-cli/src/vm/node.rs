@@ -3,15 +3,13 @@
 use anyhow::Result;
 use clap::Subcommand;
 use photon_runtime::output::{Row, remark};
-use plasmavmc_proto::v1::{
-    CordonMachineRequest, ListMachinesRequest, Machine, RemoveMachineRequest, Resources,
-};
+use plasmavmc_proto::v1::{Machine, RemoveMachineRequest, Resources};
 use serde::Serialize;
 
 use super::{
-    Session, check_response, migration, name_or_id,
+    Session, check_response, name_or_id,
     parse::{GIB, MIB, format_size},
-    usage, volume,
+    usage,
 };
 use crate::outcome::report;
 
@@ -198,27 +196,24 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
     let mut client = session.client.nodes();
     match command {
         NodeCommand::List => {
-            let nodes = list_nodes(session).await?;
+            let nodes = session.compute().nodes().await?;
             let rows: Vec<_> = nodes.into_iter().map(NodeRow::from).collect();
             Ok(session.output.rows(&rows)?)
         }
         NodeCommand::Pools => {
-            let nodes = list_nodes(session).await?;
+            let nodes = session.compute().nodes().await?;
             let rows: Vec<_> = nodes.into_iter().flat_map(pool_rows).collect();
             Ok(session.output.rows(&rows)?)
         }
         NodeCommand::Top(options) => usage::top_nodes(&options, session).await,
         NodeCommand::Usage { node, options } => usage::node_history(&node, &options, session).await,
-        NodeCommand::Cordon { node } => cordon(node, false, session).await,
-        NodeCommand::Drain { node } => {
-            cordon(node.clone(), false, session).await?;
-            migration::drain(&node, session).await
-        }
-        NodeCommand::Uncordon { node } => cordon(node, true, session).await,
+        NodeCommand::Cordon { node } => session.compute().cordon(&node, false).await,
+        NodeCommand::Drain { node } => session.compute().drain(&node).await,
+        NodeCommand::Uncordon { node } => session.compute().cordon(&node, true).await,
         NodeCommand::Remove { node } => {
             let request = session.request(RemoveMachineRequest { machine: node.clone() });
             check_response(client.remove_machine(request).await, || format!("node {node} was not removed"))?;
-            for stranded in volume::list_detached_on(&node, session).await.unwrap_or_default() {
+            for stranded in session.compute().detached_volumes(&node).await.unwrap_or_default() {
                 remark(&format!(
                     "warning: the data of volume {} is still on {node}",
                     name_or_id(&stranded.name, &stranded.id)
@@ -227,20 +222,6 @@ pub(crate) async fn run(command: NodeCommand, session: &Session) -> Result<()> {
             Ok(report(&format!("removed {node}"))?)
         }
     }
-}
-
-/// Lists all nodes that can host instances.
-pub(crate) async fn list_nodes(session: &Session) -> Result<Vec<Machine>> {
-    let response = session.client.nodes().list_machines(session.request(ListMachinesRequest {})).await;
-    Ok(check_response(response, || "the nodes cannot be listed".to_owned())?.machines)
-}
-
-async fn cordon(node: String, is_cancelled: bool, session: &Session) -> Result<()> {
-    let request = CordonMachineRequest { machine: node.clone(), is_cancelled };
-    let response = session.client.nodes().cordon_machine(session.request(request)).await;
-    check_response(response, || format!("node {node} was not changed"))?;
-    let effect = if is_cancelled { "gets new instances again" } else { "gets no new instances" };
-    Ok(report(&format!("{node} {effect}"))?)
 }
 
 #[cfg(test)]

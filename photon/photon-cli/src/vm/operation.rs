@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use photon_client::reporter::Reporter;
 pub(super) use photon_client::vm::operation::is_outcome_unknown;
 use plasmavmc_proto::v1::{Instance, Operation};
 use tonic::{Code, Status};
@@ -25,7 +26,8 @@ pub(super) async fn wait_until_done(
     if wait.no_wait {
         return Ok(operation.instance);
     }
-    photon_client::vm::operation::wait(operation, &session.client, &session.project).await
+    photon_client::vm::operation::wait(operation, &session.client, &session.project, &Reporter::Terminal)
+        .await
 }
 
 /// Like [`wait_until_done`], for a deletion: `NotFound` counts as success.

@@ -9,12 +9,12 @@ use clap::{Args, Subcommand};
 use photon_runtime::operator::{NonInteractive, confirm};
 use plasmavmc_proto::v1::{
     AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest, DetachVolumeRequest, GetVolumeRequest,
-    ListVolumesRequest, UpdateVolumeRequest, Volume,
+    UpdateVolumeRequest, Volume,
 };
 
 use self::row::VolumeRow;
 use super::{
-    Session, check_response, collect_pages, details, import, instance,
+    Session, check_response, details, import, instance,
     names::Names,
     operation::{self, Wait},
     parse::{self, ExpectedVersion},
@@ -114,7 +114,7 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
         VolumeCommand::Create(args) => create(args, session).await,
         VolumeCommand::Import(args) => print(Box::pin(import::volume(args, session)).await?, session).await,
         VolumeCommand::List => {
-            let volumes = list_volumes(session).await?;
+            let volumes = session.compute().volumes().await?;
             let volume_rows = rows(volumes, session).await?;
             Ok(session.output.rows(&volume_rows)?)
         }
@@ -136,7 +136,7 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
         VolumeCommand::Detach { volume, wait } => detach(&volume, &wait, session).await,
         VolumeCommand::Export { volume, file } => transfer::export(volume, &file, session).await,
         VolumeCommand::Move { volume, node } => {
-            transfer::move_volume(&volume, node.unwrap_or_default(), session).await?;
+            session.compute().move_volume(&volume, node.unwrap_or_default()).await?;
             print(find(&volume, session).await?, session).await
         }
         VolumeCommand::Delete { volume, yes, expected } => {
@@ -204,28 +204,9 @@ async fn find(volume: &str, session: &Session) -> Result<Volume> {
     check_response(response, || format!("volume {volume} cannot be shown"))
 }
 
-async fn list_volumes(session: &Session) -> Result<Vec<Volume>> {
-    collect_pages(async |page_token| {
-        let request = ListVolumesRequest { project: session.project(), page_size: 0, page_token };
-        let response = session.client.volumes().list_volumes(session.request(request)).await;
-        let page = check_response(response, || "the volumes cannot be listed".to_owned())?;
-        Ok((page.volumes, page.next_page_token))
-    })
-    .await
-}
-
-/// Lists the detached volumes stored on `node`.
-pub(super) async fn list_detached_on(node: &str, session: &Session) -> Result<Vec<Volume>> {
-    Ok(list_volumes(session)
-        .await?
-        .into_iter()
-        .filter(|volume| volume.machine == node && volume.instance_id.is_empty())
-        .collect())
-}
-
 /// Returns the volume names by ID.
 pub(super) async fn names(session: &Session) -> Result<Names> {
-    Ok(list_volumes(session).await?.into_iter().map(|volume| (volume.id, volume.name)).collect())
+    Ok(session.compute().volumes().await?.into_iter().map(|volume| (volume.id, volume.name)).collect())
 }
 
 /// Builds output rows, resolving image and instance IDs to names.

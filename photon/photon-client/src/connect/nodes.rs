@@ -19,7 +19,8 @@ pub fn voter_channel(context: &Context) -> Result<AuthChannel> {
     channel_to_voter(context, "")
 }
 
-fn channel_to_voter(context: &Context, except: &str) -> Result<AuthChannel> {
+/// Like [`voter_channel`], for any voter other than the one named `except`.
+pub fn channel_to_voter(context: &Context, except: &str) -> Result<AuthChannel> {
     let nodes = roster(context);
     let configured = join_endpoints(context);
     let voters = nodes.iter().filter(|node| node.voter && node.name != except);

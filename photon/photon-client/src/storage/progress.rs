@@ -35,7 +35,7 @@ impl Progress {
         output
     }
 
-    fn status_line(&self) -> String {
+    pub(crate) fn status_line(&self) -> String {
         let total_bytes = self.0.length().filter(|bytes| *bytes > 0);
         let total = total_bytes.map(|bytes| format!(" of {}", HumanBytes(bytes))).unwrap_or_default();
         format!("{}{total} {}", HumanBytes(self.0.position()), self.0.message()).trim_end().to_owned()

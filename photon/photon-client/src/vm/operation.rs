@@ -5,14 +5,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use indicatif::ProgressBar;
-use photon_runtime::operator::with_progress;
+use parking_lot::Mutex;
 use plasmavmc_proto::v1::{Instance, Operation, OperationState, WatchOperationRequest};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Request, Status};
 
 use super::errors;
-use crate::{connect::PlasmaVmc, failure::NotApplied};
+use crate::{connect::PlasmaVmc, failure::NotApplied, reporter::Reporter};
 
 /// How long a failing watch is retried.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,7 +20,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const DEADLINE_GRACE: Duration = Duration::from_secs(30);
 /// Timeout for an operation that has no deadline.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1_800);
-const SPINNER_INTERVAL: Duration = Duration::from_millis(120);
 
 /// Consecutive failures of a watch. They are timed from the first failure, because a healthy watch is silent
 /// while the operation stays in one phase.
@@ -42,32 +40,21 @@ impl Outage {
     }
 }
 
-/// Progress display: a spinner on a terminal, otherwise an occasional line of text.
-struct ProgressDisplay(ProgressBar);
-
-impl ProgressDisplay {
-    async fn show_during<T>(&self, work: impl Future<Output = T>) -> T {
-        if self.0.is_hidden() {
-            return with_progress(work, || self.0.message()).await;
-        }
-        self.0.enable_steady_tick(SPINNER_INTERVAL);
-        let output = work.await;
-        self.0.finish_and_clear();
-        output
-    }
-}
-
 /// Waits for an operation to finish. Returns the instance, or `None` if it was deleted. `project` is used in
 /// hints.
 ///
 /// Fails with the operation's error, or with [`NotApplied`] on timeout.
-pub async fn wait(operation: Operation, client: &PlasmaVmc, project: &str) -> Result<Option<Instance>> {
+pub async fn wait(
+    operation: Operation,
+    client: &PlasmaVmc,
+    project: &str,
+    reporter: &Reporter,
+) -> Result<Option<Instance>> {
     let time_limit = wait_timeout(&operation);
     let instance = operation.instance_id.clone();
-    let progress = ProgressDisplay(ProgressBar::new_spinner());
-    progress.0.set_message(progress_message(&operation));
-    let result =
-        progress.show_during(timeout(time_limit, watch_to_completion(operation, &progress, client))).await;
+    let progress = Mutex::new(progress_message(&operation));
+    let watch = timeout(time_limit, watch_to_completion(operation, &progress, client));
+    let result = reporter.with_progress(watch, || progress.lock().clone()).await;
     let result = result.map_err(|_elapsed| {
         let show_command = errors::TRANSLATION.command(project, &["show", &instance]);
         NotApplied(format!(
@@ -81,7 +68,7 @@ pub async fn wait(operation: Operation, client: &PlasmaVmc, project: &str) -> Re
 /// Watches an operation until it finishes, reconnecting after transient errors.
 async fn watch_to_completion(
     mut operation: Operation,
-    progress: &ProgressDisplay,
+    progress: &Mutex<String>,
     client: &PlasmaVmc,
 ) -> Result<Operation> {
     let mut outage = Outage::default();
@@ -90,7 +77,7 @@ async fn watch_to_completion(
             Err(status) if !is_outcome_unknown(&status) || !outage.allows_retry(Instant::now()) => {
                 return Err(errors::TRANSLATION.explain(status).into());
             }
-            Err(_transient) => progress.0.set_message("waiting for PlasmaVMC to answer"),
+            Err(_transient) => "waiting for PlasmaVMC to answer".clone_into(&mut progress.lock()),
             Ok(()) => {}
         }
         if is_in_progress(&operation) {
@@ -103,13 +90,13 @@ async fn watch_to_completion(
 async fn watch_once(
     operation: &mut Operation,
     outage: &mut Outage,
-    progress: &ProgressDisplay,
+    progress: &Mutex<String>,
     client: &PlasmaVmc,
 ) -> Result<(), Status> {
     let request = Request::new(WatchOperationRequest { id: operation.id.clone() });
     let mut updates = client.operations().watch_operation(request).await?.into_inner();
     while let Some(update) = updates.message().await? {
-        progress.0.set_message(progress_message(&update));
+        *progress.lock() = progress_message(&update);
         *operation = update;
         outage.end();
         if !is_in_progress(operation) {

@@ -5,15 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use metadata_store::{Namespace, SERVICES, migrate};
 use photon_join_proto::cloud::{Diagnosis, Finding, MetadataBackend, Problem, Process};
-use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::timeout};
 use tonic::Status;
 
 use super::Api;
 
 const CACHE_LIFETIME: Duration = Duration::from_secs(5);
-const SERVICES: [&str; 5] = ["fiberlb", "flashdns", "lightningstor", "plasmavmc", "prismnet"];
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(super) type Cache = Mutex<Option<(Instant, Diagnosis)>>;
 
@@ -37,33 +37,31 @@ impl Api {
         Ok(diagnosis)
     }
 
-    /// Runs a command and parses its JSON rows. Ignores the exit code, because a command may print its
-    /// rows and then fail if the cloud is unhealthy.
-    async fn rows(&self, command: &[&str]) -> Result<Vec<Value>, Status> {
-        let output = self.run_photon(&[&["--output=json", "--timeout-s=3"], command].concat()).await?;
-        serde_json::from_slice(&output.stdout)
-            .map_err(|_no_rows| Status::unavailable(String::from_utf8_lossy(&output.stderr).trim()))
+    async fn migration_status(&self, service: Namespace) -> Result<migrate::Status, Status> {
+        self.run_operation(async move |access| {
+            Ok(timeout(MIGRATION_TIMEOUT, access.migration(service)?.status()).await??)
+        })
+        .await
     }
 
     async fn backends(&self) -> Vec<MetadataBackend> {
         let mut backends = Vec::new();
         for service in SERVICES {
-            let Some(backend) = self.configured_backend(service) else { continue };
-            let migration = match backend.as_str() {
-                // Ignore errors: the findings already report an unreachable store.
-                "chainfire" => self.rows(&["migrate", "status", service]).await.unwrap_or_default().pop(),
-                _ => None,
-            };
-            let row = migration.unwrap_or_default();
-            backends.push(MetadataBackend {
-                service: service.to_owned(),
-                backend,
-                migration_phase: string_field(&row, "phase"),
-                is_paused: row["paused"] == true,
-                source_records: row["source_records"].as_u64().unwrap_or_default(),
-                target_records: row["target_records"].as_u64().unwrap_or_default(),
-            });
+            let Some(backend) = self.configured_backend(service.name) else { continue };
+            let mut row =
+                MetadataBackend { service: service.name.to_owned(), backend, ..MetadataBackend::default() };
+            // Ignore errors: the findings already report an unreachable store.
+            if row.backend == "chainfire"
+                && let Ok(status) = self.migration_status(service).await
+            {
+                row.migration_phase = status.phase.to_string();
+                row.is_paused = status.paused;
+                row.source_records = status.source_records;
+                row.target_records = status.target_records;
+            }
+            backends.push(row);
         }
+        backends.sort_by(|a, b| a.service.cmp(&b.service));
         backends
     }
 
@@ -76,8 +74,4 @@ impl Api {
 
 fn finding_from_problem(Problem { severity, kind, subject, message, fix, .. }: Problem) -> Finding {
     Finding { level: severity, check: kind, subject, found: message, fix }
-}
-
-fn string_field(row: &Value, field: &str) -> String {
-    row[field].as_str().unwrap_or_default().to_owned()
 }

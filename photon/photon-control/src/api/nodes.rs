@@ -2,11 +2,14 @@
 
 use std::{fs, io};
 
+use photon_client::{
+    operations::nodes::{self, Operation},
+    reporter::Reporter,
+};
 use photon_join_proto::cloud::{self, nodes_server::Nodes};
-use photon_projects::Machine;
 use photon_records::unix_ms;
 use photon_runtime::{Action, Resource, authorize, errors::chain, pki::Certified, principal};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::{Api, Reply, edit_error_status, load};
 use crate::{CredentialError, CredentialStore, LAST_BACKUP_FILE};
@@ -15,15 +18,7 @@ use crate::{CredentialError, CredentialStore, LAST_BACKUP_FILE};
 impl Nodes for Api {
     async fn list_nodes(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListNodesResponse> {
         let records = self.records()?.nodes().await.map_err(|error| edit_error_status(&error))?;
-        let to_proto = |Machine { number, name, address, voter, may_vote, joined_unix_ms, .. }| cloud::Node {
-            number,
-            name,
-            address: address.to_string(),
-            voter,
-            may_vote,
-            joined_unix_ms,
-        };
-        let nodes = records.iter().cloned().map(to_proto).collect();
+        let nodes = records.iter().map(nodes::to_proto).collect();
         Ok(Response::new(cloud::ListNodesResponse { nodes, is_operator: self.has_file_token(&request) }))
     }
 
@@ -52,33 +47,40 @@ impl Nodes for Api {
     }
 
     async fn drain_node(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
-        self.toggle_node_mode("drain", request).await
+        let cloud::SwitchNodeRequest { node, cancel } = self.authorize_operator(request, Action::Admin)?;
+        self.run_node_operation(node, Operation::Drain { cancel }).await
     }
 
     async fn set_maintenance(&self, request: Request<cloud::SwitchNodeRequest>) -> Reply<cloud::Outcome> {
-        self.toggle_node_mode("maintenance", request).await
+        let cloud::SwitchNodeRequest { node, cancel } = self.authorize_operator(request, Action::Admin)?;
+        self.run_node_operation(node, Operation::Maintenance { cancel }).await
     }
 
     async fn promote_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
         let node = self.authorize_operator(request, Action::Admin)?.node;
-        self.run_subcommand(&["node", "promote"], &node).await
+        self.run_node_operation(node, Operation::Promote).await
     }
 
     async fn remove_node(&self, request: Request<cloud::NodeRequest>) -> Reply<cloud::Outcome> {
         let node = self.authorize_operator(request, Action::Admin)?.node;
-        self.run_subcommand(&["node", "remove", "--yes"], &node).await
+        self.run_node_operation(node, Operation::Remove).await
     }
 }
 
 impl Api {
-    async fn toggle_node_mode(
-        &self,
-        subcommand: &str,
-        request: Request<cloud::SwitchNodeRequest>,
-    ) -> Reply<cloud::Outcome> {
-        let cloud::SwitchNodeRequest { node, cancel } = self.authorize_operator(request, Action::Admin)?;
-        let args: Vec<_> = ["node", subcommand].into_iter().chain(cancel.then_some("--cancel")).collect();
-        self.run_subcommand(&args, &node).await
+    /// Returns the operation's results, followed by its remarks.
+    async fn run_node_operation(&self, node: String, operation: Operation) -> Reply<cloud::Outcome> {
+        let (reporter, mut updates) = Reporter::stream();
+        let running =
+            self.start_operation(reporter, async move |access| nodes::run(&access, &node, operation).await)?;
+        let mut results = Vec::new();
+        let mut remarks = Vec::new();
+        while let Some(update) = updates.recv().await {
+            results.extend(Some(update.result).filter(|text| !text.is_empty()));
+            remarks.extend(Some(update.remark).filter(|text| !text.is_empty()));
+        }
+        running.finish(Code::Unknown).await?;
+        Ok(Response::new(cloud::Outcome { message: [results, remarks].concat().join("\n") }))
     }
 }
 

@@ -1,14 +1,16 @@
-//! The `Tokens` and `TokenLifetimes` services.
+//! The `Tokens`, `JoinTokens` and `TokenLifetimes` services.
 
 use std::time::Duration;
 
-use photon_join_proto::cloud::{self, token_lifetimes_server::TokenLifetimes, tokens_server::Tokens};
-use photon_projects::{DEFAULT_PROJECT, EditError, Grant, StoredToken, TokenRecord};
-use photon_runtime::Action;
-use serde_json::Value;
+use photon_client::operations::tokens;
+use photon_join_proto::cloud::{
+    self, join_tokens_server::JoinTokens, token_lifetimes_server::TokenLifetimes, tokens_server::Tokens,
+};
+use photon_projects::{StoredToken, TokenRecord};
+use photon_runtime::{Action, audit};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply, bearer_token};
+use super::{Api, Reply, bearer_token, require_field};
 
 const PAGE_SIZE: usize = 10_000;
 const LIFETIME_S_MAX: u32 = 3_653 * 86_400;
@@ -36,6 +38,7 @@ impl Tokens for Api {
 
     async fn revoke_token(&self, request: Request<cloud::RevokeTokenRequest>) -> Reply<cloud::Empty> {
         let name = self.authorize_operator(request, Action::Admin)?.name;
+        audit::current().add_resource("token", &name);
         self.edit(async move |editor| editor.revoke_token(&name).await).await?;
         Ok(Response::new(cloud::Empty {}))
     }
@@ -53,20 +56,31 @@ impl Tokens for Api {
         &self,
         request: Request<cloud::CreateJoinTokenRequest>,
     ) -> Reply<cloud::Secret> {
-        let cloud::CreateJoinTokenRequest { voter, uses, minutes } =
-            self.authorize_operator(request, Action::Admin)?;
-        let options = [
-            (voter, "--voter".to_owned()),
-            (uses > 0, format!("--uses={uses}")),
-            (minutes > 0, format!("--minutes={minutes}")),
-        ];
-        let mut arguments = vec!["token", "create", "--join", "--output=json"];
-        arguments.extend(options.iter().filter(|(is_given, _)| *is_given).map(|(_, option)| option.as_str()));
-        let [output, _] = self.run_photon_checked(&arguments).await?;
-        let output: Value = serde_json::from_str(&output).unwrap_or_default();
-        let token =
-            output["token"].as_str().ok_or_else(|| Status::internal("photon did not print a token"))?;
-        Ok(Response::new(cloud::Secret { token: token.to_owned() }))
+        let request = self.authorize_operator(request, Action::Admin)?;
+        let editor = self.editor()?.clone();
+        let creation = self.run_operation(async move |access| {
+            tokens::create_join_token(&editor, &access.context.ca, request).await
+        });
+        Ok(Response::new(cloud::Secret { token: creation.await?.expose() }))
+    }
+}
+
+#[tonic::async_trait]
+impl JoinTokens for Api {
+    async fn list_join_tokens(&self, request: Request<cloud::Empty>) -> Reply<cloud::ListJoinTokensResponse> {
+        self.authorize_operator(request, Action::Read)?;
+        let tokens = self.edit(async |editor| tokens::join_tokens(&editor).await).await?;
+        Ok(Response::new(cloud::ListJoinTokensResponse { tokens }))
+    }
+
+    async fn revoke_join_token(
+        &self,
+        request: Request<cloud::RevokeJoinTokenRequest>,
+    ) -> Reply<cloud::Empty> {
+        let id = self.authorize_operator(request, Action::Admin)?.id;
+        require_field("id", &id)?;
+        self.edit(async move |editor| editor.revoke_join_token(&id).await).await?;
+        Ok(Response::new(cloud::Empty {}))
     }
 }
 
@@ -94,15 +108,7 @@ impl TokenLifetimes for Api {
     ) -> Reply<cloud::ListTokenDetailsResponse> {
         let (tokens, next_page_token) = self.page_of_tokens(request).await?;
         let uses = self.identity()?.last_uses().await;
-        let to_proto = |StoredToken { token, sha256, expires_unix_ms, .. }| cloud::TokenDetails {
-            name: token.name,
-            role: token.grant.role().to_owned(),
-            project_id: token.grant.project().unwrap_or_default().to_owned(),
-            created_unix_ms: token.created_unix_ms,
-            expires_unix_ms: expires_unix_ms.unwrap_or_default(),
-            last_used_unix_ms: uses.get(&sha256).copied().unwrap_or_default(),
-        };
-        let tokens = tokens.into_iter().map(to_proto).collect();
+        let tokens = tokens.into_iter().map(|stored| tokens::details(stored, &uses)).collect();
         Ok(Response::new(cloud::ListTokenDetailsResponse { tokens, next_page_token }))
     }
 }
@@ -113,33 +119,18 @@ impl Api {
         request: cloud::CreateTokenRequest,
         lifetime: Option<Duration>,
     ) -> Reply<cloud::Secret> {
-        let cloud::CreateTokenRequest { name, role, project: project_name } = request;
-        if self.operators.is_operator_name(&name) {
-            return Err(Status::already_exists(format!("{name:?} is the name of an operator's token")));
+        let name = &request.name;
+        let call = audit::current();
+        call.add_resource("token", name);
+        if self.operators.is_operator_name(name) {
+            let message = format!("{name:?} already exists as the name of an operator's token");
+            return Err(Status::already_exists(message));
         }
-        let creation = self.edit(async move |editor| {
-            let project = editor
-                .project(if project_name.is_empty() { DEFAULT_PROJECT } else { &project_name })
-                .await?
-                .id;
-            let grant = match role.to_ascii_lowercase().as_str() {
-                "viewer" => Grant::Viewer { project },
-                "editor" => Grant::Editor { project },
-                "admin" if project_name.is_empty() => Grant::Admin,
-                _ => {
-                    return Err(EditError::Invalid {
-                        field: "role",
-                        found: role,
-                        accepted: "viewer, editor, or admin without a project",
-                    });
-                }
-            };
-            match lifetime {
-                Some(lifetime) => editor.create_expiring_token(&name, grant, lifetime).await,
-                None => editor.create_token(&name, grant).await,
-            }
-        });
-        Ok(Response::new(cloud::Secret { token: creation.await?.expose().to_owned() }))
+        let creation = self.edit(async move |editor| tokens::create(&editor, request, lifetime).await);
+        let (token, project_id) = creation.await?;
+        call.add_resource("project_id", &project_id);
+        call.set_project(&project_id);
+        Ok(Response::new(cloud::Secret { token: token.expose().to_owned() }))
     }
 
     /// Returns one page of tokens, and the name with which the next one starts.

@@ -1,6 +1,7 @@
 //! Restores one instance or detached volume into a running cloud.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use photon_client::reporter::Reporter;
 use photon_projects::{Editor, NAMESPACE};
 use photon_runtime::{
     operator::{NonInteractive, confirm},
@@ -75,7 +76,7 @@ pub(crate) async fn restore_one(
         let mut context = cloud.context()?;
         context.plasmavmc_endpoint = nodes.urls.get(&node).cloned();
         let client = PlasmaVmc::from_context(&context, CALL_TIMEOUT.as_secs())?;
-        let result = vm::operation::wait(operation, &client, "").await.map(drop);
+        let result = vm::operation::wait(operation, &client, "", &Reporter::Terminal).await.map(drop);
         result.context("the instance was restored, but is not running")?;
     }
     Ok(Vec::new())

@@ -9,7 +9,7 @@ export FIBERLB__ACME__DIRECTORY=https://$remote/directory
 start cloud "$PHOTON" up --data data
 ip address add $remote/32 dev lo
 
-# The CLI writes projects and tokens straight to FlareDB, and calls S3 with a temporary key.
+# Changes to projects and tokens appear in their project's log. The CLI calls S3 with a temporary key.
 photon project create team
 token=$(photon token create colleague --project team --role editor)
 photon storage bucket create photos

@@ -82,6 +82,8 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   176 http_api::http_control_apis_match_their_openapi_documents "root ip curl python3 qemu-system-x86_64 qemu-img",
     Gate Flaredb    20 console::console_logs_in_and_stores_an_object "root ip chromium node npm nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    48 examples::shop_example_takes_an_order "root ip curl dig jq nft iptables openssl python3 socat ssh dropbear qemu-system-x86_64 busybox qemu-img syslinux mcopy",
+    Gate Flaredb    20 users::operator_commands_work_alike_with_and_without_the_api "root ip jq nft iptables qemu-system-x86_64 qemu-img",
+    Full Flaredb    34 users::operator_user_adds_and_removes_voters "root ip jq nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    15 users::user_works_in_two_projects_until_disabled "root ip curl jq python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb    44 users::sessions_outlive_nodes_and_restores_undo_no_revocation "root ip curl jq python3 nft iptables qemu-system-x86_64 qemu-img",
     Full Flaredb   314 console::console_logs_users_in_through_an_oidc_provider "root ip chromium node npm openssl nft iptables qemu-system-x86_64 qemu-img",

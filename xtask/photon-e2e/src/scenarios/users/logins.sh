@@ -17,7 +17,7 @@ by olga role grant viewer --user $ada --project blog
 refused "operator's token" by olga user create Admin
 refused 'already exists' photon token create admin --role viewer
 refused 'expected 12 to 256' by olga user create bob --ask-password <<< short
-refused tokens.toml by olga token create --join
+prints 'photon up --join' by olga token create --join
 
 # A file from Windows has another line end.
 sed 's/$/\r/' ada.password | prints 'works in project shop' log_in ada $ada --project shop

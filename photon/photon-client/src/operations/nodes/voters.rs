@@ -10,36 +10,27 @@ use chainfire_proto::etcdserverpb::{Member, MemberRemoveRequest, cluster_client:
 use futures::future::join_all;
 use photon_cluster::Absence;
 use photon_projects::Machine;
-use tokio::{
-    net::TcpStream,
-    time::{sleep, timeout},
-};
+use tokio::time::sleep;
 
-use super::{TargetNode, absences};
+use super::{TargetNode, absences, is_listening};
 use crate::{
-    cluster,
-    connect::{Credentials, request},
+    connect::{Credentials, chainfire::list_members, request},
     failure::Misuse,
-    outcome::report,
-    output::remark,
-    project,
 };
 
 const CHAINFIRE_PEER_PORT: u16 = 7401;
-/// A node that does not accept a connection within this time counts as unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a new voter. After the timeout, the promotion continues in the background.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs `photon node promote`.
+/// Makes a standby node a voter.
 pub(super) async fn promote(target: &TargetNode<'_>) -> Result<()> {
     let node = &target.node;
-    if node.may_vote && !is_listening(node, CHAINFIRE_PEER_PORT).await {
+    if node.may_vote && !is_listening(node.address, CHAINFIRE_PEER_PORT).await {
         bail!("{} does not answer at {}; start it first: photon up", node.name, node.address);
     }
     ensure!(
-        absences::read(target.context, target.timeout_s).await?.of(node).is_none(),
+        absences::read(target.access).await?.of(node).is_none(),
         Misuse(format!("{0} is in maintenance; first: photon node maintenance {0} --cancel", node.name))
     );
     target.editor.promote_machine(node).await?;
@@ -50,8 +41,8 @@ pub(super) async fn promote(target: &TargetNode<'_>) -> Result<()> {
 pub(super) async fn wait_until_promoted(node: &Machine, target: &TargetNode<'_>) -> Result<()> {
     let name = &node.name;
     let started = Instant::now();
-    remark(&format!("waiting until {name} has the data of FlareDB and ChainFire"));
-    let database = project::database(target.context, target.timeout_s)?.cluster();
+    target.access.reporter.remark(&format!("waiting until {name} has the data of FlareDB and ChainFire"));
+    let database = target.access.database()?.cluster();
     let is_voter = async || {
         let flaredb_members = database.members().await?;
         let members = members(target).await?;
@@ -67,15 +58,16 @@ pub(super) async fn wait_until_promoted(node: &Machine, target: &TargetNode<'_>)
         }
         sleep(POLL_INTERVAL).await;
     }
-    Ok(report(&format!("{name} holds the data of FlareDB and ChainFire"))?)
+    Ok(target.access.reporter.result(&format!("{name} holds the data of FlareDB and ChainFire"))?)
 }
 
 /// Returns the first standby node that is reachable and not in maintenance.
 pub(super) async fn successor<'a>(target: &'a TargetNode<'_>) -> Result<Option<&'a Machine>> {
-    let absences = absences::read(target.context, target.timeout_s).await?;
+    let absences = absences::read(target.access).await?;
     let is_standby = |other: &&Machine| other.may_vote && !other.voter && absences.of(other).is_none();
     let standbys: Vec<_> = target.others.iter().filter(is_standby).collect();
-    let probes = join_all(standbys.iter().map(|other| is_listening(other, CHAINFIRE_PEER_PORT))).await;
+    let probes =
+        join_all(standbys.iter().map(|other| is_listening(other.address, CHAINFIRE_PEER_PORT))).await;
     Ok(standbys.into_iter().zip(probes).find_map(|(other, is_up)| is_up.then_some(other)))
 }
 
@@ -89,7 +81,7 @@ pub(super) async fn remove_voter(target: &TargetNode<'_>) -> Result<()> {
     );
     // The entry lapses with the node's record.
     absences::begin(target, Absence::Removal).await?;
-    let database = project::database(target.context, target.timeout_s)?.cluster();
+    let database = target.access.database()?.cluster();
     if database.members().await?.iter().any(|member| member.node_id == target.node.number) {
         database.remove(target.node.number).await?;
     }
@@ -100,12 +92,12 @@ pub(super) async fn remove_voter(target: &TargetNode<'_>) -> Result<()> {
 async fn leave_chainfire(target: &TargetNode<'_>) -> Result<()> {
     let members = members(target).await?;
     let Some(&Member { id, .. }) = find_member(&target.node, &members) else { return Ok(()) };
-    let credentials = Credentials::read(target.context)?;
+    let credentials = Credentials::read(&target.access.context)?;
     let endpoints = members.iter().filter(|member| member.id != id).flat_map(|member| &member.client_ur_ls);
     let mut last_error = None;
     for endpoint in endpoints {
         let mut cluster = ClusterClient::new(credentials.channel(endpoint)?);
-        match cluster.member_remove(request(MemberRemoveRequest { id }, target.timeout())).await {
+        match cluster.member_remove(request(MemberRemoveRequest { id }, target.access.timeout())).await {
             Ok(_) => return Ok(()),
             Err(status) => last_error = Some(status),
         }
@@ -115,15 +107,11 @@ async fn leave_chainfire(target: &TargetNode<'_>) -> Result<()> {
 }
 
 async fn members(target: &TargetNode<'_>) -> Result<Vec<Member>> {
-    let credentials = Credentials::read(target.context)?;
-    cluster::list_members(&credentials, &target.context.chainfire_endpoints, target.timeout()).await
+    let credentials = Credentials::read(&target.access.context)?;
+    list_members(&credentials, &target.access.context.chainfire_endpoints, target.access.timeout()).await
 }
 
 fn find_member<'a>(node: &Machine, members: &'a [Member]) -> Option<&'a Member> {
     let peer_url = format!("https://{}", SocketAddr::new(node.address, CHAINFIRE_PEER_PORT));
     members.iter().find(|member| member.peer_ur_ls.contains(&peer_url))
-}
-
-pub(super) async fn is_listening(node: &Machine, port: u16) -> bool {
-    matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((node.address, port))).await, Ok(Ok(_)))
 }

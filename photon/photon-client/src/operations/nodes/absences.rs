@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use metadata_store::{FlareDbStore, OpenError, StoreError};
+use metadata_store::{FlareDbStore, StoreError};
 use photon_cluster::{Absence, Absences, CONTROL_NAMESPACE, problems::Prober};
 use tokio::time::{Instant, sleep};
 
 use super::TargetNode;
-use crate::{context::Context, failure::Misuse, project};
+use crate::{failure::Misuse, operations::Access};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for voters that are not ready, which covers an election.
@@ -18,14 +18,14 @@ const ATTEMPTS_MAX: usize = 100;
 const CONTENDED: &str = "other commands keep changing the nodes; try again";
 
 /// Returns the recorded absences.
-pub(super) async fn read(context: &Context, timeout_s: u64) -> Result<Absences> {
-    read_from(open(context, timeout_s).await?.as_ref()).await
+pub async fn read(access: &Access) -> Result<Absences> {
+    read_from(open(access).await?.as_ref()).await
 }
 
 /// Records an absence, or fails if it would cost a quorum.
 pub(super) async fn begin(target: &TargetNode<'_>, absence: Absence) -> Result<()> {
-    let store = open(target.context, target.timeout_s).await?;
-    let prober = Prober::new(target.context, PROBE_TIMEOUT)?;
+    let store = open(target.access).await?;
+    let prober = Prober::new(&target.access.context, PROBE_TIMEOUT)?;
     let started = Instant::now();
     for _ in 0..ATTEMPTS_MAX {
         let mut absences = read_from(store.as_ref()).await?;
@@ -43,7 +43,7 @@ pub(super) async fn begin(target: &TargetNode<'_>, absence: Absence) -> Result<(
 
 /// Ends the node's absence, if it has one.
 pub(super) async fn end(target: &TargetNode<'_>) -> Result<()> {
-    let store = open(target.context, target.timeout_s).await?;
+    let store = open(target.access).await?;
     for _ in 0..ATTEMPTS_MAX {
         let mut absences = read_from(store.as_ref()).await?;
         if !absences.end(&target.node) || try_write(&absences, store.as_ref()).await? {
@@ -54,11 +54,8 @@ pub(super) async fn end(target: &TargetNode<'_>) -> Result<()> {
 }
 
 /// Returns `None` for a cloud of an earlier release, which has no control namespace.
-async fn open(context: &Context, timeout_s: u64) -> Result<Option<FlareDbStore>> {
-    match FlareDbStore::over(project::database(context, timeout_s)?, CONTROL_NAMESPACE, false).await {
-        Err(OpenError::Namespace { .. }) => Ok(None),
-        result => Ok(Some(result?)),
-    }
+async fn open(access: &Access) -> Result<Option<FlareDbStore>> {
+    access.open_store(CONTROL_NAMESPACE).await
 }
 
 async fn read_from(store: Option<&FlareDbStore>) -> Result<Absences> {

@@ -1,4 +1,4 @@
-//! `photon node drain`: empties a node by running each service's own drain command.
+//! Empties a node by draining it in each service.
 
 use std::net::SocketAddr;
 
@@ -7,18 +7,13 @@ use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest};
 use photon_projects::Machine;
 
 use super::{TargetNode, absences, maintenance};
-use crate::{
-    connect::LightningStor,
-    outcome::report,
-    output::Output,
-    storage::disk::{self, DiskCommand},
-};
+use crate::{connect::LightningStor, storage::disks};
 
 /// Drains a node, or cancels the drain. Disks are marked first, so that nothing changes if their data fits
 /// nowhere else.
 pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     let node = &target.node;
-    let storage = LightningStor::from_context(target.context, target.timeout_s)?;
+    let storage = LightningStor::from_context(&target.access.context, target.access.timeout_s)?;
     let disks = node_disks(node, &storage).await?;
     let request_drain = async |id: &String, is_cancelled| {
         let request = DrainDiskRequest { id: id.clone(), is_cancelled, ..DrainDiskRequest::default() };
@@ -40,20 +35,17 @@ pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     }
     maintenance::move_instances(target, cancel).await?;
     for Disk { id, .. } in disks {
-        disk::run(
-            DiskCommand::Drain { id, no_wait: false, cancel, reduce_redundancy: false },
-            &storage,
-            Output::Table,
-        )
-        .await?;
+        let request = DrainDiskRequest { id, is_cancelled: cancel, ..DrainDiskRequest::default() };
+        disks::drain(&storage, request, true, &target.access.reporter).await?;
     }
     if cancel {
         absences::end(target).await?;
     }
-    match cancel {
-        true => Ok(report(&format!("{name} is back in service"))?),
-        false => Ok(report(&format!("{name} is empty; to remove it: photon node remove {name}"))?),
-    }
+    let message = match cancel {
+        true => format!("{name} is back in service"),
+        false => format!("{name} is empty; to remove it: photon node remove {name}"),
+    };
+    Ok(target.access.reporter.result(&message)?)
 }
 
 /// Returns the IDs of the disks that were not already draining before this command.
@@ -67,7 +59,7 @@ pub(super) async fn node_disks(node: &Machine, storage: &LightningStor) -> Resul
         let socket = address.rsplit('/').next().and_then(|socket| socket.parse::<SocketAddr>().ok());
         socket.is_some_and(|socket| socket.ip() == node.address)
     };
-    let disks = disk::disks(storage).await?.into_iter();
+    let disks = disks::list(storage).await?.into_iter();
     Ok(disks.filter(|disk| is_on_node(&disk.address)).collect())
 }
 

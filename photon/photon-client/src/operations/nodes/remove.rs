@@ -1,8 +1,8 @@
-//! `photon node remove`: revokes a node's certificates, promotes a replacement voter and deregisters the node
-//! from each service.
+//! Removes a node: revokes its certificates, promotes a replacement voter and deregisters the node from each
+//! service.
 //!
 //! Resources that remain on the node never block its removal, because a stolen node must be removed
-//! immediately. The command reports any cleanup that is left.
+//! immediately. The operation reports any cleanup that is left.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use tonic::{Code, Response, Status};
 use super::{TargetNode, drain, voters};
 use crate::{
     connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
-    outcome::report,
-    output::remark,
+    operations::Access,
+    reporter::Reporter,
 };
 
 /// After this delay, every roster that can be refreshed has been, so the removed node can no longer register
@@ -26,6 +26,7 @@ const REVOCATION_DELAY: Duration = Duration::from_secs(3);
 /// Removes a node.
 pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
     let node = &target.node;
+    let reporter = &target.access.reporter;
     let mut successor = None;
     if node.voter {
         successor = voters::successor(target).await?;
@@ -34,7 +35,7 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
     let number = node.number.to_string();
     target.editor.remove_machine(&number, successor.map(|successor| successor.number)).await?;
     let revoked_at = Instant::now() + REVOCATION_DELAY;
-    report(&format!("removed {}; its certificates are revoked", node.name))?;
+    reporter.result(&format!("removed {}; its certificates are revoked", node.name))?;
     let promotion = match successor {
         Some(successor) => voters::wait_until_promoted(successor, target).await,
         None => Ok(()),
@@ -45,19 +46,24 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
         let remaining_voters =
             target.others.iter().filter(|other| other.voter).count() + usize::from(successor.is_some());
         if remaining_voters < 3 {
-            remark("fewer than three nodes hold the data now; add one: photon token create --join --voter");
+            reporter.remark(
+                "fewer than three nodes hold the data now; add one: photon token create --join --voter",
+            );
         }
-        remark("it had the operator's token; if you do not trust it, see \"A stolen node\" in install.md");
+        reporter.remark(
+            "it had the operator's token; if you do not trust it, see \"A stolen node\" in install.md",
+        );
     }
     promotion
 }
 
 /// Deregisters the node from each service in the context, so that none of them waits for it.
-async fn deregister(TargetNode { node, context, timeout_s, .. }: &TargetNode<'_>) {
+async fn deregister(TargetNode { node, access, .. }: &TargetNode<'_>) {
+    let Access { context, timeout_s, reporter } = access;
     let name = || node.name.clone();
     if let Ok(lb) = FiberLb::from_context(context, *timeout_s) {
         let request = lb.request(fiberlb_proto::v1::RemoveMachineRequest { name: name() });
-        warn_on_failure("lb", &node.name, lb.nodes().remove_machine(request).await);
+        warn_on_failure(reporter, "lb", &node.name, lb.nodes().remove_machine(request).await);
     }
     if let Ok(net) = PrismNet::from_context(context, *timeout_s) {
         let request = || net.request(prismnet_proto::v1::RemoveMachineRequest { name: name() });
@@ -66,35 +72,36 @@ async fn deregister(TargetNode { node, context, timeout_s, .. }: &TargetNode<'_>
             // A node that still counts as alive keeps its tunnel address until its report is gone.
             response = net.nodes().remove_machine(request()).await;
         }
-        warn_on_failure("net", &node.name, response);
+        warn_on_failure(reporter, "net", &node.name, response);
     }
     if let Ok(vm) = PlasmaVmc::from_context(context, *timeout_s) {
         let request = vm.request(plasmavmc_proto::v1::RemoveMachineRequest { machine: name() });
-        warn_on_failure("vm", &node.name, vm.nodes().remove_machine(request).await);
+        warn_on_failure(reporter, "vm", &node.name, vm.nodes().remove_machine(request).await);
     }
     if let Ok(storage) = LightningStor::from_context(context, *timeout_s)
-        && let Err(error) = mark_disks_gone(node, &storage).await
+        && let Err(error) = mark_disks_gone(node, &storage, reporter).await
     {
-        remark(&format!("LightningSTOR restores its data only after disks.away_after_s: {error:#}"));
+        reporter.remark(&format!("LightningSTOR restores its data only after disks.away_after_s: {error:#}"));
     }
 }
 
 /// Marks a node's disks as gone, so that the other disks rebuild their data immediately. Removing a disk is
 /// left to the operator, because it may hold the last copy of some data.
-async fn mark_disks_gone(node: &Machine, storage: &LightningStor) -> Result<()> {
+async fn mark_disks_gone(node: &Machine, storage: &LightningStor, reporter: &Reporter) -> Result<()> {
     for disk in drain::node_disks(node, storage).await? {
         let id = disk.id;
         let request = DrainDiskRequest { id: id.clone(), is_gone: true, ..DrainDiskRequest::default() };
         storage.disks().drain_disk(storage.request(request)).await?;
-        remark(&format!(
+        reporter.remark(&format!(
             "the other disks are rebuilding this disk's data; afterwards run: photon storage disk remove {id}"
         ));
     }
     Ok(())
 }
 
-fn warn_on_failure<T>(service: &str, node: &str, response: Result<Response<T>, Status>) {
+fn warn_on_failure<T>(reporter: &Reporter, service: &str, node: &str, response: Result<Response<T>, Status>) {
     if let Some(status) = response.err().filter(|status| status.code() != Code::NotFound) {
-        remark(&format!("{}; afterwards, run: photon {service} node remove {node}", status.message()));
+        reporter
+            .remark(&format!("{}; afterwards, run: photon {service} node remove {node}", status.message()));
     }
 }
