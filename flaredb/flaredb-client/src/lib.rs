@@ -53,6 +53,6 @@ pub use moves::Moves;
 pub use namespaces::Namespaces;
 pub use photon_dial::{NodeError, Tls};
 pub use raw::{RawRead, Stamped};
-pub use scan::{RawScan, Scan};
+pub use scan::{RawScan, Scan, calculate_successor};
 pub use strong::{Read, Swap, idempotency_id};
 pub use watch::Watch;

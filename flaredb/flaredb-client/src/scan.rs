@@ -61,9 +61,17 @@ impl RdbClient {
     }
 }
 
+/// Returns the exclusive end of a prefix scan: the first key after all keys that start with `prefix`.
+///
+/// The result is empty if the prefix is empty or all `0xff`. A scan takes an empty end key as the end of the
+/// namespace.
+pub fn calculate_successor(prefix: &[u8]) -> Vec<u8> {
+    prefix_end(prefix).unwrap_or_default()
+}
+
 /// Returns the key range of a prefix. An empty end key means the end of the namespace.
 fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
-    let end = prefix_end(&prefix).map(Bytes::from).unwrap_or_default();
+    let end = calculate_successor(&prefix).into();
     (prefix, end)
 }
 
@@ -139,5 +147,13 @@ mod tests {
         assert_eq!(range(b"a\xff"), (Bytes::from_static(b"a\xff"), Bytes::from_static(b"b")));
         assert_eq!(range(b"\xff\xff"), (Bytes::from_static(b"\xff\xff"), Bytes::new()));
         assert_eq!(range(b""), (Bytes::new(), Bytes::new()));
+    }
+
+    #[test]
+    fn successor_is_the_first_key_without_the_prefix() {
+        assert_eq!(calculate_successor(b"/fiberlb/"), b"/fiberlb0");
+        assert_eq!(calculate_successor(b"a\xff\xff"), b"b");
+        assert_eq!(calculate_successor(b"\xff"), b"");
+        assert_eq!(calculate_successor(b""), b"");
     }
 }

@@ -50,8 +50,8 @@ pub(crate) fn rejection(reason: Reason, message: impl Into<String>) -> CommandEr
     CommandError::Refused(Refused { reason: reason.into(), message: message.into() })
 }
 
-/// Applies one entry's command. Keys and values reference the entry's buffer without copying.
-pub(crate) fn apply_command(
+/// Applies one encoded [`FlareRequest`]. Keys and values reference the entry's buffer without copying.
+pub(crate) fn apply_request(
     transaction: &mut Transaction<'_>,
     index: u64,
     command: &Bytes,

@@ -174,7 +174,7 @@ impl Region {
         let responses = self.apply_with(entries, applied, |transaction, index, command| {
             match revision_skip::gap(command) {
                 Some(gap) => revision_skip::apply(transaction, gap).map(|()| FlareResponse::default()),
-                None => apply::apply_command(transaction, index, command),
+                None => apply::apply_request(transaction, index, command),
             }
         })?;
         Ok(responses.into_iter().map(Option::unwrap_or_default).collect())

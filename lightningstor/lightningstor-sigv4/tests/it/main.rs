@@ -2,6 +2,7 @@
 #![expect(clippy::panic, clippy::unwrap_used, reason = "a failing test panics")]
 
 mod aws;
+mod determinism;
 mod ec2;
 mod examples;
 mod forms;
