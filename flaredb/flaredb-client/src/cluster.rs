@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use flaredb_proto::v1::{
     AddMemberRequest, ListMembersRequest, Member, PromoteMemberRequest, RemoveMemberRequest, StatusRequest,
-    StatusResponse, TransferLeaderRequest, cluster_client::ClusterClient,
+    StatusResponse, TransferLeaderRequest, UpdateMemberRequest, cluster_client::ClusterClient,
+    members_client::MembersClient,
 };
 
 use crate::{Error, RdbClient, client::CallPolicy};
@@ -53,6 +54,16 @@ impl Cluster {
         let request = PromoteMemberRequest { node_id: id };
         let send =
             |channel, request| async move { ClusterClient::new(channel).promote_member(request).await };
+        Ok(self.0.call(CallPolicy::ONCE, request, send).await?.members)
+    }
+
+    /// Changes the endpoint at which peers and redirected clients reach a member.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if the node is not a member, and [`Error::Invalid`] if another node has the endpoint.
+    pub async fn update(&self, id: u64, endpoint: &str) -> Result<Vec<Member>, Error> {
+        let request = UpdateMemberRequest { node_id: id, endpoint: endpoint.to_owned() };
+        let send = |channel, request| async move { MembersClient::new(channel).update_member(request).await };
         Ok(self.0.call(CallPolicy::ONCE, request, send).await?.members)
     }
 

@@ -13,8 +13,8 @@ use flaredb_node::{
 };
 use flaredb_proto::v1::{
     cluster_server::ClusterServer, kv_cas_server::KvCasServer, kv_raw_server::KvRawServer,
-    kv_reads_server::KvReadsServer, maintenance_server::MaintenanceServer, moves_server::MovesServer,
-    namespaces_server::NamespacesServer,
+    kv_reads_server::KvReadsServer, maintenance_server::MaintenanceServer, members_server::MembersServer,
+    moves_server::MovesServer, namespaces_server::NamespacesServer,
 };
 use flaredb_raft::Connector;
 use photon_registry::ServiceInfo;
@@ -66,6 +66,7 @@ impl Service for FlareDb {
         let node = open_or_rebuild(open).await?;
         let node = Arc::new(node);
         storage.ok();
+        warn_if_moved(&node);
         register_metrics(&node, &context);
         start_background_tasks(&node, &config, &context);
         let number = config.node.id.to_string();
@@ -76,6 +77,19 @@ impl Service for FlareDb {
             &context,
         )?;
         Ok(services(&node, &context, config.server.message_size_max()).into())
+    }
+}
+
+/// Warns if the membership has another endpoint for this node, because the leader then cannot reach it.
+fn warn_if_moved(node: &Node) {
+    let id = node.identity.node_id;
+    let endpoint = &node.endpoint;
+    let mut members = node.regions.iter().flat_map(|region| region.group.status().members);
+    if let Some(member) = members.find(|member| member.id == id && member.endpoint != *endpoint) {
+        tracing::warn!(
+            "this node last knew itself at {}; unless that was changed since, run: flaredb member update {id} {endpoint}",
+            member.endpoint
+        );
     }
 }
 
@@ -98,6 +112,7 @@ fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Gr
         .service(NamespacesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MovesServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(ClusterServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
+        .service(MembersServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MaintenanceServer::new(api).max_decoding_message_size(request_bytes_max))
         .internal(InterceptedService::new(audits, peers_only(FlareDb::NAME)))
         // The Raft service has its own message size limit, because a batch of log entries is larger than any

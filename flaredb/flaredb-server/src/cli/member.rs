@@ -40,6 +40,13 @@ pub(crate) enum MemberCommand {
         /// Node ID.
         id: u64,
     },
+    /// Change a member's address, before or after the node restarts there.
+    Update {
+        /// Node ID.
+        id: u64,
+        /// The node's new `node.endpoint`.
+        endpoint: String,
+    },
     /// Remove a node, running or not. Never reuse its ID.
     Remove {
         /// Node ID.
@@ -93,6 +100,7 @@ pub(crate) async fn run(command: MemberCommand, options: &Options) -> anyhow::Re
             }
         }
         MemberCommand::Promote { id } => cluster.promote(id).await?,
+        MemberCommand::Update { id, endpoint } => cluster.update(id, &endpoint).await?,
         MemberCommand::Remove { id } => cluster.remove(id).await?,
         MemberCommand::TransferLeader { id } => {
             let leader = cluster.transfer_leader(id.unwrap_or_default()).await?;

@@ -1,4 +1,4 @@
-//! `Cluster`: node status and cluster membership.
+//! `Cluster` and `Members`: node status and cluster membership.
 //!
 //! `Status` uses local state, so it works without a quorum. Membership changes go through the leader.
 
@@ -11,7 +11,7 @@ use flaredb_node::{
 use flaredb_proto::v1::{
     AddMemberRequest, Condition, ListMembersRequest, Member, MembersResponse, PromoteMemberRequest,
     RegionStatus, RemoveMemberRequest, StatusRequest, StatusResponse, TransferLeaderRequest,
-    TransferLeaderResponse, cluster_server::Cluster,
+    TransferLeaderResponse, UpdateMemberRequest, cluster_server::Cluster, members_server::Members,
 };
 use flaredb_raft::{ChangeError, GroupStatus, Role};
 use photon_runtime::{Action, Health};
@@ -52,10 +52,10 @@ impl Cluster for Api {
     ) -> Result<Response<MembersResponse>, Status> {
         let region = self.authorize_cluster(&request, Action::Admin)?;
         let request = request.into_inner();
-        check_member(&request)?;
+        check_member(request.node_id, &request.endpoint)?;
         let group_status = region.group.status();
         let endpoint_status = peer_status(self, &request.endpoint).await;
-        check_endpoint_unused(&request, &group_status, endpoint_status)?;
+        check_endpoint_unused(request.node_id, &request.endpoint, &group_status, endpoint_status)?;
         if request.learner {
             region.group.add_learner(request.node_id, request.endpoint).await.map_err(change_failed)?;
         } else {
@@ -103,6 +103,24 @@ impl Cluster for Api {
     }
 }
 
+#[tonic::async_trait]
+impl Members for Api {
+    async fn update_member(
+        &self,
+        request: Request<UpdateMemberRequest>,
+    ) -> Result<Response<MembersResponse>, Status> {
+        let region = self.authorize_cluster(&request, Action::Admin)?;
+        let UpdateMemberRequest { node_id, endpoint } = request.into_inner();
+        check_member(node_id, &endpoint)?;
+        // A follower's member list may be outdated.
+        region.check_leader()?;
+        let endpoint_status = peer_status(self, &endpoint).await;
+        check_endpoint_unused(node_id, &endpoint, &region.group.status(), endpoint_status)?;
+        region.group.set_endpoint(node_id, endpoint).await.map_err(change_failed)?;
+        Ok(Response::new(members(region)))
+    }
+}
+
 async fn promote(region: &Region, id: u64, timeout: Duration) -> Result<(), RequestError> {
     flaredb_node::promote(&region.group, id, timeout).await.map_err(|error| match error {
         PromoteError::Change(error) => change_failed(error),
@@ -112,35 +130,36 @@ async fn promote(region: &Region, id: u64, timeout: Duration) -> Result<(), Requ
     })
 }
 
-fn check_member(request: &AddMemberRequest) -> Result<(), RequestError> {
-    if request.node_id == 0 {
-        return Err(RequestError::invalid("node_id", "0", "the new node's id, from 1"));
+fn check_member(node_id: u64, endpoint: &str) -> Result<(), RequestError> {
+    if node_id == 0 {
+        return Err(RequestError::invalid("node_id", "0", "the node's id, from 1"));
     }
-    if !is_dialable(&request.endpoint) {
-        let found = format!("{:?}", request.endpoint);
+    if !is_dialable(endpoint) {
+        let found = format!("{endpoint:?}");
         return Err(RequestError::invalid("endpoint", found, DIALABLE));
     }
     Ok(())
 }
 
-/// Rejects an endpoint that another live node uses, because the new member would never catch up there.
+/// Rejects an endpoint that another live node uses, because the member would never catch up there.
 ///
 /// A node is live if it responded to the status request or responds to the leader's heartbeats. The address
 /// of a lost node may be reused.
 fn check_endpoint_unused(
-    request: &AddMemberRequest,
+    node_id: u64,
+    endpoint: &str,
     status: &GroupStatus,
     endpoint_status: Option<StatusResponse>,
 ) -> Result<(), RequestError> {
-    let endpoint = request.endpoint.trim_end_matches('/');
+    let address = endpoint.trim_end_matches('/');
     let mut live_members =
         status.members.iter().filter(|member| status.role == Role::Leader && !member.silent);
     let live_member_id =
-        live_members.find(|member| member.endpoint.trim_end_matches('/') == endpoint).map(|member| member.id);
+        live_members.find(|member| member.endpoint.trim_end_matches('/') == address).map(|member| member.id);
     match endpoint_status.map(|endpoint_status| endpoint_status.node_id).or(live_member_id) {
-        Some(other) if other != request.node_id => {
-            let found = format!("{:?}, which node {other} is using", request.endpoint);
-            Err(RequestError::invalid("endpoint", found, format!("the address of node {}", request.node_id)))
+        Some(other) if other != node_id => {
+            let found = format!("{endpoint:?}, which node {other} is using");
+            Err(RequestError::invalid("endpoint", found, format!("the address of node {node_id}")))
         }
         _ => Ok(()),
     }

@@ -22,6 +22,7 @@ mod forwarding;
 mod full_disk;
 mod kills;
 mod logs;
+mod moved_member;
 mod namespaced;
 mod namespaces;
 mod overload;
