@@ -35,6 +35,7 @@ mod operator;
 mod planted;
 pub mod restore;
 mod revision_cache;
+mod salvage;
 mod server;
 mod service;
 mod snapshot_file;

@@ -49,6 +49,7 @@ mod read;
 mod recent;
 mod region;
 pub mod revision_skip;
+pub mod salvage;
 mod scan;
 mod snapshot;
 mod subscriptions;

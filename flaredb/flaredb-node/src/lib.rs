@@ -35,6 +35,7 @@ mod proposals;
 mod quarantine;
 mod repair;
 mod replica;
+pub mod salvage;
 mod scrub;
 mod space;
 

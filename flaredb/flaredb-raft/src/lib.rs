@@ -39,6 +39,7 @@ mod metrics;
 mod node;
 pub mod planted;
 mod recovery;
+pub mod salvage;
 pub mod simulation;
 mod space;
 mod state_machine;

@@ -12,6 +12,7 @@ mod full_tests;
 mod model_tests;
 pub(crate) mod record;
 pub(crate) mod region;
+pub(crate) mod salvage;
 mod segment;
 mod sizes;
 pub(crate) mod store;

@@ -1,7 +1,7 @@
 //! The `flaredb` command line: the server, and operator commands for a running cluster.
 //!
 //! Data goes to stdout and messages to stderr. A failed command prints what failed, why, and what to do next.
-//! Exit codes: 64 usage, 1 failure, 3 not found, 4 conflict, 5 unavailable.
+//! Exit codes: 64 usage, 1 failure, 2 incomplete snapshot, 3 not found, 4 conflict, 5 unavailable.
 
 mod archive;
 mod connect;
@@ -63,7 +63,7 @@ enum Command {
     Status,
     /// Check clocks, disks, certificates, quorum and lag on every node. Exits with 1 if a check fails.
     Doctor,
-    /// List, add and remove nodes of the cluster.
+    /// List, add, update and remove nodes of the cluster.
     #[command(alias = "members")]
     Member {
         /// Subcommand. Default: list.

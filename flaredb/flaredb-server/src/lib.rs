@@ -30,6 +30,7 @@ mod metrics;
 mod node;
 mod peer_status;
 mod region;
+mod salvage;
 mod server;
 mod service;
 mod session;

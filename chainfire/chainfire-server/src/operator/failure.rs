@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use chainfire_client::Error;
 use chainfire_store::refusal;
+use flaredb_node::salvage::Incomplete;
 use photon_runtime::operator::{ConnectionTargetError, Exit, Misuse, connection_hint};
 use tonic::Code;
 
@@ -35,7 +36,8 @@ pub(super) fn report(error: &anyhow::Error) -> ExitCode {
         }
         _ => None,
     };
-    photon_runtime::operator::report(error.as_ref(), hint, exit)
+    let code = photon_runtime::operator::report(error.as_ref(), hint, exit);
+    if error.is::<Incomplete>() { Incomplete::EXIT_CODE.into() } else { code }
 }
 
 fn find_cause<E: std::error::Error + 'static>(error: &anyhow::Error) -> Option<&E> {

@@ -1,25 +1,29 @@
-//! `chainfire snapshot`: saves a snapshot of a running cluster, verifies one, or restores one into a new
-//! cluster.
+//! `chainfire snapshot`: saves a snapshot of a running cluster or a stopped node, verifies one, or restores
+//! one into a new cluster.
 
 use std::{
     cell::Cell,
     fs::File,
-    io::Write as _,
+    io::{BufRead as _, BufReader, BufWriter, Seek as _, Write as _},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result};
+use chainfire_store::backend::{Bucket, Export, Scratch};
 use clap::Subcommand;
+use flaredb_node::salvage;
 use photon_runtime::{
     WholeFile,
     operator::{cancel_on_signal, with_progress},
     output::{Row, remark},
 };
+use sha2::{Digest as _, Sha256};
 
 use super::{Connect, Options};
 use crate::{
+    commands::StoreCommands,
     restore::{self, Restored},
-    snapshot_file::{FileError, Summary, summarize},
+    snapshot_file::{self, FileError, Summary, summarize},
 };
 
 /// Snapshot subcommands.
@@ -29,6 +33,10 @@ pub(crate) enum Snapshot {
     Save {
         /// Output file; overwritten if it exists.
         file: PathBuf,
+        /// Read this data directory of a stopped node, or an archive in its damaged/, instead of a cluster.
+        /// The directory is not changed. Exits with 2 if the snapshot has losses, and lists them.
+        #[arg(long, value_name = "DIR")]
+        data_dir: Option<PathBuf>,
     },
     /// Verify a snapshot and summarize its contents.
     #[command(alias = "verify")]
@@ -56,7 +64,8 @@ impl Row for Summary {
 
 pub(super) async fn run(command: Snapshot, options: &Options) -> Result<()> {
     match command {
-        Snapshot::Save { file } => save(&file, &options.connect).await,
+        Snapshot::Save { file, data_dir: None } => save(&file, &options.connect).await,
+        Snapshot::Save { file, data_dir: Some(dir) } => save_stopped(&file, &dir, options),
         Snapshot::Status { file } => {
             let summary = File::open(&file).map_err(FileError::from).and_then(summarize);
             let summary = summary.with_context(|| format!("{} cannot be restored", file.display()))?;
@@ -114,4 +123,41 @@ async fn download(file: &Path, mut chunks: chainfire_client::Snapshot) -> Result
     let summary = summarize(atomic_file.file()?)?;
     atomic_file.finish().with_context(write_error)?;
     Ok(summary)
+}
+
+fn save_stopped(file: &Path, dir: &Path, options: &Options) -> Result<()> {
+    let not_saved = || format!("no snapshot was saved into {}", file.display());
+    let replica = salvage::read::<StoreCommands>(dir, file).with_context(not_saved)?;
+    let scratch = Scratch { folder: replica.scratch_dir().to_owned(), bytes_max: u64::MAX };
+    write(file, replica.snapshot, scratch).with_context(not_saved)?;
+    replica.report.print(file, options.output)?;
+    Ok(replica.report.check_complete(file)?)
+}
+
+fn write(file: &Path, view: flaredb_engine::Snapshot, scratch: Scratch) -> Result<()> {
+    let export = Export::new(view, scratch)?;
+    let atomic_file = WholeFile::create(file)?;
+    let out = BufWriter::new(atomic_file.file()?);
+    let out = snapshot_file::write(
+        |_bytes| out,
+        |buckets| {
+            Bucket::ALL.into_iter().try_for_each(|bucket| {
+                buckets.bucket(bucket.name(), |add| export.rows(bucket, |key, value| Ok(add(key, value)?)))
+            })
+        },
+    )?;
+    append_hash(out.into_inner()?)?;
+    summarize(atomic_file.file()?)?;
+    Ok(atomic_file.finish()?)
+}
+
+fn append_hash(mut file: File) -> std::io::Result<()> {
+    file.rewind()?;
+    let mut hash = Sha256::new();
+    let mut reader = BufReader::new(&file);
+    while !reader.fill_buf()?.is_empty() {
+        hash.update(reader.buffer());
+        reader.consume(reader.buffer().len());
+    }
+    file.write_all(&hash.finalize())
 }

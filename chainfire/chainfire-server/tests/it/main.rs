@@ -23,6 +23,7 @@ mod leases;
 mod locks;
 mod members;
 mod nodes;
+mod salvage;
 mod secrets;
 mod sessions;
 mod snapshots;

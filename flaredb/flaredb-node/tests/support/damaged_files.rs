@@ -33,3 +33,15 @@ pub(crate) fn overwrite(dir: &Path, text: &str, length: usize) -> bool {
     }
     is_found
 }
+
+/// The contents and modification time of every file and directory from `dir` down.
+pub(crate) fn fingerprint(dir: &Path) -> Vec<(PathBuf, Vec<u8>, std::time::SystemTime)> {
+    let modified = fs::metadata(dir).unwrap().modified().unwrap();
+    if !dir.is_dir() {
+        return vec![(dir.to_owned(), fs::read(dir).unwrap(), modified)];
+    }
+    let mut entries: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    entries.sort();
+    let children = entries.iter().flat_map(|path| fingerprint(path));
+    [(dir.to_owned(), Vec::new(), modified)].into_iter().chain(children).collect()
+}

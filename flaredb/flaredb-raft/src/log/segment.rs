@@ -9,6 +9,8 @@
 //! Lengths are big-endian and checksums little-endian. The signature is the file's sequence number, or 0 in
 //! version 1, so the old contents of a recycled file are invalid.
 
+use std::ops::Range;
+
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
 /// Length of a version 1 file header.
 pub(super) const HEADER_BYTES_MIN: usize = MAGIC.len() + 8;
@@ -49,9 +51,35 @@ impl<'a> Segment<'a> {
         }
     }
 
+    /// The header of a version 2 file.
+    pub(super) fn header() -> Vec<u8> {
+        [MAGIC, &2_u64.to_be_bytes(), &0_u64.to_be_bytes()].concat()
+    }
+
     /// The length of the longest valid prefix.
     pub(super) fn valid_end(&self) -> usize {
-        let Some(mut offset) = self.first_batch else { return 0 };
+        self.first_batch.map_or(0, |start| self.run_end(start))
+    }
+
+    /// The last run of consecutive valid batches that a bounded search finds. It may be empty.
+    pub(super) fn last_run(&self) -> Range<usize> {
+        let mut run = self.first_batch.unwrap_or_default()..self.valid_end();
+        let mut checked_bytes = 0;
+        let mut start = run.end + 1;
+        while start < self.bytes.len() && checked_bytes <= SEARCH_EFFORT_MAX * self.bytes.len() {
+            if let Some(batch) = self.batch_at(start) {
+                checked_bytes += batch.len();
+                if self.is_valid(batch) {
+                    run = start..self.run_end(start);
+                    start = run.end;
+                }
+            }
+            start += 1;
+        }
+        run
+    }
+
+    fn run_end(&self, mut offset: usize) -> usize {
         while let Some(batch) = self.batch_at(offset).filter(|batch| self.is_valid(batch)) {
             offset += batch.len();
         }

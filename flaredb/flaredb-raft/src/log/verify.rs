@@ -100,7 +100,7 @@ fn damage_at(dir: &Path, file: FileId, offset: usize) -> io::Error {
 }
 
 /// The files that the engine replays, oldest first. It ignores those before a gap, which a purge can leave.
-fn list_queue(dir: &Path, queue: LogQueue) -> io::Result<Vec<FileId>> {
+pub(super) fn list_queue(dir: &Path, queue: LogQueue) -> io::Result<Vec<FileId>> {
     let mut ids = Vec::new();
     for entry in fs::read_dir(dir)? {
         ids.extend(file_id(&entry?.path()).filter(|id| id.queue == queue));
@@ -141,6 +141,11 @@ fn scan_queue(
         return Ok(Some(Prefix { file: id, end, remainder, later_files: ids[index + 1..].to_vec() }));
     }
     Ok(None)
+}
+
+/// Whether the file that was being written ends at `end`, without a torn or lost batch after it.
+pub(super) fn is_clean_end(bytes: &[u8], id: FileId, end: usize, watermarks: &Watermarks) -> bool {
+    classify(bytes, id, end, watermarks.get(id.queue), watermarks.salt) == Remainder::Unused
 }
 
 /// Classifies the bytes from `end` on, in the file that was being written.

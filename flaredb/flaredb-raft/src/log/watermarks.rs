@@ -21,7 +21,7 @@ use raft_engine::{
 
 use super::files::{File, Files};
 
-const FILE: &str = "watermarks";
+pub(super) const FILE: &str = "watermarks";
 const RECORD_BYTES: usize = 28;
 const SALT_SLOT: usize = 0;
 

@@ -162,8 +162,12 @@ impl Sealed {
         writer.finish(self.state.to_applied())
     }
 
+    pub(crate) fn applied(&self) -> crate::Applied {
+        self.state.to_applied()
+    }
+
     /// The chunks in the order in which they were written.
-    fn chunks(&self) -> io::Result<impl Iterator<Item = io::Result<Bytes>>> {
+    pub(crate) fn chunks(&self) -> io::Result<impl Iterator<Item = io::Result<Bytes>>> {
         let mut file = BufReader::new(File::open(&self.path)?.take(self.bytes));
         Ok(std::iter::from_fn(move || read_chunk(&mut file).transpose()))
     }

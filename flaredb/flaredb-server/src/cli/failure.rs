@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use flaredb_client::Error;
+use flaredb_node::salvage::Incomplete;
 use photon_runtime::operator::{ConnectionTargetError, Exit, connection_hint};
 pub(crate) use photon_runtime::operator::{Misuse, usage};
 
@@ -58,7 +59,8 @@ pub(crate) enum Failure {
 
 /// Prints the whole chain of an error with what to do next, and picks the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
-    photon_runtime::operator::report(error.as_ref(), next_step(error), exit_code(error))
+    let code = photon_runtime::operator::report(error.as_ref(), next_step(error), exit_code(error));
+    if error.is::<Incomplete>() { Incomplete::EXIT_CODE.into() } else { code }
 }
 
 fn exit_code(error: &anyhow::Error) -> Exit {

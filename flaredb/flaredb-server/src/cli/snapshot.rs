@@ -16,7 +16,8 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Subcommand;
-use flaredb_node::Mib;
+use flaredb_engine::Snapshot;
+use flaredb_node::{Mib, salvage};
 use flaredb_proto::v1::SnapshotChunk;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use photon_runtime::{
@@ -30,6 +31,7 @@ use super::{
     archive::{ArchiveError, Reader, Totals, Writer, payload_bytes},
     output::{self, Row},
 };
+use crate::{region::FlareCommands, service::maintenance::snapshot_chunk};
 
 /// Snapshot subcommands.
 #[derive(Debug, Subcommand)]
@@ -38,6 +40,10 @@ pub(crate) enum SnapshotCommand {
     Save {
         /// Output file; overwritten if it exists.
         file: PathBuf,
+        /// Read this data directory of a stopped node, or an archive in its damaged/, instead of a cluster.
+        /// The directory is not changed. Exits with 2 if the snapshot has losses, and lists them.
+        #[arg(long, value_name = "DIR")]
+        data_dir: Option<PathBuf>,
     },
     /// Check that a file is a complete snapshot.
     #[command(alias = "status")]
@@ -90,7 +96,8 @@ impl Row for RestoreRow {
 
 pub(crate) async fn run(command: SnapshotCommand, options: &Options) -> anyhow::Result<()> {
     match command {
-        SnapshotCommand::Save { file } => save(&file, options).await,
+        SnapshotCommand::Save { file, data_dir: None } => save(&file, options).await,
+        SnapshotCommand::Save { file, data_dir: Some(dir) } => save_stopped(&file, &dir, options),
         SnapshotCommand::Verify { file } => {
             let totals = verify(&file)?;
             Ok(options.output.row(&SnapshotRow::new(&file, totals))?)
@@ -136,6 +143,28 @@ async fn download(file: &Path, mut chunks: flaredb_client::Snapshot) -> anyhow::
     out.into_inner()?;
     atomic_file.finish().with_context(write_context)?;
     Ok(totals)
+}
+
+fn save_stopped(file: &Path, dir: &Path, options: &Options) -> anyhow::Result<()> {
+    let not_saved = || format!("no snapshot was saved into {}", file.display());
+    let replica = salvage::read::<FlareCommands>(dir, file).with_context(not_saved)?;
+    write(file, &replica.snapshot).with_context(not_saved)?;
+    replica.report.print(file, options.output)?;
+    Ok(replica.report.check_complete(file)?)
+}
+
+fn write(file: &Path, snapshot: &Snapshot) -> anyhow::Result<()> {
+    let atomic_file = WholeFile::create(file)?;
+    let mut writer = Writer::new(BufWriter::new(atomic_file.file()?))?;
+    let mut cursor = Vec::new();
+    for sequence in 0.. {
+        let (chunk, next) = snapshot_chunk(snapshot, &cursor, sequence)?;
+        writer.append(&chunk)?;
+        let Some(next) = next else { break };
+        cursor = next;
+    }
+    writer.finish()?.0.into_inner()?;
+    Ok(atomic_file.finish()?)
 }
 
 fn verify(file: &Path) -> anyhow::Result<Totals> {

@@ -13,7 +13,7 @@
 use std::pin::Pin;
 
 use flaredb_client::idempotency_id;
-use flaredb_engine::{Renewal, Snapshot};
+use flaredb_engine::{Chunk, EngineError, Renewal, Snapshot};
 use flaredb_proto::v1::{
     ExamineRequest, ExamineResponse, RestoreRecords, RestoreSnapshotResponse, SaveSnapshotRequest,
     SnapshotChunk, StateHashRequest, StateHashResponse, flare_request::Command, flare_response::Outcome,
@@ -85,16 +85,20 @@ struct SaveState {
 
 async fn next_chunk(mut state: SaveState) -> Result<Option<(SnapshotChunk, SaveState)>, Status> {
     let Some(cursor) = state.cursor.take() else { return Ok(None) };
-    let read = move || Ok((state.snapshot.read(&cursor, CHUNK_BYTES_MAX)?, state.snapshot));
-    let (page, snapshot) = spawn_blocking_read("", read).await?;
-    let chunk = SnapshotChunk {
-        sequence: state.sequence,
-        crc32: crc32fast::hash(&page.data),
-        last: page.next.is_none(),
-        data: page.data,
-    };
-    let rest = SaveState { snapshot, cursor: page.next, sequence: state.sequence + 1 };
-    Ok(Some((chunk, rest)))
+    let sequence = state.sequence;
+    let read = move || Ok((snapshot_chunk(&state.snapshot, &cursor, sequence)?, state.snapshot));
+    let ((chunk, cursor), snapshot) = spawn_blocking_read("", read).await?;
+    Ok(Some((chunk, SaveState { snapshot, cursor, sequence: sequence + 1 })))
+}
+
+/// Reads the chunk at `cursor`, and returns it with the cursor of the next one. Blocks.
+pub(crate) fn snapshot_chunk(
+    snapshot: &Snapshot,
+    cursor: &[u8],
+    sequence: u64,
+) -> Result<(SnapshotChunk, Option<Vec<u8>>), EngineError> {
+    let Chunk { data, next } = snapshot.read(cursor, CHUNK_BYTES_MAX)?;
+    Ok((SnapshotChunk { sequence, crc32: crc32fast::hash(&data), last: next.is_none(), data }, next))
 }
 
 async fn restore(

@@ -29,6 +29,7 @@ mod overload;
 mod records;
 mod response_size;
 mod restart;
+mod salvage;
 mod secrets;
 mod snapshots;
 
