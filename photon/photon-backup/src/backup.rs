@@ -14,6 +14,7 @@ mod job;
 pub(crate) mod location;
 mod mounts;
 pub(crate) mod objects;
+mod pack;
 pub(crate) mod repository;
 mod retention;
 mod rotation;
@@ -85,6 +86,8 @@ enum BackupCommand {
     Target(target::TargetCommand),
     /// Take a backup now.
     Create(Create),
+    /// Make an archive from database snapshots and this node's keys, while the cloud is down.
+    Pack(pack::Pack),
     /// Back up now and then periodically, pruning the oldest backups.
     Schedule(schedule::Settings),
     /// List schedules and their last results.
@@ -157,6 +160,7 @@ pub async fn run(Backup { data, command }: Backup, servers: Servers, output: Out
     match command {
         BackupCommand::Target(command) => target::run(&cloud()?, command, output).boxed_local().await,
         BackupCommand::Create(create) => create_manual(&cloud()?, create, output).boxed_local().await,
+        BackupCommand::Pack(pack) => pack::run(&workspace, pack, output).boxed_local().await,
         BackupCommand::Schedule(settings) => schedule::set(&cloud()?, settings, output).boxed_local().await,
         BackupCommand::Schedules => schedule::list(&cloud()?, output).await,
         BackupCommand::Unschedule { name } => schedule::remove(&cloud()?, name).await,

@@ -8,6 +8,7 @@ use std::{
     fs::{self, File},
     io::{self, BufReader},
     net::IpAddr,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     thread,
 };
@@ -131,8 +132,12 @@ async fn collect(workspace: &Workspace, stores: &Stores<'_>, manifest: &Manifest
     }
     // After a cutover between the two snapshots, neither may have the records.
     ensure!(Stores::locate(admin).await?.map == stores.map, "a service was migrated meanwhile; try again");
-    photon_runtime::pki::write_private(&workspace.path(MANIFEST), &serde_json::to_vec_pretty(manifest)?)?;
+    write_manifest(workspace, manifest)?;
     Ok(members)
+}
+
+fn write_manifest(workspace: &Workspace, manifest: &Manifest) -> Result<()> {
+    Ok(photon_runtime::pki::write_private(&workspace.path(MANIFEST), &serde_json::to_vec_pretty(manifest)?)?)
 }
 
 /// Takes the snapshots, and returns the finished file in the workspace.
@@ -143,12 +148,17 @@ pub(super) async fn pack(
     passphrase: &str,
 ) -> Result<PathBuf> {
     let members = collect(workspace, stores, manifest).await?;
+    encrypt_members(workspace, &members, passphrase)
+}
+
+/// Moves the members in the workspace into an encrypted file there.
+fn encrypt_members(workspace: &Workspace, members: &[String], passphrase: &str) -> Result<PathBuf> {
     let (pipe_reader, pipe_writer) = io::pipe()?;
     let packed_file = workspace.path("packed");
     let (tar_result, encrypt_result) = run_pipeline(
         || {
             let mut archive = tar::Builder::new(pipe_writer);
-            for name in &members {
+            for name in members {
                 archive.append_path_with_name(workspace.path(name), name)?;
                 fs::remove_file(workspace.path(name))?;
             }
@@ -160,6 +170,16 @@ pub(super) async fn pack(
 }
 
 impl Archive {
+    /// Packs existing snapshots, and returns the finished file in the workspace.
+    pub(super) fn pack(&self, workspace: &Workspace, passphrase: &str) -> Result<PathBuf> {
+        write_manifest(workspace, &self.manifest)?;
+        for (snapshot, name) in [(&self.flaredb, FLAREDB), (&self.chainfire, CHAINFIRE)] {
+            // The archive gets the contents of a link's target.
+            symlink(snapshot, workspace.path(name))?;
+        }
+        encrypt_members(workspace, &MEMBERS.map(str::to_owned), passphrase)
+    }
+
     /// Fetches and unpacks a backup in the workspace.
     pub(super) async fn open(workspace: &Workspace, file: &Location, passphrase: &str) -> Result<Self> {
         let file = file.open(&workspace.path("fetched")).await?;

@@ -33,3 +33,7 @@ pub(super) async fn backup_is_restored_in_place_and_on_a_new_host(run: Run) -> R
 pub(super) async fn survivor_of_three_voters_becomes_a_working_cloud(run: Run) -> Result<()> {
     script(run, "recovery/quorum.sh").await
 }
+
+pub(super) async fn stopped_replicas_become_a_working_cloud(run: Run) -> Result<()> {
+    script(run, "recovery/salvage.sh").await
+}

@@ -40,6 +40,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    20 recovery::backup_of_the_third_release_is_restored "root ip curl dig nsupdate jq xz python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    30 recovery::backup_of_release_0_3_is_restored "root ip cc curl delv jq xz python3 restic qemu-system-x86_64 qemu-img",
     Full Flaredb    33 recovery::survivor_of_three_voters_becomes_a_working_cloud "root ip python3",
+    Full Flaredb    45 recovery::stopped_replicas_become_a_working_cloud "root ip python3",
     Full Flaredb    63 redundancy::real_votes_decide_tolerance_maintenance_and_failover "root ip nft",
     Full Flaredb    62 redundancy::lost_voters_stop_after_recovery_and_restore "root ip nft jq",
     Full Flaredb     7 redundancy::login_by_name_works_through_nat "root ip nft",
