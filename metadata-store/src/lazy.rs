@@ -10,7 +10,7 @@ use tokio::{sync::SetOnce, time::sleep};
 
 use crate::{
     Commit, Credentials, MetadataConfig, MetadataStore, Namespace, OpenError, Page, Record, Scan, StoreError,
-    Token, Version, Watch,
+    Token, Version, Watch, layout::Layout,
 };
 
 /// The initial and maximum delay between attempts to open the backend.
@@ -18,7 +18,10 @@ pub(crate) const OPEN_BACKOFF: (Duration, Duration) = (Duration::from_millis(100
 
 /// A service's handle to a backend that may not be open yet. Clones share the backend.
 #[derive(Clone, Default)]
-pub struct LazyStore(Arc<SetOnce<Arc<dyn MetadataStore>>>);
+pub struct LazyStore {
+    backend: Arc<SetOnce<Arc<dyn MetadataStore>>>,
+    layout: Option<&'static Layout>,
+}
 
 /// The store was used before it was opened.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +29,12 @@ pub struct LazyStore(Arc<SetOnce<Arc<dyn MetadataStore>>>);
 struct NotOpen;
 
 impl LazyStore {
+    /// Creates the store of a namespace with this layout. In a debug build, it refuses to write an undeclared
+    /// key, so that every test of a running service checks the declarations.
+    pub fn declared(layout: &'static Layout) -> Self {
+        Self { layout: Some(layout), ..Self::default() }
+    }
+
     /// Wraps a backend that is already open.
     pub fn over(backend: Arc<dyn MetadataStore>) -> Self {
         let store = Self::default();
@@ -35,7 +44,7 @@ impl LazyStore {
 
     /// Sets the backend of this store and all its clones. Later calls are ignored.
     pub fn attach(&self, backend: Arc<dyn MetadataStore>) {
-        if self.0.set(backend).is_err() {
+        if self.backend.set(backend).is_err() {
             tracing::error!("a metadata store was opened twice; the first one is used");
         }
     }
@@ -68,11 +77,11 @@ impl LazyStore {
 
     /// Waits until a backend is attached.
     pub async fn opened(&self) {
-        self.0.wait().await;
+        self.backend.wait().await;
     }
 
     fn backend(&self) -> Result<&dyn MetadataStore, StoreError> {
-        self.0.get().map(Arc::as_ref).ok_or_else(|| StoreError::unavailable(NotOpen))
+        self.backend.get().map(Arc::as_ref).ok_or_else(|| StoreError::unavailable(NotOpen))
     }
 }
 
@@ -87,6 +96,9 @@ impl MetadataStore for LazyStore {
     }
 
     async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
+        if let Some(layout) = self.layout.filter(|_| cfg!(debug_assertions)) {
+            layout.check(&commit)?;
+        }
         self.backend()?.commit(commit).await
     }
 
@@ -105,6 +117,6 @@ impl MetadataStore for LazyStore {
 
 impl fmt::Debug for LazyStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LazyStore").field("is_open", &self.0.get().is_some()).finish()
+        f.debug_struct("LazyStore").field("is_open", &self.backend.get().is_some()).finish()
     }
 }

@@ -3,7 +3,7 @@
 //! Start at [`MetadataStore`]; [`open()`] creates one from a service's `[metadata]` section. A service
 //! declares its [`Namespace`], writes typed records ([`Entity`]) with atomic [`Commit`]s, and mirrors them in
 //! a [`Cache`] or, with [`Follow`], in its own data structure. It holds a [`LazyStore`], so that it can start
-//! while its database is down.
+//! while its database is down. Its [`layout`] lists its keys, with what a restore does to them.
 //!
 //! # The contract
 //! - Keys are paths under the namespace's prefix. Other keys are rejected before a request is sent.
@@ -42,6 +42,7 @@ mod error;
 mod flaredb;
 mod follow;
 mod guard;
+pub mod layout;
 mod lazy;
 mod location;
 pub mod maintenance;

@@ -51,11 +51,17 @@ fn merge_unknown_fields(after: &mut Value, known: &Value, before: Value) {
                 }
             }
         }
-        // Match array elements by `id`, because they may have been reordered.
+        // Array elements may have been reordered, so they are matched by `id`, or else by their known fields.
         (Value::Array(after), Value::Array(known), Value::Array(before)) => {
             for (known, before) in known.iter().zip(before) {
-                let Some(id) = known.get("id") else { continue };
-                if let Some(after) = after.iter_mut().find(|after| after.get("id") == Some(id)) {
+                if *known == before {
+                    continue;
+                }
+                let is_same = |after: &Value| match known.get("id") {
+                    Some(id) => after.get("id") == Some(id),
+                    None => after == known,
+                };
+                if let Some(after) = after.iter_mut().find(|after| is_same(after)) {
                     merge_unknown_fields(after, known, before);
                 }
             }

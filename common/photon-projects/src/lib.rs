@@ -26,6 +26,7 @@ pub mod domains;
 mod editor;
 mod error;
 pub mod keystone;
+pub mod layout;
 mod lifetime;
 mod machine;
 mod name;

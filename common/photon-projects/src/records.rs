@@ -1,18 +1,4 @@
-//! Key layout and stored record types.
-//!
-//! ```text
-//! /photon/projects/<id>            a project
-//! /photon/project-names/<name>     index from current name to project
-//! /photon/accounts/<number>        index from account to project; never deleted, to prevent reuse
-//! /photon/tokens/<SHA-256>         a token's name and permissions
-//! /photon/token-names/<name>       index from name to token hash
-//! /photon/counts/<kind>            the number of projects or tokens
-//! /photon/domains                  all domain grants
-//! /photon/join-tokens/<SHA-256>    a join token's limits and permissions
-//! /photon/machines/<number>        a node; numbers are never reused
-//! /photon/counts/joined            the last assigned node number
-//! /photon/identity/                see the module `users`
-//! ```
+//! Keys and stored record types. [`crate::layout`] declares the prefixes.
 
 use std::net::IpAddr;
 
@@ -20,29 +6,24 @@ use metadata_store::{Entity, Namespace, Record, StoreError};
 use photon_runtime::{MemberRole, Principal, Role};
 use serde::{Deserialize, Serialize};
 
-/// The namespace of all shared records. Services can read it, and operators with the admin role can write it.
-pub const NAMESPACE: Namespace = Namespace { name: "photon", prefix: "/photon/" };
+use crate::layout::{ACCOUNTS, PROJECT_NAMES, TOKEN_NAMES};
+pub(crate) use crate::layout::{
+    DOMAINS, JOIN_TOKENS, NODE_COUNTER, NODES, PROJECT_COUNT, PROJECTS, TOKEN_COUNT, TOKENS,
+};
 
-pub(crate) const PROJECTS: &str = "/photon/projects/";
-pub(crate) const TOKENS: &str = "/photon/tokens/";
-pub(crate) const PROJECT_COUNT: &str = "/photon/counts/projects";
-pub(crate) const TOKEN_COUNT: &str = "/photon/counts/tokens";
-pub(crate) const DOMAINS: &str = "/photon/domains";
-pub(crate) const JOIN_TOKENS: &str = "/photon/join-tokens/";
-pub(crate) const NODES: &str = "/photon/machines/";
-/// The last assigned node number. Every node change rewrites this record, which serializes those changes.
-pub(crate) const NODE_COUNTER: &str = "/photon/counts/joined";
+/// The namespace of all shared records. Services can read it, and operators with the admin role can write it.
+pub const NAMESPACE: Namespace = crate::layout::NAMESPACE;
 
 pub(crate) fn project(id: &str) -> String {
     format!("{PROJECTS}{id}")
 }
 
 pub(crate) fn project_name(name: &str) -> String {
-    format!("/photon/project-names/{name}")
+    format!("{PROJECT_NAMES}{name}")
 }
 
 pub(crate) fn account(number: &str) -> String {
-    format!("/photon/accounts/{number}")
+    format!("{ACCOUNTS}{number}")
 }
 
 pub(crate) fn token(sha256_hex: &str) -> String {
@@ -50,7 +31,7 @@ pub(crate) fn token(sha256_hex: &str) -> String {
 }
 
 pub(crate) fn token_name(name: &str) -> String {
-    format!("/photon/token-names/{name}")
+    format!("{TOKEN_NAMES}{name}")
 }
 
 pub(crate) fn join_token(sha256_hex: &str) -> String {

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::editor::scan_all;
 
 /// The namespace of the uses, by the SHA-256 of the token or session.
-pub const NAMESPACE: Namespace = Namespace { name: "token-uses", prefix: "/token-uses/" };
+pub const NAMESPACE: Namespace = crate::layout::token_uses::NAMESPACE;
 
 const WRITE_INTERVAL: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -21,14 +21,14 @@ use metadata_store::Entity;
 use photon_runtime::{MemberRole, hide, pki::sha256_hex};
 use serde::{Deserialize, Serialize};
 
-use crate::{EditError, lifetime, name};
+use crate::{EditError, layout, lifetime, name};
 
 /// The prefix of all these records. A restore in place keeps them.
-pub const PREFIX: &str = "/photon/identity/";
+pub const PREFIX: &str = layout::IDENTITY;
 /// The index of sessions. A session without its entry is invalid.
-pub const SESSIONS: &str = "/photon/identity/sessions/";
+pub const SESSIONS: &str = layout::SESSIONS;
 /// The user records.
-pub const USERS: &str = "/photon/identity/users/";
+pub const USERS: &str = layout::USERS;
 pub(crate) const GROUPS: &str = "/photon/identity/groups/";
 pub(crate) const COUNT: &str = "/photon/identity/count";
 

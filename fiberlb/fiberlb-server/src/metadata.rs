@@ -17,7 +17,7 @@ pub(crate) mod tls;
 use metadata_store::{LazyStore, Namespace};
 
 /// FiberLB's entry in the namespace table that all services share.
-pub(crate) const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: keys::PREFIX };
+pub(crate) const NAMESPACE: Namespace = fiberlb_records::layout::NAMESPACE;
 
 /// A backend-independent handle to FiberLB's metadata store. It can be created before the backend is open.
 pub(crate) type ServiceStore = LazyStore;

@@ -94,7 +94,7 @@ impl Service for FiberLb {
             Some(octavia) => Some(bind_octavia_port(octavia, &context).await?),
             None => None,
         };
-        let store = ServiceStore::default();
+        let store = ServiceStore::declared(&fiberlb_records::layout::LAYOUT);
         let vault = Arc::new(Vault::read(config.sealing_keys_file.as_deref())?);
         let cloud = Cloud::new(&config, &context)?;
         let node = config.node.as_ref();

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use metadata_store::{Entity, LazyStore, Namespace, Record, StoreError};
 
 /// FlashDNS's namespace. As for all services, it uses Strong consistency and is named after the service.
-pub const NAMESPACE: Namespace = Namespace { name: "flashdns", prefix: PREFIX };
+pub const NAMESPACE: Namespace = flashdns_records::layout::NAMESPACE;
 
 /// The prefix of all FlashDNS keys.
 pub const PREFIX: &str = keys::PREFIX;

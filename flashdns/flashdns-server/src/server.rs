@@ -84,7 +84,7 @@ impl Service for FlashDns {
         context.audit.open(&config.data_dir);
         let listeners = listen::bind(&config.dns)?;
         let checkpoints = CheckpointStore::open(&config.data_dir)?;
-        let store = ServiceStore::default();
+        let store = ServiceStore::declared(&flashdns_records::layout::LAYOUT);
         let secrets = Secrets::read(config.sealing_keys_file.as_deref())?;
         let responder = Responder::new(&config.dns, secrets.cookie_secret());
         let projects = Projects::follow(&config.metadata, &context);

@@ -5,5 +5,6 @@
 
 pub(crate) mod budgets;
 pub(crate) mod quotas;
-pub(crate) mod resource_counts;
 pub(crate) mod usage;
+
+pub(crate) use lightningstor_records::resource_counts;

@@ -44,7 +44,7 @@ use crate::{
         keys,
         records::{AccessKeyRecord, Account, KeyScope},
     },
-    objects::Objects,
+    objects::{BucketSettings as _, Objects},
 };
 
 const COMMENT_BYTES_MAX: usize = 256;

@@ -5,7 +5,7 @@ pub(crate) use photon_records::{
     unix_ms,
 };
 
-pub(crate) const DAY_MS: u64 = 24 * 3_600 * 1_000;
+pub(crate) const DAY_MS: u64 = lightningstor_records::rules::DAY_MS;
 
 pub(crate) fn unix_s() -> u64 {
     unix_ms() / 1_000

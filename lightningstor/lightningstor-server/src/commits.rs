@@ -342,13 +342,13 @@ impl Change {
     /// Adds an object version to a bucket's usage.
     pub(crate) fn add_version_usage(&mut self, bucket: Uuid, head: &Head) {
         self.usage.push((bucket, Usage::for_version(&head.summary)));
-        self.charge(bucket, head.footprint());
+        self.charge(bucket, Footprint::of(head));
     }
 
     /// Subtracts an object version from a bucket's usage.
     pub(crate) fn remove_version_usage(&mut self, bucket: Uuid, head: &Head) {
         self.usage.push((bucket, -Usage::for_version(&head.summary)));
-        self.charge(bucket, -head.footprint());
+        self.charge(bucket, -Footprint::of(head));
     }
 
     /// Subtracts an upload part from its bucket's usage.

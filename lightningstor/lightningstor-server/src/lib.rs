@@ -3,11 +3,11 @@
 //! An object's metadata, its *head*, is one record in the metadata store. Small objects are stored inline in
 //! the head, and larger ones on disks. One commit publishes an object. A request passes through `s3`
 //! (authentication and the codec), `objects` (protocol-independent operations), and then `commits` (group
-//! commit of metadata) and `storage` (streaming to and from disks). `metadata` defines the keys and records.
+//! commit of metadata) and `storage` (streaming to and from disks). `metadata` opens the store.
 //!
-//! `rules` evaluates bucket and object settings, and `accounting` enforces quotas and budgets. `background`
-//! collects garbage, repairs disks, replicates buckets and delivers events. `api` is the gRPC control API. All
-//! processes are peers.
+//! [`lightningstor_records`] defines the keys and records, and evaluates bucket and object settings.
+//! `accounting` enforces quotas and budgets. `background` collects garbage, repairs disks, replicates buckets
+//! and delivers events. `api` is the gRPC control API. All processes are peers.
 //!
 //! To extend the S3 API, start in `s3::codec`. A rule that another protocol would also need belongs in
 //! `objects`.
@@ -32,7 +32,6 @@ mod config;
 mod metadata;
 mod metrics;
 mod objects;
-mod rules;
 mod s3;
 mod server;
 mod storage;
@@ -40,6 +39,7 @@ mod storage;
 mod test_cluster;
 
 pub use config::{AccessLog, Config, DisksConfig, LifecycleConfig, Redundancy, S3Config};
+use lightningstor_records::rules;
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
 pub use server::LightningStor;
 

@@ -3,16 +3,15 @@
 //! The rest of the crate uses [`ServiceStore`], regardless of the backend.
 
 pub(crate) mod backends;
-pub(crate) mod head;
-pub(crate) mod keys;
 pub(crate) mod records;
 pub(crate) mod webhooks;
 
 use bytes::Bytes;
+pub(crate) use lightningstor_records::{head, keys};
 use metadata_store::{Entity, LazyStore, MetadataStore as _, Namespace, StoreError, Version};
 
 /// LightningSTOR's entry in the namespace table that all services share.
-pub(crate) const NAMESPACE: Namespace = Namespace { name: "lightningstor", prefix: keys::PREFIX };
+pub(crate) const NAMESPACE: Namespace = lightningstor_records::layout::NAMESPACE;
 
 /// LightningSTOR's metadata store on any backend. The handle exists before the backend is open.
 pub(crate) type ServiceStore = LazyStore;

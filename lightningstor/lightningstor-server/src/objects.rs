@@ -31,6 +31,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future::Either, stream};
+use lightningstor_client::copy::{SOURCE_MODIFIED, SOURCE_VERSION};
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::{SealingError, feature_level::FeatureGate};
@@ -42,6 +43,7 @@ pub(crate) use self::{
     restore::{Restored, Saved},
     rollback::{Rollback, RollbackPosition},
     sealing::Encryption,
+    settings::BucketSettings,
     upload_listing::UploadQuery,
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
     version_listing::{VersionPage, VersionQuery},
@@ -54,7 +56,7 @@ use crate::{
     commits::{Change, CommitError, Commits},
     metadata::{
         ServiceStore,
-        head::{ChecksumKind, Details, Head, HeadSummary},
+        head::{ChecksumKind, Details, Head, HeadSummary, STORAGE_CLASS},
         keys,
     },
     rules::{locks::Lock, notifications::SubscriptionError, tags::Tags},
@@ -62,7 +64,7 @@ use crate::{
         blocks::BlockError,
         data::{DataStore, ReceiveError, ReceivedData},
         digests::Digests,
-        encryption::{ObjectKey, Sealer},
+        encryption::{ObjectKey, Sealer, open_inline},
     },
 };
 
@@ -214,7 +216,7 @@ impl Objects {
     ) -> impl Stream<Item = Result<Bytes, BlockError>> + Send + Sync + use<> {
         // Inline data follows the data on disks.
         let stored: u64 = head.stored().map(|(_, stored)| stored.bytes).sum();
-        let inline = head.open_inline(key.as_ref()).map(|inline| {
+        let inline = open_inline(head, key.as_ref()).map(|inline| {
             let inline_offset = |offset: u64| {
                 usize::try_from(offset.saturating_sub(stored)).unwrap_or(usize::MAX).min(inline.len())
             };
@@ -254,7 +256,7 @@ impl Objects {
         metadata: Details,
         condition: &Condition,
     ) -> Result<HeadSummary, ObjectError> {
-        let mut head = Head::from_received(&received, metadata).with_charge(key);
+        let mut head = received_head(&received, metadata).with_charge(key);
         loop {
             let mut extra_change = Change::default();
             received.stored.iter().for_each(|uncommitted| uncommitted.claim(&mut extra_change));
@@ -274,7 +276,7 @@ impl Objects {
             };
             self.discard(&received).await;
             received = reencrypted?;
-            head = Head::from_received(&received, head.details).with_charge(key);
+            head = received_head(&received, head.details).with_charge(key);
         }
     }
 
@@ -287,25 +289,6 @@ impl Objects {
                 tracing::debug!(%refused, "could not release abandoned data; it will be collected in a day");
             }
         }
-    }
-}
-
-impl Head {
-    fn from_received(received: &ReceivedData, metadata: Details) -> Self {
-        let summary = HeadSummary {
-            modified_unix_ms: clock::latest_unix_ms(),
-            bytes: received.bytes,
-            md5: received.hash(),
-            parts: 0,
-            checksum: received.digests.stored.kind.into(),
-            is_composite: false,
-            ..HeadSummary::default()
-        };
-        let stored = received.stored.iter().map(|uncommitted| uncommitted.stored.clone()).collect();
-        let checksum = received.digests.stored.value.clone().into();
-        let encryption = received.sealer.as_ref().map(|sealer| sealer.info.clone());
-        let details = Details { checksum, stored, encryption, ..metadata };
-        Self::new(summary, details, received.inline.clone())
     }
 }
 
@@ -331,6 +314,35 @@ impl ObjectError {
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, Self::NoObject | Self::NoVersion | Self::InvalidVersion | Self::DeleteMarker)
     }
+}
+
+/// Creates the head of a new object, filling in the summary fields that come from upload headers.
+fn new_head(mut summary: HeadSummary, mut details: Details, inline: Bytes) -> Head {
+    let mut take = |name: &str| {
+        let index = details.headers.iter().position(|field| field.name == name)?;
+        details.headers.remove(index).value.parse().ok()
+    };
+    summary.modified_unix_ms = take(SOURCE_MODIFIED).unwrap_or(summary.modified_unix_ms);
+    summary.nonce = take(SOURCE_VERSION).unwrap_or_default();
+    summary.is_reduced_redundancy = details.headers.iter().any(|field| field.name == STORAGE_CLASS);
+    Head { summary, details, inline }
+}
+
+fn received_head(received: &ReceivedData, metadata: Details) -> Head {
+    let summary = HeadSummary {
+        modified_unix_ms: clock::latest_unix_ms(),
+        bytes: received.bytes,
+        md5: received.hash(),
+        parts: 0,
+        checksum: received.digests.stored.kind.into(),
+        is_composite: false,
+        ..HeadSummary::default()
+    };
+    let stored = received.stored.iter().map(|uncommitted| uncommitted.stored.clone()).collect();
+    let checksum = received.digests.stored.value.clone().into();
+    let encryption = received.sealer.as_ref().map(|sealer| sealer.info.clone());
+    let details = Details { checksum, stored, encryption, ..metadata };
+    new_head(summary, details, received.inline.clone())
 }
 
 #[cfg(test)]

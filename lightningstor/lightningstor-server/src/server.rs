@@ -102,7 +102,7 @@ impl Service for LightningStor {
         let (local_disks, open_errors) = open_disks(&config).await?;
         let state_dir = config.disks.folders.first().unwrap_or(&config.data_dir);
         photon_records::steady_clock::persist(state_dir.join("clock.json"), &context);
-        let store = ServiceStore::default();
+        let store = ServiceStore::declared(&lightningstor_records::layout::LAYOUT);
         let commits = start_commits(&store, &local_disks, &context);
         let cluster = Cluster::new(store.clone());
         context.tasks.spawn_critical("cluster", cluster.clone().run(context.tasks.shutdown()));

@@ -19,7 +19,7 @@ const LEASE_REUSE_PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of markers per lease.
 const MARKERS_MAX: u32 = 1_000;
 /// The service's name follows this prefix, so that a role can be limited to one service's markers.
-const MARKER_PREFIX: &str = "/metadata-commits";
+const MARKER_PREFIX: &str = crate::layout::COMMIT_MARKERS.path;
 
 /// A key that records that a commit was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Markers {
 
     /// Returns the marker for a commit, granting a new lease if needed. On error, nothing was committed.
     pub(super) async fn marker(&self, id: &IdempotencyId) -> Result<Marker, Error> {
-        let key = Bytes::from(format!("{MARKER_PREFIX}/{}/{id}", self.service));
+        let key = Bytes::from(format!("{MARKER_PREFIX}{}/{id}", self.service));
         let requested_at = Instant::now();
         let mut grants = self.grants.lock().await;
         let reusable = grants.lease.as_mut().filter(|lease| lease.is_reusable());

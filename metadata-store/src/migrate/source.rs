@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The prefix of the migration's own keys.
-const MIGRATION_PREFIX: &str = "/metadata-moves";
+const MIGRATION_PREFIX: &str = crate::layout::MIGRATIONS.path;
 /// Maximum number of records deleted per transaction.
 const DELETE_BATCH_MAX: i64 = 10_000;
 
@@ -55,7 +55,7 @@ impl Source {
     }
 
     pub(super) fn migration_key(&self, name: &str) -> String {
-        format!("{MIGRATION_PREFIX}/{}/{name}", self.namespace.name)
+        format!("{MIGRATION_PREFIX}{}/{name}", self.namespace.name)
     }
 
     pub(super) fn lock_key(&self) -> String {

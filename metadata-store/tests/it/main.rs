@@ -8,4 +8,5 @@ mod embedded;
 mod guard;
 mod harness;
 mod kill;
+mod layout;
 mod offline;

@@ -2,7 +2,8 @@
 //!
 //! A restore rolls back users' records, and keeps the state that the outside world depends on: nodes, disks,
 //! revocations, zone serials and DNSSEC keys. Every restore first loads the backup's records into a scratch
-//! database, and lists the missing data before it changes anything.
+//! database, and lists the missing data before it changes anything. The owner of each record declares what a
+//! restore does to it, and `policies` applies that.
 
 mod backends;
 mod credentials;
@@ -14,6 +15,7 @@ mod instances;
 mod new_host;
 mod nodes;
 mod objects;
+mod policies;
 mod records;
 mod replication;
 mod single;
@@ -135,6 +137,7 @@ pub async fn recover(Recover { data, yes }: Recover, servers: Servers) -> Result
     let stores = Stores::locate(&recovery.admin).await?;
     records::forget_pending_uploads(&stores).await?;
     nodes::replace_voters(&stores, None, &[]).await?;
+    policies::discard_after_rollback(&stores).await?;
     let paused = replication::pause_all(&stores).await?;
     recovery.finish()?;
     if let Some(hint) = replication::hint(&paused) {

@@ -14,7 +14,7 @@ pub const BACKUP_DUE_FILE: &str = "backup-due";
 pub const LOCAL_SCHEDULE_FILE: &str = "backup-schedule.json";
 
 /// The key of the [`State`].
-pub const KEY: &str = "/control/backups/state";
+pub const KEY: &str = photon_projects::layout::control::BACKUP_STATE;
 
 /// Prepares the restored control records of a new host. They contain the run that wrote the backup, which is
 /// recorded as a success. Every schedule then waits for one interval.

@@ -42,7 +42,7 @@ pub use self::{
 };
 
 /// The namespace of the control component's records.
-pub const CONTROL_NAMESPACE: Namespace = Namespace { name: "control", prefix: "/control/" };
+pub const CONTROL_NAMESPACE: Namespace = photon_projects::layout::control::NAMESPACE;
 
 /// The name of the node of a cloud without an address.
 pub const STANDALONE_NODE: &str = "this node";

@@ -18,7 +18,7 @@ use super::problems::{
 };
 use crate::{build_roster, credentials::NODE_KEY};
 
-const KEY: &str = "/control/maintenance/nodes";
+const KEY: &str = photon_projects::layout::control::MAINTENANCE;
 
 /// Why a node's vote cannot be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

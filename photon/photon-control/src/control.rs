@@ -70,7 +70,9 @@ fn open_store(
     let mut metadata = config.metadata.clone();
     // An embedded store holds one namespace.
     metadata.data_dir = metadata.data_dir.map(|_| config.join.state_dir().join("metadata"));
-    let store = LazyStore::default();
+    let layouts = [&photon_projects::layout::control::LAYOUT, &photon_projects::layout::token_uses::LAYOUT];
+    let layout = layouts.into_iter().find(|layout| layout.namespace == namespace);
+    let store = layout.map(LazyStore::declared).unwrap_or_default();
     let handle = Arc::new(store.clone());
     let open = async move {
         // The editor's store works only in the cloud's own database. A namespace in another would block its restore.

@@ -95,7 +95,7 @@ impl Service for PhotonJoin {
             let (started, _logins) = serve(None, None);
             return Ok(started.open(port, join_server));
         }
-        let store = LazyStore::default();
+        let store = LazyStore::declared(&photon_projects::layout::LAYOUT);
         let records = Records::new(Editor::new(Arc::new(store.clone())), watched_projects);
         let control = Control::start(records.editor.clone(), &config, &context)?;
         let (started, logins) = serve(Some(records.clone()), Some(control));

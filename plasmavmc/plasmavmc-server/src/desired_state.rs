@@ -123,7 +123,7 @@ impl DesiredState {
 
     /// Reads the caps on disk I/O from a project's record, and returns whether they have changed.
     fn put_io_caps(&mut self, project: &str, key: &str, value: &[u8]) -> bool {
-        match decode::<QuotaUsage>(key, value).map(|usage| IoLimits::project_caps(&usage)) {
+        match decode::<QuotaUsage>(key, value).map(|usage| crate::quota::io_caps(&usage)) {
             Ok(caps) if caps.is_unlimited() => self.io_caps.remove(project).is_some(),
             Ok(caps) => self.io_caps.insert(project.to_owned(), caps) != Some(caps),
             Err(error) => {

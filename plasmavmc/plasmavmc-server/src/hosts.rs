@@ -19,7 +19,7 @@ use uuid::Uuid;
 use self::inventory::Inventory;
 pub(crate) use self::{
     inventory::{NodeChoice, total_reserved},
-    pools::{PoolRecord, pool_demands, reserved_by_pool},
+    pools::{pool_demands, reserved_by_pool},
 };
 use crate::metadata::{
     ServiceStore, keys,

@@ -26,17 +26,14 @@ mod config;
 mod deletions;
 mod desired_state;
 mod editor;
-mod hardware;
 mod hosts;
 mod hypervisor;
 mod images;
-mod io_limits;
 mod leases;
 mod metadata;
 mod networks;
 mod open_ssh;
 mod plan;
-mod platform;
 mod progress;
 mod quota;
 mod reconciler;
@@ -53,6 +50,7 @@ mod volumes;
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig, PoolConfig};
 pub use hypervisor::guard;
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
+use plasmavmc_records::{hardware, io_limits, platform};
 pub use server::PlasmaVmc;
 
 /// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.

@@ -3,15 +3,14 @@
 //! The rest of the crate reads and writes through [`ServiceStore`], independently of the backend.
 
 pub(crate) mod backends;
-pub(crate) mod backups;
 pub(crate) mod keys;
-mod leases;
-pub(crate) mod records;
+pub(crate) mod leases;
 
 use metadata_store::{LazyStore, Namespace};
+pub(crate) use plasmavmc_records::{backups, records};
 
 /// PlasmaVMC's entry in the namespace table that all services share.
-pub(crate) const NAMESPACE: Namespace = Namespace { name: "plasmavmc", prefix: keys::PREFIX };
+pub(crate) const NAMESPACE: Namespace = plasmavmc_records::layout::NAMESPACE;
 
 /// A backend-independent handle to PlasmaVMC's metadata store. It exists before the backend is opened.
 pub(crate) type ServiceStore = LazyStore;

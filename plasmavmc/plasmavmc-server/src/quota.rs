@@ -1,6 +1,7 @@
 //! Project quotas, and the resources that block deleting a project.
 
 use photon_records::Countable;
+use plasmavmc_records::io_limits::IoLimits;
 
 /// A project's usage and limits.
 pub(crate) type QuotaUsage = photon_records::QuotaUsage<Quota>;
@@ -114,6 +115,13 @@ impl Countable for Quota {
 /// Converts bytes to GiB, rounding up.
 pub(crate) fn gib(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 30)
+}
+
+/// Returns the disk I/O caps on each instance of a project.
+pub(crate) fn io_caps(usage: &QuotaUsage) -> IoLimits {
+    // The only stored value that does not fit is `u64::MAX`, which means unlimited.
+    let cap = |quota| u32::try_from(usage.usage_and_limit(quota).1).unwrap_or(0);
+    IoLimits { iops: cap(Quota::InstanceDiskIops), mib_per_s: cap(Quota::InstanceDiskMibps) }
 }
 
 #[cfg(test)]

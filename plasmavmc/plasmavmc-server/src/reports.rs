@@ -8,9 +8,9 @@ mod host;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use metadata_store::{Commit, MetadataStore as _, Page, StoreError, Version, Write, decode, encode};
+use metadata_store::{Commit, MetadataStore as _, Page, StoreError, Write, decode, encode};
 use parking_lot::Mutex;
-use photon_records::{Machine, unix_ms};
+use photon_records::unix_ms;
 use photon_runtime::errors::chain;
 use tokio::{
     sync::Notify,
@@ -22,7 +22,7 @@ use uuid::Uuid;
 pub(crate) use self::host::{capacity, publish_host};
 use crate::metadata::{
     ServiceStore, keys,
-    records::{GuestRecord, GuestState, NodeRecord},
+    records::{GuestRecord, GuestState},
 };
 
 /// How long non-urgent updates are collected before they are written.
@@ -148,24 +148,6 @@ impl Reports {
                 () = sleep(BATCH_DELAY) => {}
             }
         }
-    }
-}
-
-impl Machine for NodeRecord {
-    fn node(&self) -> &str {
-        &self.node
-    }
-
-    fn version(&self) -> Version {
-        self.version
-    }
-
-    fn newer(node: String, version: Version) -> Self {
-        Self { node, version, ..Self::default() }
-    }
-
-    fn stamped(self, unix_ms: u64) -> Self {
-        Self { reported_unix_ms: unix_ms, ..self }
     }
 }
 

@@ -103,7 +103,8 @@ impl Service for PlasmaVmc {
             Some(ec2) => Some(bind_ec2_port(ec2, &context).await?),
             None => None,
         };
-        let api = start(&config, &context, &ServiceStore::default()).await?;
+        let api =
+            start(&config, &context, &ServiceStore::declared(&plasmavmc_records::layout::LAYOUT)).await?;
         let ec2 = config.ec2.as_ref().map(|ec2| Ec2::start(&api, ec2, &context)).transpose()?;
         let started = serve(api, &config);
         Ok(match port.zip(ec2) {

@@ -11,7 +11,7 @@ pub(crate) mod records;
 use metadata_store::{LazyStore, Namespace};
 
 /// PrismNET's entry in the namespace table that all services share.
-pub(crate) const NAMESPACE: Namespace = Namespace { name: "prismnet", prefix: keys::PREFIX };
+pub(crate) const NAMESPACE: Namespace = prismnet_records::layout::NAMESPACE;
 
 /// A backend-independent handle to PrismNET's metadata store. It can exist before the backend is opened.
 pub(crate) type ServiceStore = LazyStore;

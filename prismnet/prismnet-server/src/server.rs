@@ -72,7 +72,7 @@ impl Service for PrismNet {
             Some(neutron) => Some(bind_neutron_port(neutron, &context).await?),
             None => None,
         };
-        let store = ServiceStore::default();
+        let store = ServiceStore::declared(&prismnet_records::layout::LAYOUT);
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
         let isolation = context.feature_gate(PROJECT_ISOLATION);
         let editor = Editor::new(store.clone(), AddressCache::follow(&store)).with_gate(isolation.clone());

@@ -1,45 +1,9 @@
-//! Key layout in the metadata store.
-//!
-//! ```text
-//! /fiberlb/balancers/<project>/<id>                    a load balancer
-//! /fiberlb/listeners/<project>/<id>                    a listener
-//! /fiberlb/pools/<project>/<id>                        a pool and its health monitor
-//! /fiberlb/members/<project>/<pool id>/<address>:<port> a member, unique by address within its pool
-//! /fiberlb/certificates/<project>/<id>                 a certificate and its sealed key
-//! /fiberlb/names/<kind>/<project>/<name>               the ids of the resources with this name
-//! /fiberlb/uses/<id>/<kind>/<id>                       a dependent of the first id: a listener or pool of
-//!                                                      a load balancer, a listener that uses a pool, or a
-//!                                                      listener or pool that uses a certificate
-//! /fiberlb/ports/<address, or any>/<tcp|udp>/<port>    the listener that holds the port
-//! /fiberlb/shared-ports/<address, or any>/<port>/<project>/<id>  a listener with host names
-//! /fiberlb/host-names                                  rewritten by every change that may use a new host name
-//! /fiberlb/domain-grants                               the data plane's copy of the domain grants
-//! /fiberlb/blocked-members/<id>                        a member whose address PrismNET no longer accepts
-//! /fiberlb/budgets/<project>                           a project's budgets for shared resources
-//! /fiberlb/address-pools                               all address pools
-//! /fiberlb/addresses/<pool>/<address>                  the allocation of a pool address
-//! /fiberlb/aliases/<address>                           the reserved alias of a load balancer in a subnet
-//! /fiberlb/acme-accounts/<project>                     a project's ACME account keys
-//! /fiberlb/acme/ca                                     the ACME CA that an operator has chosen
-//! /fiberlb/projects/<id>                               a project's usage and quotas
-//! /fiberlb/machines/<name>                             a node's status report
-//! /fiberlb/stats/<shard>/<node>                        a node's traffic counters for one shard of listeners
-//! ```
+//! Builds and parses keys. [`fiberlb_records::layout`] declares their prefixes.
 
 use std::net::{IpAddr, SocketAddr};
 
+pub(crate) use fiberlb_records::layout::*;
 use uuid::Uuid;
-
-pub(crate) const PREFIX: &str = "/fiberlb/";
-pub(crate) const NODES: &str = "/fiberlb/machines/";
-pub(crate) const HOST_NAMES: &str = "/fiberlb/host-names";
-pub(crate) const DOMAIN_GRANTS: &str = "/fiberlb/domain-grants";
-pub(crate) const BLOCKED_MEMBERS: &str = "/fiberlb/blocked-members/";
-pub(crate) const ACME_SETTINGS: &str = "/fiberlb/acme/";
-pub(crate) const ACME_CA: &str = "/fiberlb/acme/ca";
-pub(crate) const BUDGETS: &str = "/fiberlb/budgets/";
-pub(crate) const STATS: &str = "/fiberlb/stats/";
-pub(crate) const ADDRESS_POOLS: &str = "/fiberlb/address-pools";
 
 /// The kinds of resources that a project owns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,34 +41,37 @@ impl Kind {
         }
     }
 
-    fn key_segment(self) -> &'static str {
+    fn prefix(self) -> &'static str {
         match self {
-            Self::Balancer => "balancers",
-            Self::Listener => "listeners",
-            Self::Pool => "pools",
-            Self::Member => "members",
-            Self::Certificate => "certificates",
+            Self::Balancer => BALANCERS,
+            Self::Listener => LISTENERS,
+            Self::Pool => POOLS,
+            Self::Member => MEMBERS,
+            Self::Certificate => CERTIFICATES,
         }
+    }
+
+    fn key_segment(self) -> &'static str {
+        self.prefix()[PREFIX.len()..].trim_end_matches('/')
     }
 }
 
 /// Returns the key prefix of all resources of a kind, optionally limited to one project.
 pub(crate) fn all(kind: Kind, project: Option<&str>) -> String {
-    let segment = kind.key_segment();
     match project {
-        Some(project) => format!("{PREFIX}{segment}/{project}/"),
-        None => format!("{PREFIX}{segment}/"),
+        Some(project) => format!("{}{project}/", kind.prefix()),
+        None => kind.prefix().to_owned(),
     }
 }
 
 /// Returns the key of any resource other than a member.
 pub(crate) fn object(kind: Kind, project: &str, id: Uuid) -> String {
-    format!("{PREFIX}{}/{project}/{id}", kind.key_segment())
+    format!("{}{project}/{id}", kind.prefix())
 }
 
 /// The prefix of a pool's members.
 pub(crate) fn members(project: &str, pool: Uuid) -> String {
-    format!("{PREFIX}members/{project}/{pool}/")
+    format!("{MEMBERS}{project}/{pool}/")
 }
 
 pub(crate) fn member(project: &str, pool: Uuid, address: SocketAddr) -> String {
@@ -112,12 +79,12 @@ pub(crate) fn member(project: &str, pool: Uuid, address: SocketAddr) -> String {
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
-    format!("{PREFIX}names/{}/{project}/{name}", kind.key_segment())
+    format!("{NAMES}{}/{project}/{name}", kind.key_segment())
 }
 
 /// The prefix of all dependents of a resource.
 pub(crate) fn uses(id: Uuid) -> String {
-    format!("{PREFIX}uses/{id}/")
+    format!("{USES}{id}/")
 }
 
 /// The prefix of a resource's dependents of one kind.
@@ -144,13 +111,13 @@ pub(crate) fn parse_dependent(key: &str) -> (&str, &str) {
 /// itself.
 pub(crate) fn port(address: Option<IpAddr>, transport: &str, port: u16) -> String {
     let address = address.map_or_else(|| "any".to_owned(), |address| address.to_string());
-    format!("{PREFIX}ports/{address}/{transport}/{port}")
+    format!("{PORTS}{address}/{transport}/{port}")
 }
 
 /// The prefix of the listeners that share a TCP port by host name.
 pub(crate) fn shared_port(address: Option<IpAddr>, port: u16) -> String {
     let address = address.map_or_else(|| "any".to_owned(), |address| address.to_string());
-    format!("{PREFIX}shared-ports/{address}/{port}/")
+    format!("{SHARED_PORTS}{address}/{port}/")
 }
 
 pub(crate) fn budgets(project: &str) -> String {
@@ -163,7 +130,7 @@ pub(crate) fn blocked_member(id: Uuid) -> String {
 
 /// The prefix of a pool's allocated addresses.
 pub(crate) fn addresses(pool: &str) -> String {
-    format!("{PREFIX}addresses/{pool}/")
+    format!("{ADDRESSES}{pool}/")
 }
 
 pub(crate) fn address(pool: &str, address: IpAddr) -> String {
@@ -171,15 +138,15 @@ pub(crate) fn address(pool: &str, address: IpAddr) -> String {
 }
 
 pub(crate) fn alias(address: IpAddr) -> String {
-    format!("{PREFIX}aliases/{address}")
+    format!("{ALIASES}{address}")
 }
 
 pub(crate) fn project(id: &str) -> String {
-    format!("{PREFIX}projects/{id}")
+    format!("{PROJECTS}{id}")
 }
 
 pub(crate) fn acme_accounts(project: &str) -> String {
-    format!("{PREFIX}acme-accounts/{project}")
+    format!("{ACME_ACCOUNTS}{project}")
 }
 
 pub(crate) fn node(name: &str) -> String {

@@ -1,30 +1,21 @@
 //! Restores a single zone, and passes the serials that secondaries have from before a restore.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
-use metadata_store::{Commit, Entity, StoreError};
+use metadata_store::{Commit, StoreError};
 use photon_projects::domains::normalize;
-use serde::{Deserialize, Serialize};
 
 use super::{EditError, Editor, Effect, Scope, ZoneName, names::denied, settings::plan_change};
 use crate::{
     clock,
-    metadata::{keys, records::ZoneRecord, settings::Settings},
+    metadata::{
+        keys,
+        records::ZoneRecord,
+        settings::{RestoreMarker, Settings},
+    },
     plan::{self, Author},
     served_zones::RESTORE_SERIAL_GAP,
 };
-
-/// The secondaries that may still raise a restored zone's serial. Each may do so once, because a secondary
-/// that signs the zone itself is always ahead. `photon restore` writes this record too.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct RestoreMarker {
-    secondaries: BTreeSet<SocketAddr>,
-}
-
-impl Entity for RestoreMarker {
-    const KIND: &'static str = "RestoreMarker";
-    const SCHEMA: u32 = 1;
-}
 
 impl Editor {
     /// Returns an editor whose imports restore the zone that had these settings.

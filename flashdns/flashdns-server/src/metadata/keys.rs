@@ -1,40 +1,28 @@
-//! Key layout in the metadata store.
+//! Builds and parses keys. [`flashdns_records::layout`] declares their prefixes.
 //!
-//! ```text
-//! /flashdns/zones/{zone}                       one zone; the commit point of every change of it
-//! /flashdns/rr/{root}/{owner}/{TYPE}           one record set; `root` names one generation of a zone's rows
-//! /flashdns/settings/{zone id}                 a zone's owner, TSIG keys, secondaries and DNSSEC keys
-//! /flashdns/log/{zone id}/{sequence:020}       one change of a zone
-//! /flashdns/log/{zone id}/retained             the changes that a project's zone still has in its log
-//! /flashdns/log/{zone id}/restored             the secondaries that may have a serial from before a restore
-//! /flashdns/delegations/{zone id}/{child}      the record sets that FlashDNS maintains for a child zone
-//! /flashdns/clocks/{process}                   a process's answer to the last poll, which is `clocks/poll`
-//! /flashdns/projects/{project id}              a project's usage and limits
-//! /flashdns/hosts/{project id}                 the host names of a project's load balancers
-//! /flashdns/fences/{hash}                      orders the first uses of overlapping names
-//! /flashdns/done/{zone id}/{idempotency id}    the stored response to a change, for idempotent retries
-//! /flashdns/owned/{service}                    the names whose address records another service manages
-//! /flashdns/trash/{id}                         rows to be deleted unless an import claims them first
-//! ```
 //! An owner is written from the top label down (`example.www`), so that a subtree's keys are adjacent. It is
 //! lowercase, since names compare case-insensitively (RFC 4343); the record has the original case. Bytes
 //! other than letters, digits, `-`, `_` and `*` are escaped, so that a label cannot contain a separator.
 
+use flashdns_records::layout::{self, FENCES, OWNED};
+pub(crate) use flashdns_records::layout::{ACCOUNTS, CLOCK_POLL, CLOCKS, DELEGATIONS, HOSTS, restored};
+pub use flashdns_records::layout::{rows, settings};
+
 use super::records::Id;
 
 /// Prefix of all FlashDNS keys.
-pub const PREFIX: &str = "/flashdns/";
+pub const PREFIX: &str = layout::PREFIX;
 /// Prefix of the zone records.
-pub const ZONES: &str = "/flashdns/zones/";
+pub const ZONES: &str = layout::ZONES;
 /// Prefix of the record sets of all generations.
-pub const RECORD_SETS: &str = "/flashdns/rr/";
+pub const RECORD_SETS: &str = layout::RECORD_SETS;
 /// Prefix of the change logs.
-pub const LOG: &str = "/flashdns/log/";
+pub const LOG: &str = layout::LOG;
 /// Prefix of the responses stored for idempotent retries.
-pub const DONE: &str = "/flashdns/done/";
+pub const DONE: &str = layout::DONE;
 
 /// Prefix of the trash records.
-pub const TRASH: &str = "/flashdns/trash/";
+pub const TRASH: &str = layout::TRASH;
 
 /// Key of a zone by its name in wire form.
 pub fn zone(apex: &[u8]) -> String {
@@ -47,17 +35,7 @@ pub fn zone(apex: &[u8]) -> String {
 }
 
 /// Prefix of the zone settings.
-pub const SETTINGS: &str = "/flashdns/settings/";
-
-/// Key of a zone's settings.
-pub fn settings(zone: Id) -> String {
-    format!("{SETTINGS}{zone}")
-}
-
-/// Prefix of a generation's rows.
-pub fn rows(root: Id) -> String {
-    format!("{RECORD_SETS}{root}/")
-}
+pub const SETTINGS: &str = layout::SETTINGS;
 
 /// Prefix of the rows of one owner, given in wire form.
 pub fn owner(root: Id, owner: &[u8]) -> String {
@@ -121,11 +99,8 @@ pub fn parse_row(key: &str) -> Option<RowKey<'_>> {
 
 /// The key of the names that a service owns.
 pub fn owned(service: &str) -> String {
-    format!("/flashdns/owned/{service}")
+    format!("{OWNED}{service}")
 }
-
-pub(crate) const ACCOUNTS: &str = "/flashdns/projects/";
-pub(crate) const HOSTS: &str = "/flashdns/hosts/";
 
 pub(crate) fn account(project: &str) -> String {
     format!("{ACCOUNTS}{project}")
@@ -140,13 +115,6 @@ pub(crate) fn history(zone: Id) -> String {
     format!("{LOG}{zone}/retained")
 }
 
-/// Key of a zone's restore marker. Like the history index, it is collected with the log.
-pub(crate) fn restored(zone: Id) -> String {
-    format!("{LOG}{zone}/restored")
-}
-
-pub(crate) const DELEGATIONS: &str = "/flashdns/delegations/";
-
 /// Prefix of a parent zone's delegations.
 pub(crate) fn delegations(parent: Id) -> String {
     format!("{DELEGATIONS}{parent}/")
@@ -157,12 +125,9 @@ pub(crate) fn delegation(parent: Id, child: &[u8]) -> String {
     delegations(parent) + &owner_to_path(child)
 }
 
-pub(crate) const CLOCKS: &str = "/flashdns/clocks/";
-pub(crate) const CLOCK_POLL: &str = "/flashdns/clocks/poll";
-
 /// Key of a domain's fence. Domains are hashed onto 256 keys, which all fit in one commit.
 pub(crate) fn fence(domain: &str) -> String {
-    format!("/flashdns/fences/{:02x}", crc32fast::hash(domain.as_bytes()) % 256)
+    format!("{FENCES}{:02x}", crc32fast::hash(domain.as_bytes()) % 256)
 }
 
 /// The labels of an uncompressed name in wire form, without the root's.

@@ -1,68 +1,12 @@
-//! The stored settings of a zone: owner, TSIG keys, secondaries and DNSSEC keys. Times are Unix seconds.
-//!
-//! They are not part of the zone's record, because older releases rewrite that and would erase the keys.
+//! The DNSSEC state in a zone's settings. Times are Unix seconds.
 
-use std::net::SocketAddr;
-
-use metadata_store::Entity;
+pub(crate) use flashdns_records::settings::{Owner, RestoreMarker, Secondary, TsigKey};
 use serde::{Deserialize, Serialize};
 
 use super::records::Id;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Settings {
-    pub(crate) tsig_keys: Vec<TsigKey>,
-    pub(crate) secondaries: Vec<Secondary>,
-    pub(crate) dnssec: Option<Dnssec>,
-    /// `None` for a zone of the operator.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) owner: Option<Owner>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Owner {
-    pub(crate) project: String,
-    /// An operator has granted the domain or assigned the zone, so all projects' guests resolve it.
-    pub(crate) is_approved: bool,
-}
-
-impl Entity for Settings {
-    const KIND: &'static str = "ZoneSettings";
-    const SCHEMA: u32 = 1;
-}
-
-impl Settings {
-    pub(crate) fn tsig_key(&self, name: &str) -> Option<&TsigKey> {
-        self.tsig_keys.iter().find(|key| key.name.eq_ignore_ascii_case(name))
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Settings::default()
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TsigKey {
-    pub(crate) id: Id,
-    /// Absolute, lower case.
-    pub(crate) name: String,
-    pub(crate) algorithm: String,
-    pub(crate) sealed_secret: String,
-    pub(crate) transfer: bool,
-    pub(crate) update: bool,
-    /// Absolute name patterns that it may update; empty allows all.
-    pub(crate) names: Vec<String>,
-    /// Types that it may update; empty allows all.
-    pub(crate) types: Vec<u16>,
-}
-
-/// A server that receives NOTIFY.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Secondary {
-    pub(crate) address: SocketAddr,
-    /// The name of the TSIG key that signs the NOTIFY.
-    pub(crate) key: Option<String>,
-}
+/// A zone's owner, TSIG keys, secondaries and DNSSEC keys.
+pub(crate) type Settings = flashdns_records::settings::Settings<Dnssec>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Dnssec {

@@ -19,7 +19,7 @@ use crate::{
     accounting::quotas::Quota,
     catalog,
     metadata::{keys, records::BucketRecord},
-    objects::{ObjectError, Objects},
+    objects::{BucketSettings as _, ObjectError, Objects},
     rules::{acl::Ownership, notifications::SubscriptionError},
     storage::disks::Disks,
 };

@@ -91,8 +91,7 @@ impl BucketsApi {
         let objects = &self.objects;
         let bucket = find(objects, &request.bucket).await?;
         let target = self.target(request.target.unwrap_or_default(), &request.secret_key)?;
-        let client = target
-            .connect(objects.catalog.sealing())
+        let client = replication::target::connect(&target, objects.catalog.sealing())
             .map_err(|error| Status::invalid_argument(chain(&error).to_string()))?;
         // This cloud has many addresses, but an access key identifies it.
         if target.bucket == bucket.name
@@ -107,7 +106,7 @@ impl BucketsApi {
             )));
         }
         self.ensure_upgraded().await?;
-        target.probe(&client).await.map_err(|error| {
+        replication::target::probe(&target, &client).await.map_err(|error| {
             Status::failed_precondition(format!("could not list the target bucket: {}", chain(&error)))
         })?;
         // New credentials are no consent to overwrite the target.

@@ -13,18 +13,18 @@ mod lane;
 mod queue;
 mod source;
 mod supervisor;
-mod target;
+pub(crate) mod target;
 pub(crate) mod via;
 mod worker;
 
-use metadata_store::{Compare, Entity, MetadataStore as _, StoreError, Version, Write};
-use serde::{Deserialize, Serialize};
+pub(crate) use lightningstor_records::replication::{ReplicationRecord, Target};
+use metadata_store::{Compare, MetadataStore as _, StoreError, Version, Write};
 use uuid::Uuid;
 
 pub(crate) use self::{
     queue::{Backlog, count_retained},
     supervisor::Supervisor,
-    target::{SEALING_PURPOSE, Target},
+    target::SEALING_PURPOSE,
 };
 use crate::{
     catalog::Bucket,
@@ -36,25 +36,6 @@ use crate::{
 
 /// The maximum number of replicated buckets in a cloud. Each has a worker that polls its queue.
 pub(crate) const REPLICATIONS_MAX: usize = 100;
-
-/// A bucket's replication state. It is active while the bucket's record references it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReplicationRecord {
-    id: Uuid,
-    bucket: String,
-    pub(crate) target: Target,
-    /// The last key that the initial copy has queued, or `None` once all are queued.
-    pub(crate) scan_after: Option<String>,
-    /// No change older than this is pending. A queue entry has only the time of its key's latest change.
-    behind_since_unix_ms: Option<u64>,
-    /// Why the target is unavailable.
-    error: Option<String>,
-}
-
-impl Entity for ReplicationRecord {
-    const KIND: &'static str = "Replication";
-    const SCHEMA: u32 = 1;
-}
 
 /// An error while replicating.
 #[derive(Debug, thiserror::Error)]

@@ -5,12 +5,8 @@
 
 use std::net::IpAddr;
 
-use super::ObjectError;
-use crate::{
-    catalog::Bucket,
-    metadata::records::{BucketRecord, Versioning},
-    s3::Identity,
-};
+use super::{BucketSettings as _, ObjectError};
+use crate::{catalog::Bucket, metadata::records::Versioning, s3::Identity};
 
 /// The caller of an operation. The default is the service itself.
 #[derive(Debug, Clone, Default)]
@@ -32,19 +28,6 @@ pub(crate) enum Cause {
     Multipart,
     Lifecycle,
     Rollback,
-}
-
-impl BucketRecord {
-    /// Checks that uploads and delete markers destroy no data. A rule that keeps only a number of noncurrent
-    /// versions would let a client push out the old ones.
-    pub(crate) fn ensure_keeps_versions(&self) -> Result<(), ObjectError> {
-        let mut rules = self.lifecycle.iter().filter(|rule| rule.is_enabled);
-        let expires_at_once = rules.any(|rule| rule.noncurrent.is_some_and(|action| action.days == 0));
-        match self.versioning == Some(Versioning::Enabled) && !expires_at_once {
-            true => Ok(()),
-            false => Err(ObjectError::VersionsNotKept),
-        }
-    }
 }
 
 impl Bucket {

@@ -20,7 +20,6 @@ use crate::{
     metadata::{
         head::{Head, HeadSummary},
         keys,
-        records::BucketRecord,
         webhooks::EventRecord,
     },
     rules::notifications::{self, Format},
@@ -130,12 +129,6 @@ pub(crate) fn dequeue<'a>(webhook: Uuid, events: impl IntoIterator<Item = &'a Re
         change.charge(webhook, -Footprint::from_charge(charge_for(event.value.len())));
     }
     change
-}
-
-impl BucketRecord {
-    pub(crate) fn sends_events_to(&self, webhook: Uuid) -> bool {
-        self.subscriptions.iter().any(|subscription| subscription.webhook == webhook)
-    }
 }
 
 impl Objects {

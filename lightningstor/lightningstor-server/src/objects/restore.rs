@@ -41,23 +41,14 @@ pub(crate) enum Restored {
     Superseded,
 }
 
-impl HeadSummary {
-    /// Whether both describe the same upload or deletion.
-    pub(crate) fn is_same_write(&self, other: &Self) -> bool {
-        self.modified_unix_ms == other.modified_unix_ms
-            && self.md5 == other.md5
-            && self.is_marker == other.is_marker
-    }
-}
-
-impl Head {
-    /// Returns the head as `bucket` stores it under `key`.
-    pub(crate) fn adapted_to(mut self, bucket: &Bucket, key: &str) -> Self {
-        if bucket.record.versioning.is_none() {
-            self.summary.sequence = 0;
-            self.summary.nonce = 0;
+impl Bucket {
+    /// Returns the head as this bucket stores it under `key`.
+    pub(crate) fn adapt(&self, mut head: Head, key: &str) -> Head {
+        if self.record.versioning.is_none() {
+            head.summary.sequence = 0;
+            head.summary.nonce = 0;
         }
-        self.with_charge(key)
+        head.with_charge(key)
     }
 }
 
@@ -71,7 +62,7 @@ impl Objects {
     ) -> Result<Restored, ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
             let head = reservation.map_or_else(|| saved.head.clone(), |data| data.relocate(saved.head));
-            let head = head.adapted_to(&bucket, saved.key);
+            let head = bucket.adapt(head, saved.key);
             let mut change = Change::default();
             let outcome = self.plan_restore(&bucket, Saved { head: &head, ..saved }, &mut change).await?;
             if !matches!(outcome, Restored::Added { .. }) {

@@ -11,8 +11,22 @@ use crate::{
     },
 };
 
-impl BucketRecord {
-    pub(crate) fn set_ownership(&mut self, ownership: Option<Ownership>) -> Result<(), ObjectError> {
+/// Checks and changes of a bucket's record.
+pub(crate) trait BucketSettings {
+    fn set_ownership(&mut self, ownership: Option<Ownership>) -> Result<(), ObjectError>;
+    /// Validates a new bucket or object ACL. Returns the ACL to store, or `None` if it is private to the
+    /// bucket's project.
+    fn accept_acl(&self, acl: Acl) -> Result<Option<Acl>, ObjectError>;
+    fn set_versioning(&mut self, versioning: Versioning) -> Result<(), ObjectError>;
+    fn lock_objects(&mut self, lock: BucketLock) -> Result<(), ObjectError>;
+    fn set_policy(&mut self, policy: &Policy) -> Result<(), ObjectError>;
+    /// Checks that uploads and delete markers destroy no data. A rule that keeps only a number of noncurrent
+    /// versions would let a client push out the old ones.
+    fn ensure_keeps_versions(&self) -> Result<(), ObjectError>;
+}
+
+impl BucketSettings for BucketRecord {
+    fn set_ownership(&mut self, ownership: Option<Ownership>) -> Result<(), ObjectError> {
         if ownership.is_none() && self.acl.is_some() {
             return Err(ObjectError::HasAcl);
         }
@@ -21,9 +35,7 @@ impl BucketRecord {
         Ok(())
     }
 
-    /// Validates a new bucket or object ACL. Returns the ACL to store, or `None` if it is private to the
-    /// bucket's project.
-    pub(crate) fn accept_acl(&self, acl: Acl) -> Result<Option<Acl>, ObjectError> {
+    fn accept_acl(&self, acl: Acl) -> Result<Option<Acl>, ObjectError> {
         if self.ownership.is_none() {
             return Err(ObjectError::AclsDisabled);
         }
@@ -33,7 +45,7 @@ impl BucketRecord {
         Ok(Some(acl).filter(|acl| *acl != Acl::private(&self.project)))
     }
 
-    pub(crate) fn set_versioning(&mut self, versioning: Versioning) -> Result<(), ObjectError> {
+    fn set_versioning(&mut self, versioning: Versioning) -> Result<(), ObjectError> {
         if versioning == Versioning::Suspended && self.lock.is_some() {
             return Err(ObjectError::ObjectLockEnabled);
         }
@@ -41,7 +53,7 @@ impl BucketRecord {
         Ok(())
     }
 
-    pub(crate) fn lock_objects(&mut self, lock: BucketLock) -> Result<(), ObjectError> {
+    fn lock_objects(&mut self, lock: BucketLock) -> Result<(), ObjectError> {
         if self.versioning != Some(Versioning::Enabled) {
             return Err(ObjectError::VersioningRequired);
         }
@@ -50,11 +62,20 @@ impl BucketRecord {
         Ok(())
     }
 
-    pub(crate) fn set_policy(&mut self, policy: &Policy) -> Result<(), ObjectError> {
+    fn set_policy(&mut self, policy: &Policy) -> Result<(), ObjectError> {
         if self.public_access.blocks_policy() && policy.is_public() {
             return Err(ObjectError::PublicPolicy);
         }
         self.policy = Some(policy.text().to_owned());
         Ok(())
+    }
+
+    fn ensure_keeps_versions(&self) -> Result<(), ObjectError> {
+        let mut rules = self.lifecycle.iter().filter(|rule| rule.is_enabled);
+        let expires_at_once = rules.any(|rule| rule.noncurrent.is_some_and(|action| action.days == 0));
+        match self.versioning == Some(Versioning::Enabled) && !expires_at_once {
+            true => Ok(()),
+            false => Err(ObjectError::VersionsNotKept),
+        }
     }
 }

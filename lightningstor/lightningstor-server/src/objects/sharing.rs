@@ -57,7 +57,7 @@ impl Objects {
                 nonce: 0,
                 ..source.summary.clone()
             };
-            let head = Head::new(summary, details, source.inline.clone()).with_charge(target_key);
+            let head = super::new_head(summary, details, source.inline.clone()).with_charge(target_key);
             let extra_change =
                 if has_data { self.add_reference(&source_version).await? } else { Change::default() };
             let new = NewHead { head: &head, extra_change: &extra_change, is_prechecked: false };

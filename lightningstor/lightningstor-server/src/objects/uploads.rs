@@ -151,7 +151,7 @@ impl Objects {
         let path = keys::part(upload.id, number);
         let counted_in = Bytes::copy_from_slice(bucket.record.id.as_bytes());
         let head =
-            Head::from_received(received, Details { counted_in, ..Details::default() }).with_charge("");
+            super::received_head(received, Details { counted_in, ..Details::default() }).with_charge("");
         let mut previous: Option<(Version, Head)> = None;
         for _ in 0..ATTEMPTS_MAX {
             let version = previous.as_ref().map_or(Version::ABSENT, |(version, _)| *version);
@@ -162,10 +162,10 @@ impl Objects {
             };
             received.stored.iter().for_each(|uncommitted| uncommitted.claim(&mut change));
             change.usage.extend(Usage::for_part(&head));
-            change.charge(bucket.record.id, head.footprint());
+            change.charge(bucket.record.id, Footprint::of(&head));
             if let Some((_, old)) = &previous {
                 change.remove_part_usage(old);
-                change.charge(bucket.record.id, -old.footprint());
+                change.charge(bucket.record.id, -Footprint::of(old));
                 release_data(old, &mut change);
                 let value = encode_replacement(&self.store, &upload.path, &upload.record).await?;
                 change.writes.push(Write::Put { key: upload.path.clone(), value });

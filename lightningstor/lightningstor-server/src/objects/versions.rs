@@ -196,11 +196,11 @@ impl Objects {
                 return Err(ObjectError::DeleteMarker);
             }
             let old_charge = head.details.charged_bytes;
-            let old_size = head.clone().with_charge(key).footprint();
+            let old_size = Footprint::of(&head.clone().with_charge(key));
             change(&mut head.details)?;
             head = head.with_charge(key);
             // Only growth raises the charge, even for an object that an earlier release did not charge.
-            if head.footprint().bytes <= old_size.bytes {
+            if Footprint::of(&head).bytes <= old_size.bytes {
                 head.details.charged_bytes = head.details.charged_bytes.min(old_charge);
             }
             let mut change = Change {
@@ -208,7 +208,7 @@ impl Objects {
                 writes: vec![Write::Put { key: target.path, value: head.encode() }],
                 ..Change::default()
             };
-            change.charge(bucket.record.id, head.footprint() + -Footprint::from_charge(old_charge));
+            change.charge(bucket.record.id, Footprint::of(&head) + -Footprint::from_charge(old_charge));
             event_name.map_or(Ok(()), |name| Event::on(name, &head).enqueue(bucket, key, &mut change))?;
             if self.try_change(bucket, key, change, false).await? {
                 return Ok(head.summary);

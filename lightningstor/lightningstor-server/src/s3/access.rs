@@ -392,7 +392,13 @@ fn policy_reads_tags(bucket: &Bucket) -> bool {
 fn is_granted(request_info: &RequestInfo<'_>, bucket: &Bucket, acl: Option<&Acl>, permission: &str) -> bool {
     let ignores_public = bucket.record.public_access.ignores_acls();
     bucket.record.ownership.is_some()
-        && acl.is_some_and(|acl| acl.allows(request_info.identity.owner(), permission, ignores_public))
+        && acl.is_some_and(|acl| {
+            acl.allows(
+                request_info.identity.owner().map(|owner| owner.grantees()),
+                permission,
+                ignores_public,
+            )
+        })
 }
 
 /// A stub authenticator. The codec runs access checks only if it has one, but signatures are stripped before

@@ -69,7 +69,7 @@ impl View {
             weight: (info.record.bytes >> 30).max(1),
             state: match info.record.state {
                 DiskState::Draining if info.record.reduces_redundancy => State::Leaving,
-                state => state.into(),
+                state => api_state(state),
             },
         };
         self.disks.iter().map(member).collect()
@@ -271,17 +271,6 @@ fn build_view(records: &Snapshot, previous: &View) -> Result<View, StoreError> {
     Ok(view)
 }
 
-impl From<DiskState> for State {
-    fn from(state: DiskState) -> Self {
-        match state {
-            DiskState::Used => Self::Active,
-            DiskState::Draining => Self::Draining,
-            DiskState::Away => Self::Offline,
-            DiskState::Failed => Self::Failed,
-        }
-    }
-}
-
 impl PlacementRecord {
     fn from_map(map: &Map<DiskId>) -> Self {
         let mut disks: Vec<DiskId> = Vec::new();
@@ -326,6 +315,15 @@ impl PlacementRecord {
             slot.is_filling = true;
         }
         Ok(Map::new(groups))
+    }
+}
+
+fn api_state(state: DiskState) -> State {
+    match state {
+        DiskState::Used => State::Active,
+        DiskState::Draining => State::Draining,
+        DiskState::Away => State::Offline,
+        DiskState::Failed => State::Failed,
     }
 }
 

@@ -9,34 +9,15 @@ use std::fmt;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::{Bytes, BytesMut};
 use lightningstor_extents::BLOCK_BYTES_MAX;
-use prost::Message;
+pub(crate) use lightningstor_records::encryption::{EncryptionInfo, PIECE_BYTES, sealed_bytes};
+use lightningstor_records::{encryption::SEALED_BYTES, head::Head};
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     hmac,
 };
-use serde::{Deserialize, Serialize};
 
-/// The stored size of a piece, including its authentication tag.
-const SEALED_BYTES: usize = 64 << 10;
-const TAG_BYTES: usize = 16;
-/// The plaintext size of a piece.
-pub(crate) const PIECE_BYTES: usize = SEALED_BYTES - TAG_BYTES;
 /// The plaintext size of the largest block.
 pub(crate) const BLOCK_BYTES: usize = data_bytes(BLOCK_BYTES_MAX);
-
-/// An object's encryption metadata. The fields are strings because upload records are JSON.
-#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
-pub(crate) struct EncryptionInfo {
-    /// The encrypted object key. Empty if the client supplies the key with each request.
-    #[prost(string, tag = "1")]
-    pub(crate) key: String,
-    /// A fingerprint for verifying a client-supplied key.
-    #[prost(string, tag = "2")]
-    pub(crate) proof: String,
-    /// The salt from which the key for inline data is derived. It is unique per upload.
-    #[prost(string, tag = "3")]
-    pub(crate) salt: String,
-}
 
 /// The key of an object.
 #[derive(Clone)]
@@ -85,19 +66,6 @@ impl ObjectKey {
     }
 }
 
-impl EncryptionInfo {
-    /// Whether data encrypted as `source` can be reused unchanged for an object encrypted as `target`.
-    pub(crate) fn is_compatible(source: &Option<Self>, target: &Option<Self>) -> bool {
-        match (source, target) {
-            (None, None) => true,
-            (Some(source), Some(target)) => {
-                source.key.is_empty() == target.key.is_empty() && source.proof == target.proof
-            }
-            _ => false,
-        }
-    }
-}
-
 impl Sealer {
     pub(crate) fn new(key: ObjectKey, info: &EncryptionInfo) -> Self {
         let salt = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 16]>());
@@ -107,11 +75,6 @@ impl Sealer {
     pub(crate) fn seal_inline(&self, data: &[u8]) -> Result<Bytes, CryptoError> {
         self.key.derive_key(self.info.salt.as_bytes())?.seal(0, data)
     }
-}
-
-/// The ciphertext length for a plaintext length.
-pub(crate) fn sealed_bytes(data_bytes: usize) -> usize {
-    data_bytes + data_bytes.div_ceil(PIECE_BYTES) * TAG_BYTES
 }
 
 /// The plaintext capacity of an encrypted block of this size.
@@ -164,6 +127,14 @@ impl DataKey {
             data.truncate(start + bytes);
         }
         Ok(data.freeze())
+    }
+}
+
+/// Returns a head's inline data, decrypted with `key` if the object is encrypted.
+pub(crate) fn open_inline(head: &Head, key: Option<&ObjectKey>) -> Result<Bytes, CryptoError> {
+    match (key, &head.details.encryption) {
+        (Some(key), Some(encryption)) => key.derive_key(encryption.salt.as_bytes())?.open(0, &head.inline),
+        _ => Ok(head.inline.clone()),
     }
 }
 

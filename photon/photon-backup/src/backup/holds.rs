@@ -22,7 +22,8 @@ use super::{
 
 /// Precedes the target's name in the location of a hold for a backup in a repository.
 const TARGET_PREFIX: &str = "target:";
-const SERVICE_PREFIXES: [&str; 2] = ["/lightningstor/", "/plasmavmc/"];
+const SERVICE_PREFIXES: [&str; 2] =
+    [lightningstor_records::layout::PREFIX, plasmavmc_records::layout::PREFIX];
 
 /// A row of `photon backup list`.
 #[derive(Debug, Serialize)]

@@ -104,7 +104,9 @@ pub(crate) async fn save(
             for file in files.by_ref().take(FLUSH_FILES) {
                 let (path, item) = file?;
                 let head = item.head()?;
-                writer.add(&path, head.stored_bytes(), Some(&fingerprint(&head)), client.read(&head)).await?;
+                writer
+                    .add(&path, records::stored_bytes(&head), Some(&fingerprint(&head)), client.read(&head))
+                    .await?;
             }
             for unread in writer.flush().await? {
                 failures.add(&unread.path, unread.reason);

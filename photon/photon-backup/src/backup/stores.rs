@@ -6,7 +6,9 @@ use anyhow::{Context as _, Result, bail};
 use flaredb_client::{ClientConfig, RdbClient, Tls};
 use flaredb_proto::v1::{self, r#move::State};
 use metadata_store::{
-    Backend, Credentials, FlareDbStore, MetadataConfig, MetadataStore, Namespace, SERVICES, StoreGuard,
+    Backend, Credentials, Entity, FlareDbStore, MetadataConfig, MetadataStore, Namespace, Record, SERVICES,
+    StoreGuard, Version,
+    layout::Layout,
     maintenance::{ChainFireAdmin, EmbeddedAdmin, GateState},
 };
 use photon_cluster::backends::StoreSettings;
@@ -15,6 +17,18 @@ use serde::{Deserialize, Serialize};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const NO_FLAREDB: &str = "FlareDB cannot be used; see: photon status";
+
+/// The declarations of all namespaces of a cloud.
+pub(crate) const LAYOUTS: [Layout; 8] = [
+    fiberlb_records::layout::LAYOUT,
+    flashdns_records::layout::LAYOUT,
+    lightningstor_records::layout::LAYOUT,
+    plasmavmc_records::layout::LAYOUT,
+    prismnet_records::layout::LAYOUT,
+    photon_projects::layout::LAYOUT,
+    photon_projects::layout::control::LAYOUT,
+    photon_projects::layout::token_uses::LAYOUT,
+];
 
 /// Where a service's records are. Backups and restore journals store this.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +143,42 @@ impl<'a> Stores<'a> {
         })
     }
 
+    /// Reads the records at `path`, which is a key prefix or one key, filtered and mapped by `select`.
+    pub(crate) async fn scan<T>(
+        &self,
+        path: &str,
+        select: impl Fn(&Record) -> Result<Option<T>>,
+    ) -> Result<BTreeMap<String, T>> {
+        let store = self.open(path).await?;
+        let mut selected = BTreeMap::new();
+        let mut token = None;
+        loop {
+            let records = if path.ends_with('/') {
+                let page = store.scan(path, 0, token.as_ref()).await?;
+                token = page.next;
+                page.records
+            } else {
+                Vec::from_iter(store.get(path, Version::ABSENT).await?)
+            };
+            for record in records {
+                selected.extend(select(&record)?.map(|value| (record.key, value)));
+            }
+            if token.is_none() {
+                return Ok(selected);
+            }
+        }
+    }
+
+    /// Decodes the records under a prefix.
+    pub(crate) async fn read<E: Entity>(&self, prefix: &str) -> Result<BTreeMap<String, E>> {
+        self.scan(prefix, |record| Ok(Some(record.decode()?))).await
+    }
+
+    /// Returns the keys at `path`.
+    pub(crate) async fn keys(&self, path: &str) -> Result<Vec<String>> {
+        Ok(self.scan(path, |_| Ok(Some(()))).await?.into_keys().collect())
+    }
+
     /// Returns the migration recorded in a service's FlareDB namespace.
     pub(crate) async fn migration(&self, service: Namespace) -> Result<Option<v1::Move>> {
         let namespace = describe(&self.flaredb, service).await?;
@@ -160,8 +210,7 @@ pub(crate) async fn connect_chainfire(admin: &Admin, service: Namespace) -> Resu
 }
 
 pub(super) fn namespace_of(key: &str) -> Result<Namespace> {
-    let mut namespaces =
-        SERVICES.into_iter().chain([photon_projects::NAMESPACE, photon_cluster::CONTROL_NAMESPACE]);
+    let mut namespaces = LAYOUTS.iter().map(|layout| layout.namespace);
     namespaces
         .find(|namespace| key.starts_with(namespace.prefix))
         .with_context(|| format!("no service has {key}"))

@@ -3,31 +3,58 @@
 //! A revocation deletes the record, so a credential that only the backup has counts as revoked. The exception
 //! is one that an earlier restore rolled back. These are noted, so that the restore can be undone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use anyhow::Result;
-use photon_projects::{Editor, NAMESPACE, SYSTEM_PROJECT};
+use lightningstor_records::{
+    layout::{ACCESS_KEYS, PROJECTS as KEY_COUNTS},
+    records::AccessKeyRecord,
+    resource_counts::{Kind, ProjectUsage},
+};
+use metadata_store::Entity;
+use photon_projects::{
+    Editor, NAMESPACE, SYSTEM_PROJECT,
+    layout::{NODE_COUNTER, PROJECT_COUNT, TOKEN_COUNT, TOKENS, control::ROLLED_BACK},
+};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::records::{Records, edit, last_segment, read};
+use super::records::{self, Stored, last_segment};
 use crate::backup::stores::{Stores, describe};
-
-const TOKENS: &str = "/photon/tokens/";
-const ACCESS_KEYS: &str = "/lightningstor/access-keys/";
-const KEY_COUNTS: &str = "/lightningstor/projects/";
-/// Followed by the credential's record key, without its first slash.
-const ROLLED_BACK: &str = "/control/restores/rolled-back/";
 
 /// The record keys of the credentials that were not revoked.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Unrevoked(BTreeSet<String>);
 
+/// Notes a credential that a restore removed. Its key ends with the credential's record key.
+#[derive(Serialize, Deserialize)]
+struct RolledBack {}
+
+impl Entity for RolledBack {
+    const KIND: &'static str = "RolledBackCredential";
+    const SCHEMA: u32 = 1;
+}
+
+pub(super) enum Credential {
+    Token { name: String },
+    AccessKey { id: String, project: String, kind: Kind },
+}
+
+impl fmt::Display for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Token { name } => write!(f, "token {name}"),
+            Self::AccessKey { id, .. } => write!(f, "access key {id}"),
+        }
+    }
+}
+
 impl Unrevoked {
     pub(super) async fn read(live: &Stores<'_>) -> Result<Self> {
-        let rolled_back = read(live, ROLLED_BACK, |_| Some(Value::Null)).await?;
-        let mut keys: BTreeSet<_> = read_credentials(live).await?.into_keys().collect();
-        keys.extend(rolled_back.keys().map(|key| key.replacen(ROLLED_BACK, "/", 1)));
+        let mut keys = credential_keys(live).await?;
+        keys.extend(live.keys(ROLLED_BACK).await?.iter().map(|key| key.replacen(ROLLED_BACK, "/", 1)));
         Ok(Self(keys))
     }
 
@@ -38,8 +65,14 @@ impl Unrevoked {
             return Ok(());
         }
         let current = Self::read(live).await?;
-        for (prefix, counters) in [(TOKENS, "/photon/counts/"), (ACCESS_KEYS, KEY_COUNTS)] {
-            if !read(live, counters, |_| Some(Value::Null)).await?.is_empty() {
+        let counters = [
+            (TOKENS, TOKEN_COUNT),
+            (TOKENS, PROJECT_COUNT),
+            (TOKENS, NODE_COUNTER),
+            (ACCESS_KEYS, KEY_COUNTS),
+        ];
+        for (prefix, counter) in counters {
+            if !live.keys(counter).await?.is_empty() {
                 self.0.retain(|key| !key.starts_with(prefix) || current.0.contains(key));
             }
         }
@@ -47,70 +80,58 @@ impl Unrevoked {
     }
 
     /// Returns the backup's credentials that were revoked since.
-    pub(super) async fn revoked(&self, backup: &Stores<'_>) -> Result<Records> {
-        let mut credentials = read_credentials(backup).await?;
-        credentials.retain(|key, record| !self.0.contains(key) && record["project"] != SYSTEM_PROJECT);
-        Ok(credentials)
+    pub(super) async fn revoked(&self, backup: &Stores<'_>) -> Result<Vec<Credential>> {
+        let mut revoked = Vec::new();
+        for (key, record) in backup.read::<AccessKeyRecord>(ACCESS_KEYS).await? {
+            if !self.0.contains(&key) && record.project != SYSTEM_PROJECT {
+                let id = last_segment(&key).to_owned();
+                let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
+                revoked.push(Credential::AccessKey { id, project: record.project, kind });
+            }
+        }
+        for stored in Editor::new(backup.open(TOKENS).await?).stored_tokens().await? {
+            if !self.0.contains(&format!("{TOKENS}{}", stored.sha256)) {
+                revoked.push(Credential::Token { name: stored.token.name });
+            }
+        }
+        Ok(revoked)
     }
 
     /// Notes the credentials that are newer than the backup.
     pub(super) async fn note_rolled_back(&self, restored: &Stores<'_>) -> Result<()> {
-        let credentials = read_credentials(restored).await?;
-        let note = json!({"kind": "RolledBackCredential", "schema": 1, "record": {}});
-        let newer = self.0.iter().filter(|key| !credentials.contains_key(*key));
-        let notes = newer.map(|key| (key.replacen('/', ROLLED_BACK, 1), note.clone()));
-        edit(restored, ROLLED_BACK, |records| *records = notes.collect()).await
-    }
-}
-
-/// Returns a credential's kind and public name.
-pub(super) fn label(key: &str, record: &Value) -> String {
-    match token_name(key, record) {
-        Some(name) => format!("token {name}"),
-        None => format!("access key {}", last_segment(key)),
+        let existing = credential_keys(restored).await?;
+        let note = Stored::new(&RolledBack {})?;
+        let notes = self.0.difference(&existing).map(|key| note.to_write(key.replacen('/', ROLLED_BACK, 1)));
+        records::delete(restored, ROLLED_BACK, |_| true).await?;
+        records::commit(restored, ROLLED_BACK, notes).await
     }
 }
 
 /// Deletes credentials from the restored records, and releases their quota.
-pub(super) async fn revoke(restored: &Stores<'_>, revoked: &Records) -> Result<()> {
+pub(super) async fn revoke(restored: &Stores<'_>, revoked: &[Credential]) -> Result<()> {
     let editor = Editor::new(restored.open(TOKENS).await?);
-    let mut keys_by_project = BTreeMap::<_, Vec<_>>::new();
-    for (key, record) in revoked {
-        match token_name(key, record) {
-            Some(name) => editor.revoke_token(name).await?,
-            None => keys_by_project
-                .entry(record["project"].as_str().unwrap_or_default())
-                .or_default()
-                .push(record),
-        }
-    }
-    edit(restored, ACCESS_KEYS, |keys| keys.retain(|key, _| !revoked.contains_key(key))).await?;
-    let release = |projects: &mut Records| {
-        for (project, usage) in projects {
-            for key in keys_by_project.get(last_segment(project)).into_iter().flatten() {
-                decrement(usage, "/record/access_keys/count");
-                if key["is_viewers"] == true {
-                    decrement(usage, "/record/viewers_keys");
-                }
+    let mut key_ids = BTreeSet::new();
+    let mut kinds_by_project = BTreeMap::<_, Vec<_>>::new();
+    for credential in revoked {
+        match credential {
+            Credential::Token { name } => editor.revoke_token(name).await?,
+            Credential::AccessKey { id, project, kind } => {
+                key_ids.insert(id.as_str());
+                kinds_by_project.entry(project.as_str()).or_default().push(*kind);
             }
         }
-    };
-    edit(restored, KEY_COUNTS, release).await
-}
-
-fn token_name<'a>(key: &str, record: &'a Value) -> Option<&'a str> {
-    record["name"].as_str().filter(|_| key.starts_with(TOKENS))
-}
-
-fn decrement(record: &mut Value, pointer: &str) {
-    if let Some(count) = record.pointer_mut(pointer) {
-        *count = count.as_u64().unwrap_or_default().saturating_sub(1).into();
     }
+    records::delete(restored, ACCESS_KEYS, |key| key_ids.contains(last_segment(key))).await?;
+    let release = |key: &str, usage: &mut ProjectUsage| {
+        for kind in kinds_by_project.get(last_segment(key)).into_iter().flatten() {
+            usage.decrement(*kind);
+        }
+    };
+    records::edit(restored, KEY_COUNTS, release).await
 }
 
-async fn read_credentials(stores: &Stores<'_>) -> Result<Records> {
-    let fields = |mut credential: Value| Some(credential["record"].take());
-    let mut credentials = read(stores, TOKENS, fields).await?;
-    credentials.extend(read(stores, ACCESS_KEYS, fields).await?);
-    Ok(credentials)
+async fn credential_keys(stores: &Stores<'_>) -> Result<BTreeSet<String>> {
+    let mut keys = BTreeSet::from_iter(stores.keys(TOKENS).await?);
+    keys.extend(stores.keys(ACCESS_KEYS).await?);
+    Ok(keys)
 }

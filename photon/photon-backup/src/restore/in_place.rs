@@ -1,10 +1,11 @@
 //! Restores a backup into a running cloud.
 //!
-//! The backup is first loaded into a scratch database and merged with the current infrastructure records. The
+//! The backup is first loaded into a scratch database and merged with the current records that stay. The
 //! result replaces the live records while the services cannot read them, so no service ever sees the old list
 //! of nodes or disks.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::Write as _,
     time::{Duration, Instant},
@@ -18,17 +19,19 @@ use photon_runtime::{
     output::remark,
 };
 use photon_up::admin::{Admin, Workspace};
+use plasmavmc_records::{
+    layout::{GUESTS, INSTANCES, VOLUMES},
+    records::{GuestRecord, GuestState, InstanceRecord, VolumeRecord},
+};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, Source, UNFINISHED,
     credentials::{self, Unrevoked},
-    gaps, identity,
-    nodes::REPORTS,
-    objects,
-    records::{Records, edit, forget_pending_uploads, last_segment, read},
+    gaps, identity, objects,
+    policies::{self, Preserved},
+    records::{forget_pending_uploads, last_segment},
     replication,
     transfer::{Destinations, Transfer},
     users, zones,
@@ -44,34 +47,21 @@ use crate::{
     outcome::report,
 };
 
-/// Keys and key prefixes whose current records are preserved, in addition to the nodes' [`REPORTS`].
-const INFRASTRUCTURE: [&str; 11] = [
-    "/control/",
-    photon_projects::users::PREFIX,
-    "/photon/machines/",
-    "/photon/join-tokens/",
-    "/photon/counts/joined",
-    "/lightningstor/cluster/",
-    "/lightningstor/backups/",
-    "/plasmavmc/backups/",
-    "/plasmavmc/leases/",
-    "/prismnet/encryption/setting",
-    "/prismnet/access/",
-];
-const INSTANCES: &str = "/plasmavmc/instances/";
-const VOLUMES: &str = "/plasmavmc/volumes/";
 /// How long nodes may take to stop instances, and to report the volumes that they have.
 const NODE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long to try reading the records that an interrupted restore left.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The node of each volume, by its key.
+type VolumeNodes = BTreeMap<String, Option<String>>;
+
 /// The live state that the restore needs after it has overwritten the live records. It is saved to disk
 /// first, so that an interrupted restore can be run again.
 #[derive(Debug, Serialize, Deserialize)]
 struct Journal {
-    infrastructure: Records,
-    /// The node of each volume.
-    volumes: Records,
+    #[serde(flatten)]
+    preserved: Preserved,
+    volumes: VolumeNodes,
     /// Missing in journals of earlier releases.
     destinations: Option<Destinations>,
     credentials: Option<Unrevoked>,
@@ -123,7 +113,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
             // Fenced records cannot be read, but accept no revocation either.
             drop(timeout(REFRESH_TIMEOUT, Box::pin(credentials.refresh(&live))).await);
         }
-        drop(timeout(REFRESH_TIMEOUT, Box::pin(users::refresh(&mut journal.infrastructure, &live))).await);
+        drop(timeout(REFRESH_TIMEOUT, Box::pin(users::refresh(&mut journal.preserved.records, &live))).await);
         Journal { destinations: Some(destinations.clone()), ..journal }
     } else {
         Box::pin(save_current(&source, &cloud, &backup.passphrase)).await?;
@@ -177,9 +167,10 @@ async fn preview(source: &Source<'_>, cloud: &Cloud<'_>, restore: &Restore) -> R
             "Warning: the backup is incomplete. Objects and volumes that were deleted or overwritten since may be unreadable.",
         );
     }
+    policies::warn_of_undeclared(source.records).await?;
     let effect = if restore.with_revoked { "becomes valid again" } else { "stays revoked" };
-    for (key, record) in Unrevoked::read(cloud.stores).await?.revoked(source.records).await? {
-        remark(&format!("{} {effect}", credentials::label(&key, &record)));
+    for credential in Unrevoked::read(cloud.stores).await?.revoked(source.records).await? {
+        remark(&format!("{credential} {effect}"));
     }
     gaps::check(source, Mode::InPlace(cloud), restore).await.map(drop)
 }
@@ -202,30 +193,10 @@ pub(super) fn remove_journal(workspace: &Workspace) -> Result<()> {
     Ok(fs::File::open(workspace.data())?.sync_all()?)
 }
 
-/// Returns each preserved key or prefix, paired with the enclosing prefix (up to the last `/`) to scan for
-/// it.
-fn preserved_prefixes() -> impl Iterator<Item = (&'static str, &'static str)> {
-    INFRASTRUCTURE
-        .into_iter()
-        .chain(REPORTS)
-        .map(|prefix| (prefix, prefix.trim_end_matches(|char| char != '/')))
-}
-
 impl Journal {
     async fn read(live: &Stores<'_>, backup_unix_ms: u64, destinations: Destinations) -> Result<Self> {
-        let mut infrastructure = Records::new();
-        for (prefix, scan_prefix) in preserved_prefixes() {
-            let records = read(live, scan_prefix, Some).await?;
-            infrastructure.extend(records.into_iter().filter(|(key, _)| key.starts_with(prefix)));
-        }
-        // After an earlier restore, a later backup may refer to data that this backup records as garbage.
-        for hold in infrastructure.values_mut().filter(|record| record["kind"] == "BackupHold") {
-            if hold["record"]["created_unix_ms"].as_u64() > Some(backup_unix_ms) {
-                hold["record"]["revision"] = 0.into();
-            }
-        }
         Ok(Self {
-            infrastructure,
+            preserved: Preserved::read(live, backup_unix_ms).await?,
             volumes: volume_nodes(live).await?,
             destinations: Some(destinations),
             credentials: Some(Unrevoked::read(live).await?),
@@ -234,14 +205,7 @@ impl Journal {
     }
 
     async fn apply(&self, scratch: &Stores<'_>, restore: &Restore) -> Result<()> {
-        for (prefix, scan_prefix) in preserved_prefixes() {
-            let replace = |records: &mut Records| {
-                records.retain(|key, _| !key.starts_with(prefix));
-                let preserved = self.infrastructure.iter().filter(|(key, _)| key.starts_with(prefix));
-                records.extend(preserved.map(|(key, value)| (key.clone(), value.clone())));
-            };
-            edit(scratch, scan_prefix, replace).await?;
-        }
+        self.preserved.apply(scratch).await?;
         if let Some(unrevoked) = &self.credentials {
             if !restore.with_revoked {
                 credentials::revoke(scratch, &unrevoked.revoked(scratch).await?).await?;
@@ -252,16 +216,19 @@ impl Journal {
     }
 }
 
-async fn volume_nodes(stores: &Stores<'_>) -> Result<Records> {
-    read(stores, VOLUMES, |mut volume| Some(volume["record"]["machine"].take())).await
+async fn volume_nodes(stores: &Stores<'_>) -> Result<VolumeNodes> {
+    stores.scan(VOLUMES, |volume| Ok(Some(volume.decode::<VolumeRecord>()?.machine))).await
+}
+
+async fn instance_nodes(stores: &Stores<'_>) -> Result<BTreeMap<String, String>> {
+    stores.scan(INSTANCES, |instance| Ok(Some(instance.decode::<InstanceRecord>()?.machine))).await
 }
 
 /// Cleanly stops the instances that are missing from the backup or are on another node in it. Their nodes
 /// would otherwise power them off.
 async fn stop_displaced(live: &Stores<'_>, scratch: &Stores<'_>) -> Result<()> {
-    let node = |instance: Value| Some(json!(instance["record"]["machine"]));
-    let live_nodes = read(live, INSTANCES, node).await?;
-    let backup_nodes = read(scratch, INSTANCES, node).await?;
+    let live_nodes = instance_nodes(live).await?;
+    let backup_nodes = instance_nodes(scratch).await?;
     let displaced: Vec<_> = live_nodes
         .iter()
         .filter(|(key, node)| backup_nodes.get(*key) != Some(node))
@@ -274,15 +241,10 @@ async fn stop_displaced(live: &Stores<'_>, scratch: &Stores<'_>) -> Result<()> {
         }
     }
     let started = Instant::now();
-    let if_running = |report: Value| {
-        (!matches!(report["record"]["state"].as_str(), Some("off" | "failed"))).then_some(Value::Null)
+    let is_stopping = |(key, guest): (&String, &GuestRecord)| {
+        displaced.contains(&last_segment(key)) && !matches!(guest.state, GuestState::Off | GuestState::Failed)
     };
-    while started.elapsed() < NODE_TIMEOUT
-        && read(live, "/plasmavmc/guests/", if_running)
-            .await?
-            .keys()
-            .any(|key| displaced.contains(&last_segment(key)))
-    {
+    while started.elapsed() < NODE_TIMEOUT && live.read(GUESTS).await?.iter().any(is_stopping) {
         sleep(Duration::from_millis(200)).await;
     }
     Ok(())
@@ -290,17 +252,17 @@ async fn stop_displaced(live: &Stores<'_>, scratch: &Stores<'_>) -> Result<()> {
 
 /// Updates the restored records of volumes that moved after the backup, and of their instances, to point to
 /// their current node.
-async fn adopt_moved(live: &Stores<'_>, mut moved_volumes: Records) -> Result<()> {
+async fn adopt_moved(live: &Stores<'_>, mut moved_volumes: VolumeNodes) -> Result<()> {
     let started = Instant::now();
     loop {
         let restored_nodes = volume_nodes(live).await?;
         moved_volumes.retain(|key, node| {
-            node.is_string() && restored_nodes.get(key).is_some_and(|restored_node| restored_node != node)
+            node.is_some() && restored_nodes.get(key).is_some_and(|restored_node| restored_node != node)
         });
         let mut failure = None;
         for (key, node) in &moved_volumes {
             let adopt_args =
-                ["vm", "orphan", "adopt", last_segment(key), "--node", node.as_str().unwrap_or_default()];
+                ["vm", "orphan", "adopt", last_segment(key), "--node", node.as_deref().unwrap_or_default()];
             failure = live.admin.run("photon", &adopt_args).err().or(failure);
         }
         match failure {

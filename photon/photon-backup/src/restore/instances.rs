@@ -15,17 +15,16 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use photon_projects::{Editor, NAMESPACE};
 use photon_runtime::output::remark;
 use photon_up::layout::QEMU;
 use plasmavmc_proto::v1::FindDisksRequest;
+use plasmavmc_records::layout::HOSTS;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::single::restore_one;
 use self::survey::{Survey, Unit};
-use super::{
-    Cloud, Mode, Source,
-    records::{last_segment, read},
-};
+use super::{Cloud, Mode, Source, records::last_segment};
 use crate::backup::{instances::inventory::Nodes, scope::Gap};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,14 +50,11 @@ pub(super) async fn missing(source: &Source<'_>, mode: Mode<'_>) -> Result<Vec<G
             gaps.extend(units.iter().flat_map(|unit| survey.plan(unit, &unit.node).gaps));
         }
         Mode::NewHost => {
-            let if_worker = |node: serde_json::Value| (node["record"]["voter"] != true).then_some(node);
-            let workers = read(source.records, "/photon/machines/", if_worker).await?;
-            survey.unchecked.extend(
-                workers.values().filter_map(|node| Some(node["record"]["name"].as_str()?.to_owned())),
-            );
+            let nodes = Editor::new(source.records.open(NAMESPACE.prefix).await?).machines().await?;
+            survey.unchecked.extend(nodes.into_iter().filter(|node| !node.voter).map(|node| node.name));
             // Those that count as lost have no such record.
-            let hosts = read(source.records, "/plasmavmc/hosts/", Some).await?;
-            survey.unchecked.retain(|node| hosts.keys().any(|key| last_segment(key) == node));
+            let hosts = source.records.keys(HOSTS).await?;
+            survey.unchecked.retain(|node| hosts.iter().any(|key| last_segment(key) == node));
             for config in source.archive.manifest.edits.edited("plasmavmc").into_iter().chain([""]) {
                 survey.inspect_dir(THIS_HOST, &data_dir(source, config));
             }

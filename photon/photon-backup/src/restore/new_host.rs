@@ -13,9 +13,7 @@ use photon_up::{
 
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, SINGLE_NODE_NAME, START_HINT, Source, backends, gaps,
-    identity, in_place, nodes, objects,
-    records::{self, Records},
-    replication, transfer, users, zones,
+    identity, in_place, nodes, objects, policies, records, replication, transfer, users, zones,
 };
 use crate::{
     backup::{
@@ -28,8 +26,6 @@ use crate::{
     outcome::report,
 };
 
-/// Records that describe the lost nodes.
-const STALE_PREFIXES: [&str; 2] = ["/control/problems/", "/control/maintenance/"];
 const UNCHECKED_OBJECTS: &str =
     " The objects on its old disks are not checked; once it runs: photon storage doctor";
 const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup. Users, their roles \
@@ -48,6 +44,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let scratch = Stores::new(&scratch_admin, StoreMap::new())?;
     let source = Source::new(workspace, backup, &scratch);
     Box::pin(transfer::load(&source)).await?;
+    policies::warn_of_undeclared(&scratch).await?;
     let lost_nodes = nodes::plan(&source, name, address, restore.workers).await?;
     let expected_gaps = gaps::check(&source, Mode::NewHost, restore).await?;
     if restore.dry_run {
@@ -74,6 +71,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let stores = backends::rebuild(&recovery.admin, &backup.archive).await?;
     identity::mark_restored(&stores).await?;
     let cloud = Cloud { stores: &stores, is_new_host: true };
+    policies::discard_on_new_host(&stores).await?;
     nodes::replace_voters(&stores, Some(manifest.address), &lost_nodes).await?;
     let paused = replication::pause_all(&stores).await?;
     Box::pin(prepare_records(&source, &cloud)).await?;
@@ -93,9 +91,6 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
 /// Adapts the restored records to this host, before any service reads them.
 async fn prepare_records(source: &Source<'_>, cloud: &Cloud<'_>) -> Result<()> {
     records::forget_pending_uploads(cloud.stores).await?;
-    for prefix in STALE_PREFIXES {
-        records::edit(cloud.stores, prefix, Records::clear).await?;
-    }
     users::end_sessions(cloud.stores).await?;
     backup::cloud::after_rebuild(cloud.stores).await?;
     zones::prepare(cloud.stores, None, source.archive.manifest.created_unix_ms).await?;

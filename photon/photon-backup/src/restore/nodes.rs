@@ -8,30 +8,16 @@ use std::{
 use anyhow::Result;
 use clap::ValueEnum;
 use futures::future::join_all;
+use lightningstor_records::{layout::DISKS, records::DiskRecord};
 use photon_cluster::CredentialStore;
-use photon_projects::{Editor, JoinTokenSpec, JoiningNode, Machine, NAMESPACE};
+use photon_projects::{Editor, JoinTokenSpec, JoiningNode, Machine, NAMESPACE, layout::JOIN_TOKENS};
 use photon_runtime::output::remark;
 use photon_up::layout::JoinService;
 use tokio::{net::TcpStream, time::timeout};
 use uuid::Uuid;
 
-use super::{
-    SINGLE_NODE_NAME, Source,
-    records::{edit, last_segment},
-};
+use super::{SINGLE_NODE_NAME, Source, policies, records};
 use crate::backup::stores::Stores;
-
-/// Prefixes of the per-node status records, which are keyed by node name.
-pub(super) const REPORTS: [&str; 8] = [
-    "/fiberlb/machines/",
-    "/prismnet/machines/",
-    "/prismnet/hosts/",
-    "/prismnet/balancers/",
-    "/prismnet/encryption/nodes/",
-    "/plasmavmc/machines/",
-    "/plasmavmc/hosts/",
-    "/plasmavmc/cordons/",
-];
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -73,10 +59,7 @@ pub(super) async fn plan(
             lost.push(node.name.clone());
         }
     }
-    let is_lost = |key: &str| lost.iter().any(|node| node == last_segment(key));
-    for prefix in REPORTS {
-        edit(source.records, prefix, |reports| reports.retain(|key, _| !is_lost(key))).await?;
-    }
+    policies::forget_nodes(source.records, |node| lost.iter().any(|lost| lost == node)).await?;
     Ok(lost)
 }
 
@@ -99,25 +82,18 @@ pub(super) async fn replace_voters(
     let (workers, others): (Vec<_>, Vec<_>) = nodes.iter().partition(is_worker);
     let predecessor = nodes.iter().find(|node| node.name == name).map(|node| node.address).or(origin);
     // Deleting a disk's record does not touch its data. If the disk reappears, it rejoins with all its data.
-    let keep_disk = |disk: &mut serde_json::Value| {
-        let url = &mut disk["record"]["address"];
-        let Some(address) =
-            url.as_str().and_then(|url| url.strip_prefix("https://")?.parse::<SocketAddr>().ok())
-        else {
-            return true;
-        };
+    let keep_disk = |_: &str, disk: &mut DiskRecord| {
+        let Some(address) = disk.socket_address() else { return true };
         if Some(address.ip()) == predecessor {
-            *url = format!("https://{}", SocketAddr::new(layout.address, address.port())).into();
+            disk.set_socket_address(SocketAddr::new(layout.address, address.port()));
             return true;
         }
         workers.iter().any(|worker| worker.address == address.ip())
     };
-    edit(stores, "/lightningstor/cluster/disks/", |disks| disks.retain(|_, disk| keep_disk(disk))).await?;
+    records::retain(stores, DISKS, keep_disk).await?;
     let is_retained = |node: &str| node == name || workers.iter().any(|worker| worker.name == node);
-    for prefix in REPORTS {
-        edit(stores, prefix, |reports| reports.retain(|key, _| is_retained(last_segment(key)))).await?;
-    }
-    edit(stores, "/photon/join-tokens/", super::records::Records::clear).await?;
+    policies::forget_nodes(stores, |node| !is_retained(node)).await?;
+    records::delete(stores, JOIN_TOKENS, |_| true).await?;
     for node in others.into_iter().filter(|node| origin.is_some() || node.name != name) {
         if origin.is_none() {
             CredentialStore::new(layout.pki()).record_removal(node)?;

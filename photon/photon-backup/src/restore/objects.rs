@@ -88,7 +88,7 @@ pub(super) async fn restore_all(source: &Source<'_>, cloud: &Cloud<'_>) -> Resul
         remark(&format!("restoring {} of bucket {}", versions(lost.count), bucket.name));
         let restore = async |path: &str, item: Item| {
             let head = item.head()?;
-            let is_lost = client.find_lost(head.blocks(), false).await?;
+            let is_lost = client.find_lost(records::blocks(&head), false).await?;
             let content = open(source, path, &head).await?.context(format!("its data is {NOWHERE}"))?;
             write_blocks(&client, &head, &is_lost, content).await
         };
@@ -124,7 +124,7 @@ async fn find_lost(
     let collect = async |items: Vec<Item>| {
         let heads = items.iter().map(Item::head).collect::<Result<Vec<_>>>()?;
         let results = match client {
-            Some(client) => client.find_lost(heads.iter().flat_map(Head::blocks), false).await?,
+            Some(client) => client.find_lost(heads.iter().flat_map(records::blocks), false).await?,
             None => Vec::new(),
         };
         let mut results = results.into_iter();
@@ -173,7 +173,7 @@ async fn open(source: &Source<'_>, path: &str, head: &Head) -> Result<Option<Con
 /// Splits `content` into the head's blocks, and writes the lost ones.
 async fn write_blocks(client: &Client, head: &Head, is_lost: &[bool], mut content: Content) -> Result<()> {
     let mut buffer = BytesMut::new();
-    for (block, is_lost) in head.blocks().zip(is_lost) {
+    for (block, is_lost) in records::blocks(head).zip(is_lost) {
         let bytes = block.bytes as usize;
         while buffer.len() < bytes {
             buffer.extend_from_slice(&content.try_next().await?.context("its data is truncated")?);

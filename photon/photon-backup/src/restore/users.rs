@@ -4,23 +4,24 @@
 //! backup, and cannot know which sessions have ended since, so it ends them all.
 
 use anyhow::Result;
-use photon_projects::{NAMESPACE, users};
-use serde_json::json;
+use photon_projects::{
+    layout::{self, control},
+    users::User,
+};
 
 use super::records::{Records, edit, read};
 use crate::backup::stores::{Stores, describe};
 
-/// The password hashes and the OIDC provider.
-const SECRETS: &str = "/control/identity/";
-
 /// Updates the records that an interrupted restore has saved, with the changes that were made since.
 pub(super) async fn refresh(saved: &mut Records, live: &Stores<'_>) -> Result<()> {
-    for (namespace, prefix) in [(NAMESPACE, users::PREFIX), (photon_cluster::CONTROL_NAMESPACE, SECRETS)] {
+    for (namespace, prefix) in
+        [(layout::NAMESPACE, layout::IDENTITY), (control::NAMESPACE, control::IDENTITY)]
+    {
         // A namespace may be gone, or be empty because a restarted service has created it again.
         if describe(&live.flaredb, namespace).await?.is_none() {
             continue;
         }
-        let current = read(live, prefix, Some).await?;
+        let current = read(live, prefix).await?;
         if !current.is_empty() {
             saved.retain(|key, _| !key.starts_with(prefix));
             saved.extend(current);
@@ -30,8 +31,5 @@ pub(super) async fn refresh(saved: &mut Records, live: &Stores<'_>) -> Result<()
 }
 
 pub(super) async fn end_sessions(restored: &Stores<'_>) -> Result<()> {
-    edit(restored, users::SESSIONS, Records::clear).await?;
-    let clear =
-        |users: &mut Records| users.values_mut().for_each(|user| user["record"]["sessions"] = json!([]));
-    edit(restored, users::USERS, clear).await
+    edit(restored, layout::USERS, |_, user: &mut User| user.sessions.clear()).await
 }

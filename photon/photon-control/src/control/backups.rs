@@ -34,7 +34,7 @@ use tonic::Status;
 use self::timers::Timers;
 use crate::{JoinConfig, server::spawn_until_shutdown};
 
-const PREFIX: &str = "/control/backups/";
+const PREFIX: &str = photon_projects::layout::control::BACKUPS;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the records are read while no backup runs and their watch reports no change.
 const IDLE_READ_INTERVAL: Duration = Duration::from_secs(10);

@@ -264,7 +264,7 @@ fn require_password_user(user: &User) -> Result<(), Status> {
 }
 
 fn password_key(user_id: &str) -> String {
-    format!("/control/identity/passwords/{user_id}")
+    format!("{}{user_id}", photon_projects::layout::control::PASSWORDS)
 }
 
 pub(crate) fn edit_status(error: EditError) -> Status {

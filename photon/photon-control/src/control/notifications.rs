@@ -38,8 +38,8 @@ use self::{
 use super::problems::Round;
 use crate::server::spawn_until_shutdown;
 
-const CHANNELS_KEY: &str = "/control/notifications/channels";
-const LEDGER_KEY: &str = "/control/notifications/ledger";
+const CHANNELS_KEY: &str = photon_projects::layout::control::CHANNELS;
+const LEDGER_KEY: &str = photon_projects::layout::control::LEDGER;
 const STATE_FILE: &str = "notifications.json";
 const CHANNELS_MAX: usize = 16;
 /// How long a notification waits for the database or the disk, either of which may be the problem.

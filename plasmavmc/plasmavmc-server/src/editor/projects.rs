@@ -6,7 +6,6 @@ use photon_records::MetadataKind;
 
 use super::{Change, EditError, read::list_resources, transaction::Transaction};
 use crate::{
-    io_limits::IoLimits,
     metadata::{
         keys::{self, Kind},
         records::{GroupRecord, KeyPairRecord, TemplateRecord},
@@ -28,7 +27,7 @@ impl Change for LimitProject<'_> {
     type Output = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
-        let had_io_caps = !IoLimits::project_caps(&transaction.usage).is_unlimited();
+        let had_io_caps = !crate::quota::io_caps(&transaction.usage).is_unlimited();
         let mut resource_limits = HashMap::new();
         for (name, &limit) in self.limits {
             if let Some(kind) = MetadataKind::from_name(name) {
@@ -40,7 +39,7 @@ impl Change for LimitProject<'_> {
         for (quota, limit) in spec::parse_limits(&resource_limits)? {
             transaction.usage.limit(quota, limit);
         }
-        if !had_io_caps && !IoLimits::project_caps(&transaction.usage).is_unlimited() {
+        if !had_io_caps && !crate::quota::io_caps(&transaction.usage).is_unlimited() {
             transaction.require_feature("a limit on disk I/O").await?;
         }
         Ok(transaction.usage.clone())

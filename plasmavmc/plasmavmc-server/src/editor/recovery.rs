@@ -10,10 +10,8 @@ use super::{Change, EditError, Stored, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{
-            GroupRecord, InstanceRecord, LeaseRecord, ReservedRecord, SnapshotRecord, SnapshotState,
-            VolumeRecord,
-        },
+        leases::LeaseRecord,
+        records::{GroupRecord, InstanceRecord, ReservedRecord, SnapshotRecord, SnapshotState, VolumeRecord},
     },
     quota::gib,
 };

@@ -3,22 +3,9 @@
 use std::collections::BTreeMap;
 
 use plasmavmc_placement::PoolDemand;
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::metadata::records::{HostRecord, ReservedRecord};
-
-/// A node's report on one of its named pools. The field names are stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PoolRecord {
-    pub(crate) path: String,
-    pub(crate) capacity_gib: u64,
-    /// The file system's free space. Volumes are thin-provisioned, so it is unrelated to reservations.
-    pub(crate) free_gib: u64,
-    /// Why the pool takes no new volumes, such as "is full".
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) problem: Option<String>,
-}
+use crate::metadata::records::{HostRecord, PoolRecord, ReservedRecord};
 
 /// Sums a node's reservations in GiB, by named pool.
 pub(crate) fn reserved_by_pool(record: &ReservedRecord) -> BTreeMap<String, u64> {

@@ -1,44 +1,8 @@
-//! Key layout in the metadata store.
-//!
-//! ```text
-//! /plasmavmc/instances/<project>/<id>        a virtual machine
-//! /plasmavmc/volumes/<project>/<id>          a disk
-//! /plasmavmc/snapshots/<project>/<id>        a point-in-time copy of disks
-//! /plasmavmc/images/<project>/<id>           a source image for disks
-//! /plasmavmc/key-pairs/<project>/<id>        an SSH public key
-//! /plasmavmc/groups/<project>/<id>           an affinity or anti-affinity group
-//! /plasmavmc/templates/<project>/<id>        a booted guest's state, which instances resume from
-//! /plasmavmc/homes/<id>                      index: resource ID to project
-//! /plasmavmc/names/<kind>/<project>/<name>   index: name to resource IDs
-//! /plasmavmc/public/<name>/<id>              index: public images by name
-//! /plasmavmc/uses/<image>/<id>               index: volumes and instances that use an image
-//! /plasmavmc/tokens/<project>/<token>        the instance created with an idempotency token
-//! /plasmavmc/projects/<id>                   a project's usage and quota
-//! /plasmavmc/hosts/<node>                    a node's capacity for instances
-//! /plasmavmc/cordons/<node>                  marks a node as unschedulable
-//! /plasmavmc/reserved/<node>                 resources reserved by a node's instances
-//! /plasmavmc/leases/<node>                   the lease that fences a node's recoverable instances
-//! /plasmavmc/guests/<node>/<id>              an instance's status, as reported by its node
-//! /plasmavmc/deletions/<node>/<id>           a volume whose files the node must delete
-//! /plasmavmc/backup-targets/<name>           a backup destination
-//! /plasmavmc/machines/<node>                 which records a node has applied
-//! ```
+//! Builds and parses keys. [`plasmavmc_records::layout`] declares their prefixes.
 
+pub(crate) use plasmavmc_records::layout::*;
 use uuid::Uuid;
 
-pub(crate) const PREFIX: &str = "/plasmavmc/";
-pub(crate) const PROJECTS: &str = "/plasmavmc/projects/";
-/// Prefixes of per-node records.
-pub(crate) const NODES: &str = "/plasmavmc/machines/";
-pub(crate) const HOSTS: &str = "/plasmavmc/hosts/";
-pub(crate) const CORDONS: &str = "/plasmavmc/cordons/";
-pub(crate) const RESERVED: &str = "/plasmavmc/reserved/";
-pub(crate) const LEASES: &str = "/plasmavmc/leases/";
-pub(crate) const GUESTS: &str = "/plasmavmc/guests/";
-pub(crate) const DELETIONS: &str = "/plasmavmc/deletions/";
-pub(crate) const BACKUP_TARGETS: &str = "/plasmavmc/backup-targets/";
-/// The prefix of the index of public images.
-pub(crate) const PUBLIC: &str = "/plasmavmc/public/";
 /// The collections that count against a project's metadata budget.
 pub(crate) const COLLECTIONS: &[&str] =
     &["instances", "volumes", "snapshots", "images", "key-pairs", "groups", "templates"];
@@ -79,39 +43,42 @@ impl Kind {
         }
     }
 
-    fn collection(self) -> &'static str {
+    fn prefix(self) -> &'static str {
         match self {
-            Self::Instance => "instances",
-            Self::Volume => "volumes",
-            Self::Snapshot => "snapshots",
-            Self::Image => "images",
-            Self::KeyPair => "key-pairs",
-            Self::Group => "groups",
-            Self::Template => "templates",
+            Self::Instance => INSTANCES,
+            Self::Volume => VOLUMES,
+            Self::Snapshot => SNAPSHOTS,
+            Self::Image => IMAGES,
+            Self::KeyPair => KEY_PAIRS,
+            Self::Group => GROUPS,
+            Self::Template => TEMPLATES,
         }
+    }
+
+    fn collection(self) -> &'static str {
+        self.prefix()[PREFIX.len()..].trim_end_matches('/')
     }
 }
 
 /// Returns the prefix of all resources of `kind`, optionally limited to one project.
 pub(crate) fn collection_prefix(kind: Kind, project: Option<&str>) -> String {
-    let collection = kind.collection();
     match project {
-        Some(project) => format!("{PREFIX}{collection}/{project}/"),
-        None => format!("{PREFIX}{collection}/"),
+        Some(project) => format!("{}{project}/", kind.prefix()),
+        None => kind.prefix().to_owned(),
     }
 }
 
 pub(crate) fn object(kind: Kind, project: &str, id: Uuid) -> String {
-    format!("{PREFIX}{}/{project}/{id}", kind.collection())
+    format!("{}{project}/{id}", kind.prefix())
 }
 
 /// Returns the key of the index entry that maps a resource ID to its project.
 pub(crate) fn project_index(id: Uuid) -> String {
-    format!("{PREFIX}homes/{id}")
+    format!("{OWNERS}{id}")
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
-    format!("{PREFIX}names/{}/{project}/{name}", kind.collection())
+    format!("{NAMES}{}/{project}/{name}", kind.collection())
 }
 
 /// Returns the prefix of the public images named `name`.
@@ -126,7 +93,7 @@ pub(crate) fn public_image(name: &str, id: Uuid) -> String {
 
 /// Returns the prefix of the entries for the volumes and instances that use `image`.
 pub(crate) fn image_uses(image: Uuid) -> String {
-    format!("{PREFIX}uses/{image}/")
+    format!("{USES}{image}/")
 }
 
 /// Returns the key that records the use of `image` by the volume or instance `user`.
@@ -137,7 +104,7 @@ pub(crate) fn image_use(image: Uuid, user: Uuid) -> String {
 /// Returns the key that maps an idempotency token to its instance. A token may contain any characters, so the
 /// key holds its digest.
 pub(crate) fn token(project: &str, digest: &str) -> String {
-    format!("{PREFIX}tokens/{project}/{digest}")
+    format!("{TOKENS}{project}/{digest}")
 }
 
 pub(crate) fn project(id: &str) -> String {
@@ -201,7 +168,7 @@ pub(crate) fn parse_resource_id(key: &str) -> Option<ResourceId> {
 
 /// Returns the key of a node's list of orphaned volumes: those that no record places on the node.
 pub(crate) fn orphans(node: &str) -> String {
-    format!("{PREFIX}orphans/{node}")
+    format!("{ORPHANS}{node}")
 }
 
 /// Extracts the project from a resource's key.

@@ -18,10 +18,7 @@ use crate::{
     editor::{EndLease, RecoverInstance, Recovery},
     hypervisor::since_boot,
     leases::{Observations, RENEW_INTERVAL},
-    metadata::{
-        keys,
-        records::{LeaseRecord, ReservedRecord},
-    },
+    metadata::{keys, leases::LeaseRecord, records::ReservedRecord},
 };
 
 /// Interval between checks for leases that are no longer renewed.

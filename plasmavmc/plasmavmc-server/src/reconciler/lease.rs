@@ -19,7 +19,8 @@ use crate::{
     leases::{LeaseAction, LeaseHolder, RENEW_INTERVAL},
     metadata::{
         keys,
-        records::{InstanceRecord, LeaseRecord, ReservedRecord},
+        leases::LeaseRecord,
+        records::{InstanceRecord, ReservedRecord},
     },
     plan::Plan,
 };

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::metadata::{ServiceStore, keys};
 
 pub(super) const PREFIX: &str = "/prismnet/encryption/";
-pub(super) const SETTING: &str = "/prismnet/encryption/setting";
-const NODES: &str = "/prismnet/encryption/nodes/";
+pub(super) const SETTING: &str = keys::ENCRYPTION_SETTING;
+const NODES: &str = keys::ENCRYPTION_NODES;
 /// Within FiberLB's reserved ports, so that no tenant's listener can take it.
 pub(super) const DEFAULT_PORT: u16 = 7789;
 /// The maximum number of nodes listed in one message.

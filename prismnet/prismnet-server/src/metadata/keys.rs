@@ -1,54 +1,11 @@
-//! Key layout in the metadata store.
-//!
-//! ```text
-//! /prismnet/networks/<project>/<id>            a network
-//! /prismnet/subnets/<project>/<id>             a subnet
-//! /prismnet/ports/<project>/<id>               a port and its binding
-//! /prismnet/groups/<project>/<id>              a security group
-//! /prismnet/rules/<project>/<group id>/<id>    a page of the group's rules, in one of 256 chains
-//! /prismnet/address-groups/<project>/<id>      an address group
-//! /prismnet/routers/<project>/<id>             a router
-//! /prismnet/floating-ips/<project>/<id>        a floating IP and its target
-//! /prismnet/homes/<id>                         the project that owns a resource (except rules)
-//! /prismnet/names/<kind>/<project>/<name>      the resources with this name
-//! /prismnet/open/<name>/<id>                   a network that is shared or external
-//! /prismnet/uses/<id>/<kind>/<id>              the second resource depends on the first
-//! /prismnet/guests/<network id>/<id>           another project's port in a shared network
-//! /prismnet/vnis/<number>                      the network with this VNI (8 hex digits)
-//! /prismnet/segments/<name>/<vlan>             the network on this physical segment (0: untagged)
-//! /prismnet/macs/<network id>/<mac>            the port with this MAC address
-//! /prismnet/addresses/<subnet id>/<address>    the port with this address (in hex, so keys sort)
-//! /prismnet/aliases/<address>                  the load balancer port with this alias
-//! /prismnet/defaults                           settings of the whole cloud
-//! /prismnet/encryption/setting                 whether nodes use WireGuard
-//! /prismnet/encryption/nodes/<name>            a node's public key and tunnel state
-//! /prismnet/projects/<id>                      a project's usage and quotas
-//! /prismnet/budgets/<project>                  its shares of the nodes and of external addresses
-//! /prismnet/access/policy                      whether the nodes are closed to guests, and the exceptions
-//! /prismnet/balancers/<node>                   the listeners of a FiberLB node, and the subnets of members
-//! /prismnet/hosts/<name>                       a node's tunnel endpoint
-//! /prismnet/machines/<name>                    a node's status report
-//! ```
+//! Builds and parses keys. [`prismnet_records::layout`] declares their prefixes.
 
 use std::net::IpAddr;
 
 use prismnet_fabric::{Mac, Vni};
+pub(crate) use prismnet_records::layout::*;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-pub(crate) const PREFIX: &str = "/prismnet/";
-pub(crate) const DEFAULTS: &str = "/prismnet/defaults";
-pub(crate) const ACCESS: &str = "/prismnet/access/policy";
-pub(crate) const SEGMENTS: &str = "/prismnet/segments/";
-pub(crate) const NODES: &str = "/prismnet/machines/";
-/// The prefix of all address allocations.
-pub(crate) const ADDRESSES: &str = "/prismnet/addresses/";
-
-/// The prefix of the index from resource ID to owning project.
-pub(crate) const OWNERS: &str = "/prismnet/homes/";
-
-/// The prefix of the index of shared and external networks.
-pub(crate) const OPEN: &str = "/prismnet/open/";
 
 /// Length of the text prefix that a security group's ID shares with its rules' IDs: 64 bits, including
 /// dashes.
@@ -117,37 +74,40 @@ impl Kind {
         }
     }
 
-    fn key_segment(self) -> &'static str {
+    fn prefix(self) -> &'static str {
         match self {
-            Self::Network => "networks",
-            Self::Subnet => "subnets",
-            Self::Port => "ports",
-            Self::Group => "groups",
-            Self::Rule => "rules",
-            Self::AddressGroup => "address-groups",
-            Self::Router => "routers",
-            Self::FloatingIp => "floating-ips",
+            Self::Network => NETWORKS,
+            Self::Subnet => SUBNETS,
+            Self::Port => PORTS,
+            Self::Group => GROUPS,
+            Self::Rule => RULES,
+            Self::AddressGroup => ADDRESS_GROUPS,
+            Self::Router => ROUTERS,
+            Self::FloatingIp => FLOATING_IPS,
         }
+    }
+
+    fn key_segment(self) -> &'static str {
+        self.prefix()[PREFIX.len()..].trim_end_matches('/')
     }
 }
 
 /// Returns the prefix of all resources of a kind, optionally limited to one project.
 pub(crate) fn kind_prefix(kind: Kind, project: Option<&str>) -> String {
-    let key_segment = kind.key_segment();
     match project {
-        Some(project) => format!("{PREFIX}{key_segment}/{project}/"),
-        None => format!("{PREFIX}{key_segment}/"),
+        Some(project) => format!("{}{project}/", kind.prefix()),
+        None => kind.prefix().to_owned(),
     }
 }
 
 /// Returns the key of a resource of any kind except rules.
 pub(crate) fn object(kind: Kind, project: &str, id: Uuid) -> String {
-    format!("{PREFIX}{}/{project}/{id}", kind.key_segment())
+    format!("{}{project}/{id}", kind.prefix())
 }
 
 /// The prefix of a security group's rules.
 pub(crate) fn rules(project: &str, group: Uuid) -> String {
-    format!("{PREFIX}rules/{project}/{group}/")
+    format!("{RULES}{project}/{group}/")
 }
 
 /// Returns the key of one page of a security group's rules.
@@ -181,7 +141,7 @@ pub(crate) fn owner(id: Uuid) -> String {
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
-    format!("{PREFIX}names/{}/{project}/{name}", kind.key_segment())
+    format!("{NAMES}{}/{project}/{name}", kind.key_segment())
 }
 
 /// Returns the prefix of the shared and external networks with this name. It also matches names that continue
@@ -197,7 +157,7 @@ pub(crate) fn open_network(name: &str, id: Uuid) -> String {
 
 /// Returns the prefix that lists all dependents of a resource.
 pub(crate) fn uses(id: Uuid) -> String {
-    format!("{PREFIX}uses/{id}/")
+    format!("{USES}{id}/")
 }
 
 /// Returns the prefix that lists a resource's dependents of one kind.
@@ -222,7 +182,7 @@ pub(crate) fn parse_dependent(key: &str) -> (&str, &str) {
 
 /// The prefix of the ports that other projects have in a shared network.
 pub(crate) fn guest_ports(network: Uuid) -> String {
-    format!("{PREFIX}guests/{network}/")
+    format!("{GUEST_PORTS}{network}/")
 }
 
 pub(crate) fn guest_port(network: Uuid, port: Uuid) -> String {
@@ -230,7 +190,7 @@ pub(crate) fn guest_port(network: Uuid, port: Uuid) -> String {
 }
 
 pub(crate) fn vni(number: Vni) -> String {
-    format!("{PREFIX}vnis/{number:08x}")
+    format!("{VNIS}{number:08x}")
 }
 
 pub(crate) fn segment(name: &str, vlan: Option<u16>) -> String {
@@ -239,7 +199,7 @@ pub(crate) fn segment(name: &str, vlan: Option<u16>) -> String {
 
 /// The prefix of the MAC addresses in a network.
 pub(crate) fn macs(network: Uuid) -> String {
-    format!("{PREFIX}macs/{network}/")
+    format!("{MACS}{network}/")
 }
 
 pub(crate) fn mac(network: Uuid, mac: Mac) -> String {
@@ -276,23 +236,23 @@ pub(crate) fn parse_address(key: &str) -> Option<IpAddr> {
 }
 
 pub(crate) fn alias(address: IpAddr) -> String {
-    format!("{PREFIX}aliases/{address}")
+    format!("{ALIASES}{address}")
 }
 
 pub(crate) fn project(id: &str) -> String {
-    format!("{PREFIX}projects/{id}")
+    format!("{PROJECTS}{id}")
 }
 
 pub(crate) fn budgets(project: &str) -> String {
-    format!("{PREFIX}budgets/{project}")
+    format!("{BUDGETS}{project}")
 }
 
 pub(crate) fn balancers(node: &str) -> String {
-    format!("{PREFIX}balancers/{node}")
+    format!("{BALANCERS}{node}")
 }
 
 pub(crate) fn host(name: &str) -> String {
-    format!("{PREFIX}hosts/{name}")
+    format!("{HOSTS}{name}")
 }
 
 pub(crate) fn node_status(name: &str) -> String {

@@ -28,3 +28,7 @@ pub(super) async fn killed_restores_can_be_repeated(run: Run) -> Result<()> {
 pub(super) async fn revocations_survive_a_restore(run: Run) -> Result<()> {
     script(run, "total_loss/revocations.sh").await
 }
+
+pub(super) async fn restore_follows_the_declared_policies(run: Run) -> Result<()> {
+    script(run, "total_loss/policies.sh").await
+}

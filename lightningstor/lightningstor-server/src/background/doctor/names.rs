@@ -72,7 +72,7 @@ async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreEr
 async fn uploads(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
     let mut uploads = BTreeMap::new();
     let mut token = None;
-    let scan = Scan { value_bytes_max: Some(0), ..Scan::under(format!("{}uploads/", keys::PREFIX)) };
+    let scan = Scan { value_bytes_max: Some(0), ..Scan::under(keys::UPLOADS) };
     loop {
         let page = store.page(&scan, token.as_ref()).await?;
         let records = page.records.into_iter();

@@ -163,7 +163,7 @@ impl Orphans {
         if is_locked && bucket.record.lock.is_none() && !has_explicit_bucket {
             return Err(OrphanError::NeedsLock(name));
         }
-        let mut head = head.adapted_to(&bucket, &manifest.key);
+        let mut head = bucket.adapt(head, &manifest.key);
         head.details.lock = head.details.lock.filter(|_| bucket.record.lock.is_some());
         head.details.is_shared = false;
         let is_detached = head.stored().all(|(data, _)| data != id);

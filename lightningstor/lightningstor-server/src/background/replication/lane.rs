@@ -13,6 +13,7 @@ use tokio::{
 use super::{
     ReplicationError,
     queue::BATCH_MAX,
+    target,
     worker::{RETRY_MS_MAX, Worker, describe},
 };
 use crate::{clock, metadata::keys, objects::outbox::Entry};
@@ -54,8 +55,8 @@ impl Lane {
     }
 
     async fn replicate(&mut self) -> Result<Infallible, ReplicationError> {
-        let client = Arc::new(self.worker.target.connect(self.worker.objects.catalog.sealing())?);
-        self.worker.target.probe(&client).await?;
+        let client = Arc::new(target::connect(&self.worker.target, self.worker.objects.catalog.sealing())?);
+        target::probe(&self.worker.target, &client).await?;
         // Failures during the outage are outdated, and their keys are still queued.
         while self.transfers.try_join_next().is_some() {}
         self.worker.update(Vec::new(), |record| record.error = None).await?;
@@ -149,7 +150,7 @@ async fn watch_target(worker: &Worker, client: &S3) -> Result<Infallible, Replic
         let oldest = worker.oldest_in_flight();
         sleep(STALL_INTERVAL).await;
         if oldest.is_some() && oldest == worker.oldest_in_flight() {
-            worker.target.probe(client).await?;
+            target::probe(&worker.target, client).await?;
         }
     }
 }

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use lightningstor_client::{Account, Meter, ObjectRef, Pages, S3, S3Error, Trusted, copy, text};
-use lightningstor_proto::PAUSED_REPLICATION_PREFIX;
+use lightningstor_records::replication::Target;
 use photon_runtime::SealingKeys;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{ReplicationError, source::LocalObject, via};
@@ -14,99 +13,71 @@ use super::{ReplicationError, source::LocalObject, via};
 pub(crate) const SEALING_PURPOSE: &str = "secret key of a replication target";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Target {
-    pub(crate) endpoint: String,
-    pub(crate) region: String,
-    pub(crate) bucket: String,
-    pub(crate) prefix: String,
-    pub(crate) access_key: String,
-    pub(crate) sealed_secret_key: String,
-    pub(crate) ca_pem: String,
-    pub(crate) keeps_deleted: bool,
+pub(crate) fn connect(target: &Target, sealing: &SealingKeys) -> Result<S3, ReplicationError> {
+    let Target { endpoint, region, access_key, ca_pem, .. } = target.clone();
+    let secret_key = sealing.open(SEALING_PURPOSE, &target.sealed_secret_key)?.expose().to_owned();
+    let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
+    Ok(S3::new(Account { endpoint, region, access_key, secret_key, session_token: None }, &trusted)?
+        .with_certificate_hint("specify the CA with --ca FILE"))
 }
 
-impl Target {
-    pub(crate) fn is_paused(&self) -> bool {
-        self.sealed_secret_key.starts_with(PAUSED_REPLICATION_PREFIX)
-    }
+/// Checks that the bucket exists and accepts the key, with a listing that is almost certainly empty.
+pub(crate) async fn probe(target: &Target, client: &S3) -> Result<(), ReplicationError> {
+    let prefix = format!("{}photon-probe/", target.prefix);
+    timeout(PROBE_TIMEOUT, Pages::new(client, &target.bucket, &prefix, false).next()).await??;
+    Ok(())
+}
 
-    pub(crate) fn with_pause(self, is_paused: bool) -> Self {
-        let prefix = if is_paused { PAUSED_REPLICATION_PREFIX } else { "" };
-        let secret = self.sealed_secret_key.trim_start_matches(PAUSED_REPLICATION_PREFIX);
-        Self { sealed_secret_key: format!("{prefix}{secret}"), ..self }
+pub(super) async fn delete(target: &Target, client: &S3, key: &str) -> Result<(), S3Error> {
+    if target.keeps_deleted {
+        return Ok(());
     }
-
-    pub(super) fn destination(&self) -> [&str; 3] {
-        [&self.endpoint, &self.bucket, &self.prefix]
+    let key = format!("{}{key}", target.prefix);
+    let at = ObjectRef::new(&target.bucket, &key);
+    match client.head(at).await {
+        // Another delete marker would be a change, which the target may replicate back.
+        Err(error) if error.is_missing() && probe(target, client).await.is_ok() => return Ok(()),
+        Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
+        _ => {}
     }
-
-    pub(crate) fn connect(&self, sealing: &SealingKeys) -> Result<S3, ReplicationError> {
-        let Self { endpoint, region, access_key, ca_pem, .. } = self.clone();
-        let secret_key = sealing.open(SEALING_PURPOSE, &self.sealed_secret_key)?.expose().to_owned();
-        let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
-        Ok(S3::new(Account { endpoint, region, access_key, secret_key, session_token: None }, &trusted)?
-            .with_certificate_hint("specify the CA with --ca FILE"))
-    }
-
-    /// Checks that the bucket exists and accepts the key, with a listing that is almost certainly empty.
-    pub(crate) async fn probe(&self, client: &S3) -> Result<(), ReplicationError> {
-        let prefix = format!("{}photon-probe/", self.prefix);
-        timeout(PROBE_TIMEOUT, Pages::new(client, &self.bucket, &prefix, false).next()).await??;
-        Ok(())
-    }
-
-    pub(super) async fn delete(&self, client: &S3, key: &str) -> Result<(), S3Error> {
-        if self.keeps_deleted {
-            return Ok(());
-        }
-        let key = format!("{}{key}", self.prefix);
-        let at = ObjectRef::new(&self.bucket, &key);
-        match client.head(at).await {
-            // Another delete marker would be a change, which the target may replicate back.
-            Err(error) if error.is_missing() && self.probe(client).await.is_ok() => return Ok(()),
-            Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
-            _ => {}
-        }
-        match client.delete(at).await {
-            // The target cannot have an object whose name it rejects.
-            Err(error)
-                if [
-                    "NoSuchKey",
-                    "KeyTooLongError",
-                    "XMinioInvalidObjectName",
-                    "XMinioInvalidResourceName",
-                ]
+    match client.delete(at).await {
+        // The target cannot have an object whose name it rejects.
+        Err(error)
+            if ["NoSuchKey", "KeyTooLongError", "XMinioInvalidObjectName", "XMinioInvalidResourceName"]
                 .contains(&error.code()) =>
-            {
-                Ok(())
-            }
-            result => result,
+        {
+            Ok(())
         }
+        result => result,
     }
+}
 
-    /// Copies an object. If the target has the same data and headers, only the tags are updated.
-    pub(super) async fn put(&self, client: &S3, key: &str, object: &LocalObject<'_>) -> Result<(), S3Error> {
-        let key = format!("{}{key}", self.prefix);
-        let summary = &object.head.summary;
-        let at = ObjectRef::new(&self.bucket, &key);
-        let is_up_to_date = match client.head(at).await {
-            Ok((headers, _)) => {
-                text(&headers, "etag").is_some_and(|etag| summary.has_etag(etag))
-                    && copy::metadata_headers(&headers) == copy::metadata_headers(&object.headers())
-            }
-            Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
-            Err(_) => false,
-        };
-        if is_up_to_date && client.set_tags(at, object.head.tags()).await.is_ok() {
-            return Ok(());
+/// Copies an object. If the target has the same data and headers, only the tags are updated.
+pub(super) async fn put(
+    target: &Target,
+    client: &S3,
+    key: &str,
+    object: &LocalObject<'_>,
+) -> Result<(), S3Error> {
+    let key = format!("{}{key}", target.prefix);
+    let summary = &object.head.summary;
+    let at = ObjectRef::new(&target.bucket, &key);
+    let is_up_to_date = match client.head(at).await {
+        Ok((headers, _)) => {
+            text(&headers, "etag").is_some_and(|etag| summary.has_etag(etag))
+                && copy::metadata_headers(&headers) == copy::metadata_headers(&object.headers())
         }
-        let extra = HeaderMap::new();
-        let meter = Meter::new(drop);
-        match summary.parts {
-            0 => copy::whole(object, client, at, &extra, &meter).await,
-            _ => copy::by_parts(object, client, at, &extra, &meter).await.map(drop),
-        }
+        Err(error) if error.is_retryable() || is_returned(&error) => return Err(error),
+        Err(_) => false,
+    };
+    if is_up_to_date && client.set_tags(at, object.head.tags()).await.is_ok() {
+        return Ok(());
+    }
+    let extra = HeaderMap::new();
+    let meter = Meter::new(drop);
+    match summary.parts {
+        0 => copy::whole(object, client, at, &extra, &meter).await,
+        _ => copy::by_parts(object, client, at, &extra, &meter).await.map(drop),
     }
 }
 

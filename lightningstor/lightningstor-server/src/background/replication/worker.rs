@@ -10,8 +10,11 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{
-    ReplicationError, ReplicationRecord, Target, load, queue::BATCH_MAX, source::LocalObject,
-    target::is_returned, via,
+    ReplicationError, ReplicationRecord, Target, load,
+    queue::BATCH_MAX,
+    source::LocalObject,
+    target::{self, is_returned},
+    via,
 };
 use crate::{
     catalog::Bucket,
@@ -120,7 +123,7 @@ impl Worker {
                 return self.settle(&queued, vec![dequeue]).await.map(drop);
             }
             Err(error) => {
-                if self.target.probe(client).await.is_err() {
+                if target::probe(&self.target, client).await.is_err() {
                     return Err(error);
                 }
                 let now = clock::unix_ms();
@@ -166,7 +169,7 @@ impl Worker {
                     "a lost object was deleted; its replica stays"
                 );
             } else {
-                self.target.delete(client, key).await?;
+                target::delete(&self.target, client, key).await?;
             }
             return Ok(None);
         };
@@ -175,7 +178,7 @@ impl Worker {
             return Err(ReplicationError::LastCopy);
         }
         let object = LocalObject::new(&self.objects, head)?;
-        self.target.put(client, key, &object).await?;
+        target::put(&self.target, client, key, &object).await?;
         Ok(retained.map(|_| Write::Delete { key: retained_key }))
     }
 
@@ -243,7 +246,7 @@ mod tests {
         let writes = vec![enqueue(id, "deleted").unwrap()];
         objects.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 
-        let client = target.connect(objects.catalog.sealing()).unwrap();
+        let client = target::connect(&target, objects.catalog.sealing()).unwrap();
         let worker =
             Worker { objects, id, bucket, target, slots: Arc::default(), in_flight: Mutex::default() };
         let result = worker.attempt(&client, &(keys::replication_queue(id) + "deleted"), false).await;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{RECORDS_MAX, SweepError, Sweeper};
 use crate::{
-    accounting::usage::Usage,
+    accounting::{budgets::Footprint, usage::Usage},
     commits::{Change, CommitError},
     metadata::{
         head::Head,
@@ -103,7 +103,7 @@ impl Sweeper {
             let is_adopted = keys::part_number(&part.key).is_some_and(|number| adopted.contains(&number));
             let head = Head::decode(&part.value).map_err(StoreError::from)?;
             if let Some((bucket, _)) = Usage::for_part(&head) {
-                change.charge(bucket, -head.footprint());
+                change.charge(bucket, -Footprint::of(&head));
             }
             if !is_adopted {
                 release_data(&head, &mut change);

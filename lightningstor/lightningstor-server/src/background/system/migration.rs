@@ -33,7 +33,7 @@ pub(super) fn accepts_uploads(bucket: &Bucket, owner: &Owner, access_key: &str) 
         context: &Context::default(),
     };
     bucket.policy.as_ref().is_some_and(|policy| policy.decide(&request) == Decision::Allow)
-        || bucket.record.acl.as_ref().is_some_and(|acl| acl.allows(Some(owner), acl::WRITE, false))
+        || bucket.record.acl.as_ref().is_some_and(|acl| acl.allows(Some(owner.grantees()), acl::WRITE, false))
 }
 
 /// Whether a bucket shows no trace of a user, and was created during an image import.

@@ -17,7 +17,7 @@ use crate::{
         keys,
         records::EndedUploadRecord,
     },
-    objects::{Condition, NewHead, ObjectError, Objects},
+    objects::{Condition, NewHead, ObjectError, Objects, new_head},
     storage::digests::{ChecksumValue, combine},
 };
 
@@ -218,5 +218,5 @@ fn merge_heads(
     let encryption = parts.last().and_then(|last| last.details.encryption.clone());
     let part_checksums = parts.iter().flat_map(|part| part.details.checksum.iter().copied()).collect();
     let details = Details { checksum, part_checksums, headers, stored, encryption, ..Details::default() };
-    Head::new(summary, details, parts.last().map(|last| last.inline.clone()).unwrap_or_default())
+    new_head(summary, details, parts.last().map(|last| last.inline.clone()).unwrap_or_default())
 }

@@ -4,7 +4,7 @@
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::{RequestInfo, actions};
-use crate::catalog::Bucket;
+use crate::{catalog::Bucket, objects::BucketSettings as _};
 
 /// Checks a bucket, and an object if one is named.
 pub(super) fn check_resource(request_info: &RequestInfo<'_>, bucket: &str, key: Option<&str>) -> S3Result {

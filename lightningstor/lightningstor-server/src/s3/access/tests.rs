@@ -9,7 +9,7 @@ use s3s::path::S3Path;
 use super::{Access, AccessRequest, RequestInfo, actions::Requirement};
 use crate::{
     metadata::records::{BucketRecord, PublicAccess},
-    objects::ObjectError,
+    objects::{BucketSettings as _, ObjectError},
     s3::identity::Identity,
     storage::placement::ErasureCode,
     test_cluster::TestCluster,

@@ -16,7 +16,7 @@ use s3s::{
 use super::{Codec, OperationResult, authorized_bucket, invalid, not_configured, versions};
 use crate::{
     metadata::records::BucketRecord,
-    objects::ObjectError,
+    objects::{BucketSettings as _, ObjectError},
     rules::acl::{Acl, GRANT_HEADERS, GROUPS, Grant, Ownership},
     s3::{
         access::{RequestInfo, denied, has_grants},

@@ -137,7 +137,8 @@ pub(super) fn stored_fields(headers: &HeaderMap) -> S3Result<Vec<HeaderField>> {
         return Err(S3Error::new(S3ErrorCode::MetadataTooLarge));
     }
     if let Some(field) = fields.iter().find(|field| field.name == TAGS) {
-        tags::check(&tags::parse(&field.value)?, tags::OBJECT_TAGS_MAX)?;
+        let result = tags::parse(&field.value).and_then(|parsed| tags::check(&parsed, tags::OBJECT_TAGS_MAX));
+        result.map_err(|error| super::tags::tag_error(&error))?;
     }
     Ok(fields)
 }

@@ -22,6 +22,7 @@ use crate::{
     catalog::Bucket,
     clock,
     metadata::{head::Head, records::BucketRecord},
+    objects::BucketSettings as _,
     rules::locks::{BucketLock, DAYS_MAX, Lock, Mode, Period, Retention, YEARS_MAX},
     s3::access::{AccessRequest, RequestInfo, RequestedLock},
 };

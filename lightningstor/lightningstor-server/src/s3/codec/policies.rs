@@ -14,7 +14,10 @@ use s3s::{
 };
 
 use super::{Codec, OperationResult, authorized_bucket, not_configured};
-use crate::metadata::records::{BucketRecord, PublicAccess, PublicAccessBlock};
+use crate::{
+    metadata::records::{BucketRecord, PublicAccess, PublicAccessBlock},
+    objects::BucketSettings as _,
+};
 
 pub(super) async fn get_bucket_policy(
     _codec: &Codec,

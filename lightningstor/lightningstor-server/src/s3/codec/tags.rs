@@ -17,24 +17,22 @@ use crate::{
     s3::access::{AccessRequest, RequestInfo},
 };
 
-impl From<TagError> for S3Error {
-    fn from(error: TagError) -> Self {
-        let code = match error {
-            TagError::TooMany { .. } => S3ErrorCode::Custom("BadRequest".into()),
-            TagError::Encoding(_) => S3ErrorCode::InvalidArgument,
-            _ => S3ErrorCode::InvalidTag,
-        };
-        let mut s3_error = Self::with_message(code, error.to_string());
-        s3_error.set_status_code(http::StatusCode::BAD_REQUEST);
-        s3_error
-    }
+pub(super) fn tag_error(error: &TagError) -> S3Error {
+    let code = match error {
+        TagError::TooMany { .. } => S3ErrorCode::Custom("BadRequest".into()),
+        TagError::Encoding(_) => S3ErrorCode::InvalidArgument,
+        _ => S3ErrorCode::InvalidTag,
+    };
+    let mut s3_error = S3Error::with_message(code, error.to_string());
+    s3_error.set_status_code(http::StatusCode::BAD_REQUEST);
+    s3_error
 }
 
 /// Converts and validates the tag set of a request.
 pub(super) fn from_dto(set: Vec<Tag>, count_max: usize) -> S3Result<Tags> {
     let tags = set.into_iter().map(|Tag { key, value }| (key.unwrap_or_default(), value.unwrap_or_default()));
     let tags = tags.collect();
-    tags::check(&tags, count_max)?;
+    tags::check(&tags, count_max).map_err(|error| tag_error(&error))?;
     Ok(tags)
 }
 

@@ -30,7 +30,7 @@ use crate::{
         head::{Head, HeadSummary, VersionId},
         records::{BucketRecord, Versioning},
     },
-    objects::{Condition, ObjectError, Objects, VersionPage, VersionQuery},
+    objects::{BucketSettings as _, Condition, ObjectError, Objects, VersionPage, VersionQuery},
 };
 
 const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");

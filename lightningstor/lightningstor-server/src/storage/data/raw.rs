@@ -13,13 +13,12 @@ use crate::{
     clock,
     commits::{Change, CommitError, Commits},
     metadata::{
-        head::{Head, StoredCode, StoredData},
+        head::{Head, StoredCode},
         keys,
         records::GarbageRecord,
     },
     storage::{
         blocks::{Block, BlockError, Blocks},
-        encryption::sealed_bytes,
         placement::ErasureCode,
     },
 };
@@ -54,37 +53,12 @@ impl Reservation {
     }
 }
 
-impl StoredData {
-    /// The ID from which the encryption key is derived.
-    pub(crate) fn key_context(&self) -> &Bytes {
-        if self.key_id.is_empty() { &self.data_id } else { &self.key_id }
-    }
-}
-
-impl Head {
-    /// All blocks in order, with their stored sizes.
-    pub(crate) fn raw_blocks(&self) -> Vec<Block> {
-        let mut blocks = Vec::new();
-        for (data, stored) in self.stored() {
-            let block_bytes = stored.block_bytes.max(1) as usize;
-            for (number, start) in (0..).zip((0..stored.bytes).step_by(block_bytes)) {
-                let bytes = usize::try_from(stored.bytes - start).unwrap_or(usize::MAX).min(block_bytes);
-                let bytes = if self.details.encryption.is_some() { sealed_bytes(bytes) } else { bytes };
-                blocks.push(Block { data, number, code: stored.code().into(), bytes });
-            }
-        }
-        blocks
-    }
-
-    /// Whether the blocks of two heads of the same version have the same content.
-    pub(crate) fn has_same_blocks(&self, other: &Self) -> bool {
-        let is_encrypted = self.details.encryption.is_some();
-        let layout = |stored: &StoredData| {
-            (stored.bytes, stored.block_bytes, is_encrypted.then(|| stored.key_context().clone()))
-        };
-        self.details.encryption == other.details.encryption
-            && self.details.stored.iter().map(layout).eq(other.details.stored.iter().map(layout))
-    }
+/// All blocks in order, with their stored sizes.
+fn raw_blocks(head: &Head) -> impl Iterator<Item = Block> + Send + use<> {
+    head.blocks().map(|block| {
+        let code = StoredCode::try_from(block.code).unwrap_or_default().into();
+        Block { data: block.data, number: block.number, code, bytes: block.bytes }
+    })
 }
 
 impl DataStore {
@@ -112,7 +86,7 @@ impl DataStore {
 
     /// Copies the data of `source` to the IDs of its relocated head.
     pub(crate) async fn copy_raw(&self, source: &Head, target: &Head) -> Result<(), BlockError> {
-        for (from, to) in source.raw_blocks().into_iter().zip(target.raw_blocks()) {
+        for (from, to) in raw_blocks(source).zip(raw_blocks(target)) {
             let data = self.blocks.read(from, 0..from.bytes).await?;
             self.write_raw(to, &data).await?;
         }

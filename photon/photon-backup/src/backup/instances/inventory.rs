@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
+use metadata_store::{Record, Version};
 use plasmavmc_proto::v1::disk_archives_client::DiskArchivesClient;
-use serde::{Deserialize, de::DeserializeOwned};
+use plasmavmc_records::{
+    layout,
+    records::{HostRecord, InstanceRecord, VolumeRecord},
+};
 
 use crate::{
     backup::stores::Stores,
@@ -20,32 +24,18 @@ pub(crate) enum Kind {
 }
 
 /// An instance or a volume.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Resource {
     pub(crate) name: String,
     /// `None` for a volume that has no data yet.
-    #[serde(rename = "machine")]
     pub(crate) node: Option<String>,
     /// The instance that a volume is attached to.
     pub(crate) instance: Option<String>,
     /// The nodes that have a volume's replicas in sync.
     pub(crate) copies: Vec<String>,
     pub(crate) is_going: bool,
-    #[serde(skip)]
     pub(crate) project: String,
-    #[serde(skip)]
     pub(crate) id: String,
-}
-
-#[derive(Deserialize)]
-struct Host {
-    api: String,
-}
-
-#[derive(Deserialize)]
-struct Envelope<T> {
-    record: T,
 }
 
 /// The nodes that run instances.
@@ -58,8 +48,8 @@ pub(crate) struct Nodes {
 impl Kind {
     fn prefix(self) -> &'static str {
         match self {
-            Self::Instance => "/plasmavmc/instances/",
-            Self::Volume => "/plasmavmc/volumes/",
+            Self::Instance => layout::INSTANCES,
+            Self::Volume => layout::VOLUMES,
         }
     }
 
@@ -83,13 +73,9 @@ impl Kind {
 
     /// Returns the resources that have a node and are not being deleted, sorted by ID.
     pub(crate) async fn list(self, stores: &Stores<'_>) -> Result<Vec<Resource>> {
-        let mut resources = Vec::new();
-        for (key, resource) in scan::<Resource>(stores, self.prefix()).await? {
-            let (project, id) = key.split_once('/').with_context(|| format!("invalid key {key}"))?;
-            if resource.node.is_some() && !resource.is_going {
-                resources.push(Resource { project: project.to_owned(), id: id.to_owned(), ..resource });
-            }
-        }
+        let scanned = stores.scan(self.prefix(), |record| self.decode(record).map(Some)).await?;
+        let mut resources: Vec<_> = scanned.into_values().collect();
+        resources.retain(|resource| resource.node.is_some() && !resource.is_going);
         resources.sort_by(|left, right| left.id.cmp(&right.id));
         Ok(resources)
     }
@@ -97,17 +83,35 @@ impl Kind {
     /// Returns a resource's current node, or `None` if it has been deleted.
     pub(super) async fn locate(self, stores: &Stores<'_>, resource: &Resource) -> Result<Option<String>> {
         let key = format!("{}{}/{}", self.prefix(), resource.project, resource.id);
-        let entry = stores.open(&key).await?.get(&key, metadata_store::Version::ABSENT).await?;
+        let entry = stores.open(&key).await?.get(&key, Version::ABSENT).await?;
         let Some(entry) = entry else { return Ok(None) };
-        let Envelope::<Resource> { record } = serde_json::from_slice(&entry.value)?;
-        Ok(record.node.filter(|_| !record.is_going))
+        let current = self.decode(&entry)?;
+        Ok(current.node.filter(|_| !current.is_going))
+    }
+
+    fn decode(self, record: &Record) -> Result<Resource> {
+        let path = record.key.strip_prefix(self.prefix()).and_then(|path| path.split_once('/'));
+        let (project, id) = path.with_context(|| format!("invalid key {}", record.key))?;
+        let resource = Resource { project: project.to_owned(), id: id.to_owned(), ..Resource::default() };
+        Ok(match self {
+            Self::Instance => {
+                let InstanceRecord { name, machine, is_going, .. } = record.decode()?;
+                Resource { name, node: Some(machine), is_going, ..resource }
+            }
+            Self::Volume => {
+                let VolumeRecord { name, machine, instance, copies, .. } = record.decode()?;
+                let instance = instance.map(|id| id.to_string());
+                Resource { name, node: machine, instance, copies: copies.into_iter().collect(), ..resource }
+            }
+        })
     }
 }
 
 impl Nodes {
     pub(crate) async fn read(stores: &Stores<'_>) -> Result<Self> {
-        let hosts = scan::<Host>(stores, "/plasmavmc/hosts/").await?;
-        let urls = hosts.into_iter().map(|(node, host)| (node, host.api)).collect();
+        let hosts = stores.read::<HostRecord>(layout::HOSTS).await?;
+        let urls =
+            hosts.into_iter().map(|(key, host)| (key[layout::HOSTS.len()..].to_owned(), host.api)).collect();
         Ok(Self { urls, credentials: Credentials::read(&stores.admin.context()?)? })
     }
 
@@ -125,24 +129,6 @@ impl Nodes {
             }
             Some(status) => format!("node {node}: {}", self.credentials.explain(status)),
             None => format!("{error:#}"),
-        }
-    }
-}
-
-/// Returns the records under a prefix, each with the rest of its key.
-async fn scan<T: DeserializeOwned>(stores: &Stores<'_>, prefix: &str) -> Result<Vec<(String, T)>> {
-    let store = stores.open(prefix).await?;
-    let mut records = Vec::new();
-    let mut token = None;
-    loop {
-        let page = store.scan(prefix, 0, token.as_ref()).await?;
-        for entry in page.records {
-            let Envelope { record } = serde_json::from_slice(&entry.value)?;
-            records.push((entry.key.trim_start_matches(prefix).to_owned(), record));
-        }
-        token = page.next;
-        if token.is_none() {
-            return Ok(records);
         }
     }
 }

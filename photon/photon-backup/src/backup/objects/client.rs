@@ -11,7 +11,7 @@ use lightningstor_proto::v1::{DataBlock, FindLostDataRequest, recovery_client::R
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Response, Status};
 
-use super::records::Head;
+use super::records::{self, Head};
 use crate::{
     backup::repository::Content,
     connect::{AuthChannel, LightningStor},
@@ -76,7 +76,7 @@ impl Client {
     /// Streams a version's data as it is stored. Nothing is read until the stream is polled.
     pub(crate) fn read(&self, head: &Head) -> Content {
         let client = self.clone();
-        let blocks = stream::iter(head.blocks()).then(move |block| {
+        let blocks = stream::iter(records::blocks(head)).then(move |block| {
             let client = client.clone();
             async move {
                 let response =

@@ -53,10 +53,11 @@ pub(crate) fn describe(path: &str) -> Option<String> {
 /// Returns an item's 12-bit hash and its file name.
 fn locate(bucket: &Bucket, item: &Item) -> Result<(u16, String)> {
     let head = item.head()?;
-    let version = item.part.as_ref().map_or_else(|| head.version(), |part| format!("{PART}{part}"));
+    let version =
+        item.part.as_ref().map_or_else(|| head.summary.version().to_string(), |part| format!("{PART}{part}"));
     let suffix = if head.details.encryption.is_some() { ENCRYPTED } else { "" };
     let name = format!("{}@{version}{suffix}", escape(&item.key));
-    let hash = digest(&SHA256, format!("{}/{name}", bucket.id).as_bytes());
+    let hash = digest(&SHA256, format!("{}/{name}", bucket.id.simple()).as_bytes());
     Ok((hash.as_ref().first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes)) >> 4, name))
 }
 
@@ -174,7 +175,7 @@ mod tests {
 
     fn sort(keys: &[String], width: usize) -> Vec<(String, Item)> {
         let dir = tempfile::tempdir().unwrap();
-        let bucket = Bucket { name: "photos".to_owned(), id: "01".to_owned(), ..Bucket::default() };
+        let bucket = Bucket { name: "photos".to_owned(), id: uuid::Uuid::from_u128(1), ..Bucket::default() };
         let mut sorter = Sorter::new(&bucket, dir.path().join("items"));
         for key in keys {
             let record = Bytes::from_static(&[1, 0, 0, 0, 0, 0]);
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn path_format_is_stable() {
         let keys = ["2026/a.jpg".to_owned()];
-        assert_eq!(sort(&keys, WIDE)[0].0, "objects/photos/2c7/2026%2Fa.jpg@null");
+        assert_eq!(sort(&keys, WIDE)[0].0, "objects/photos/f50/2026%2Fa.jpg@null");
         assert_eq!(describe("objects/b/0/k@01ff+encrypted").unwrap(), "b/k, version 01ff");
         assert_eq!(describe("objects/b/0").unwrap(), "objects of bucket b");
         assert_eq!(describe("cloud/manifest.json"), None);

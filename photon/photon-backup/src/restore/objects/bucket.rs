@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use anyhow::{Context as _, Result};
 use lightningstor_proto::v1::{RestoreBucketRequest, RestoreVersionRequest, RestoreVersionResponse};
+use lightningstor_records::keys;
 use metadata_store::MetadataStore;
 use photon_runtime::output::remark;
 use tonic::Status;
@@ -14,7 +15,7 @@ use crate::{
         objects::{
             Failures, SORT_FILE,
             client::Client,
-            records::{self, Bucket, Head, Item, PREFIX},
+            records::{self, Bucket, Item, PREFIX},
             tree::{Sorter, shard_width},
         },
         scope::Gap,
@@ -94,10 +95,8 @@ impl Restorer<'_> {
         let request = RestoreBucketRequest {
             bucket: self.destination.name.clone(),
             saved_name: bucket.name.clone(),
-            record: records::get(store, &format!("buckets/{}", bucket.name)).await?.unwrap_or_default(),
-            quota_record: records::get(store, &format!("usage/{}/quota", bucket.id))
-                .await?
-                .unwrap_or_default(),
+            record: records::get(store, &keys::bucket(&bucket.name)).await?.unwrap_or_default(),
+            quota_record: records::get(store, &keys::quota(bucket.id)).await?.unwrap_or_default(),
             is_trial,
         };
         let response = self
@@ -149,10 +148,10 @@ impl Restorer<'_> {
         let request = RestoreVersionRequest { version, is_current: item.is_current, reservation: None };
         let mut response = self.send(request.clone()).await?;
         if !response.head.is_empty() {
-            let target = Head::decode(&response.head)?;
+            let target = records::decode_head(&response.head)?;
             let is_lost = match response.reservation {
                 Some(_) => vec![true; target.blocks().count()],
-                None => self.client.find_lost(target.blocks(), true).await?,
+                None => self.client.find_lost(records::blocks(&target), true).await?,
             };
             if is_lost.contains(&true) {
                 let head = item.head()?;

@@ -1,21 +1,20 @@
 //! Finds out which of the backup's disks a new host has, and forgets the others.
 
-use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use futures::future::join_all;
+use lightningstor_records::{layout::DISKS, records::DiskRecord};
 use photon_runtime::output::remark;
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::{net::TcpStream, time::timeout};
 use uuid::Uuid;
 
 use crate::restore::{
     Cloud, Source,
-    records::{edit, last_segment, read},
+    records::{last_segment, retain},
 };
 
-const DISKS: &str = "/lightningstor/cluster/disks/";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The settings of LightningSTOR that locate its disks.
@@ -41,20 +40,19 @@ impl Settings {
     }
 }
 
-fn address(disk: &Value) -> Option<SocketAddr> {
-    disk["record"]["address"].as_str()?.strip_prefix("https://")?.parse().ok()
-}
-
 /// Whether a disk of the backup is on this host, or on another node that accepts connections.
 pub(super) async fn any_survives(source: &Source<'_>) -> Result<bool> {
     let manifest = &source.archive.manifest;
     let mut settings: Settings = toml::from_str(manifest.edits.edited("lightningstor").unwrap_or_default())?;
     settings.disks.folders.push(source.workspace.data().join("lightningstor"));
-    let disks = read(source.records, DISKS, Some).await?;
+    let disks = source.records.read::<DiskRecord>(DISKS).await?;
     if disks.keys().any(|key| settings.has_disk(key)) {
         return Ok(true);
     }
-    let others = disks.values().filter_map(address).filter(|address| address.ip() != manifest.address);
+    let others = disks
+        .values()
+        .filter_map(DiskRecord::socket_address)
+        .filter(|address| address.ip() != manifest.address);
     let connections = join_all(others.map(|address| timeout(CONNECT_TIMEOUT, TcpStream::connect(address))));
     Ok(connections.await.iter().any(|connection| matches!(connection, Ok(Ok(_)))))
 }
@@ -64,13 +62,13 @@ pub(super) async fn any_survives(source: &Source<'_>) -> Result<bool> {
 pub(in crate::restore) async fn prepare(_source: &Source<'_>, cloud: &Cloud<'_>) -> Result<()> {
     let layout = &cloud.stores.admin.layout;
     let settings: Settings = toml::from_str(&fs::read_to_string(layout.config("lightningstor"))?)?;
-    let is_retained = |key: &String, disk: &mut Value| {
-        let is_lost =
-            address(disk).is_some_and(|address| address.ip() == layout.address) && !settings.has_disk(key);
+    let is_retained = |key: &str, disk: &mut DiskRecord| {
+        let is_lost = disk.socket_address().is_some_and(|address| address.ip() == layout.address)
+            && !settings.has_disk(key);
         if is_lost {
             remark(&format!("removed storage disk {}, which is not on this host", last_segment(key)));
         }
         !is_lost
     };
-    edit(cloud.stores, DISKS, |disks| disks.retain(is_retained)).await
+    retain(cloud.stores, DISKS, is_retained).await
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lightningstor_proto::v1::PreserveVersionRequest;
+use lightningstor_records::rules::locks::Lock;
 use metadata_store::{MetadataStore, Record};
 use photon_runtime::output::remark;
 
@@ -84,13 +85,20 @@ async fn is_absent(store: &dyn MetadataStore, bucket: &Bucket, item: &Item) -> R
         return Ok(false);
     }
     for is_current in [true, false] {
-        let key = bucket.prefix(is_current) + &Bucket::record_key(&item.key, &head, is_current);
-        let other = records::get(store, &key).await?.as_ref().map(Head::decode).transpose()?;
-        if let Some(other) = other.filter(|other| other.summary == head.summary) {
-            return Ok(!head.details.lock.is_empty() && head.details.lock != other.details.lock);
+        let key = bucket.record_key(&item.key, &head, is_current);
+        let other = records::get(store, &key).await?.as_ref().map(records::decode_head).transpose()?;
+        if let Some(other) = other.filter(|other| is_same_version(other, &head)) {
+            let lock = head.details.lock.unwrap_or_default();
+            return Ok(lock != Lock::default() && Some(lock) != other.details.lock);
         }
     }
     Ok(true)
+}
+
+fn is_same_version(first: &Head, second: &Head) -> bool {
+    first.summary.is_same_write(&second.summary)
+        && first.summary.sequence == second.summary.sequence
+        && first.summary.nonce == second.summary.nonce
 }
 
 /// One side of a merge join.

@@ -4,16 +4,19 @@ use std::{fmt::Write as _, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use flashdns_proto::v1;
+use flashdns_records::{
+    layout,
+    zones::{RecordSetRecord, SoaRecord, ZoneRecord},
+};
+use metadata_store::Record;
 use photon_records::unix_ms;
 use photon_runtime::{
     operator::{NonInteractive, confirm},
     output::remark,
 };
-use serde::Deserialize;
-use serde_json::Value;
 use tonic::Code;
 
-use super::{Zone, capture, read, read_zones};
+use super::{Zone, capture, project, read_zones};
 use crate::{
     backup::{scope::Gap, stores::Stores},
     connect::FlashDns,
@@ -24,15 +27,6 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-#[derive(Deserialize)]
-struct RecordSet {
-    name: String,
-    #[serde(rename = "type")]
-    rtype: String,
-    ttl_s: u32,
-    data: Vec<String>,
-}
-
 pub(crate) async fn restore_one(
     source: &Source<'_>,
     cloud: &Cloud<'_>,
@@ -40,25 +34,33 @@ pub(crate) async fn restore_one(
 ) -> Result<Vec<Gap>> {
     ensure!(selection.new_name.is_none(), Misuse("a zone cannot be restored under another name".to_owned()));
     let name = format!("{}.", selection.name.trim_end_matches('.').to_ascii_lowercase());
-    let project = selection.project.as_deref();
+    let owner = selection.project.as_deref();
+    let is_selected = |(key, zone): &(String, Zone)| {
+        let decoded = zone.decode(key);
+        decoded.is_ok_and(|(record, settings)| {
+            record.name == name && (owner.is_none() || owner == project(&settings))
+        })
+    };
     let mut zones = read_zones(source.records).await?.into_iter();
-    let (key, mut zone) = zones
-        .find(|(_, zone)| zone.text("name") == name && (project.is_none() || project == zone.project()))
-        .with_context(|| {
-            format!("the backup has no zone {name}{}", project.map_or("", |_| " in that project"))
-        })?;
+    let (key, mut zone) = zones.find(is_selected).with_context(|| {
+        format!("the backup has no zone {name}{}", owner.map_or("", |_| " in that project"))
+    })?;
     let current = capture(cloud.stores).await?;
-    let live = current.zones.get(&key);
+    let live = current.zones.get(&key).map(|live| live.decode(&key)).transpose()?;
+    let live = live.as_ref().map(|(_, settings)| settings);
+    let (_, saved) = zone.decode(&key)?;
     ensure!(
-        live.is_none_or(|live| live.project() == zone.project()),
+        live.is_none_or(|live| project(live) == project(&saved)),
         "zone {name} has another owner now; delete it, or return it with: photon dns zone assign"
     );
-    let mut warnings = zone.prepare(&key, Some(&current), source.archive.manifest.created_unix_ms, unix_ms());
-    if zone.is_signed() && live.is_some_and(|live| !live.is_signed()) {
+    let mut warnings =
+        zone.prepare(&key, Some(&current), source.archive.manifest.created_unix_ms, unix_ms())?;
+    let (record, settings) = zone.decode(&key)?;
+    if settings.dnssec.is_some() && live.is_some_and(|live| live.dnssec.is_none()) {
         warnings =
             vec![format!("Warning: zone {name} stays unsigned. To get its old keys back, delete it first.")];
     }
-    let zone_file = zone_file(source.records, &zone).await?;
+    let zone_file = zone_file(source.records, &record).await?;
     remark(&format!("zone {name} gets the backup's {} records", zone_file.lines().count()));
     warnings.iter().for_each(|warning| remark(warning));
     if selection.dry_run {
@@ -78,7 +80,7 @@ pub(crate) async fn restore_one(
         apex: v1::Apex::File.into(),
         included: Vec::new(),
     };
-    let request = v1::RestoreZoneRequest { zone: Some(import), settings: zone.settings.to_string().into() };
+    let request = v1::RestoreZoneRequest { zone: Some(import), settings: zone.settings.to_bytes().into() };
     let mut client = FlashDns::from_context(&cloud.context()?, TIMEOUT.as_secs())?.restores();
     let result = match with_timeout(TIMEOUT, client.restore_zone(request)).await {
         Ok(response) => follow(response.into_inner(), TIMEOUT).await,
@@ -90,20 +92,21 @@ pub(crate) async fn restore_one(
     Ok(Vec::new())
 }
 
-async fn zone_file(backup: &Stores<'_>, zone: &Zone) -> Result<String> {
-    let soa = &zone.stored["record"]["soa"];
-    let names = ["primary", "mailbox"].map(|field| soa[field].as_str().unwrap_or_default()).join(" ");
-    let times =
-        ["refresh_s", "retry_s", "expire_s", "minimum_s"].map(|field| soa[field].to_string()).join(" ");
-    let mut text = format!("@ {} IN SOA {names} {} {times}\n", soa["ttl_s"], zone.serial());
+async fn zone_file(backup: &Stores<'_>, zone: &ZoneRecord) -> Result<String> {
+    let SoaRecord { primary, mailbox, refresh_s, retry_s, expire_s, minimum_s, ttl_s } = &zone.soa;
+    let serial = zone.serial;
+    let mut text = format!(
+        "@ {ttl_s} IN SOA {primary} {mailbox} {serial} {refresh_s} {retry_s} {expire_s} {minimum_s}\n"
+    );
     // As text, a large zone needs a fraction of the memory of its parsed records.
-    let as_text = |row: Value| Some(row["record"].to_string().into());
-    for (key, row) in read(backup, &format!("/flashdns/rr/{}/", zone.text("root")), as_text).await? {
-        let set = serde_json::from_str(row.as_str().unwrap_or_default());
-        let RecordSet { name, rtype, ttl_s, data } = set.with_context(|| format!("{key} is malformed"))?;
+    let as_text = |row: &Record| {
+        let RecordSetRecord { name, rtype, ttl_s, data } = row.decode()?;
+        let mut lines = String::new();
         for record in data {
-            writeln!(text, "{name} {ttl_s} IN {rtype} {record}")?;
+            writeln!(lines, "{name} {ttl_s} IN {rtype} {record}")?;
         }
-    }
+        Ok(Some(lines))
+    };
+    text.extend(backup.scan(&layout::rows(zone.root), as_text).await?.into_values());
     Ok(text)
 }

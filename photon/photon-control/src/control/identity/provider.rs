@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{Identity, edit_status, http, oidc};
 
-const KEY: &str = "/control/identity/provider";
+const KEY: &str = photon_projects::layout::control::PROVIDER;
 const SECRET_PURPOSE: &str = "OIDC client secret";
 const TEXT_BYTES_MAX: usize = 1_024;
 const SCOPES_MAX: usize = 20;

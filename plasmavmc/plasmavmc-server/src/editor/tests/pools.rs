@@ -4,8 +4,9 @@ use plasmavmc_proto::v1::{CreateVolumeRequest, MoveMode, UpdateVolumeRequest};
 
 use super::*;
 use crate::{
-    hosts::{PoolRecord, reserved_by_pool, total_reserved},
+    hosts::{reserved_by_pool, total_reserved},
     metadata::records::OrphansRecord,
+    metadata::records::PoolRecord,
 };
 
 /// Registers a node with 8 GiB in its data directory and 100 GiB in the pool `fast`.

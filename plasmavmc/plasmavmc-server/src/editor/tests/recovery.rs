@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     hardware::Capabilities,
     hosts::total_reserved,
-    metadata::records::{LeaseRecord, VolumeRecord},
+    metadata::{leases::LeaseRecord, records::VolumeRecord},
 };
 
 /// Returns a request for an instance on `host-1` with failover enabled.

@@ -12,10 +12,7 @@ use prometheus_client::{
 use tokio::time::timeout;
 
 use super::{PoolDirectory, PoolProblem, Pools, Usage};
-use crate::{
-    hosts::{Hosts, PoolRecord},
-    images::files::run_blocking,
-};
+use crate::{hosts::Hosts, images::files::run_blocking, metadata::records::PoolRecord};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -36,6 +36,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb    68 total_loss::three_lost_nodes_return_on_one_host "root ip dig jq python3",
     Full Flaredb   162 total_loss::killed_restores_can_be_repeated "root ip dig python3",
     Full Flaredb    51 total_loss::revocations_survive_a_restore "root ip curl python3",
+    Full Flaredb    40 total_loss::restore_follows_the_declared_policies "root ip dig jq python3",
     Full Flaredb    84 recovery::backup_is_restored_in_place_and_on_a_new_host "root ip curl dig python3 qemu-system-x86_64 busybox qemu-img qemu-io syslinux mcopy",
     Full Flaredb    20 recovery::backup_of_the_third_release_is_restored "root ip curl dig nsupdate jq xz python3 qemu-system-x86_64 qemu-img",
     Full Flaredb    30 recovery::backup_of_release_0_3_is_restored "root ip cc curl delv jq xz python3 restic qemu-system-x86_64 qemu-img",

@@ -14,4 +14,5 @@ start_cloud
 check_cloud
 prints ' 200' list_networks "$(cat "$released/ada.session")"
 eventually has_audit_entries
+all_records_are_declared /srv/photon
 stop cloud TERM

@@ -38,6 +38,16 @@ field() { photon --output json "${@:2}" | python3 -c "import json, sys; it = jso
 # has OBJECT FILE
 has() { rm -f fetched && photon storage object get "$1" fetched && cmp fetched "$2"; }
 
+# all_records_are_declared DATA_DIR: a restore has a policy for every key of the running cloud.
+all_records_are_declared() {
+    local options=(--data "$1" --passphrase-file declared.passphrase)
+    echo 'correct horse battery' > declared.passphrase
+    mkdir declared
+    photon backup create "$PWD/declared" "${options[@]}"
+    photon restore declared/*.tar.age --dry-run --allow-incomplete "${options[@]}" 2>&1 | tee declared.log >&2
+    if grep -q 'no restore policy' declared.log; then return 1; fi
+}
+
 # start NAME COMMAND...
 start() { spawn "$@" && is_up "$1"; }
 spawn() {

@@ -4,27 +4,27 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of rules per bucket, as in AWS.
-pub(crate) const RULES_MAX: usize = 100;
+pub const RULES_MAX: usize = 100;
 
 /// A CORS rule. Each origin and header may contain one `*` wildcard.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CorsRule {
-    pub(crate) id: Option<String>,
-    pub(crate) origins: Vec<String>,
-    pub(crate) methods: Vec<String>,
-    pub(crate) headers: Vec<String>,
-    pub(crate) exposed_headers: Vec<String>,
-    pub(crate) max_age_s: Option<i32>,
+pub struct CorsRule {
+    pub id: Option<String>,
+    pub origins: Vec<String>,
+    pub methods: Vec<String>,
+    pub headers: Vec<String>,
+    pub exposed_headers: Vec<String>,
+    pub max_age_s: Option<i32>,
 }
 
 /// The CORS fields of a preflight or actual request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CorsRequest {
-    pub(crate) origin: String,
-    pub(crate) method: String,
+pub struct CorsRequest {
+    pub origin: String,
+    pub method: String,
     /// The names in `Access-Control-Request-Headers`, in lower case.
-    pub(crate) headers: Vec<String>,
-    pub(crate) is_preflight: bool,
+    pub headers: Vec<String>,
+    pub is_preflight: bool,
 }
 
 fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
@@ -33,7 +33,7 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
 
 impl CorsRequest {
     /// Returns `None` if the request has no `Origin` header.
-    pub(crate) fn from_http(method: &http::Method, headers: &HeaderMap) -> Option<Self> {
+    pub fn from_http(method: &http::Method, headers: &HeaderMap) -> Option<Self> {
         let origin = text(headers, header::ORIGIN)?;
         let requested_method =
             text(headers, header::ACCESS_CONTROL_REQUEST_METHOD).filter(|_| method == http::Method::OPTIONS);
@@ -52,7 +52,7 @@ impl CorsRequest {
 }
 
 /// Returns the CORS response headers of the first rule that allows the request.
-pub(crate) fn response_headers(rules: &[CorsRule], request: &CorsRequest) -> Option<HeaderMap> {
+pub fn response_headers(rules: &[CorsRule], request: &CorsRequest) -> Option<HeaderMap> {
     let rule = rules.iter().find(|rule| rule.allows(request))?;
     let allows_any_origin = rule.origins.iter().any(|origin| origin == "*");
     let origin = if allows_any_origin { "*" } else { request.origin.as_str() };

@@ -1,74 +1,73 @@
-//! A bucket's lifecycle rules and their evaluation for one version. Pure; [`crate::background::lifecycle`]
-//! applies the results.
+//! A bucket's lifecycle rules and their evaluation for one version. Pure.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{clock::DAY_MS, rules::tags::Tags};
+use super::{DAY_MS, tags::Tags};
 
 /// The maximum number of rules per bucket, as in AWS.
-pub(crate) const RULES_MAX: usize = 1_000;
+pub const RULES_MAX: usize = 1_000;
 
 /// A lifecycle rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Rule {
-    pub(crate) id: String,
-    pub(crate) is_enabled: bool,
-    pub(crate) filter: Filter,
+pub struct Rule {
+    pub id: String,
+    pub is_enabled: bool,
+    pub filter: Filter,
     /// The rule was written with a top-level `Prefix` instead of a `Filter`, and is returned that way.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_legacy_prefix: bool,
+    pub has_legacy_prefix: bool,
     /// When current versions expire.
-    pub(crate) expires: Option<Expiry>,
+    pub expires: Option<Expiry>,
     /// A delete marker is deleted once it is the only version left.
-    pub(crate) ends_markers: bool,
+    pub ends_markers: bool,
     /// When noncurrent versions are permanently deleted.
-    pub(crate) noncurrent: Option<Noncurrent>,
+    pub noncurrent: Option<Noncurrent>,
     /// The age in days at which incomplete multipart uploads are aborted.
-    pub(crate) upload_days: Option<u32>,
+    pub upload_days: Option<u32>,
 }
 
 /// Selects the objects that a rule applies to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Filter {
-    pub(crate) prefix: String,
-    pub(crate) tags: Tags,
-    pub(crate) bytes_above: Option<u64>,
-    pub(crate) bytes_below: Option<u64>,
+pub struct Filter {
+    pub prefix: String,
+    pub tags: Tags,
+    pub bytes_above: Option<u64>,
+    pub bytes_below: Option<u64>,
 }
 
 /// When an object is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Expiry {
+pub enum Expiry {
     Days(u32),
     UnixMs(u64),
 }
 
 /// When a noncurrent version is deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Noncurrent {
-    pub(crate) days: u32,
+pub struct Noncurrent {
+    pub days: u32,
     /// The number of newest noncurrent versions to keep regardless of age.
-    pub(crate) kept: u32,
+    pub kept: u32,
 }
 
 /// The properties of an object version that rules evaluate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct VersionInfo {
-    pub(crate) key: String,
-    pub(crate) bytes: u64,
-    pub(crate) modified_unix_ms: u64,
-    pub(crate) is_marker: bool,
-    pub(crate) is_only_version: bool,
+pub struct VersionInfo {
+    pub key: String,
+    pub bytes: u64,
+    pub modified_unix_ms: u64,
+    pub is_marker: bool,
+    pub is_only_version: bool,
     /// For a noncurrent version: the number of newer noncurrent versions, and when it became noncurrent.
-    pub(crate) noncurrent: Option<(u32, u64)>,
+    pub noncurrent: Option<(u32, u64)>,
 }
 
 /// The action that a rule takes on a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub enum Verdict {
     /// The object is deleted, as a client would delete it.
     Expire,
     /// The version is permanently deleted.
@@ -77,10 +76,10 @@ pub(crate) enum Verdict {
 
 /// The time at which rules are evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct EvaluationTime {
-    pub(crate) unix_ms: u64,
+pub struct EvaluationTime {
+    pub unix_ms: u64,
     /// The length of a lifecycle day.
-    pub(crate) day_ms: u64,
+    pub day_ms: u64,
 }
 
 /// Adds `days` to a time and rounds up to the next midnight, as AWS does.
@@ -96,11 +95,7 @@ impl EvaluationTime {
 }
 
 /// Returns the ID of the rule that expires a current version first, and the time.
-pub(crate) fn earliest_expiration<'a>(
-    rules: &'a [Rule],
-    item: &VersionInfo,
-    tags: &Tags,
-) -> Option<(&'a str, u64)> {
+pub fn earliest_expiration<'a>(rules: &'a [Rule], item: &VersionInfo, tags: &Tags) -> Option<(&'a str, u64)> {
     let expiration = |rule: &'a Rule| {
         let applies =
             rule.is_enabled && rule.filter.matches_ignoring_tags(item) && rule.filter.has_tags(tags);
@@ -114,11 +109,7 @@ pub(crate) fn earliest_expiration<'a>(
 }
 
 /// Returns the ID of the rule that aborts a multipart upload first, and the time.
-pub(crate) fn earliest_abort<'a>(
-    rules: &'a [Rule],
-    key: &str,
-    created_unix_ms: u64,
-) -> Option<(&'a str, u64)> {
+pub fn earliest_abort<'a>(rules: &'a [Rule], key: &str, created_unix_ms: u64) -> Option<(&'a str, u64)> {
     let eventually = EvaluationTime { unix_ms: u64::MAX, day_ms: DAY_MS };
     let rules = rules.iter().filter(|rule| rule.aborts_upload(key, created_unix_ms, eventually));
     rules
@@ -129,7 +120,7 @@ pub(crate) fn earliest_abort<'a>(
 impl Rule {
     /// Returns the action that is due for a version. The caller checks the filter's tags
     /// ([`Filter::has_tags`]).
-    pub(crate) fn evaluate(&self, item: &VersionInfo, now: EvaluationTime) -> Option<Verdict> {
+    pub fn evaluate(&self, item: &VersionInfo, now: EvaluationTime) -> Option<Verdict> {
         if !self.is_enabled || !self.filter.matches_ignoring_tags(item) {
             return None;
         }
@@ -148,14 +139,14 @@ impl Rule {
     }
 
     /// Whether the rule aborts an upload that was created at `created_unix_ms`.
-    pub(crate) fn aborts_upload(&self, key: &str, created_unix_ms: u64, now: EvaluationTime) -> bool {
+    pub fn aborts_upload(&self, key: &str, created_unix_ms: u64, now: EvaluationTime) -> bool {
         let is_due = self.upload_days.is_some_and(|days| now.is_past(created_unix_ms, days));
         self.is_enabled && is_due && !self.has_invalid_upload_filter() && key.starts_with(&self.filter.prefix)
     }
 
     /// Whether the rule combines aborting uploads with a size or tag filter. Uploads have neither, so such a
     /// rule aborts none rather than all. New rules like this are rejected, but stored ones may exist.
-    pub(crate) fn has_invalid_upload_filter(&self) -> bool {
+    pub fn has_invalid_upload_filter(&self) -> bool {
         let Filter { tags, bytes_above, bytes_below, .. } = &self.filter;
         self.upload_days.is_some() && !(tags.is_empty() && bytes_above.is_none() && bytes_below.is_none())
     }
@@ -171,7 +162,7 @@ impl Filter {
     }
 
     /// Whether an object has all of the filter's tags.
-    pub(crate) fn has_tags(&self, tags: &Tags) -> bool {
+    pub fn has_tags(&self, tags: &Tags) -> bool {
         self.tags.iter().all(|tag| tags.contains(tag))
     }
 }

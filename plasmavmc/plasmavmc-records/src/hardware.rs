@@ -6,42 +6,42 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// x86-64-v2, which every node has. Instances without [`Hardware`] get exactly this.
-pub(crate) const BASE_CPU: &str = "Westmere-v1";
+pub const BASE_CPU: &str = "Westmere-v1";
 /// The model that passes the node's own CPU through.
-pub(crate) const HOST_CPU: &str = "host";
+pub const HOST_CPU: &str = "host";
 /// Features added to [`BASE_CPU`] if all nodes have them: x86-64-v3 and v4, cryptography, and speculative
 /// execution mitigations.
-pub(crate) const OPTIONAL_CPU_FEATURES: &str = "xsave xsaveopt avx avx2 bmi1 bmi2 f16c fma abm movbe avx512f avx512bw avx512cd avx512dq \
+pub const OPTIONAL_CPU_FEATURES: &str = "xsave xsaveopt avx avx2 bmi1 bmi2 f16c fma abm movbe avx512f avx512bw avx512cd avx512dq \
     avx512vl adx rdrand rdseed sha-ni rdtscp fsgsbase pdpe1gb smep smap 3dnowprefetch tsc-deadline pcid invpcid spec-ctrl stibp ssbd \
     md-clear ibpb amd-stibp amd-ssbd virt-ssbd";
 /// The controller has six ports, and the last one is the CD drive's.
-pub(crate) const SATA_DISKS_MAX: usize = 5;
+pub const SATA_DISKS_MAX: usize = 5;
 /// The size of OVMF's variable store in its 4 MiB build.
-pub(crate) const UEFI_VARIABLES_BYTES: u64 = 540_672;
+pub const UEFI_VARIABLES_BYTES: u64 = 540_672;
 
 /// An instance's configurable hardware. A screen, a tablet, a CD drive and pvpanic are always included.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Hardware {
-    pub(crate) firmware: Firmware,
+pub struct Hardware {
+    pub firmware: Firmware,
     /// The volume that holds the UEFI variables. As one of the instance's disks, it is included in snapshots,
     /// mirrors and backups.
-    pub(crate) firmware_volume: Option<Uuid>,
-    pub(crate) has_tpm: bool,
-    pub(crate) has_sata_disks: bool,
-    pub(crate) has_e1000: bool,
-    pub(crate) boots_cdrom_first: bool,
+    pub firmware_volume: Option<Uuid>,
+    pub has_tpm: bool,
+    pub has_sata_disks: bool,
+    pub has_e1000: bool,
+    pub boots_cdrom_first: bool,
     /// Adds Hyper-V enlightenments, a clock in local time and a second CD drive.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_windows: bool,
+    pub is_windows: bool,
     /// `None`: [`BASE_CPU`] with `cpu_features`.
-    pub(crate) cpu_model: Option<String>,
-    pub(crate) cpu_features: BTreeSet<String>,
+    pub cpu_model: Option<String>,
+    pub cpu_features: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Firmware {
+pub enum Firmware {
     #[default]
     Bios,
     Uefi,
@@ -51,21 +51,21 @@ pub(crate) enum Firmware {
 /// The virtual hardware that a node supports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Capabilities {
-    pub(crate) qemu_version: (u32, u32),
+pub struct Capabilities {
+    pub qemu_version: (u32, u32),
     /// The vendor that guests see under KVM, whatever their model. `None` under TCG and on older nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cpu_vendor: Option<String>,
-    pub(crate) cpu_models: BTreeSet<String>,
+    pub cpu_vendor: Option<String>,
+    pub cpu_models: BTreeSet<String>,
     /// The supported subset of [`OPTIONAL_CPU_FEATURES`].
-    pub(crate) cpu_features: BTreeSet<String>,
-    pub(crate) has_uefi: bool,
-    pub(crate) has_tpm: bool,
+    pub cpu_features: BTreeSet<String>,
+    pub has_uefi: bool,
+    pub has_tpm: bool,
 }
 
 impl Firmware {
     /// Returns the names of OVMF's code file and initial variable store.
-    pub(crate) fn files(self) -> Option<(&'static str, &'static str)> {
+    pub fn files(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Bios => None,
             Self::Uefi => Some(("OVMF_CODE_4M.fd", "OVMF_VARS_4M.fd")),
@@ -76,12 +76,12 @@ impl Firmware {
 
 impl Hardware {
     /// Whether older nodes, which report no capabilities, can provide this hardware.
-    pub(crate) fn is_plain(&self) -> bool {
+    pub fn is_plain(&self) -> bool {
         *self == Self { cpu_features: self.cpu_features.clone(), ..Self::default() }
     }
 
     /// Checks that a node can provide this hardware.
-    pub(crate) fn check_node(&self, node: Option<&Capabilities>) -> Result<(), String> {
+    pub fn check_node(&self, node: Option<&Capabilities>) -> Result<(), String> {
         let install =
             |package| Err(format!("it needs the package {package}, and then a restart of plasmavmc"));
         match (node, &self.cpu_model) {
@@ -98,7 +98,7 @@ impl Hardware {
 }
 
 /// The optional features that all of these nodes have.
-pub(crate) fn shared_features<'a>(nodes: impl Iterator<Item = &'a Capabilities>) -> BTreeSet<String> {
+pub fn shared_features<'a>(nodes: impl Iterator<Item = &'a Capabilities>) -> BTreeSet<String> {
     nodes
         .map(|node| node.cpu_features.clone())
         .reduce(|shared, features| &shared & &features)

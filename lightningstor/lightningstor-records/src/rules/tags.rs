@@ -5,17 +5,17 @@
 use lightningstor_sigv4::{decode_value, encode_value};
 
 /// The limits are the same as in AWS.
-pub(crate) const OBJECT_TAGS_MAX: usize = 10;
-pub(crate) const BUCKET_TAGS_MAX: usize = 50;
+pub const OBJECT_TAGS_MAX: usize = 10;
+pub const BUCKET_TAGS_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 
 /// Names and values, in the order in which they were given.
-pub(crate) type Tags = Vec<(String, String)>;
+pub type Tags = Vec<(String, String)>;
 
 /// The reason why a tag set is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TagError {
+pub enum TagError {
     #[error("{found} tags; the maximum is {max}")]
     TooMany { found: usize, max: usize },
     #[error("The TagKey you have provided is invalid: {0:?}")]
@@ -29,7 +29,7 @@ pub(crate) enum TagError {
 }
 
 /// Checks tags as AWS does.
-pub(crate) fn check(tags: &Tags, count_max: usize) -> Result<(), TagError> {
+pub fn check(tags: &Tags, count_max: usize) -> Result<(), TagError> {
     if tags.len() > count_max {
         return Err(TagError::TooMany { found: tags.len(), max: count_max });
     }
@@ -53,7 +53,7 @@ fn is_valid_text(text: &str, chars_max: usize) -> bool {
 }
 
 /// Parses an `x-amz-tagging` header.
-pub(crate) fn parse(header: &str) -> Result<Tags, TagError> {
+pub fn parse(header: &str) -> Result<Tags, TagError> {
     let invalid = || TagError::Encoding(header.to_owned());
     let pairs = header.split('&').filter(|pair| !pair.is_empty());
     let decoded = pairs.map(|pair| {
@@ -64,7 +64,7 @@ pub(crate) fn parse(header: &str) -> Result<Tags, TagError> {
 }
 
 /// The inverse of [`parse`].
-pub(crate) fn format(tags: &Tags) -> String {
+pub fn format(tags: &Tags) -> String {
     let pairs = tags.iter().map(|(key, value)| format!("{}={}", encode_value(key), encode_value(value)));
     pairs.collect::<Vec<_>>().join("&")
 }

@@ -3,17 +3,17 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::DAY_MS;
+use super::DAY_MS;
 
 /// 100 years, as in AWS.
-pub(crate) const DAYS_MAX: u32 = 36_500;
-pub(crate) const YEARS_MAX: u32 = 100;
+pub const DAYS_MAX: u32 = 36_500;
+pub const YEARS_MAX: u32 = 100;
 
 /// The retention mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Enumeration)]
 #[serde(rename_all = "lowercase")]
 #[repr(i32)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// An authorized caller can explicitly bypass the retention.
     Governance = 0,
     /// No caller can bypass the retention.
@@ -22,50 +22,50 @@ pub(crate) enum Mode {
 
 /// The retention and legal hold of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Message, Serialize, Deserialize)]
-pub(crate) struct Lock {
+pub struct Lock {
     #[prost(enumeration = "Mode", tag = "1")]
-    pub(crate) mode: i32,
+    pub mode: i32,
     /// The end of the retention, or 0 for none.
     #[prost(uint64, tag = "2")]
-    pub(crate) until_unix_ms: u64,
+    pub until_unix_ms: u64,
     /// A legal hold protects the version until it is removed, regardless of retention.
     #[prost(bool, tag = "3")]
-    pub(crate) is_held: bool,
+    pub is_held: bool,
 }
 
 /// The Object Lock configuration of a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BucketLock {
+pub struct BucketLock {
     /// The default for new versions whose request specifies no retention.
-    pub(crate) retention: Option<Retention>,
+    pub retention: Option<Retention>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Retention {
-    pub(crate) mode: Mode,
-    pub(crate) period: Period,
+pub struct Retention {
+    pub mode: Mode,
+    pub period: Period,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Period {
+pub enum Period {
     Days(u32),
     Years(u32),
 }
 
 impl Lock {
-    pub(crate) fn is_retained(&self, now_unix_ms: u64) -> bool {
+    pub fn is_retained(&self, now_unix_ms: u64) -> bool {
         self.until_unix_ms > now_unix_ms
     }
 
     /// Whether the lock prevents deletion. `bypasses` is true if an authorized caller bypasses governance
     /// mode.
-    pub(crate) fn forbids_deletion(&self, now_unix_ms: u64, bypasses: bool) -> bool {
+    pub fn forbids_deletion(&self, now_unix_ms: u64, bypasses: bool) -> bool {
         self.is_held || self.is_retained(now_unix_ms) && !(bypasses && self.mode() == Mode::Governance)
     }
 
     /// The weakest lock that forbids everything that either lock forbids.
-    pub(crate) fn strengthened(self, other: Self, now_unix_ms: u64) -> Self {
+    pub fn strengthened(self, other: Self, now_unix_ms: u64) -> Self {
         let active = [self, other].into_iter().filter(|lock| lock.is_retained(now_unix_ms));
         Self {
             mode: active.map(|lock| lock.mode).max().unwrap_or(self.mode),
@@ -76,7 +76,7 @@ impl Lock {
 
     /// Whether the retention may change to `requested`. Extending it is always allowed; other changes require
     /// that it has expired or is bypassed.
-    pub(crate) fn allows_change_to(&self, requested: &Self, now_unix_ms: u64, bypasses: bool) -> bool {
+    pub fn allows_change_to(&self, requested: &Self, now_unix_ms: u64, bypasses: bool) -> bool {
         let is_longer = requested.mode == self.mode && requested.until_unix_ms >= self.until_unix_ms;
         !self.is_retained(now_unix_ms) || is_longer || bypasses && self.mode() == Mode::Governance
     }
@@ -84,7 +84,7 @@ impl Lock {
 
 impl BucketLock {
     /// The lock of a new version: the requested one, with the bucket's default retention if it has none.
-    pub(crate) fn lock_for_new_version(&self, requested: Option<Lock>, now_unix_ms: u64) -> Option<Lock> {
+    pub fn lock_for_new_version(&self, requested: Option<Lock>, now_unix_ms: u64) -> Option<Lock> {
         let retention = self.retention.filter(|_| requested.is_none_or(|lock| lock.until_unix_ms == 0));
         let Some(Retention { mode, period }) = retention else { return requested };
         let days = match period {

@@ -9,7 +9,6 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use lightningstor_client::copy::{SOURCE_MODIFIED, SOURCE_VERSION};
 use lightningstor_extents::DataId;
 use lightningstor_sigv4::hex;
 use metadata_store::StoreError;
@@ -17,70 +16,72 @@ use prost::Message;
 use ring::digest::{SHA256, digest};
 
 use crate::{
+    encryption::{EncryptionInfo, sealed_bytes},
     rules::{
         acl::Acl,
         locks::Lock,
         tags::{self, Tags},
     },
-    storage::encryption::{CryptoError, EncryptionInfo, ObjectKey},
 };
 
 const FORMAT: u8 = 1;
+/// Covers the key's prefix, the fields for listings, and a lock.
+const OVERHEAD_BYTES: usize = 160;
 
 /// The request header that carries an object's tags. They are stored under the same name.
-pub(crate) const TAGS: &str = "x-amz-tagging";
+pub const TAGS: &str = "x-amz-tagging";
 
 /// Stored with the headers of an object whose class is not `STANDARD`.
-pub(crate) const STORAGE_CLASS: &str = "x-amz-storage-class";
+pub const STORAGE_CLASS: &str = "x-amz-storage-class";
 /// Stored with the headers of an object, and not inherited by its copies.
-pub(crate) const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
+pub const WEBSITE_REDIRECT: &str = "x-amz-website-redirect-location";
 /// A prefix of this length always contains a head's summary.
-pub(crate) const SUMMARY_BYTES_MAX: usize = 128;
+pub const SUMMARY_BYTES_MAX: usize = 128;
 
 /// The metadata of an object version or upload part.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Head {
-    pub(crate) summary: HeadSummary,
-    pub(crate) details: Details,
+pub struct Head {
+    pub summary: HeadSummary,
+    pub details: Details,
     /// Data stored in the record itself: a small object, or the small last part of a multipart object.
-    pub(crate) inline: Bytes,
+    pub inline: Bytes,
 }
 
 /// The fields of a head that listings need.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct HeadSummary {
+pub struct HeadSummary {
     #[prost(uint64, tag = "1")]
-    pub(crate) modified_unix_ms: u64,
+    pub modified_unix_ms: u64,
     #[prost(uint64, tag = "2")]
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     #[prost(bytes = "bytes", tag = "3")]
-    pub(crate) md5: Bytes,
+    pub md5: Bytes,
     /// The part count of a multipart object, which ends its ETag. 0 for other objects.
     #[prost(uint32, tag = "4")]
-    pub(crate) parts: u32,
+    pub parts: u32,
     #[prost(enumeration = "ChecksumKind", tag = "5")]
-    pub(crate) checksum: i32,
+    pub checksum: i32,
     /// Whether the checksum is computed over the parts' checksums instead of the data.
     #[prost(bool, tag = "6")]
-    pub(crate) is_composite: bool,
+    pub is_composite: bool,
     /// Orders the versions of a key. 0 in a bucket that has never been versioned.
     #[prost(uint64, tag = "7")]
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// Distinguishes versions that reuse a sequence number. 0 for the `null` version.
     #[prost(fixed64, tag = "8")]
-    pub(crate) nonce: u64,
+    pub nonce: u64,
     /// Whether this is a delete marker.
     #[prost(bool, tag = "9")]
-    pub(crate) is_marker: bool,
+    pub is_marker: bool,
     /// Whether the storage class is `REDUCED_REDUNDANCY`. That is only a label: the object is stored like any
     /// other.
     #[prost(bool, tag = "10")]
-    pub(crate) is_reduced_redundancy: bool,
+    pub is_reduced_redundancy: bool,
 }
 
 /// An S3 version ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum VersionId {
+pub enum VersionId {
     /// The version written while versioning was off or suspended. A key has at most one.
     Null,
     Numbered {
@@ -93,14 +94,14 @@ pub(crate) enum VersionId {
 
 impl VersionId {
     /// Parses the version ID of a request. An ID in another format refers to an imported version.
-    pub(crate) fn from_request(text: &str) -> Self {
+    pub fn from_request(text: &str) -> Self {
         text.parse().unwrap_or_else(|HeadDecodeError| {
             let hash = digest(&SHA256, text.as_bytes());
             Self::Imported(hash.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)).max(1))
         })
     }
 
-    pub(crate) fn nonce(self) -> u64 {
+    pub fn nonce(self) -> u64 {
         match self {
             Self::Null => 0,
             Self::Numbered { nonce, .. } | Self::Imported(nonce) => nonce,
@@ -135,67 +136,85 @@ impl FromStr for VersionId {
 
 /// The fields of a head that listings do not need.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Details {
+pub struct Details {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(crate) checksum: Bytes,
+    pub checksum: Bytes,
     /// The headers stored and returned with the object, in lower case: `content-type`, `x-amz-meta-…`.
     #[prost(message, repeated, tag = "2")]
-    pub(crate) headers: Vec<HeaderField>,
+    pub headers: Vec<HeaderField>,
     /// The data on disks.
     #[prost(message, repeated, tag = "3")]
-    pub(crate) stored: Vec<StoredData>,
+    pub stored: Vec<StoredData>,
     /// The retention and legal hold.
     #[prost(message, optional, tag = "4")]
-    pub(crate) lock: Option<Lock>,
+    pub lock: Option<Lock>,
     /// Set if the data is encrypted.
     #[prost(message, optional, tag = "5")]
-    pub(crate) encryption: Option<EncryptionInfo>,
+    pub encryption: Option<EncryptionInfo>,
     /// Whether other objects may reference the same data.
     #[prost(bool, tag = "6")]
-    pub(crate) is_shared: bool,
+    pub is_shared: bool,
     /// For a part, the ID of the bucket whose usage includes it. Empty for parts of earlier releases.
     #[prost(bytes = "bytes", tag = "7")]
-    pub(crate) counted_in: Bytes,
+    pub counted_in: Bytes,
     /// `None`: private, and owned by the bucket's project.
     #[prost(message, optional, tag = "8")]
-    pub(crate) acl: Option<Acl>,
+    pub acl: Option<Acl>,
     /// The checksums of all parts, concatenated. Empty for objects of earlier releases.
     #[prost(bytes = "bytes", tag = "9")]
-    pub(crate) part_checksums: Bytes,
+    pub part_checksums: Bytes,
     /// The record's charge to the project's metadata budget. 0 for objects of earlier releases.
     #[prost(uint32, tag = "10")]
-    pub(crate) charged_bytes: u32,
+    pub charged_bytes: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct HeaderField {
+pub struct HeaderField {
     #[prost(string, tag = "1")]
-    pub(crate) name: String,
+    pub name: String,
     #[prost(string, tag = "2")]
-    pub(crate) value: String,
+    pub value: String,
 }
 
 /// Object data on disks under one data ID. All blocks but the last have the same size, and their locations
 /// derive from the ID and block number.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct StoredData {
+pub struct StoredData {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(crate) data_id: Bytes,
+    pub data_id: Bytes,
     #[prost(uint64, tag = "2")]
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     #[prost(uint32, tag = "3")]
-    pub(crate) block_bytes: u32,
+    pub block_bytes: u32,
     #[prost(enumeration = "StoredCode", tag = "4")]
-    pub(crate) code: i32,
+    pub code: i32,
     /// The original data ID of encrypted data that was copied as stored, or empty.
     #[prost(bytes = "bytes", tag = "5")]
-    pub(crate) key_id: Bytes,
+    pub key_id: Bytes,
 }
 
-/// The stored form of [`crate::storage::placement::ErasureCode`].
+impl StoredData {
+    /// The ID from which the encryption key is derived.
+    pub fn key_context(&self) -> &Bytes {
+        if self.key_id.is_empty() { &self.data_id } else { &self.key_id }
+    }
+}
+
+/// One block of an object's data, as it is on the disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredBlock {
+    pub data: DataId,
+    pub number: u32,
+    /// A [`StoredCode`], which may be of a later release.
+    pub code: i32,
+    /// The size, including the tags of encrypted data.
+    pub bytes: usize,
+}
+
+/// The stored form of the server's `ErasureCode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum StoredCode {
+pub enum StoredCode {
     Copies = 0,
     TwoAndOne = 1,
     FourAndTwo = 2,
@@ -204,7 +223,7 @@ pub(crate) enum StoredCode {
 /// The algorithm of the checksum stored in addition to the MD5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum ChecksumKind {
+pub enum ChecksumKind {
     None = 0,
     Crc32 = 1,
     Crc32c = 2,
@@ -215,7 +234,7 @@ pub(crate) enum ChecksumKind {
 
 impl ChecksumKind {
     /// The algorithm's name in S3.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Crc32 => "CRC32",
@@ -226,7 +245,7 @@ impl ChecksumKind {
         }
     }
 
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         let all = [Self::Crc32, Self::Crc32c, Self::Crc64Nvme, Self::Sha1, Self::Sha256];
         all.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name))
     }
@@ -235,29 +254,17 @@ impl ChecksumKind {
 /// A head or version ID cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("unknown object metadata format; upgrade this node")]
-pub(crate) struct HeadDecodeError;
+pub struct HeadDecodeError;
 
 impl Head {
-    /// Creates the head of a new object, filling in the summary fields that come from upload headers.
-    pub(crate) fn new(mut summary: HeadSummary, mut details: Details, inline: Bytes) -> Self {
-        let mut take = |name: &str| {
-            let index = details.headers.iter().position(|field| field.name == name)?;
-            details.headers.remove(index).value.parse().ok()
-        };
-        summary.modified_unix_ms = take(SOURCE_MODIFIED).unwrap_or(summary.modified_unix_ms);
-        summary.nonce = take(SOURCE_VERSION).unwrap_or_default();
-        summary.is_reduced_redundancy = details.headers.iter().any(|field| field.name == STORAGE_CLASS);
-        Self { summary, details, inline }
-    }
-
     /// The checksum of a part, counted from 1.
-    pub(crate) fn part_checksum(&self, number: i32) -> Option<&[u8]> {
+    pub fn part_checksum(&self, number: i32) -> Option<&[u8]> {
         let index = usize::try_from(number).ok()?.checked_sub(1)?;
         let checksum_bytes = self.details.checksum.len().max(1);
         self.details.part_checksums.chunks(checksum_bytes).nth(index)
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         let summary_len = self.summary.encoded_len();
         let details_len = self.details.encoded_len();
         let mut out = BytesMut::with_capacity(6 + summary_len + details_len + self.inline.len());
@@ -270,7 +277,7 @@ impl Head {
         out.freeze()
     }
 
-    pub(crate) fn decode(value: &Bytes) -> Result<Self, HeadDecodeError> {
+    pub fn decode(value: &Bytes) -> Result<Self, HeadDecodeError> {
         let (summary, rest) = decode_summary(value)?;
         let (length, _) =
             value.get(rest..).and_then(<[u8]>::split_first_chunk::<4>).ok_or(HeadDecodeError)?;
@@ -283,22 +290,12 @@ impl Head {
     }
 
     /// Returns a copy without the inline data.
-    pub(crate) fn without_data(&self) -> Self {
+    pub fn without_data(&self) -> Self {
         Self { summary: self.summary.clone(), details: self.details.clone(), inline: Bytes::new() }
     }
 
-    /// Returns the inline data, decrypted with `key` if the object is encrypted.
-    pub(crate) fn open_inline(&self, key: Option<&ObjectKey>) -> Result<Bytes, CryptoError> {
-        match (key, &self.details.encryption) {
-            (Some(key), Some(encryption)) => {
-                key.derive_key(encryption.salt.as_bytes())?.open(0, &self.inline)
-            }
-            _ => Ok(self.inline.clone()),
-        }
-    }
-
     /// The byte range of each part. An object uploaded in one request has one part.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Range<u64>> {
+    pub fn parts(&self) -> impl Iterator<Item = Range<u64>> {
         let stored: u64 = self.details.stored.iter().map(|stored| stored.bytes).sum();
         let rest = self.summary.bytes.saturating_sub(stored);
         let inline = (rest > 0 || self.details.stored.is_empty()).then_some(rest);
@@ -309,23 +306,62 @@ impl Head {
         })
     }
 
+    /// Sets the charge for storing this head under `key`. Locking an object does not change it.
+    pub fn with_charge(mut self, key: &str) -> Self {
+        let lock = self.details.lock.take();
+        self.details.charged_bytes = 0;
+        self.details.charged_bytes = charge_for(key.len() + self.details.encoded_len() + self.inline.len());
+        self.details.lock = lock;
+        self
+    }
+
+    /// All blocks on disks, in order.
+    pub fn blocks(&self) -> impl Iterator<Item = StoredBlock> + Send + use<> {
+        let is_encrypted = self.details.encryption.is_some();
+        let parts: Vec<_> = self.stored().map(|(data, stored)| (data, stored.clone())).collect();
+        parts.into_iter().flat_map(move |(data, stored)| {
+            let block_bytes = stored.block_bytes.max(1) as usize;
+            let starts = (0..stored.bytes).step_by(block_bytes);
+            (0..).zip(starts).map(move |(number, start)| {
+                let bytes = usize::try_from(stored.bytes - start).unwrap_or(usize::MAX).min(block_bytes);
+                let bytes = if is_encrypted { sealed_bytes(bytes) } else { bytes };
+                StoredBlock { data, number, code: stored.code, bytes }
+            })
+        })
+    }
+
+    /// Whether the blocks of two heads of the same version have the same content.
+    pub fn has_same_blocks(&self, other: &Self) -> bool {
+        let is_encrypted = self.details.encryption.is_some();
+        let layout = |stored: &StoredData| {
+            (stored.bytes, stored.block_bytes, is_encrypted.then(|| stored.key_context().clone()))
+        };
+        self.details.encryption == other.details.encryption
+            && self.details.stored.iter().map(layout).eq(other.details.stored.iter().map(layout))
+    }
+
     /// The tags of the object.
-    pub(crate) fn tags(&self) -> Tags {
+    pub fn tags(&self) -> Tags {
         self.details.tags()
     }
 
     /// Parts on disks, with their ids.
-    pub(crate) fn stored(&self) -> impl Iterator<Item = (DataId, &StoredData)> {
+    pub fn stored(&self) -> impl Iterator<Item = (DataId, &StoredData)> {
         self.details.stored.iter().filter_map(|stored| Some((data_id(stored)?, stored)))
     }
 }
 
 impl Details {
-    pub(crate) fn tags(&self) -> Tags {
+    pub fn tags(&self) -> Tags {
         let tags = self.headers.iter().find(|field| field.name == TAGS);
         // The tags were validated before they were stored.
         tags.and_then(|field| tags::parse(&field.value).ok()).unwrap_or_default()
     }
+}
+
+/// The charge of a record whose object key and value have this size together.
+pub fn charge_for(bytes: usize) -> u32 {
+    u32::try_from(OVERHEAD_BYTES + bytes).unwrap_or(u32::MAX)
 }
 
 fn data_id(stored: &StoredData) -> Option<DataId> {
@@ -333,23 +369,30 @@ fn data_id(stored: &StoredData) -> Option<DataId> {
 }
 
 impl HeadSummary {
-    pub(crate) fn storage_class(&self) -> &'static str {
+    /// Whether both describe the same upload or deletion.
+    pub fn is_same_write(&self, other: &Self) -> bool {
+        self.modified_unix_ms == other.modified_unix_ms
+            && self.md5 == other.md5
+            && self.is_marker == other.is_marker
+    }
+
+    pub fn storage_class(&self) -> &'static str {
         if self.is_reduced_redundancy { "REDUCED_REDUNDANCY" } else { "STANDARD" }
     }
 
     /// Whether the object's ETag is in a comma-separated list (RFC 9110 §13.1.1). Quotes are optional.
-    pub(crate) fn has_etag(&self, list: &str) -> bool {
+    pub fn has_etag(&self, list: &str) -> bool {
         let actual = self.etag();
         list.split(',').any(|etag| etag.trim().trim_start_matches("W/").trim_matches('"') == actual)
     }
 
     /// Decodes the summary from a prefix of an encoded head.
-    pub(crate) fn decode_from(prefix: &[u8]) -> Result<Self, HeadDecodeError> {
+    pub fn decode_from(prefix: &[u8]) -> Result<Self, HeadDecodeError> {
         decode_summary(prefix).map(|(summary, _)| summary)
     }
 
     /// The version ID.
-    pub(crate) fn version(&self) -> VersionId {
+    pub fn version(&self) -> VersionId {
         match self.nonce {
             0 => VersionId::Null,
             nonce => VersionId::Numbered { sequence: self.sequence, nonce },
@@ -357,7 +400,7 @@ impl HeadSummary {
     }
 
     /// The ETag, without quotes.
-    pub(crate) fn etag(&self) -> String {
+    pub fn etag(&self) -> String {
         let hash = hex(&self.md5);
         if self.parts > 0 { format!("{hash}-{}", self.parts) } else { hash }
     }

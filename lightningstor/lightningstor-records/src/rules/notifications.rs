@@ -4,27 +4,27 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// The maximum number of subscriptions of a bucket, as in AWS.
-pub(crate) const SUBSCRIPTIONS_MAX: usize = 100;
+pub const SUBSCRIPTIONS_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
 const ARN_BYTES_MAX: usize = 255;
 const FILTER_BYTES_MAX: usize = 1_024;
 /// Allows each type and wildcard once.
 const EVENTS_MAX: usize = 32;
 
-pub(crate) const PUT: &str = "ObjectCreated:Put";
-pub(crate) const POST: &str = "ObjectCreated:Post";
-pub(crate) const COPY: &str = "ObjectCreated:Copy";
-pub(crate) const COMPLETE: &str = "ObjectCreated:CompleteMultipartUpload";
-pub(crate) const DELETE: &str = "ObjectRemoved:Delete";
-pub(crate) const DELETE_MARKER: &str = "ObjectRemoved:DeleteMarkerCreated";
-pub(crate) const EXPIRE: &str = "LifecycleExpiration:Delete";
-pub(crate) const EXPIRE_MARKER: &str = "LifecycleExpiration:DeleteMarkerCreated";
-pub(crate) const PUT_TAGS: &str = "ObjectTagging:Put";
-pub(crate) const DELETE_TAGS: &str = "ObjectTagging:Delete";
-pub(crate) const PUT_ACL: &str = "ObjectAcl:Put";
-pub(crate) const PUT_RETENTION: &str = "ObjectRetention:Put";
-pub(crate) const GET: &str = "ObjectAccessed:Get";
-pub(crate) const HEAD: &str = "ObjectAccessed:Head";
+pub const PUT: &str = "ObjectCreated:Put";
+pub const POST: &str = "ObjectCreated:Post";
+pub const COPY: &str = "ObjectCreated:Copy";
+pub const COMPLETE: &str = "ObjectCreated:CompleteMultipartUpload";
+pub const DELETE: &str = "ObjectRemoved:Delete";
+pub const DELETE_MARKER: &str = "ObjectRemoved:DeleteMarkerCreated";
+pub const EXPIRE: &str = "LifecycleExpiration:Delete";
+pub const EXPIRE_MARKER: &str = "LifecycleExpiration:DeleteMarkerCreated";
+pub const PUT_TAGS: &str = "ObjectTagging:Put";
+pub const DELETE_TAGS: &str = "ObjectTagging:Delete";
+pub const PUT_ACL: &str = "ObjectAcl:Put";
+pub const PUT_RETENTION: &str = "ObjectRetention:Put";
+pub const GET: &str = "ObjectAccessed:Get";
+pub const HEAD: &str = "ObjectAccessed:Head";
 
 const EVENT_TYPES: [&str; 14] = [
     PUT,
@@ -46,7 +46,7 @@ const EVENT_TYPES: [&str; 14] = [
 /// The dialect of an event's JSON.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Format {
+pub enum Format {
     #[default]
     Aws,
     Minio,
@@ -54,21 +54,21 @@ pub(crate) enum Format {
 
 /// One entry of a bucket's notification configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Subscription {
-    pub(crate) id: String,
+pub struct Subscription {
+    pub id: String,
     /// The destination as the client wrote it. Clients compare it when they remove a subscription.
-    pub(crate) arn: String,
-    pub(crate) webhook: Uuid,
-    pub(crate) format: Format,
+    pub arn: String,
+    pub webhook: Uuid,
+    pub format: Format,
     /// Event types and wildcards, with the prefix `s3:`.
-    pub(crate) events: Vec<String>,
-    pub(crate) prefix: String,
-    pub(crate) suffix: String,
+    pub events: Vec<String>,
+    pub prefix: String,
+    pub suffix: String,
 }
 
 /// An invalid notification configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SubscriptionError {
+pub enum SubscriptionError {
     #[error(
         "events: {0:?} is not supported; expected s3: followed by one of {types}, or by a wildcard such as \
          ObjectCreated:*",
@@ -96,7 +96,7 @@ pub(crate) enum SubscriptionError {
 }
 
 impl Format {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Aws => "aws",
             Self::Minio => "minio",
@@ -104,7 +104,7 @@ impl Format {
     }
 
     /// The ARN that selects a webhook and this format.
-    pub(crate) fn arn(self, region: &str, account: &str, webhook: &str) -> String {
+    pub fn arn(self, region: &str, account: &str, webhook: &str) -> String {
         match self {
             Self::Aws => format!("arn:aws:sqs:{region}:{account}:{webhook}"),
             Self::Minio => format!("arn:minio:sqs::{webhook}:webhook"),
@@ -113,7 +113,7 @@ impl Format {
 }
 
 /// Returns the format and the webhook's name that an ARN selects in `account`. Any region is accepted.
-pub(crate) fn parse_arn<'a>(arn: &'a str, account: &str) -> Result<(Format, &'a str), SubscriptionError> {
+pub fn parse_arn<'a>(arn: &'a str, account: &str) -> Result<(Format, &'a str), SubscriptionError> {
     check_length("the ARN", arn, ARN_BYTES_MAX)?;
     match arn.split(':').collect::<Vec<_>>()[..] {
         ["arn", "minio", "sqs", _, name, "webhook"] => Ok((Format::Minio, name)),
@@ -123,7 +123,7 @@ pub(crate) fn parse_arn<'a>(arn: &'a str, account: &str) -> Result<(Format, &'a 
 }
 
 /// Validates a bucket's subscriptions, and names those without an ID after their webhook.
-pub(crate) fn normalize(subscriptions: &mut [Subscription], account: &str) -> Result<(), SubscriptionError> {
+pub fn normalize(subscriptions: &mut [Subscription], account: &str) -> Result<(), SubscriptionError> {
     if subscriptions.len() > SUBSCRIPTIONS_MAX {
         return Err(SubscriptionError::TooMany);
     }
@@ -185,7 +185,7 @@ impl Subscription {
 
     /// If the subscription selects an event, returns the name under which it is sent. MinIO reports the
     /// deletions of lifecycle rules like those of clients.
-    pub(crate) fn select(&self, name: &'static str, key: &str) -> Option<&'static str> {
+    pub fn select(&self, name: &'static str, key: &str) -> Option<&'static str> {
         if !key.starts_with(&self.prefix) || !key.ends_with(&self.suffix) {
             return None;
         }

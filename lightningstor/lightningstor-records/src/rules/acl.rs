@@ -7,22 +7,20 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::records::Owner;
-
-pub(crate) const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
-pub(crate) const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
+pub const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
+pub const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 /// This group has no members in LightningSTOR.
 const LOG_DELIVERY: &str = "http://acs.amazonaws.com/groups/s3/LogDelivery";
-pub(crate) const GROUPS: [&str; 3] = [ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY];
+pub const GROUPS: [&str; 3] = [ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY];
 
-pub(crate) const READ: &str = "READ";
-pub(crate) const WRITE: &str = "WRITE";
-pub(crate) const READ_ACP: &str = "READ_ACP";
-pub(crate) const WRITE_ACP: &str = "WRITE_ACP";
-pub(crate) const FULL_CONTROL: &str = "FULL_CONTROL";
+pub const READ: &str = "READ";
+pub const WRITE: &str = "WRITE";
+pub const READ_ACP: &str = "READ_ACP";
+pub const WRITE_ACP: &str = "WRITE_ACP";
+pub const FULL_CONTROL: &str = "FULL_CONTROL";
 
 /// The header that grants each permission.
-pub(crate) const GRANT_HEADERS: [(&str, &str); 5] = [
+pub const GRANT_HEADERS: [(&str, &str); 5] = [
     ("x-amz-grant-read", READ),
     ("x-amz-grant-write", WRITE),
     ("x-amz-grant-read-acp", READ_ACP),
@@ -32,7 +30,7 @@ pub(crate) const GRANT_HEADERS: [(&str, &str); 5] = [
 
 /// The Object Ownership settings that enable ACLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Ownership {
+pub enum Ownership {
     /// The uploader owns an object, unless it has the ACL `bucket-owner-full-control`.
     BucketOwnerPreferred,
     /// The uploader always owns the object.
@@ -40,40 +38,40 @@ pub(crate) enum Ownership {
 }
 
 #[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
-pub(crate) struct Acl {
+pub struct Acl {
     /// A project's id.
     #[prost(string, tag = "1")]
-    pub(crate) owner: String,
+    pub owner: String,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) grants: Vec<Grant>,
+    pub grants: Vec<Grant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
-pub(crate) struct Grant {
+pub struct Grant {
     /// A project's id or account number, or one of [`GROUPS`].
     #[prost(string, tag = "1")]
-    pub(crate) grantee: String,
+    pub grantee: String,
     #[prost(string, tag = "2")]
-    pub(crate) permission: String,
+    pub permission: String,
 }
 
 impl Grant {
-    pub(crate) fn is_public(&self) -> bool {
+    pub fn is_public(&self) -> bool {
         matches!(self.grantee.as_str(), ALL_USERS | AUTHENTICATED_USERS)
     }
 
-    pub(crate) fn new(grantee: &str, permission: &str) -> Self {
+    pub fn new(grantee: &str, permission: &str) -> Self {
         Self { grantee: grantee.to_owned(), permission: permission.to_owned() }
     }
 }
 
 impl Acl {
-    pub(crate) fn private(owner: &str) -> Self {
+    pub fn private(owner: &str) -> Self {
         Self { owner: owner.to_owned(), grants: vec![Grant::new(owner, FULL_CONTROL)] }
     }
 
     /// The canned ACL of this name, if there is one.
-    pub(crate) fn canned(name: &str, owner: &str, bucket_owner: &str) -> Option<Self> {
+    pub fn canned(name: &str, owner: &str, bucket_owner: &str) -> Option<Self> {
         let (grantee, permissions): (_, &[_]) = match name {
             "private" | "aws-exec-read" => (owner, &[]),
             "public-read" => (ALL_USERS, &[READ]),
@@ -91,17 +89,17 @@ impl Acl {
         Some(acl)
     }
 
-    pub(crate) fn is_public(&self) -> bool {
+    pub fn is_public(&self) -> bool {
         self.grants.iter().any(Grant::is_public)
     }
 
     /// Whether a caller, who may be anonymous, has a permission. The owner can always read and change the
-    /// ACL.
-    pub(crate) fn allows(&self, caller: Option<&Owner>, permission: &str, ignores_public: bool) -> bool {
+    /// ACL. `caller` is a project's ID and account number.
+    pub fn allows(&self, caller: Option<[&str; 2]>, permission: &str, ignores_public: bool) -> bool {
         let is_caller = |grantee: &str| match grantee {
             ALL_USERS => !ignores_public,
             AUTHENTICATED_USERS => !ignores_public && caller.is_some(),
-            id => caller.is_some_and(|caller| caller.project == id || caller.account.0 == id),
+            id => caller.is_some_and(|caller| caller.contains(&id)),
         };
         let is_granted = |grant: &Grant| {
             [permission, FULL_CONTROL].contains(&grant.permission.as_str()) && is_caller(&grant.grantee)
@@ -128,7 +126,7 @@ mod tests {
         ) {
             let grants = grants.into_iter().map(|(grantee, permission)| Grant::new(grantee, permission));
             let acl = Acl { owner: "default".to_owned(), grants: grants.collect() };
-            for caller in [None, Some(&Owner::from("stranger"))] {
+            for caller in [None, Some(["other", "200000000002"])] {
                 prop_assert!(!acl.allows(caller, permission, true));
                 prop_assert!(!acl.allows(caller, permission, false) || acl.is_public());
             }

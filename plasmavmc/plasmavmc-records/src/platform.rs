@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     hardware::{HOST_CPU, Hardware},
-    metadata::records::HostRecord,
+    records::HostRecord,
 };
 
 /// The properties of a guest's process that a live migration must preserve. Stored in the node's report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Platform {
+pub struct Platform {
     accelerator: String,
     qemu_version: (u32, u32),
     cpu_model: Option<String>,
@@ -23,29 +23,25 @@ pub(crate) struct Platform {
 }
 
 impl Platform {
-    pub(crate) fn new(hardware: Option<&Hardware>, accelerator: &str, qemu_version: (u32, u32)) -> Self {
+    pub fn new(hardware: Option<&Hardware>, accelerator: &str, qemu_version: (u32, u32)) -> Self {
         let Hardware { cpu_model, cpu_features, .. } = hardware.cloned().unwrap_or_default();
         Self { accelerator: accelerator.to_owned(), qemu_version, cpu_model, cpu_features }
     }
 
     /// Returns the platform of a guest that starts on `host` now.
-    pub(crate) fn at_next_start(hardware: Option<&Hardware>, host: &HostRecord) -> Self {
+    pub fn at_next_start(hardware: Option<&Hardware>, host: &HostRecord) -> Self {
         let qemu_version = host.capabilities.as_ref().map(|node| node.qemu_version);
         Self::new(hardware, &host.accelerator, qemu_version.unwrap_or_default())
     }
 
     /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some
     /// writes, and 10 does not.
-    pub(crate) fn has_safe_precopy(&self) -> bool {
+    pub fn has_safe_precopy(&self) -> bool {
         self.accelerator == "kvm" || self.qemu_version.0 >= 10
     }
 
     /// Checks that the guest can be live-migrated. In the error, "it" is the destination.
-    pub(crate) fn check_migration(
-        &self,
-        source: &HostRecord,
-        destination: &HostRecord,
-    ) -> Result<(), String> {
+    pub fn check_migration(&self, source: &HostRecord, destination: &HostRecord) -> Result<(), String> {
         if self.accelerator != destination.accelerator {
             return Err(format!("it uses {}, and not {}", destination.accelerator, self.accelerator));
         }

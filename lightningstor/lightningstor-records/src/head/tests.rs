@@ -70,3 +70,12 @@ fn truncated_or_unknown_head_is_rejected() {
     }
     assert_eq!(Head::decode(&Bytes::from_static(b"{}")), Err(HeadDecodeError));
 }
+
+#[test]
+fn encrypted_blocks_include_their_tags() {
+    let mut head = head(b"");
+    let sizes = |head: &Head| head.blocks().map(|block| (block.number, block.bytes)).collect::<Vec<_>>();
+    assert_eq!(sizes(&head), [(0, 4), (1, 4), (2, 1)]);
+    head.details.encryption = Some(EncryptionInfo::default());
+    assert_eq!(sizes(&head), [(0, 20), (1, 20), (2, 17)]);
+}

@@ -1,5 +1,4 @@
-//! A project's counts and limits for buckets and access keys. Pure; [`crate::objects::quota_usage`] commits
-//! them.
+//! A project's counts and limits for buckets and access keys. Pure.
 
 use std::fmt;
 
@@ -18,7 +17,7 @@ const RESERVED_IDS_FACTOR: u64 = 2;
 
 /// A counted resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Bucket,
     AccessKey,
     /// A read-only access key created by a viewer.
@@ -27,29 +26,29 @@ pub(crate) enum Kind {
 
 /// A project's count and limit for one resource type.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KindUsage {
-    pub(crate) count: u64,
-    /// `None`: [`DEFAULT_LIMIT`].
+pub struct KindUsage {
+    pub count: u64,
+    /// `None`: the default limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) limit: Option<u64>,
+    pub limit: Option<u64>,
 }
 
 /// A project's resource counts and limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ProjectUsage {
-    pub(crate) buckets: KindUsage,
-    pub(crate) access_keys: KindUsage,
+pub struct ProjectUsage {
+    pub buckets: KindUsage,
+    pub access_keys: KindUsage,
     /// The number of access keys created by viewers, or `None` if not counted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) viewers_keys: Option<u64>,
+    pub viewers_keys: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) webhooks: Option<u64>,
+    pub webhooks: Option<u64>,
     /// The number of access key IDs that imports have reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) reserved_ids: Option<u64>,
+    pub reserved_ids: Option<u64>,
     /// The project is being deleted, or is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_closed: bool,
+    pub is_closed: bool,
 }
 
 impl Entity for ProjectUsage {
@@ -59,7 +58,7 @@ impl Entity for ProjectUsage {
 
 /// An error while creating a project resource or closing a project.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum QuotaError {
+pub enum QuotaError {
     #[error(
         "quota exceeded: the project may have {}, and has {count}; delete some, or ask an operator to raise it: photon project limit",
         kind.format_count(*limit)
@@ -95,7 +94,7 @@ impl Kind {
 
 impl KindUsage {
     /// The effective limit.
-    pub(crate) fn limit(&self) -> u64 {
+    pub fn limit(&self) -> u64 {
         self.limit.unwrap_or(DEFAULT_LIMIT)
     }
 }
@@ -108,7 +107,7 @@ impl ProjectUsage {
         }
     }
 
-    pub(crate) fn increment(&mut self, kind: Kind) -> Result<(), QuotaError> {
+    pub fn increment(&mut self, kind: Kind) -> Result<(), QuotaError> {
         if self.is_closed {
             return Err(QuotaError::Closed);
         }
@@ -130,7 +129,7 @@ impl ProjectUsage {
         Ok(())
     }
 
-    pub(crate) fn decrement(&mut self, kind: Kind) {
+    pub fn decrement(&mut self, kind: Kind) {
         let usage = self.usage_mut(kind);
         usage.count = usage.count.saturating_sub(1);
         if kind == Kind::ViewersKey {
@@ -138,7 +137,7 @@ impl ProjectUsage {
         }
     }
 
-    pub(crate) fn add_webhook(&mut self) -> Result<(), QuotaError> {
+    pub fn add_webhook(&mut self) -> Result<(), QuotaError> {
         if self.is_closed {
             return Err(QuotaError::Closed);
         }
@@ -150,12 +149,12 @@ impl ProjectUsage {
         Ok(())
     }
 
-    pub(crate) fn remove_webhook(&mut self) {
+    pub fn remove_webhook(&mut self) {
         self.webhooks = self.webhooks.map(|count| count.saturating_sub(1));
     }
 
     /// Counts the ID of an imported key. Such IDs are never released.
-    pub(crate) fn reserve_id(&mut self) -> Result<(), QuotaError> {
+    pub fn reserve_id(&mut self) -> Result<(), QuotaError> {
         let limit = self.access_keys.limit().max(DEFAULT_LIMIT).saturating_mul(RESERVED_IDS_FACTOR);
         let count = self.reserved_ids.unwrap_or_default();
         if count >= limit {
@@ -166,7 +165,7 @@ impl ProjectUsage {
     }
 
     /// Closes the project if it is empty.
-    pub(crate) fn close(&mut self) -> Result<(), QuotaError> {
+    pub fn close(&mut self) -> Result<(), QuotaError> {
         if self.buckets.count + self.access_keys.count > 0 {
             return Err(QuotaError::InUse(Box::new(*self)));
         }
