@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The error number of an unreadable sector.
-const EIO: i32 = 5;
+pub(super) const EIO: i32 = 5;
 
 type RealHandle = <DefaultFileSystem as FileSystem>::Handle;
 type RealReader = <DefaultFileSystem as FileSystem>::Reader;

@@ -17,9 +17,10 @@ use raft_engine::{
 };
 
 use super::{
-    files::{File, Files},
+    files::{EIO, File, Files},
     watermarks::{Watermark, WatermarkFile},
 };
+use crate::damage::damaged;
 
 /// Adds end markers and watermarks to [`Files`].
 pub(super) struct TrackedFiles {
@@ -93,7 +94,15 @@ impl FileSystem for TrackedFiles {
 }
 
 impl Handle for TrackedFile {
+    /// Only the engine's recovery calls this. It takes a failed read for a torn write, but by then
+    /// [`super::verify`] has already cut off all bad bytes.
     fn truncate(&self, offset: usize) -> io::Result<()> {
+        if offset < self.file.file_size()? {
+            let cause = io::Error::from_raw_os_error(EIO);
+            return Err(damaged(format_args!(
+                "cannot read the verified Raft log from byte {offset}: {cause}"
+            )));
+        }
         self.file.truncate(offset)
     }
 
