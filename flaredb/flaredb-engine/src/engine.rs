@@ -4,8 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType,
-    DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, ReadOptions, SliceTransform, WriteBatch, WriteBufferManager,
-    WriteOptions, properties,
+    DEFAULT_COLUMN_FAMILY_NAME, Env, FlushOptions, ReadOptions, SliceTransform, WriteBatch,
+    WriteBufferManager, WriteOptions, properties,
 };
 
 use crate::{
@@ -93,6 +93,28 @@ impl Engine {
     /// If another process has it open, or it cannot be read or written.
     pub fn open(path: &Path, options: Options) -> Result<Self, OpenError> {
         integrity::check_current(path)?;
+        let open = |db_options, families| DB::open_cf_descriptors(&db_options, path, families);
+        Self::open_with(options, open).map_err(|source| OpenError::new(path, source))
+    }
+
+    /// Creates an empty database that has no files on disk.
+    ///
+    /// # Errors
+    /// If RocksDB fails.
+    pub fn in_memory(options: Options) -> Result<Self, EngineError> {
+        let open = |mut db_options: rocksdb::Options, families| {
+            db_options.set_env(&Env::mem_env()?);
+            // The `rocksdb` crate creates this directory on the real disk, so it must be one that exists.
+            DB::open_cf_descriptors(&db_options, "/dev", families)
+        };
+        Ok(Self::open_with(options, open)?)
+    }
+
+    /// Configures RocksDB, and has `open` open the database.
+    pub(crate) fn open_with(
+        options: Options,
+        open: impl FnOnce(rocksdb::Options, Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error>,
+    ) -> Result<Self, rocksdb::Error> {
         let mut db_options = rocksdb::Options::default();
         db_options.create_if_missing(true);
         db_options.create_missing_column_families(true);
@@ -114,8 +136,7 @@ impl Engine {
         let names = FAMILIES.into_iter().chain([DEFAULT_COLUMN_FAMILY_NAME]);
         let families = names
             .map(|name| ColumnFamilyDescriptor::new(name, family_options(name, &cache, options.small_disk)));
-        let db = DB::open_cf_descriptors(&db_options, path, families)
-            .map_err(|source| OpenError::new(path, source))?;
+        let db = open(db_options, families.collect())?;
         Ok(Self {
             db: Arc::new(db),
             durability: options.durability,
@@ -267,6 +288,15 @@ mod tests {
         assert!(region.is_compaction_lagging().unwrap());
         region.merge().unwrap();
         assert!(!region.is_compaction_lagging().unwrap());
+    }
+
+    #[test]
+    fn databases_in_memory_are_separate() {
+        let regions =
+            [(); 2].map(|()| Engine::in_memory(Options::default()).unwrap().region(RegionId(1)).unwrap());
+        regions[0].apply(&[], Applied { index: 7, host: Bytes::new() }).unwrap();
+        assert_eq!(regions[0].flush().unwrap(), 7);
+        assert_eq!(regions[1].snapshot().unwrap().applied().index, 0);
     }
 
     #[test]

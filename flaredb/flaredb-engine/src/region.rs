@@ -435,7 +435,7 @@ impl Region {
     }
 }
 
-fn read_applied(engine: &Engine, id: RegionId) -> Result<Applied, EngineError> {
+pub(crate) fn read_applied(engine: &Engine, id: RegionId) -> Result<Applied, EngineError> {
     let Some(row) = engine.db.get_cf(engine.family(META)?, meta_key(id, APPLIED, &[]))? else {
         return Ok(Applied::default());
     };

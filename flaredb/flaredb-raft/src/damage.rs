@@ -9,7 +9,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{error::OpenError, log::sync_dir, recovery::FORCE_FILE};
+use crate::{
+    error::OpenError,
+    log::{self, sync_dir},
+    recovery::FORCE_FILE,
+};
 
 /// Starts the message of every damage error. [`OpenError::Region`] carries only a message.
 const PREFIX: &str = "damaged: ";
@@ -21,6 +25,26 @@ pub(crate) const UNVERIFIED_TAIL: &str = "unverified-tail";
 const DISCARDED: &str = "discarded-";
 /// In the log directory: the operator allows the next start to truncate the log at the damage.
 pub(crate) const ACCEPT_LOSS: &str = "accept-data-loss";
+/// In the Raft directory: a damaged log, which is put back if it passes a verification.
+const DAMAGED_LOG: &str = "log.damaged";
+/// In the Raft directory: a damaged log that is never used again.
+const REPLACED_LOG: &str = "log.replaced";
+/// In the description of a state machine that lacks purged entries.
+pub(crate) const STATE_BEHIND_LOG: &str = "the log before entry";
+/// Starts the description of a damaged snapshot.
+const IN_SNAPSHOT: &str = "a received snapshot: ";
+
+/// The part of a replica that is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DamagedPart {
+    /// The log, which also holds the vote.
+    Log,
+    /// The state machine.
+    State,
+    /// A snapshot that was received, but not yet installed.
+    Snapshot,
+}
 
 /// An error that reports damaged or missing data.
 pub(crate) fn damaged(description: impl fmt::Display) -> io::Error {
@@ -30,6 +54,20 @@ pub(crate) fn damaged(description: impl fmt::Display) -> io::Error {
 /// Extracts the description from an error created by [`damaged`].
 pub(crate) fn description(error: &impl ToString) -> Option<String> {
     error.to_string().strip_prefix(PREFIX).map(str::to_owned)
+}
+
+/// Separates the damage that a verification found from its failure to read.
+pub(crate) fn describe(result: io::Result<()>) -> io::Result<Option<String>> {
+    match result {
+        Ok(()) => Ok(None),
+        Err(error) => description(&error).map(Some).ok_or(error),
+    }
+}
+
+/// Reclassifies a failure to decode a received snapshot as damage.
+pub(crate) fn in_snapshot(error: io::Error) -> io::Error {
+    let error = decode_error_as_damage(error);
+    description(&error).map_or(error, |description| damaged(format_args!("{IN_SNAPSHOT}{description}")))
 }
 
 /// Reclassifies a failure to decode stored data as damage.
@@ -80,6 +118,15 @@ impl OpenError {
             Self::Config(_) | Self::AlreadyOpen { .. } => None,
         }
     }
+
+    /// The part that [`Self::damage`] describes.
+    pub fn damaged_part(&self) -> Option<DamagedPart> {
+        Some(match self.damage()? {
+            description if description.starts_with(IN_SNAPSHOT) => DamagedPart::Snapshot,
+            description if description.contains(STATE_BEHIND_LOG) => DamagedPart::State,
+            _ => DamagedPart::Log,
+        })
+    }
 }
 
 /// The directory of [`NodeConfig::dir`](crate::NodeConfig::dir). All methods block.
@@ -96,6 +143,10 @@ impl RaftDir {
     /// The directory of the log's files.
     pub fn log(&self) -> PathBuf {
         self.0.join("log")
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.0.join(name)
     }
 
     pub(crate) fn incoming(&self) -> PathBuf {
@@ -152,6 +203,79 @@ impl RaftDir {
         File::create(self.log().join(ACCEPT_LOSS)).map(drop)
     }
 
+    /// Keeps other processes from opening the log, until the result is dropped.
+    ///
+    /// # Errors
+    /// Fails if a process has the log open.
+    pub fn lock(&self) -> io::Result<impl Sized + use<>> {
+        self.log().exists().then(|| LogLock::acquire(&self.log())).transpose()
+    }
+
+    /// The log that [`Self::set_log_aside`] renamed, while it can still be put back.
+    pub fn damaged_log(&self) -> Option<PathBuf> {
+        Some(self.file(DAMAGED_LOG)).filter(|path| path.exists())
+    }
+
+    /// The damaged log of a replica that has rejoined its peers. Keep it until the replica has caught up.
+    pub fn replaced_log(&self) -> Option<PathBuf> {
+        Some(self.file(REPLACED_LOG)).filter(|path| path.exists())
+    }
+
+    /// Whether a damaged log was set aside. Unless the new log has a vote, the replica must rejoin its peers.
+    pub(crate) fn has_lost_log(&self) -> bool {
+        self.has_peers() && (self.damaged_log().is_some() || self.replaced_log().is_some())
+    }
+
+    /// Renames a damaged log. The replica then rejoins its peers with an empty one, and keeps its state.
+    ///
+    /// # Errors
+    /// Fails without a change if a process has the log open, or [`Self::replaced_log`] exists.
+    pub fn set_log_aside(&self) -> io::Result<()> {
+        let _lock = self.lock()?;
+        if let Some(path) = self.replaced_log() {
+            return Err(io::Error::other(format!("{} exists", path.display())));
+        }
+        if self.damaged_log().is_some() {
+            // The replica has not rejoined since, so this log holds nothing.
+            return fs::remove_dir_all(self.log());
+        }
+        // A log whose damage no verification shows would be put back again and again.
+        let is_final = log::verify_closed(&self.log()).is_ok();
+        fs::rename(self.log(), self.file(if is_final { REPLACED_LOG } else { DAMAGED_LOG }))?;
+        sync_dir(&self.0)
+    }
+
+    /// Whether [`Self::damaged_log`] passes a verification now.
+    pub fn is_damaged_log_intact(&self) -> bool {
+        self.damaged_log().is_some_and(|path| log::verify_closed(&path).is_ok())
+    }
+
+    /// Undoes [`Self::set_log_aside`], unless the replica has rejoined. Until then, its new log holds nothing.
+    pub fn put_log_back(&self) -> io::Result<()> {
+        let Some(damaged_log) = self.damaged_log() else { return Ok(()) };
+        let _lock = self.lock()?;
+        if self.log().exists() {
+            fs::remove_dir_all(self.log())?;
+        }
+        fs::rename(damaged_log, self.log())?;
+        sync_dir(&self.0)
+    }
+
+    pub(crate) fn retire_damaged_log(&self) -> io::Result<()> {
+        let Some(damaged_log) = self.damaged_log() else { return Ok(()) };
+        fs::rename(damaged_log, self.file(REPLACED_LOG))?;
+        sync_dir(&self.0)
+    }
+
+    /// Moves received snapshots into `destination`. The leader then sends another.
+    pub fn move_snapshots_aside(&self, destination: &Path) -> io::Result<()> {
+        let _lock = self.lock()?;
+        fs::create_dir_all(destination)?;
+        fs::rename(self.incoming(), destination.join("incoming"))?;
+        sync_dir(destination)?;
+        sync_dir(&self.0)
+    }
+
     /// Moves the log and received snapshots into `destination`. May be repeated after a crash.
     ///
     /// Given an empty state machine, the node then rejoins its peers. It never bootstraps a new region.
@@ -159,7 +283,7 @@ impl RaftDir {
     /// # Errors
     /// Fails without a change if a process has the log open.
     pub fn move_aside(&self, destination: &Path) -> io::Result<()> {
-        let _lock = self.log().exists().then(|| LogLock::acquire(&self.log())).transpose()?;
+        let _lock = self.lock()?;
         fs::create_dir_all(destination)?;
         for (source, name) in [(self.incoming(), "incoming"), (self.log(), "log")] {
             if source.exists() {

@@ -6,6 +6,7 @@
 mod bootstrap;
 pub(crate) mod candidacy;
 pub(crate) mod checkpoint;
+pub(crate) mod damaged_state;
 pub(crate) mod empty_replica;
 pub(crate) mod forward;
 mod inspect;
@@ -33,7 +34,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use self::inspect::{EntrySummary, LogSummary};
 pub(crate) use self::status::leadership as leadership_from_metrics;
 pub use self::status::{GroupStatus, Leadership, MemberStatus, Role};
-use self::{candidacy::Candidacy, empty_replica::EmptyReplica};
+use self::{candidacy::Candidacy, damaged_state::StateCondition, empty_replica::EmptyReplica};
 use crate::{
     config::Timing,
     damage::RaftDir,
@@ -60,6 +61,7 @@ pub(crate) struct Replica {
     /// Keeps a replica that started empty from participating until that is safe.
     pub(crate) empty_replica: EmptyReplica,
     pub(crate) candidacy: Candidacy,
+    pub(crate) state_condition: StateCondition,
     /// Signalled when a heartbeat shows that the log has lost acknowledged entries.
     pub(crate) log_reverted: tokio::sync::Notify,
     pub(crate) dir: RaftDir,
@@ -168,6 +170,9 @@ impl Group {
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
         }
+        if self.0.state_condition.is_stand_in() {
+            return Err(ProposeError::Unavailable);
+        }
         if self.0.log.space().log_waits() {
             return Err(ProposeError::NoSpace);
         }
@@ -194,6 +199,9 @@ impl Group {
     /// # Errors
     /// [`ReadError::Unavailable`] if no leader with a quorum is found in time.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
+        if self.0.state_condition.is_stand_in() {
+            return Err(ReadError::Unavailable);
+        }
         self.0.read_index().await
     }
 

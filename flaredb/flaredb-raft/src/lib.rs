@@ -48,7 +48,7 @@ mod transport;
 mod types;
 
 pub use config::{CheckpointConfig, Connector, LogConfig, NodeConfig, Timing};
-pub use damage::RaftDir;
+pub use damage::{DamagedPart, RaftDir};
 pub use error::{ChangeError, InitializeError, OpenError, ProposeError, ReadError};
 pub use fatal::{FatalError, FatalHook};
 pub use group::{EntrySummary, Group, GroupStatus, Leadership, LogSummary, MemberStatus, Role};

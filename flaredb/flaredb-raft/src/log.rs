@@ -100,3 +100,8 @@ fn open_in(files: files::Files, dir: &Path, config: &LogConfig) -> io::Result<Ar
     };
     Engine::open(config, files, bounds).map(Arc::new)
 }
+
+/// Verifies a log that is not open, and changes nothing. A bad final batch is no damage.
+pub(crate) fn verify_closed(dir: &Path) -> io::Result<()> {
+    verify::verify_all(&files::Files::real(), dir)
+}

@@ -6,6 +6,7 @@
 
 mod applier;
 pub(crate) mod spool;
+pub(crate) mod stand_in;
 
 use std::{
     io,
@@ -146,7 +147,7 @@ impl Shared {
         state.last_applied.filter(|_| state.membership.nodes().map(|(id, _)| *id).eq([node]))
     }
 
-    fn state(&self) -> HostState {
+    pub(crate) fn state(&self) -> HostState {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

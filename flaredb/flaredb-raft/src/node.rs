@@ -25,8 +25,8 @@ use crate::{
     error::OpenError,
     fatal::{FatalError, FatalHook},
     group::{
-        Group, Replica, candidacy::Candidacy, empty_replica::EmptyReplica, forward::Forwarder,
-        leadership_from_metrics, lost_tail, propose, read,
+        Group, Replica, candidacy::Candidacy, damaged_state::StateCondition, empty_replica::EmptyReplica,
+        forward::Forwarder, leadership_from_metrics, lost_tail, propose, read,
     },
     log::{
         self, Engine,
@@ -34,7 +34,7 @@ use crate::{
         store::LogStore,
         writer::{self, WriterHandle},
     },
-    machine::{self, StateMachineAdapter, spool},
+    machine::{self, StateMachineAdapter, spool, stand_in::StandIn},
     proto::v1::raft_transport_server::RaftTransportServer,
     recovery, simulation,
     space::Space,
@@ -205,10 +205,14 @@ impl Node {
     /// through all files. Blocks.
     pub fn find_log_damage(&self, turn: usize) -> io::Result<Option<String>> {
         let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        match engine.map_or(Ok(()), |engine| engine.verify_file(turn)) {
-            Ok(()) => Ok(None),
-            Err(error) => damage::description(&error).map(Some).ok_or(error),
-        }
+        damage::describe(engine.map_or(Ok(()), |engine| engine.verify_file(turn)))
+    }
+
+    /// Verifies the checksums of all log files and describes any damage. Blocks.
+    pub fn find_any_log_damage(&self) -> io::Result<Option<String>> {
+        let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let engine = engine.ok_or_else(|| io::Error::other("the node has been shut down"))?;
+        damage::describe(engine.verify_all_files())
     }
 
     /// Returns the gRPC service for peers. It serves each region as soon as the region is opened.
@@ -233,19 +237,32 @@ impl Node {
     /// # Errors
     /// [`OpenError`] if the log or the state machine cannot be read, or the region is open already.
     pub async fn region<S: StateMachine>(&self, id: u64, state_machine: Arc<S>) -> Result<Group, OpenError> {
-        self.add_region_boxed(id, state_machine).await
+        self.add_region_boxed(id, Some(state_machine)).await
+    }
+
+    /// Starts the replica of a region whose state machine is damaged. It votes and stores the log, but serves
+    /// no reads or proposals. It stands for election only after [`Group::set_electable`].
+    ///
+    /// # Errors
+    /// [`OpenError`] if the log cannot be read, or the region is open already.
+    pub async fn region_without_state(&self, id: u64) -> Result<Group, OpenError> {
+        self.add_region_boxed(id, None).await
     }
 
     /// Without the box, each crate that awaits [`Self::region`] would compile all of openraft's core again.
     fn add_region_boxed(
         &self,
         id: u64,
-        state_machine: Arc<dyn StateMachine>,
+        state_machine: Option<Arc<dyn StateMachine>>,
     ) -> BoxFuture<'_, Result<Group, OpenError>> {
         Box::pin(self.add_region(id, state_machine))
     }
 
-    async fn add_region(&self, id: u64, state_machine: Arc<dyn StateMachine>) -> Result<Group, OpenError> {
+    async fn add_region(
+        &self,
+        id: u64,
+        state_machine: Option<Arc<dyn StateMachine>>,
+    ) -> Result<Group, OpenError> {
         let _opening = self.0.opening.lock().await;
         if self.0.regions.get(id).is_some() {
             return Err(OpenError::AlreadyOpen { region_id: id });
@@ -259,7 +276,11 @@ impl Node {
         Ok(group)
     }
 
-    async fn open_region(&self, id: u64, state_machine: Arc<dyn StateMachine>) -> io::Result<RegionStorage> {
+    async fn open_region(
+        &self,
+        id: u64,
+        state_machine: Option<Arc<dyn StateMachine>>,
+    ) -> io::Result<RegionStorage> {
         let engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let engine = engine.ok_or_else(|| io::Error::other("the node has been shut down"))?;
         let config = self.0.config.clone();
@@ -267,13 +288,21 @@ impl Node {
             let log =
                 RegionLog::open(engine, id, config.log.cache_bytes_max).map_err(decode_error_as_damage)?;
             let checkpoint_bytes = config.checkpoint.log_bytes;
-            machine::finish_installation(&spool_dir(&config), id, &*state_machine)
-                .map_err(decode_error_as_damage)?;
-            let lost_tail = RaftDir::new(&config.dir).has_unverified_tail();
+            let dir = RaftDir::new(&config.dir);
+            let is_stand_in = state_machine.is_none();
+            let state_machine = match state_machine {
+                Some(state_machine) => {
+                    machine::finish_installation(&spool_dir(&config), id, &*state_machine)
+                        .map_err(damage::in_snapshot)?;
+                    state_machine
+                }
+                None => Arc::new(StandIn::new(&dir, id, log.bounds().0)),
+            };
+            let lost_entries = dir.has_unverified_tail() || dir.has_lost_log();
             let machine =
                 StateMachineAdapter::open(id, state_machine, checkpoint_bytes, config.fatal, config.metrics)?;
-            check_continuity(&log, &machine, lost_tail)?;
-            Ok(RegionStorage { log: Arc::new(log), machine })
+            check_continuity(&log, &machine, lost_entries)?;
+            Ok(RegionStorage { log: Arc::new(log), machine, is_stand_in })
         };
         simulation::blocking(open).await.map_err(io::Error::other)?
     }
@@ -298,8 +327,10 @@ impl Node {
         recovery::force_if_requested(config, &mut log, &storage.log)
             .await
             .map_err(|error| error.to_string())?;
-        let blank = applied.is_none() && is_blank(&mut log).await.map_err(|error| error.to_string())?;
         let dir = RaftDir::new(&config.dir);
+        let has_lost_log = dir.has_lost_log() && storage.log.vote().is_none();
+        let is_empty = applied.is_none() && is_blank(&mut log).await.map_err(|error| error.to_string())?;
+        let blank = has_lost_log || is_empty;
         if dir.has_unverified_tail() {
             let result = match blank {
                 true => dir.delete_saved_tail(),
@@ -324,7 +355,8 @@ impl Node {
             network,
             incoming: Incoming::new(spool_dir(config), id),
             empty_replica: EmptyReplica::new(blank),
-            candidacy: Candidacy::default(),
+            candidacy: Candidacy::new(storage.is_stand_in),
+            state_condition: StateCondition::new(storage.is_stand_in),
             log_reverted: tokio::sync::Notify::new(),
             dir,
             log,
@@ -377,13 +409,13 @@ impl Node {
 ///
 /// If the log was lost, so were this node's vote and its latest acknowledged entries, on which its peers
 /// rely. A node that has applied a leader's entry must have a stored vote.
-fn check_continuity(log: &RegionLog, machine: &StateMachineAdapter, lost_tail: bool) -> io::Result<()> {
+fn check_continuity(log: &RegionLog, machine: &StateMachineAdapter, lost_entries: bool) -> io::Result<()> {
     let purged = log.first_index();
     let last = machine.0.last_applied();
     let applied = position(last.as_ref());
     let missing_part = if applied < purged {
-        format!("the log before entry {purged} is gone")
-    } else if !lost_tail && log.vote().is_none() && last.is_some_and(|last| last.leader_id.term > 0) {
+        format!("{} {purged} is gone", damage::STATE_BEHIND_LOG)
+    } else if !lost_entries && log.vote().is_none() && last.is_some_and(|last| last.leader_id.term > 0) {
         "the log is gone".to_owned()
     } else {
         return Ok(());
@@ -418,6 +450,7 @@ async fn discard_detached_log(
 struct RegionStorage {
     log: Arc<RegionLog>,
     machine: StateMachineAdapter,
+    is_stand_in: bool,
 }
 
 /// Periodically removes obsolete log files, and requests checkpoints from the regions that pin the oldest

@@ -18,10 +18,14 @@ use super::{Group, Replica, empty_replica::PROBE_INTERVAL};
 
 /// Whether the host bars the replica from standing for election. The lock is held while updating openraft, so
 /// that the latest value wins.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Candidacy(Mutex<bool>);
 
 impl Candidacy {
+    pub(crate) fn new(is_barred: bool) -> Self {
+        Self(Mutex::new(is_barred))
+    }
+
     fn barred(&self) -> MutexGuard<'_, bool> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -31,7 +35,9 @@ impl Replica {
     /// Enables or disables elections in openraft according to the replica's current eligibility.
     pub(crate) fn update_candidacy(&self) {
         let barred = self.candidacy.barred();
-        self.raft.runtime_config().elect(!*barred && !self.region_log.is_catching_up());
+        // A replica that lost only its log still has a membership, in its state machine.
+        let has_lost_log = self.empty_replica.is_new() && self.machine.last_applied().is_some();
+        self.raft.runtime_config().elect(!*barred && !has_lost_log && !self.region_log.is_catching_up());
     }
 
     /// Waits until this replica has the entries it missed, then updates its eligibility.

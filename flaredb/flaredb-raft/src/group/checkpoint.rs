@@ -22,6 +22,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Checkpoints until the replica stops.
 pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
     let mut checkpointed_index = replica.machine.flushed_index();
+    replica.save_checkpoint().await;
     loop {
         tokio::select! {
             () = replica.machine.checkpoint_due.notified() => {}
@@ -43,7 +44,7 @@ pub(crate) async fn run(replica: Arc<Replica>, interval: Duration) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purged {
     Yes,
-    /// A peer still needs the entries, or the flush timed out.
+    /// A peer or a damaged state machine still needs the entries, or the flush timed out.
     NotYet,
 }
 
@@ -51,6 +52,10 @@ impl Replica {
     /// Flushes the applied state and purges the log before it, unless a peer needs those entries.
     pub(crate) async fn checkpoint(&self, applied: u64) -> Result<Purged, ReadError> {
         let _guard = self.checkpoint_lock.lock().await;
+        if self.state_condition.is_damaged() {
+            return Ok(Purged::NotYet);
+        }
+        self.save_checkpoint().await;
         let end_by_count = applied.saturating_sub(self.entries_kept);
         let end_by_size = self.region_log.kept_position();
         let end = end_by_count.max(end_by_size).min(applied);
@@ -81,6 +86,10 @@ impl Replica {
             // The disk is full, or very slow.
             Err(WaitError::Timeout(..)) => return Ok(Purged::NotYet),
             Err(WaitError::ShuttingDown) => return Err(ReadError::Stopped),
+        }
+        // The flush may have revealed damage.
+        if self.state_condition.is_damaged() {
+            return Ok(Purged::NotYet);
         }
         let purged = self.raft.trigger().purge_log(last).await;
         purged.map(|()| Purged::Yes).map_err(|_fatal| ReadError::Stopped)

@@ -2,10 +2,11 @@
 //!
 //! Raft relies on each voter remembering its votes and the entries it acknowledged. A voter whose disk was
 //! replaced has forgotten both. From its disk alone, it cannot be distinguished from a newly added member or
-//! from an initial member of a region that is not yet bootstrapped.
+//! from an initial member of a region that is not yet bootstrapped. A voter whose damaged log was set aside
+//! has forgotten the same, although it keeps its state machine.
 //!
 //! # The rule
-//! A replica with no log, vote or state grants no votes, acknowledges no entries and does not campaign until
+//! A replica with no log or vote grants no votes, acknowledges no entries and does not campaign until
 //! one of these conditions holds:
 //! 1. **Nothing was ever committed.** All other initial members report an empty log and that they never had a
 //!    leader. Alternatively, enough of them do so to form a quorum with this replica, and the rest stay
@@ -45,6 +46,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -62,6 +64,7 @@ use super::{Replica, current_metrics};
 use crate::{
     planted::{self, Bug},
     proto::v1::{self, forwarded_outcome::Outcome},
+    simulation,
     transport::channels::Lane,
     types::{LogId, Vote},
 };
@@ -264,7 +267,9 @@ pub(crate) async fn run(replica: Arc<Replica>) {
                     tracing::info!(region_id = replica.region_id, ?standing, "this node now participates in the region");
                     replica.empty_replica.resolve(standing);
                 }
-                _status = replica.empty_replica.wait_until_resolved() => {}
+                _status = replica.empty_replica.wait_until_resolved() => {
+                    replica.retire_damaged_log().await;
+                }
             }
         }
         replica.recover_tail().await;
@@ -390,6 +395,14 @@ impl Replica {
         matches!(timeout(self.timing().propose_timeout, outcome).await, Ok(Some(Outcome::Answer(_))))
     }
 
+    /// Ensures that a damaged log is never put back. That would undo the promises of the new one.
+    async fn retire_damaged_log(&self) -> bool {
+        let dir = self.dir.clone();
+        let result = simulation::blocking(move || dir.retire_damaged_log()).await;
+        let result = result.map_err(io::Error::other).flatten();
+        result.inspect_err(|error| tracing::warn!(%error, "cannot rename the damaged log")).is_ok()
+    }
+
     /// Durably promises to follow no leader older than the peer's, and not to campaign until the log reaches
     /// `missed`.
     async fn promise(&self, peer: &PeerReport, missed: Option<LogId>) -> bool {
@@ -397,6 +410,9 @@ impl Replica {
         // The peer's vote may still name this node, from before it lost its disk.
         let node = if leader.node_id == self.node_id { NO_NODE } else { leader.node_id };
         let promise = VoteRequest::new(Vote::new(leader.term, node), peer.last_log_id);
+        if !self.retire_damaged_log().await {
+            return false;
+        }
         self.region_log.set_catch_up_target(missed);
         let is_granted = self.raft.vote(promise).await.is_ok_and(|response| response.vote_granted);
         if !is_granted {

@@ -82,6 +82,21 @@ impl Engine {
     /// Verifies the checksums of one file. Consecutive turns cycle through all files.
     pub(crate) fn verify_file(&self, turn: usize) -> io::Result<()> {
         let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = self.synced_files();
+        self.verify(files[turn % files.len()])
+    }
+
+    pub(crate) fn verify_all_files(&self) -> io::Result<()> {
+        let _gc_guard = self.gc_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        self.synced_files().into_iter().try_for_each(|file| self.verify(file))
+    }
+
+    fn verify(&self, (id, synced_bytes): (FileId, Option<usize>)) -> io::Result<()> {
+        verify::verify_file(&self.file_system.files, Path::new(self.files.path()), id, synced_bytes)
+    }
+
+    /// Lists the files, with the synced length of those that are being written.
+    fn synced_files(&self) -> Vec<(FileId, Option<usize>)> {
         let mut files = Vec::new();
         for queue in [LogQueue::Append, LogQueue::Rewrite] {
             let (first, active) = self.files.file_span(queue);
@@ -90,8 +105,7 @@ impl Engine {
             files.extend((first..active).map(|seq| (FileId { queue, seq }, None)));
             files.push((FileId { queue, seq: active }, Some(synced_bytes)));
         }
-        let (id, synced_bytes) = files[turn % files.len()];
-        verify::verify_file(&self.file_system.files, Path::new(self.files.path()), id, synced_bytes)
+        files
     }
 
     pub(super) fn bounds(&self) -> Bounds {

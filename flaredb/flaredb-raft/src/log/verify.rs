@@ -76,6 +76,18 @@ pub(super) fn recover(files: &Files, dir: &Path) -> io::Result<Watermarks> {
     Ok(watermarks)
 }
 
+/// Fails if [`recover`] would find damage.
+pub(super) fn verify_all(files: &Files, dir: &Path) -> io::Result<()> {
+    let watermarks = Watermarks::read(files, dir)?;
+    for queue in [LogQueue::Append, LogQueue::Rewrite] {
+        let prefix = scan_queue(files, dir, queue, &watermarks)?;
+        if let Some(prefix) = prefix.filter(|prefix| prefix.remainder == Remainder::Damaged) {
+            return Err(damage_at(dir, prefix.file, prefix.end));
+        }
+    }
+    Ok(())
+}
+
 /// Verifies a file of an open log: all of it, or the first `synced_bytes` of the file that is being written.
 pub(super) fn verify_file(
     files: &Files,

@@ -67,6 +67,9 @@ impl Service {
     fn follower(&self, route: Option<&v1::Route>) -> Result<Arc<Replica>, Status> {
         let replica = self.active_replica(route)?;
         replica.reject_foreign_leader(route)?;
+        if replica.state_condition.is_stand_in() {
+            replica.empty_replica.record_peer(route);
+        }
         Ok(replica)
     }
 
@@ -265,6 +268,11 @@ impl RaftTransport for Service {
     ) -> Result<Response<v1::SnapshotProgress>, Status> {
         let chunk = request.into_inner();
         let replica = self.follower(chunk.route.as_ref())?;
+        if replica.state_condition.is_damaged() {
+            return Err(Status::failed_precondition(
+                "this node's state is damaged, and is rebuilt from files",
+            ));
+        }
         let progress = replica.incoming.receive_chunk(&replica, chunk).await?;
         replica.record_leader_contact();
         Ok(Response::new(progress))
