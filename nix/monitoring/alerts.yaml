@@ -60,7 +60,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} at {{ $labels.instance }} has recovered from damaged files"
-          description: "Check its disk, then delete the files that `photon doctor` names. See docs/operations/damage.md."
+          description: "Check its disk, then move the files that `photon doctor` names out of the data directory. See docs/operations/damage.md."
 
       - alert: RecordsAreOld
         expr: flashdns_stale_seconds > 300

@@ -14,8 +14,8 @@ use chainfire_proto::{
     v3lockpb::lock_server::LockServer,
 };
 use flaredb_node::{
-    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::AuditsHandler,
-    open_or_rebuild, peers_only, until,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, RepairsHandler,
+    audit::AuditsHandler, open_or_rebuild, peers_only, until,
 };
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started, Tls, config::check_address,
@@ -82,7 +82,7 @@ impl Service for ChainFire {
         storage.ok();
         register_metrics(&node, &context);
         spawn_background_tasks(&node, &config, &context);
-        let mut peers = peer_services(&node);
+        let mut peers = peer_services(&node, &context);
         let mut clients = http::serve(client_services(&node), &node, &context);
         if let Some(listen) = config.gossip.listen {
             let gossip = start_gossip(&node, &config, listen, &context).await?;
@@ -134,9 +134,10 @@ fn client_services(node: &Arc<Node>) -> GrpcServer {
 }
 
 /// The services on the peer port.
-fn peer_services(node: &Arc<Node>) -> GrpcServer {
+fn peer_services(node: &Arc<Node>, context: &Context) -> GrpcServer {
     let api = Api { node: Arc::clone(node), origin: Origin::Peers };
     let audits = AuditsHandler::service([Arc::clone(&node.hosted)]);
+    let repairs = RepairsHandler::service(&node.host, &node.hosted, context);
     GrpcServer::new()
         .descriptors(chainfire_proto::FILE_DESCRIPTOR_SET)
         .descriptors(flaredb_raft::FILE_DESCRIPTOR_SET)
@@ -149,6 +150,7 @@ fn peer_services(node: &Arc<Node>) -> GrpcServer {
         .internal(InterceptedService::new(MaintenanceServer::new(api.clone()), peers_only(ChainFire::NAME)))
         .internal(InterceptedService::new(LeaseServer::new(api), peers_only(ChainFire::NAME)))
         .internal(InterceptedService::new(audits, peers_only(ChainFire::NAME)))
+        .internal(InterceptedService::new(repairs, peers_only(ChainFire::NAME)))
         // The Raft service sets its own message limit, because a log batch can exceed any request.
         .internal(InterceptedService::new(node.raft.service(), peers_only(ChainFire::NAME)))
 }

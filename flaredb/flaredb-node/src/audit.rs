@@ -32,7 +32,7 @@ pub use self::{
     peers::{AuditsHandler, AuditsService},
 };
 pub use crate::deprecated::Answers;
-use crate::{metrics::Metrics, quarantine::Quarantine};
+use crate::{metrics::Metrics, quarantine::Quarantine, repair::Part};
 
 /// The first byte of an encoded audit and of an encoded verdict: the protobuf field number and wire type.
 const TAGS: [u8; 2] = [(11 << 3) | 2, (12 << 3) | 2];
@@ -149,7 +149,8 @@ impl Auditor {
         *self.last_hashed.borrow()
     }
 
-    /// Waits for this replica's result of the audit at `index`. Returns `None` on timeout.
+    /// Waits for this replica's result of the audit at `index`. Returns `None` on timeout, or if the state is
+    /// damaged.
     pub async fn finding(&self, index: u64) -> Option<Finding> {
         let mut last_hashed = self.last_hashed.subscribe();
         let wait_for_finding = async {
@@ -161,7 +162,11 @@ impl Auditor {
                 last_hashed.changed().await.ok()?;
             }
         };
-        timeout(TIMEOUT, wait_for_finding).await.ok().flatten()
+        tokio::select! {
+            biased;
+            finding = timeout(TIMEOUT, wait_for_finding) => finding.ok().flatten(),
+            () = self.quarantine.repair().wait_for(Part::State) => None,
+        }
     }
 
     fn audits(&self) -> MutexGuard<'_, BTreeMap<u64, Audit>> {
@@ -177,7 +182,7 @@ impl Auditor {
             audits.pop_first();
         }
         drop(audits);
-        if let Some(reason) = divergence.filter(|_| self.quarantine.reason().is_none()) {
+        if let Some(reason) = divergence.filter(|_| !self.quarantine.is_divergent()) {
             self.quarantine.begin(reason);
         }
     }

@@ -9,11 +9,13 @@ use crate::{
     audit::{self, Schedule},
     bootstrap,
     config::ClusterConfig,
-    damage_notice, formats, freshness,
+    damage_notice::DamageNotice,
+    formats, freshness,
     host::{Host, Hosted},
     membership,
     peers::dial,
-    quarantine,
+    quarantine::Enforcer,
+    repair::{peers::Peers, rebuild::Rebuilder},
     scrub::Scrubber,
     space::SpaceMonitor,
 };
@@ -33,7 +35,7 @@ pub struct BackgroundTasks<'a> {
 
 impl BackgroundTasks<'_> {
     /// Starts the tasks that every region needs: disk space and leader contact monitoring, cluster bootstrap,
-    /// promotions, format upgrades, quarantine enforcement and graceful shutdown.
+    /// promotions, format upgrades, quarantine enforcement, repair and graceful shutdown.
     pub fn start(&self, cluster: &ClusterConfig) {
         let host = self.host;
         let hosted = self.hosted;
@@ -46,6 +48,7 @@ impl BackgroundTasks<'_> {
             space: host.raft.space().clone(),
             group: group.clone(),
             state: hosted.state.clone(),
+            quarantine: Arc::clone(&host.quarantine),
             metrics: host.metrics.clone(),
             ready: context.health.condition("space"),
         };
@@ -59,22 +62,7 @@ impl BackgroundTasks<'_> {
         context.tasks.spawn_critical("promotions", until(stop.clone(), promotions));
         let formats = formats::upgrade_when_supported(Arc::clone(hosted), dial(context.tls.as_ref()));
         context.tasks.spawn("formats", until(stop.clone(), formats));
-        let notice = damage_notice::maintain(
-            Arc::clone(&host.quarantine),
-            group.clone(),
-            host.metrics.clone(),
-            context.health.condition("damage"),
-        );
-        context.tasks.spawn("damage notice", until(stop.clone(), notice));
-        let enforce = quarantine::enforce(
-            Arc::clone(&host.quarantine),
-            group.clone(),
-            host.metrics.clone(),
-            context.health.condition("replica"),
-            self.serving.clone(),
-        );
-        let enforce = async move { stop.run_until_cancelled(enforce).await.unwrap_or(Ok(())) };
-        context.tasks.spawn_critical("quarantine", enforce);
+        self.start_repair();
         let shutdown_task = shut_down_gracefully(
             Arc::clone(hosted),
             host.raft.clone(),
@@ -82,6 +70,41 @@ impl BackgroundTasks<'_> {
             context.shutdown.clone(),
         );
         context.tasks.spawn("raft", shutdown_task);
+    }
+
+    /// Starts the quarantine's enforcement, the repair, and the notice of past damage.
+    fn start_repair(&self) {
+        let Self { host, hosted, context, serving } = *self;
+        let tasks = &context.tasks;
+        let peers = Peers::new(&host.identity, hosted.id, context.tls.clone());
+        let notice = DamageNotice {
+            quarantine: Arc::clone(&host.quarantine),
+            group: hosted.group.clone(),
+            disk: Arc::clone(&host.disk),
+            metrics: host.metrics.clone(),
+            notice: context.health.condition("damage"),
+        };
+        tasks.spawn("damage notice", until(tasks.shutdown(), notice.maintain()));
+        let enforcer = Enforcer {
+            quarantine: Arc::clone(&host.quarantine),
+            group: hosted.group.clone(),
+            peers: peers.clone(),
+            metrics: host.metrics.clone(),
+            ready: context.health.condition("replica"),
+            serving: serving.clone(),
+        };
+        tasks.spawn_critical("quarantine", until(tasks.shutdown(), enforcer.run()));
+        let rebuilder = Rebuilder {
+            quarantine: Arc::clone(&host.quarantine),
+            group: hosted.group.clone(),
+            engine: host.engine.clone(),
+            raft: host.raft.clone(),
+            disk: Arc::clone(&host.disk),
+            claim: Arc::clone(&host.claim),
+            peers,
+        };
+        let repair = tasks.shutdown().run_until_cancelled_owned(Box::pin(rebuilder.run()));
+        tasks.spawn_critical("repair", async move { repair.await.map_or(Ok(()), Err) });
     }
 
     /// Starts the audits and the scrub.

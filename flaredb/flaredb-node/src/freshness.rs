@@ -18,12 +18,12 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message reported by a node that restarts after it was removed from the cluster.
-pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, and delete its data directory \
+pub const REMOVED: &str = "the member has been permanently removed from the cluster: stop it, \
                            or add it again with a new id and an empty data directory";
 
 /// The message reported by a node that started with an empty data directory and may have lost state that its
 /// peers rely on.
-const EMPTY_DATA_DIR: &str = "the data directory was empty: this node takes part as soon as it is a member and most of the other members \
+const EMPTY_DATA_DIR: &str = "the data directory was empty or had a damaged Raft log: this node takes part as soon as it is a member and most of the other members \
                    are running";
 
 const LOST_TAIL: &str = "the end of the Raft log was torn or damaged: this node takes part once the other voters have a \

@@ -21,7 +21,11 @@ use crate::{
     metrics::Metrics,
     proposals::Proposals,
     quarantine::Quarantine,
-    repair::{Repair, Verification},
+    repair::{
+        Part, Repair,
+        files::ReplicaFiles,
+        start::{self, Verification},
+    },
     replica::{Commands, Replica},
     scrub,
     space::{Disk, FreeSpace},
@@ -128,13 +132,7 @@ impl OpenError {
 
     /// If damage caused this error, records the damage and returns an error that explains the repair.
     fn diagnose(self, repair: &Repair) -> Self {
-        let description = match &self {
-            Self::Raft(error) => error.damage(),
-            Self::Engine(error) => error.downcast_ref().and_then(flaredb_engine::OpenError::damage),
-            _ => None,
-        };
-        let damage = description.map(|description| repair.record(&description)).or_else(|| repair.damage());
-        damage.map_or(self, Self::engine)
+        repair.diagnose(&self).map_or(self, Self::engine)
     }
 }
 
@@ -144,7 +142,8 @@ impl Host {
     pub async fn open(settings: Settings) -> Result<Self, OpenError> {
         let files = files::split_budget(photon_runtime::open_files::limit())?;
         let claim = Arc::new(settings.identity.claim(&settings.data_dir)?);
-        let verification = Repair::new(&settings.data_dir).prepare().map_err(OpenError::engine)?;
+        let verification =
+            start::prepare(&ReplicaFiles::new(&settings.data_dir)).map_err(OpenError::engine)?;
         let quarantine = Arc::new(Quarantine::open(&settings.data_dir).map_err(OpenError::Quarantine)?);
         let diagnose = |error: OpenError| error.diagnose(quarantine.repair());
         let memory_bytes = settings.memory_bytes.saturating_sub(settings.log_cache_bytes);
@@ -155,22 +154,13 @@ impl Host {
             files_max: files.database,
             small_disk: disk.is_small(),
         };
-        quarantine.repair().pin_tables();
-        let engine = open_engine(&settings.data_dir.join("state"), options).await;
-        let engine = engine.map_err(OpenError::engine).map_err(diagnose);
-        let engine = engine.inspect_err(|_| quarantine.repair().unpin_tables())?;
+        let engine = open_state(&quarantine, options, verification).await?;
         claim.repair_label();
-        if verification != Verification::Waived {
-            verify_and_watch(&engine, &quarantine, verification).await.map_err(diagnose)?;
-        }
         let identity = settings.identity.clone();
         let disk_bytes = disk.usage().map_or(u64::MAX, |usage| usage.total_bytes);
         let log = log_config(settings.log_cache_bytes, settings.log_bytes_kept, files, disk_bytes);
         let raft_config = raft_config(settings, log);
         let raft_metrics = raft_config.metrics.clone();
-        if verification == Verification::Full {
-            quarantine.repair().clear_report().map_err(OpenError::engine)?;
-        }
         let raft = flaredb_raft::Node::open(raft_config).await.map_err(OpenError::Raft).map_err(diagnose)?;
         Ok(Self {
             identity,
@@ -200,7 +190,10 @@ impl Host {
             Ok(commands) => commands,
             Err(error) => return Err(self.handle_start_failure(OpenError::engine(error)).await),
         };
-        self.claim.verify_service(commands.owns_state())?;
+        let lacks_state = self.quarantine.repair().lacks_state();
+        if !lacks_state {
+            self.claim.verify_service(commands.owns_state())?;
+        }
         let state = commands.state().clone();
         let hub = Arc::new(Hub::new());
         let listener_hub = Arc::clone(&hub);
@@ -212,11 +205,16 @@ impl Host {
             auditor: Arc::clone(&auditor),
             claim: Arc::clone(&self.claim),
         };
-        let group = match self.raft.region(id, Arc::new(replica)).await {
+        let group = if lacks_state {
+            self.raft.region_without_state(id).await
+        } else {
+            self.raft.region(id, Arc::new(replica)).await
+        };
+        let group = match group {
             Ok(group) => group,
             Err(error) => return Err(self.handle_start_failure(error.into()).await),
         };
-        self.quarantine.repair().unpin_tables();
+        self.quarantine.repair().files().unpin_tables();
         let proposals = Proposals {
             group: group.clone(),
             writes: WriteAdmission::new(limits),
@@ -231,12 +229,38 @@ impl Host {
 
     /// Diagnoses a region's failure to start. A damaged node closes its log, so that the files can be moved.
     async fn handle_start_failure(&self, error: OpenError) -> OpenError {
-        let error = error.diagnose(self.quarantine.repair());
-        if self.quarantine.repair().damage().is_some() {
-            self.raft.shutdown().await;
-        }
-        error
+        let Some(damage) = self.quarantine.repair().diagnose(&error) else { return error };
+        self.raft.shutdown().await;
+        OpenError::engine(damage)
     }
+}
+
+/// Opens and verifies the database. A node whose peers can replace a damaged one gets an empty one instead.
+async fn open_state(
+    quarantine: &Arc<Quarantine>,
+    options: Options,
+    mut verification: Verification,
+) -> Result<Engine, OpenError> {
+    let repair = quarantine.repair();
+    if verification == Verification::Full && repair.raft_dir().has_peers() {
+        repair.recheck_at_start().await.map_err(OpenError::engine)?;
+        if repair.lacks_state() {
+            return Engine::in_memory(options).map_err(OpenError::engine);
+        }
+        verification = Verification::Brief;
+    }
+    let files = repair.files();
+    files.pin_tables();
+    let engine = open_engine(&files.state(), options).await;
+    let engine = engine.map_err(|error| OpenError::engine(error).diagnose(repair));
+    let engine = engine.inspect_err(|_| files.unpin_tables())?;
+    if verification != Verification::Waived {
+        verify_and_watch(&engine, quarantine, verification).await.map_err(|error| error.diagnose(repair))?;
+    }
+    if verification == Verification::Full {
+        files.dismiss_report().map_err(OpenError::engine)?;
+    }
+    Ok(engine)
 }
 
 /// Verifies the database, and quarantines the replica whenever an operation meets a damaged file.
@@ -246,7 +270,7 @@ async fn verify_and_watch(
     verification: Verification,
 ) -> Result<(), OpenError> {
     let quarantine = Arc::clone(quarantine);
-    engine.on_damage(move |description| quarantine.report_damage(description));
+    engine.on_damage(move |description| quarantine.repair().report(Part::State, description));
     let engine = engine.clone();
     let result = tokio::task::spawn_blocking(move || scrub::verify_at_start(&engine, verification)).await;
     result.map_err(OpenError::engine)?.map_err(OpenError::engine)

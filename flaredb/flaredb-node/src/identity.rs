@@ -19,7 +19,7 @@ use std::{
 use flaredb_engine::format;
 use serde::{Deserialize, Serialize};
 
-use crate::repair::remove_if_present;
+use crate::repair::files::remove_if_present;
 
 pub(crate) const FILE: &str = "identity.json";
 /// Replaces [`FILE`] if that is damaged. It is removed before the label changes, so it is never older.

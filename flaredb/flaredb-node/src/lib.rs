@@ -9,10 +9,11 @@
 //! - A data directory is not read until it is known to belong to this node.
 //! - A rejected write was never proposed. A proposal without a response is never reported as failed.
 //! - A replica found to be damaged or divergent serves no requests.
+//! - A repair gives up nothing until its replacement is complete, or a majority has verified its own copies.
 //!
 //! # Non-goals
 //! This crate handles no client requests and builds no gRPC statuses for them. It returns typed errors, which
-//! each service translates for its callers. Its only RPCs are the node-to-node queries about replicas.
+//! each service translates for its callers. Its only RPCs are the node-to-node requests about replicas.
 
 mod admission;
 pub mod audit;
@@ -54,7 +55,10 @@ pub use peers::{
 pub use preflight::examine;
 pub use proposals::{NotProposed, Proposals};
 pub use quarantine::{Quarantine, Quarantined};
-pub use repair::open_or_rebuild;
+pub use repair::{
+    consent::{RepairsHandler, RepairsService},
+    start::open_or_rebuild,
+};
 pub use replica::{Commands, Replica};
 pub use space::{Disk, DiskUsage, FreeSpace, Mib, SpaceError};
 

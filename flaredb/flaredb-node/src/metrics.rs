@@ -134,6 +134,10 @@ impl Metrics {
         self.quarantined.set(1);
     }
 
+    pub(crate) fn quarantine_ended(&self) {
+        self.quarantined.set(0);
+    }
+
     /// Counts a queued write until the guard is dropped.
     pub fn waiting(&self) -> GaugeGuard {
         track(&self.proposals_waiting, None)

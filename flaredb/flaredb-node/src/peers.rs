@@ -11,6 +11,10 @@ pub const STREAMS: &[&str] = &[
     "/photon.raft.v1.RaftTransport/InstallSnapshot",
     // Blocks until the replica reaches the audit's index.
     "/photon.node.v1.Audits/GetFinding",
+    // These may read the whole replica.
+    "/photon.node.v1.Repairs/InspectReplica",
+    "/photon.node.v1.Repairs/RequestConsent",
+    "/photon.node.v1.Repairs/FetchState",
 ];
 
 /// RPCs that a draining node serves until it stops. Peers stop forwarding to it once another node is the

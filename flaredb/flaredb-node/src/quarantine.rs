@@ -4,8 +4,9 @@
 //! reads, proposes no writes and does not stand for election. The quarantine is persisted in the data
 //! directory and survives restarts. To end it, remove the node and add a new one with an empty directory.
 //!
-//! A replica with damaged files is quarantined too, but only until its peers can rebuild it; see
-//! [`crate::repair`].
+//! A replica with damaged or unreadable files is quarantined too, but only until they are intact again; see
+//! [`crate::repair`]. It stands for election as a last resort, because its log may have entries that the
+//! intact replicas lack. It then passes them on, and hands over.
 
 use std::{
     fs, io,
@@ -20,21 +21,20 @@ use std::{
 use flaredb_raft::Group;
 use photon_runtime::Condition;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::watch,
-    time::{MissedTickBehavior, interval},
-};
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     identity,
     metrics::Metrics,
-    repair::{DamageError, Repair},
+    repair::{Repair, peers::Peers},
 };
 
 pub(crate) const FILE: &str = "quarantine.json";
-/// How often a quarantined leader tries to transfer leadership.
-const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a quarantined replica checks the leadership.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// After this long without a leader, the intact replicas cannot win an election.
+const LAST_RESORT_DELAY_MS: u64 = 3_000;
 
 /// The replica is quarantined. The caller should retry on another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,9 +52,10 @@ struct Marker {
 #[derive(Debug)]
 pub struct Quarantine {
     dir: PathBuf,
-    reason: watch::Sender<Option<String>>,
-    /// Mirrors `reason.is_some()`, because every request checks it.
-    active: AtomicBool,
+    /// How the replica differs from the others.
+    divergence: watch::Sender<Option<String>>,
+    /// Mirrors `divergence.is_some()`, because every request checks it.
+    is_divergent: AtomicBool,
     repair: Repair,
 }
 
@@ -72,24 +73,25 @@ impl Quarantine {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        let active = AtomicBool::new(reason.is_some());
-        Ok(Self { dir: dir.to_owned(), reason: watch::Sender::new(reason), active, repair: Repair::new(dir) })
+        Ok(Self {
+            dir: dir.to_owned(),
+            is_divergent: AtomicBool::new(reason.is_some()),
+            divergence: watch::Sender::new(reason),
+            repair: Repair::new(dir),
+        })
     }
 
     pub(crate) fn repair(&self) -> &Repair {
         &self.repair
     }
 
-    /// Records damage and stops serving. Blocks.
-    pub(crate) fn report_damage(&self, description: &str) {
-        let damage = self.repair.record(description);
-        self.reason.send_replace(Some(damage.to_string()));
-        self.active.store(true, Ordering::Release);
+    pub(crate) fn is_divergent(&self) -> bool {
+        self.is_divergent.load(Ordering::Acquire)
     }
 
     /// Returns the reason for the quarantine, if one is active.
     pub fn reason(&self) -> Option<String> {
-        self.reason.borrow().clone()
+        self.repair.reason().or_else(|| self.divergence.borrow().clone())
     }
 
     /// Checks that the replica may serve a request.
@@ -105,7 +107,7 @@ impl Quarantine {
 
     /// Whether the replica is quarantined.
     pub fn is_active(&self) -> bool {
-        self.active.load(Ordering::Acquire)
+        self.is_divergent() || self.repair.is_active()
     }
 
     /// Quarantines the replica and persists the reason.
@@ -114,8 +116,8 @@ impl Quarantine {
         if let Err(error) = self.persist(&reason) {
             tracing::error!(%error, "could not persist the quarantine; it ends with this process");
         }
-        self.reason.send_replace(Some(reason));
-        self.active.store(true, Ordering::Release);
+        self.is_divergent.store(true, Ordering::Release);
+        self.divergence.send_replace(Some(reason));
     }
 
     fn persist(&self, reason: &str) -> io::Result<()> {
@@ -125,48 +127,66 @@ impl Quarantine {
     }
 }
 
-/// Waits for a quarantine and enforces it. Returns an error when the process must restart to rebuild the
-/// replica.
-pub(crate) async fn enforce(
-    quarantine: Arc<Quarantine>,
-    group: Group,
-    metrics: Metrics,
-    ready: Condition,
-    serving: CancellationToken,
-) -> Result<(), DamageError> {
-    ready.ok();
-    let mut reason = quarantine.reason.subscribe();
-    let Ok(reason) = reason.wait_for(Option::is_some).await.map(|reason| reason.clone()) else {
-        return Ok(());
-    };
-    ready.not_ready(format!("quarantined: {}", reason.unwrap_or_default()));
-    metrics.quarantined();
-    group.set_electable(false);
-    serving.cancel();
-    let has_peers = || quarantine.repair.raft_dir().has_peers();
-    // Once the state is flushed, truncating a damaged log loses nothing.
-    if quarantine.repair.damage().is_some()
-        && !has_peers()
-        && let Err(error) = group.checkpoint().await
-    {
-        tracing::warn!(%error, "cannot flush the damaged replica");
+/// Keeps a quarantined replica from serving and leading.
+pub(crate) struct Enforcer {
+    pub(crate) quarantine: Arc<Quarantine>,
+    pub(crate) group: Group,
+    pub(crate) peers: Peers,
+    pub(crate) metrics: Metrics,
+    pub(crate) ready: Condition,
+    /// Closes the open streams. Those of a damaged replica stay open, because a bad block only fails a read.
+    pub(crate) serving: CancellationToken,
+}
+
+impl Enforcer {
+    /// Follows the quarantine as it begins and ends. Never returns.
+    pub(crate) async fn run(self) {
+        let mut divergence = self.quarantine.divergence.subscribe();
+        let mut damage = self.quarantine.repair.subscribe();
+        loop {
+            if let Some(reason) = self.quarantine.reason() {
+                self.enforce(&reason).await;
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            self.ready.ok();
+            self.metrics.quarantine_ended();
+            self.group.set_electable(true);
+            tokio::select! {
+                _ = divergence.changed() => {}
+                _ = damage.changed() => {}
+            }
+        }
     }
-    let mut tick = interval(TRANSFER_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        if group.leads()
-            && let Err(error) = group.transfer_leader(None).await
+
+    async fn enforce(&self, reason: &str) {
+        self.ready.not_ready(format!("quarantined: {reason}"));
+        self.metrics.quarantined();
+        if self.quarantine.is_divergent() {
+            self.serving.cancel();
+        }
+        let is_leaderless =
+            !self.group.leads() && self.group.status().leader_contact_ms > LAST_RESORT_DELAY_MS;
+        // The token is also cancelled while the process drains.
+        self.group.set_electable(is_leaderless && !self.serving.is_cancelled());
+        if self.group.leads()
+            && let Some(successor) = self.successor().await
+            && let Err(error) = self.group.transfer_leader(Some(successor)).await
         {
             tracing::warn!(%error, "quarantined, but the leadership transfer failed");
         }
-        // While the others need this replica's vote, restarting would stop the cluster.
-        if let Some(damage) = quarantine.repair.damage()
-            && has_peers()
-            && group.can_be_rebuilt().await
-        {
-            return Err(damage);
+    }
+
+    /// An intact voter that has this leader's whole log.
+    async fn successor(&self) -> Option<u64> {
+        let status = self.group.status();
+        for member in status.members.iter().filter(|member| member.voter && member.id != status.node_id) {
+            let is_current = !member.silent && member.matched_index >= Some(status.last_log_index);
+            if is_current && self.peers.can_lead(member.id, &member.endpoint).await {
+                return Some(member.id);
+            }
         }
+        None
     }
 }
 

@@ -1,262 +1,249 @@
-//! Decides what a node does about damaged files.
+//! Repairs a replica whose files are damaged. It gives up nothing until the replacement is complete.
 //!
-//! Damage is recorded in [`REPORT`] and repaired at the next opening of the data directory. A node with peers
-//! moves its database and log into [`ARCHIVE`] and rejoins as an empty replica. A node without peers holds
-//! the only copy, so it changes nothing and refuses to start.
+//! A failed read only raises a suspicion, which quarantines the replica. [`rebuild`] reads the files again,
+//! and ends the quarantine if they are intact. Otherwise the repair depends on the part:
+//!
+//! - **State.** The replica keeps voting and stores the whole log. It fetches the leader's files, verifies
+//!   them, and swaps them in at the next start. If the state cannot be opened, it does so without one.
+//! - **Log.** The replica keeps its state, and rejoins like a voter with a new disk. A running replica keeps
+//!   voting until the others have a quorum without it.
+//!
+//! The leader decides whose turn it is ([`consent`]). A node without peers holds the only copy, so it changes
+//! nothing.
+
+pub(crate) mod consent;
+pub(crate) mod files;
+pub(crate) mod peers;
+mod planted;
+pub(crate) mod rebuild;
+pub(crate) mod start;
+mod transfer;
+mod verify;
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
-    path::{Path, PathBuf},
-    sync::OnceLock,
-    time::UNIX_EPOCH,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
 };
 
 use flaredb_raft::RaftDir;
+use tokio::sync::watch;
 
-use crate::{host::OpenError, quarantine};
+use self::files::ReplicaFiles;
 
-/// Describes damage that has not been repaired.
-const REPORT: &str = "damage.txt";
-/// Holds the files of damaged replicas, in one directory for each.
-const ARCHIVE: &str = "damaged";
-/// Hard links to the tables as they were before this start.
-const PINNED_TABLES: &str = "tables-before-start";
-/// Created by the operator of a node without peers. It applies to one start only.
-const ACCEPT_LOSS: &str = "accept-data-loss";
-/// Archived replicas that remain after a successful rebuild.
-const ARCHIVES_MAX: usize = 3;
+/// How long reads must keep failing to count as damage. Shared storage often returns within seconds.
+const READ_ERROR_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The data directory has damaged files.
-#[derive(Debug, thiserror::Error)]
-#[error("the replica is damaged: {description}. {remedy}")]
-pub(crate) struct DamageError {
-    description: String,
-    remedy: String,
-    has_peers: bool,
+/// The next step of a node with peers, until the repair reports a more exact one.
+const CHECKING: &str = "The node reads the files again, and rebuilds it from its peers if the damage is real";
+
+/// A part of a running replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    State,
+    Log,
 }
 
-/// The damage handling of one data directory.
+/// Suspected or confirmed damage of one part.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    description: String,
+    /// What the repair does or waits for.
+    progress: Option<String>,
+    /// The number of failed operations so far.
+    reports: u64,
+    /// The same error has returned after a verification passed, so the verification cannot see its cause.
+    is_recurrent: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Findings {
+    state: Option<Finding>,
+    log: Option<Finding>,
+}
+
+impl Findings {
+    fn get(&self, part: Part) -> Option<&Finding> {
+        match part {
+            Part::State => self.state.as_ref(),
+            Part::Log => self.log.as_ref(),
+        }
+    }
+
+    fn slot(&mut self, part: Part) -> &mut Option<Finding> {
+        match part {
+            Part::State => &mut self.state,
+            Part::Log => &mut self.log,
+        }
+    }
+}
+
+/// The damage that this process knows of.
 #[derive(Debug)]
 pub(crate) struct Repair {
-    dir: PathBuf,
-    raft: RaftDir,
-    damage: OnceLock<String>,
+    files: ReplicaFiles,
+    findings: watch::Sender<Findings>,
+    /// Whether there is a finding. Every request checks this.
+    is_active: AtomicBool,
+    /// Whether this process runs with an empty database in place of the damaged one.
+    lacks_state: AtomicBool,
 }
 
-/// How much of the database is verified at startup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verification {
-    /// As much as a short time allows.
-    Brief,
-    /// Everything, because an earlier run found damage.
-    Full,
-    /// Nothing, because the operator accepts damage.
-    Waived,
-}
-
-/// Opens a node with `open`, and once more if it is damaged and can be rebuilt from its peers.
-pub async fn open_or_rebuild<T, F>(open: impl Fn() -> F) -> Result<T, OpenError>
-where
-    F: Future<Output = Result<T, OpenError>>,
-{
-    match open().await {
-        Err(OpenError::Engine(cause))
-            if cause.downcast_ref::<DamageError>().is_some_and(|error| error.has_peers) => {}
-        result => return result,
-    }
-    open().await
+/// Whether a description is of a failed read, which leaves the file's contents unknown.
+fn is_read_error(description: &str) -> bool {
+    description.contains("Input/output error")
 }
 
 impl Repair {
     pub(crate) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), raft: RaftDir::new(dir.join("raft")), damage: OnceLock::new() }
+        Self {
+            files: ReplicaFiles::new(dir),
+            findings: watch::Sender::default(),
+            is_active: AtomicBool::new(false),
+            lacks_state: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn files(&self) -> &ReplicaFiles {
+        &self.files
     }
 
     pub(crate) fn raft_dir(&self) -> &RaftDir {
-        &self.raft
+        self.files.raft_dir()
     }
 
-    /// Acts on earlier damage, before the database and the log are opened.
-    pub(crate) fn prepare(&self) -> io::Result<Verification> {
-        let is_damaged = self.dir.join(REPORT).exists();
-        let accepts_loss = remove_if_present(&self.dir.join(ACCEPT_LOSS))?;
-        if self.raft.has_peers() {
-            if is_damaged {
-                self.archive()?;
-            }
-            return Ok(Verification::Brief);
-        }
-        if accepts_loss {
-            tracing::warn!("{ACCEPT_LOSS} exists: starting with the data that is intact");
-            self.raft.accept_data_loss()?;
-            return Ok(Verification::Waived);
-        }
-        Ok(if is_damaged { Verification::Full } else { Verification::Brief })
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Acquire)
     }
 
-    /// Moves the replica's files to an archive named after the report's modification time. The report moves
-    /// last, so the next start resumes an interrupted move.
-    fn archive(&self) -> io::Result<()> {
-        let reported_at = fs::metadata(self.dir.join(REPORT))?.modified()?;
-        let reported_ms = reported_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let archive = self.dir.join(ARCHIVE).join(reported_ms.to_string());
-        self.raft.move_aside(&archive.join("raft"))?;
-        for name in ["state", PINNED_TABLES, quarantine::FILE, REPORT] {
-            if self.dir.join(name).exists() {
-                fs::rename(self.dir.join(name), archive.join(name))?;
-                File::open(&self.dir)?.sync_all()?;
-            }
-        }
-        tracing::warn!(files = %archive.display(), "rebuilding the damaged replica from its peers");
-        Ok(())
+    pub(crate) fn is_damaged(&self, part: Part) -> bool {
+        self.is_active() && self.findings.borrow().get(part).is_some()
     }
 
-    /// Hard-links the tables until startup has succeeded. RocksDB treats a truncated manifest as a torn
-    /// write, and deletes the tables that the remainder does not list.
-    pub(crate) fn pin_tables(&self) {
-        let pinned = self.dir.join(PINNED_TABLES);
-        for entry in fs::read_dir(self.dir.join("state")).into_iter().flatten().flatten() {
-            let table = entry.path();
-            let link = pinned.join(entry.file_name());
-            if table.extension().is_none_or(|extension| extension != "sst") || link.exists() {
-                continue;
-            }
-            if let Err(error) = fs::create_dir_all(&pinned).and_then(|()| fs::hard_link(table, link)) {
-                tracing::warn!(%error, "cannot link the tables; starting without that safeguard");
-                return;
-            }
-        }
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.lacks_state.load(Ordering::Acquire)
     }
 
-    /// Releases the pinned tables, unless there is damage.
-    pub(crate) fn unpin_tables(&self) {
-        let pinned = self.dir.join(PINNED_TABLES);
-        if pinned.exists()
-            && !self.dir.join(REPORT).exists()
-            && let Err(error) = fs::remove_dir_all(pinned)
-        {
-            tracing::warn!(%error, "cannot delete {PINNED_TABLES}");
-        }
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Findings> {
+        self.findings.subscribe()
     }
 
-    /// Records the first damage of this run durably, and returns the error that describes it.
-    pub(crate) fn record(&self, description: &str) -> DamageError {
-        let description = self.damage.get_or_init(|| {
-            tracing::error!(description, "the replica is damaged");
-            if let Err(error) = self.write_report(description) {
-                tracing::error!(%error, "cannot write {REPORT}");
+    /// Records a failed read or check, and quarantines the replica. Blocks.
+    pub(crate) fn report(&self, part: Part, description: &str) {
+        self.findings.send_if_modified(|findings| {
+            if let Some(finding) = findings.slot(part) {
+                finding.reports += 1;
+                return false;
             }
-            description.to_owned()
+            tracing::error!(description, "the replica is damaged or unreadable");
+            // Every start verifies the whole log, so its damage needs no record.
+            if part == Part::State
+                && let Err(error) = self.files.write_report(description)
+            {
+                tracing::error!(%error, "cannot record the damage");
+            }
+            let is_recurrent = part == Part::State && self.files.is_recurrent(description);
+            let description = description.to_owned();
+            *findings.slot(part) = Some(Finding { description, progress: None, reports: 1, is_recurrent });
+            self.is_active.store(true, Ordering::Release);
+            true
         });
-        self.error(description)
     }
 
-    fn write_report(&self, description: &str) -> io::Result<()> {
-        // Written in place: on a full disk, even an empty report leads to the repair.
-        let mut report = File::create(self.dir.join(REPORT))?;
-        File::open(&self.dir)?.sync_all()?;
-        writeln!(report, "{description}")?;
-        report.sync_all()
+    fn finding(&self, part: Part) -> Option<Finding> {
+        self.findings.borrow().get(part).cloned()
     }
 
-    /// Removes the report of damage that a full verification no longer finds.
-    pub(crate) fn clear_report(&self) -> io::Result<()> {
-        remove_if_present(&self.dir.join(REPORT)).map(drop)
+    pub(crate) async fn wait_for(&self, part: Part) {
+        // `self` owns the sender.
+        drop(self.subscribe().wait_for(|findings| findings.get(part).is_some()).await);
     }
 
-    /// The damage that this run has found.
-    pub(crate) fn damage(&self) -> Option<DamageError> {
-        self.damage.get().map(|description| self.error(description))
+    /// Ends a finding after a passed verification, unless it has had more than `reports` reports. Returns
+    /// whether it ended. Blocks.
+    fn dismiss(&self, part: Part, reports: u64) -> bool {
+        self.findings.send_if_modified(|findings| {
+            if findings.get(part).is_none_or(|finding| finding.reports != reports) {
+                return false;
+            }
+            if part == Part::State
+                && let Err(error) = self.files.dismiss_report()
+            {
+                tracing::warn!(%error, "cannot remove the report; the next start verifies the files again");
+            }
+            tracing::warn!(?part, "the files are intact now, so the errors were temporary; check the disk");
+            *findings.slot(part) = None;
+            self.is_active.store(findings.state.is_some() || findings.log.is_some(), Ordering::Release);
+            true
+        })
     }
 
-    fn error(&self, description: &str) -> DamageError {
-        let has_peers = self.raft.has_peers();
-        let remedy = if has_peers {
-            "The node restarts and rebuilds it as soon as enough other voters are running".to_owned()
+    fn set_progress(&self, part: Part, progress: &str) {
+        self.findings.send_if_modified(|findings| {
+            let Some(finding) = findings.slot(part) else { return false };
+            let previous = finding.progress.replace(progress.to_owned());
+            let has_changed = previous.as_deref() != Some(progress);
+            if has_changed {
+                tracing::warn!(?part, progress, "repairing the replica");
+            }
+            has_changed
+        });
+    }
+
+    /// Describes the damage and the next step, if there is any damage.
+    pub(crate) fn reason(&self) -> Option<String> {
+        let finding = self.finding(Part::State).or_else(|| self.finding(Part::Log))?;
+        Some(self.explain(&finding.description, finding.progress.as_deref()))
+    }
+
+    fn explain(&self, description: &str, progress: Option<&str>) -> String {
+        let remedy = if self.raft_dir().has_peers() {
+            progress.unwrap_or(CHECKING).to_owned()
         } else {
             format!(
-                "This node knows of no other voter to repair it from. Restore a backup (`photon restore --rebuild`, or \
-                 `snapshot restore` with a new data directory), or create the file {} and restart to continue with the \
-                 data that is intact. If other voters do exist, move the data directory away and restart",
-                self.dir.join(ACCEPT_LOSS).display()
+                "This node knows of no other voter to repair it from, and continues by itself if the files become \
+                 readable. Restore a backup (`photon restore --rebuild`, or `snapshot restore` with a new data \
+                 directory). To get the data that is intact, stop the node and run `snapshot save FILE --data-dir {}`, \
+                 or create the file {} and restart. If other voters do exist, move the data directory away and restart",
+                self.files.dir().display(),
+                self.files.accept_loss_path().display()
             )
         };
-        DamageError { description: description.to_owned(), remedy, has_peers }
-    }
-
-    /// The directories of archived replicas, oldest first.
-    pub(crate) fn archives(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.dir.join(ARCHIVE)).into_iter().flatten().flatten();
-        let mut archives: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-        archives.retain(|archive| archive.join(REPORT).exists());
-        archives.sort();
-        archives
-    }
-
-    /// Deletes the oldest archives. Call it only when the replica has caught up with its cluster.
-    pub(crate) fn prune_archives(&self) -> io::Result<()> {
-        self.archives().iter().rev().skip(ARCHIVES_MAX).try_for_each(fs::remove_dir_all)
-    }
-}
-
-/// Removes a file, and returns whether it existed.
-pub(crate) fn remove_if_present(path: &Path) -> io::Result<bool> {
-    match fs::remove_file(path) {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
+        format!("the replica is damaged or unreadable: {description}. {remedy}")
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tempfile::TempDir;
-
     use super::*;
 
-    fn damaged_replica(raft_files: &[&str]) -> (TempDir, Repair) {
-        let dir = TempDir::new().unwrap();
-        fs::create_dir_all(dir.path().join("raft/log")).unwrap();
-        fs::create_dir(dir.path().join("state")).unwrap();
-        for name in raft_files {
-            fs::write(dir.path().join("raft").join(name), "").unwrap();
-        }
+    #[test]
+    fn report_during_a_verification_keeps_the_quarantine() {
+        let dir = tempfile::tempdir().unwrap();
         let repair = Repair::new(dir.path());
-        repair.record("bad block");
-        (dir, repair)
+        repair.report(Part::State, "bad block");
+        repair.report(Part::State, "bad block");
+
+        assert!(!repair.dismiss(Part::State, 1));
+        assert!(repair.is_active());
+        assert!(repair.dismiss(Part::State, 2));
+        assert!(!repair.is_active());
     }
 
     #[test]
-    fn survivor_of_a_lost_quorum_keeps_its_files_in_place() {
-        let (dir, repair) = damaged_replica(&["has-peers", "force-new-cluster"]);
-        assert_eq!(repair.prepare().unwrap(), Verification::Full);
-        assert!(dir.path().join("state").exists());
-    }
+    fn only_repeated_corruption_is_recurrent() {
+        let dir = tempfile::tempdir().unwrap();
+        let repair = Repair::new(dir.path());
+        let is_recurrent = |description| {
+            repair.report(Part::State, description);
+            let finding = repair.finding(Part::State).unwrap();
+            assert!(repair.dismiss(Part::State, 1));
+            finding.is_recurrent
+        };
 
-    #[test]
-    fn files_of_a_running_node_are_not_archived() {
-        let (dir, repair) = damaged_replica(&["has-peers", "log/LOCK"]);
-        let lock = File::open(dir.path().join("raft/log/LOCK")).unwrap();
-        lock.lock().unwrap();
-        repair.prepare().unwrap_err();
-        assert!(dir.path().join("state").exists());
-
-        lock.unlock().unwrap();
-        repair.prepare().unwrap();
-        assert!(repair.archives()[0].join("state").exists());
-        assert!(repair.raft.has_peers());
-    }
-
-    #[test]
-    fn pruning_keeps_the_newest_archives() {
-        let (dir, repair) = damaged_replica(&[]);
-        let archives = ["1", "2", "3", "4"].map(|name| dir.path().join(ARCHIVE).join(name));
-        for archive in &archives {
-            fs::create_dir_all(archive).unwrap();
-            fs::write(archive.join(REPORT), "").unwrap();
-        }
-        repair.prune_archives().unwrap();
-        assert_eq!(repair.archives(), archives[1..]);
+        assert!(!is_recurrent("out-of-order keys in 7.sst"));
+        assert!(is_recurrent("out-of-order keys in 7.sst"));
+        assert!(!is_recurrent("7.sst: Input/output error"));
+        assert!(!is_recurrent("7.sst: Input/output error"));
     }
 }

@@ -11,7 +11,11 @@ use std::{
 use flaredb_engine::{Engine, EngineError, VerifyCursor};
 use tokio::{task::spawn_blocking, time::sleep};
 
-use crate::{audit::Schedule, quarantine::Quarantine, repair::Verification};
+use crate::{
+    audit::Schedule,
+    quarantine::Quarantine,
+    repair::{Part, start::Verification},
+};
 
 const STEP_BYTES: usize = 1 << 20;
 /// The pause after each step, which limits a scrub to 50 MiB/s.
@@ -71,7 +75,7 @@ impl Scrubber {
         let quarantine = Arc::clone(&self.quarantine);
         let verify = move || -> Result<(), BoxError> {
             if let Some(description) = raft.find_log_damage(turn)? {
-                quarantine.report_damage(&description);
+                quarantine.repair().report(Part::Log, &description);
             }
             Ok(())
         };

@@ -34,7 +34,7 @@ use self::{
     ballast::Ballast,
     decision::{Decision, decide},
 };
-use crate::metrics::Metrics;
+use crate::{metrics::Metrics, quarantine::Quarantine, repair::Part};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval while no member is short of space, and this disk has [`AMPLE_BYTES`] above its reserve.
@@ -120,6 +120,11 @@ impl Disk {
         self.usage().is_ok_and(|usage| usage.free_bytes < needed)
     }
 
+    /// Whether the disk lacks the free space at which writes resume.
+    pub(crate) fn lacks_reserve(&self) -> bool {
+        self.usage().is_ok_and(|usage| self.is_short(usage.free_bytes, true))
+    }
+
     fn has_ample_space(&self) -> bool {
         self.usage().is_ok_and(|usage| usage.free_bytes.saturating_sub(self.low_bytes) >= AMPLE_BYTES)
     }
@@ -146,6 +151,7 @@ pub(crate) struct SpaceMonitor {
     pub(crate) group: Group,
     /// This node's replica of the region.
     pub(crate) state: Region,
+    pub(crate) quarantine: Arc<Quarantine>,
     pub(crate) metrics: Metrics,
     /// The readiness condition for disk space.
     pub(crate) ready: Condition,
@@ -185,18 +191,24 @@ impl SpaceMonitor {
         }
     }
 
-    /// Allocates the ballast when there is enough space, and releases it when the disk is nearly full.
+    /// Allocates the ballast when there is enough space, and releases it when the disk is nearly full or a
+    /// rebuild may need the space.
     async fn adjust_ballast(&self, mut ballast: Ballast) -> Ballast {
         let Ok(DiskUsage { free_bytes, .. }) = self.disk.usage() else { return ballast };
-        if ballast.is_held() && (free_bytes < self.disk.low_bytes / 4 || self.is_blocked()) {
-            tracing::warn!(free_bytes, "the disk is full; releasing the reserved space");
+        let repair = self.quarantine.repair();
+        let may_rebuild = repair.is_damaged(Part::State) && repair.raft_dir().has_peers();
+        let is_full = free_bytes < self.disk.low_bytes / 4 || self.is_blocked();
+        if ballast.is_held() && (is_full || may_rebuild) {
+            if is_full {
+                tracing::warn!(free_bytes, "the disk is full; releasing the reserved space");
+            }
             if let Err(error) = ballast.release() {
                 tracing::warn!(%error, "could not release the reserved space");
             }
             return ballast;
         }
         let required_bytes = ballast.bytes().saturating_add(self.disk.recovery_bytes());
-        if ballast.is_held() || ballast.bytes() == 0 || free_bytes < required_bytes {
+        if may_rebuild || ballast.is_held() || ballast.bytes() == 0 || free_bytes < required_bytes {
             return ballast;
         }
         let dir = self.disk.dir.clone();

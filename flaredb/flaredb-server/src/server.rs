@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use flaredb_node::{
-    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, RepairsHandler,
     audit::{AuditsHandler, Schedule},
     dial, open_or_rebuild, peers_only, until,
 };
@@ -76,7 +76,7 @@ impl Service for FlareDb {
             ServiceInfo { service: Self::NAME, number, address },
             &context,
         )?;
-        Ok(services(&node, &context, config.server.message_size_max()).into())
+        Ok(services(&node, &context, config.server.message_size_max())?.into())
     }
 }
 
@@ -94,10 +94,11 @@ fn warn_if_moved(node: &Node) {
 }
 
 /// Builds the gRPC server with all services and their request size limit.
-fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> GrpcServer {
+fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Result<GrpcServer, StartError> {
     let api = Api::new(Arc::clone(node), context.audit.clone());
     let audits = AuditsHandler::service(node.regions.iter().map(|region| Arc::clone(region.hosted())));
-    GrpcServer::new()
+    let repairs = RepairsHandler::service(&node.host, node.regions.first()?.hosted(), context);
+    let server = GrpcServer::new()
         .descriptors(flaredb_proto::FILE_DESCRIPTOR_SET)
         .descriptors(flaredb_raft::FILE_DESCRIPTOR_SET)
         .descriptors(flaredb_node::FILE_DESCRIPTOR_SET)
@@ -115,9 +116,11 @@ fn services(node: &Arc<Node>, context: &Context, request_bytes_max: usize) -> Gr
         .service(MembersServer::new(api.clone()).max_decoding_message_size(request_bytes_max))
         .service(MaintenanceServer::new(api).max_decoding_message_size(request_bytes_max))
         .internal(InterceptedService::new(audits, peers_only(FlareDb::NAME)))
+        .internal(InterceptedService::new(repairs, peers_only(FlareDb::NAME)))
         // The Raft service has its own message size limit, because a batch of log entries is larger than any
         // request.
-        .internal(InterceptedService::new(node.raft.service(), peers_only(FlareDb::NAME)))
+        .internal(InterceptedService::new(node.raft.service(), peers_only(FlareDb::NAME)));
+    Ok(server)
 }
 
 fn register_metrics(node: &Node, context: &Context) {

@@ -1,9 +1,13 @@
 //! Nodes with damaged files. FlareDB's tests cover the shared repair in more depth.
 
+use std::fs::DirEntry;
+
 use chainfire_proto::etcdserverpb::RangeRequest;
 use chainfire_server::Config;
 use flaredb_engine::{Engine, Options};
-use photon_testkit::wait_until;
+use photon_runtime::errors::chain;
+use photon_testkit::{TIMEOUT, wait_until};
+use tokio::time::timeout;
 
 use crate::{
     cloud::{Cloud, Running},
@@ -36,10 +40,20 @@ async fn damaged_voter_is_rebuilt_from_its_peers() {
         let config = stop(node).await;
         assert!(overwrite(&config.node.data_dir.join(part), MARKED, 1));
 
-        let node = cloud.start(config).await.unwrap();
+        let mut node = cloud.start(config.clone()).await.unwrap();
+        if part == "state" {
+            // The node votes while it fetches the copy, and then restarts to use it.
+            let error = timeout(TIMEOUT, node.process.wait()).await.unwrap().unwrap_err();
+            assert!(chain(&error).to_string().contains("a verified copy replaces"), "{error:?}");
+            node = cloud.start(config).await.unwrap();
+        }
 
         node.ready().await;
         assert_eq!(node.get("k").await.unwrap(), MARKED);
+        let archives = node.config.node.data_dir.join("damaged");
+        let has_part = |archive: DirEntry| archive.path().join(part).exists();
+        let is_archived = || archives.read_dir().into_iter().flatten().flatten().any(has_part);
+        wait_until("the damaged part is archived", is_archived).await;
         nodes.push(node);
     }
     assert_eq!(nodes[2].config.node.data_dir.join("damaged").read_dir().unwrap().count(), 2);

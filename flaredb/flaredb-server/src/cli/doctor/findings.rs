@@ -172,7 +172,7 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
     let Some(status) = &node.status else { return Vec::new() };
     if !status.quarantined.is_empty() {
         let advice = if status.quarantined.starts_with("the replica is damaged") {
-            "check its disk, and start any other voter that is down"
+            "keep its files; check its disk, and start any other voter that is down"
         } else {
             "keep its data directory for analysis; add a new node with a new id and an empty data directory, then remove this one"
         };
@@ -198,7 +198,7 @@ fn check_conditions(node: &NodeReport) -> Vec<Finding> {
             Level::Warn,
             "damage",
             notice.reason.clone(),
-            "check its disk, then delete those files",
+            "check its disk; to end this warning, move those files out of the data directory",
         ));
     }
     findings
