@@ -52,6 +52,13 @@ impl Disk {
         }
     }
 
+    /// Uses up the free space, except for `free_bytes`.
+    pub fn fill_except(&self, free_bytes: u64) {
+        self.fill();
+        let filler = File::options().write(true).open(self.filler()).unwrap();
+        filler.set_len(filler.metadata().unwrap().len() - free_bytes).unwrap();
+    }
+
     /// Frees the space that [`Disk::fill`] used.
     pub fn free(&self) {
         fs::remove_file(self.filler()).unwrap();

@@ -5,6 +5,7 @@
 mod api;
 mod cargo;
 mod crates;
+mod planted_repairs;
 mod scenarios;
 #[cfg(test)]
 mod tests;
@@ -142,6 +143,7 @@ fn test_stages(options: &Options) -> Vec<Stage> {
             &["root", "curl", "ip", "nft", "strace", "qemu-system-x86_64", "qemu-img"],
             Check(planted),
         ),
+        stage("planted repairs", runs_planted, &["root", "cc"], Check(|_| planted_repairs::check())),
         stage(
             "gossip",
             runs_gossip,

@@ -1,186 +1,23 @@
 //! Real processes whose files are damaged: no write is lost silently, and no version repeats.
 
 mod any_file;
+mod cluster;
+mod copies;
+mod repairs;
 
-use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf};
+use std::{fs, path::PathBuf};
 
-use flaredb_client::{Error, RdbClient, Swap};
-use flaredb_proto::v1::NamespaceMode;
+use flaredb_client::Error;
 use flaredb_server::Config;
-use futures::TryStreamExt as _;
-use photon_testkit::TIMEOUT;
-use tokio::{
-    process::{Child, Command},
-    time::timeout,
-};
 
+use self::cluster::Cluster;
 use crate::{
-    cloud::{Cloud, create_namespace, free_address, wait_for},
+    cloud::wait_for,
     damaged_files::{files, overwrite},
 };
 
 /// An incompressible value, so that tests can find it in data files.
 const MARKER: &str = "Zq7#kP2!vX9@mB4$";
-
-struct Cluster {
-    nodes: BTreeMap<usize, Child>,
-    cloud: Cloud,
-    configs: Vec<Config>,
-    /// The version of every acknowledged key.
-    acknowledged: BTreeMap<String, u64>,
-}
-
-impl Cluster {
-    async fn start(size: usize, configure: fn(&mut Config)) -> Self {
-        let cloud = Cloud::new();
-        let members: Vec<SocketAddr> = (0..size).map(|_| free_address()).collect();
-        let mut configs: Vec<Config> =
-            (1..).zip(&members).map(|(id, address)| cloud.config(id, *address, &members)).collect();
-        configs.iter_mut().for_each(configure);
-        let mut cluster = Self { nodes: BTreeMap::new(), cloud, configs, acknowledged: BTreeMap::new() };
-        for node in 0..size {
-            cluster.spawn(node);
-        }
-        let client = cluster.client();
-        wait_for("the cluster has formed", async || client.get("default", "k").await.ok()).await;
-        create_namespace(&client, "notes", NamespaceMode::Strong).await;
-        cluster.assert_complete().await;
-        cluster
-    }
-
-    fn spawn(&mut self, node: usize) {
-        let config = serde_json::to_string(&self.configs[node]).unwrap();
-        let config = self.cloud.write(&format!("{node}.json"), &config);
-        let log = fs::File::create(self.cloud.path(&format!("{node}.log"))).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flaredb"));
-        command.arg("serve").arg("--config").arg(config).env_clear().kill_on_drop(true).stderr(log);
-        self.nodes.insert(node, command.spawn().unwrap());
-    }
-
-    async fn kill(&mut self, node: usize) {
-        self.nodes.remove(&node).unwrap().kill().await.unwrap();
-    }
-
-    /// Waits for a node to fail, and returns its log.
-    async fn wait_for_failure(&mut self, node: usize) -> String {
-        let mut child = self.nodes.remove(&node).unwrap();
-        assert_eq!(timeout(TIMEOUT, child.wait()).await.unwrap().unwrap().code(), Some(1));
-        self.log(node)
-    }
-
-    fn log(&self, node: usize) -> String {
-        fs::read_to_string(self.cloud.path(&format!("{node}.log"))).unwrap_or_default()
-    }
-
-    fn path(&self, node: usize, relative: &str) -> PathBuf {
-        self.configs[node].node.data_dir.join(relative)
-    }
-
-    fn endpoints(&self) -> Vec<String> {
-        self.nodes.keys().map(|node| self.configs[*node].node.endpoint.clone()).collect()
-    }
-
-    fn client(&self) -> RdbClient {
-        self.cloud.client_for_endpoints(self.endpoints())
-    }
-
-    fn node_client(&self, node: usize) -> RdbClient {
-        self.cloud.client_for_endpoints(vec![self.configs[node].node.endpoint.clone()])
-    }
-
-    /// Runs `flaredb`, and returns whether it succeeded and its output.
-    async fn cli(&self, args: &[&str]) -> (bool, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_flaredb"));
-        command.args(args).env_clear().env("FLAREDB_ENDPOINTS", self.endpoints().join(","));
-        command.env("FLAREDB_CA", self.cloud.path("ca.crt")).env("FLAREDB_TOKEN", self.cloud.admin_token());
-        let output = command.output().await.unwrap();
-        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-    }
-
-    fn acknowledge(&mut self, key: String, version: u64) {
-        assert!(self.acknowledged.values().all(|earlier| *earlier < version), "version {version} is not new");
-        self.acknowledged.insert(key, version);
-    }
-
-    /// Writes `count` new keys, and returns the last.
-    async fn write(&mut self, count: usize, value: &str) -> String {
-        let client = self.client();
-        wait_for("there is a leader", async || client.get("notes", "k").await.ok()).await;
-        let mut key = String::new();
-        for _ in 0..count {
-            key = format!("key-{:05}", self.acknowledged.len());
-            match client.cas_put("notes", key.clone(), value.to_owned(), 0).await.unwrap() {
-                Swap::Done(version) => self.acknowledge(key.clone(), version),
-                conflict => panic!("{key}: {conflict:?}"),
-            }
-        }
-        key
-    }
-
-    async fn missing_keys(&self, node: usize) -> Vec<String> {
-        let client = self.node_client(node);
-        let scan = async || client.scan_prefix("notes", "").try_collect::<Vec<_>>().await.ok();
-        let mut missing = self.acknowledged.clone();
-        for record in wait_for("the node serves", scan).await {
-            let key = std::str::from_utf8(&record.key).unwrap();
-            assert!(
-                missing.remove(key).is_none_or(|version| version == record.version),
-                "{key} has another version"
-            );
-        }
-        missing.into_keys().collect()
-    }
-
-    /// Checks that every running node has all acknowledged writes, and that their hashes are equal.
-    async fn assert_complete(&self) {
-        let clients: Vec<RdbClient> = self.nodes.keys().map(|node| self.node_client(*node)).collect();
-        let hashes = wait_for("the replicas are at one index", async || {
-            let mut hashes = Vec::new();
-            for client in &clients {
-                hashes.push(timeout(TIMEOUT, client.maintenance().state_hash()).await.ok()?.ok()?);
-            }
-            hashes.iter().all(|(index, _)| *index == hashes[0].0).then_some(hashes)
-        })
-        .await;
-        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "the replicas differ");
-        for node in self.nodes.keys() {
-            assert_eq!(self.missing_keys(*node).await, [""; 0], "node {node} lost writes");
-        }
-    }
-
-    /// Waits until a node's tables hold all acknowledged writes.
-    async fn wait_for_flush(&self, node: usize) {
-        let client = self.node_client(node);
-        wait_for("the state is flushed", async || {
-            let region = client.cluster().status().await.ok()?.regions.pop()?;
-            (region.flushed_index == region.last_log_index).then_some(())
-        })
-        .await;
-    }
-
-    async fn damage_table(&self, node: usize) {
-        self.wait_for_flush(node).await;
-        assert!(overwrite(&self.path(node, "state"), MARKER, 1));
-    }
-
-    async fn quarantine_reason(&self, node: usize) -> String {
-        let client = self.node_client(node);
-        let reason = async || {
-            Some(client.cluster().status().await.ok()?.quarantined).filter(|reason| !reason.is_empty())
-        };
-        wait_for("the replica is quarantined", reason).await
-    }
-}
-
-impl Drop for Cluster {
-    #[allow(clippy::print_stderr, reason = "a failed test shows the logs")]
-    fn drop(&mut self) {
-        let logs = (0..self.configs.len()).map(|node| self.log(node));
-        for log in logs.filter(|_| std::thread::panicking()) {
-            eprintln!("{log}");
-        }
-    }
-}
 
 fn flush_often(config: &mut Config) {
     config.storage.checkpoint_interval_ms = 300;
@@ -252,8 +89,10 @@ async fn scrub_finds_a_damaged_log_before_anything_is_lost() {
 async fn single_node_refuses_a_damaged_table() {
     let mut cluster = Cluster::start(1, flush_often).await;
     cluster.write(1, MARKER).await;
-    cluster.damage_table(0).await;
+    cluster.wait_for_flush(0).await;
+    // RocksDB rewrites a table right after its flush, so the damage lasts only if the node is stopped.
     cluster.kill(0).await;
+    assert!(overwrite(&cluster.path(0, "state"), MARKER, 1));
 
     cluster.spawn(0);
 
@@ -299,12 +138,17 @@ async fn damaged_voter_keeps_the_quorum_until_it_can_be_rebuilt() {
     assert!(overwrite(&cluster.path(0, "raft"), MARKER, 1));
 
     assert!(cluster.quarantine_reason(0).await.contains("rebuilds it"));
+    wait_for("the leader refuses", async || cluster.log(0).contains("intact logs, not 1").then_some(()))
+        .await;
     cluster.write(3, "meanwhile").await;
 
     cluster.spawn(2);
-    cluster.wait_for_failure(0).await;
-    cluster.spawn(0);
+    wait_for("the log is replaced", async || cluster.path(0, "damaged").exists().then_some(())).await;
     cluster.assert_complete().await;
+    assert!(
+        !files(&cluster.path(0, "damaged")).iter().any(|path| path.ends_with("CURRENT")),
+        "it lost its state"
+    );
 }
 
 #[tokio::test]
@@ -316,15 +160,76 @@ async fn leader_with_a_damaged_table_is_rebuilt_and_snapshots_still_work() {
     .await;
     cluster.write(1, MARKER).await;
     wait_for("node 1 leads", async || cluster.client().cluster().transfer_leader(1).await.ok()).await;
-    cluster.damage_table(0).await;
+    cluster.wait_for_flush(0).await;
+    let state = cluster.path(0, "state");
+    assert!(overwrite(&state, MARKER, 1));
 
     let snapshot = cluster.cloud.path("snapshot");
     let (is_saved, output) = cluster.cli(&["snapshot", "save", snapshot.to_str().unwrap()]).await;
     assert!(is_saved, "{output}");
 
-    assert!(cluster.wait_for_failure(0).await.contains("block checksum mismatch"));
-    cluster.spawn(0);
+    wait_for("the damage is found", async || {
+        let is_found = cluster.log(0).contains("block checksum mismatch");
+        if !is_found {
+            // A compaction that had already read the table may have replaced it.
+            overwrite(&state, MARKER, 1);
+        }
+        is_found.then_some(())
+    })
+    .await;
+    wait_for("the state is replaced", async || cluster.path(0, "damaged").exists().then_some(())).await;
     cluster.assert_complete().await;
     let (_, report) = cluster.cli(&["doctor", "--output", "json"]).await;
-    assert!(report.contains("a damaged replica was replaced"), "{report}");
+    assert!(report.contains("a damaged replica was replaced") && !report.contains("delete"), "{report}");
+}
+
+#[tokio::test]
+async fn single_node_resumes_after_passing_read_errors() {
+    let mut cluster = Cluster::start(1, |config| {
+        flush_often(config);
+        scrub_often(config);
+    })
+    .await;
+    cluster.write(1, MARKER).await;
+    cluster.wait_for_flush(0).await;
+
+    cluster.fail_reads(0, ".raftlog");
+    assert!(cluster.quarantine_reason(0).await.contains("Input/output error"));
+    cluster.end_read_errors(0);
+
+    cluster.write(1, "after").await;
+    cluster.assert_complete().await;
+}
+
+#[tokio::test]
+async fn table_that_stays_unreadable_is_replaced() {
+    let mut cluster = Cluster::start(3, flush_often).await;
+    cluster.write(1, MARKER).await;
+    cluster.wait_for_flush(0).await;
+    cluster.kill(0).await;
+
+    cluster.fail_reads(0, "/state/");
+    cluster.spawn(0);
+
+    assert!(cluster.quarantine_reason(0).await.contains("Input/output error"));
+    cluster.write(1, "meanwhile").await;
+    wait_for("the state is replaced", async || cluster.path(0, "damaged").exists().then_some(())).await;
+    cluster.end_read_errors(0);
+    cluster.assert_complete().await;
+}
+
+/// The log passes its verification, which reads whole files, and then fails in the middle of its replay.
+#[tokio::test]
+async fn read_error_during_the_replay_cuts_nothing_off() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    cluster.write(20, &"x".repeat(8_192)).await;
+    cluster.kill(0).await;
+
+    cluster.fail_reads(0, "+.raftlog");
+    cluster.spawn(0);
+    assert!(cluster.wait_for_failure(0).await.contains("cannot read the verified Raft log"));
+    cluster.end_read_errors(0);
+
+    cluster.spawn(0);
+    cluster.assert_complete().await;
 }
