@@ -119,14 +119,23 @@ async fn connect_fails_if_no_endpoint_is_reachable() {
 
 #[tokio::test]
 async fn clones_make_concurrent_calls() {
-    let node = Node::start((1..=16).map(cas_success)).await;
-    let client = client(&[&node]);
+    // The first eight calls hang, so the others can succeed only while those are in flight.
+    let hangs = (0..8).map(|_| Step::Hang);
+    let node = Node::start(hangs.chain((1..=8).map(cas_success))).await;
+    let client = client_with_timeout(vec![node.address.clone()], Duration::from_secs(10));
     let mut calls = JoinSet::new();
     for number in 0..16 {
         let client = client.clone();
-        calls.spawn(async move { client.create("n", format!("k{number}"), "v").await.unwrap() });
+        calls.spawn(async move { client.create("n", format!("k{number}"), "v").await });
     }
-    let mut versions = calls.join_all().await;
+    let mut versions = Vec::new();
+    for _ in 0..8 {
+        let result = calls.join_next().await.unwrap().unwrap();
+        versions.push(result.expect("a hung call must not block the other clones"));
+    }
     versions.sort_unstable();
-    assert_eq!(versions, (1..=16).collect::<Vec<u64>>());
+    assert_eq!(versions, (1..=8).collect::<Vec<u64>>());
+    // Concurrent writes also make the client try to open a commit stream.
+    let writes = node.requests().into_iter().filter(|request| matches!(request, Rpc::Cas(_)));
+    assert_eq!(writes.count(), 16);
 }
