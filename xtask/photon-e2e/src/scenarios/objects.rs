@@ -35,7 +35,7 @@ pub(super) use self::{
         webhooks_stay_within_the_network_limits_of_their_project,
     },
     delta::concurrent_delta_lake_commits_are_not_lost,
-    import::bucket_import_resumes_after_interruption,
+    import::{bucket_import_resumes_after_interruption, import_of_a_large_bucket_resumes_after_interruption},
     javascript::aws_sdk_for_javascript_operations_work,
     lists::{
         bucket_of_a_hundred_thousand_keys_is_listed, bucket_of_a_million_keys_is_listed_in_milliseconds,

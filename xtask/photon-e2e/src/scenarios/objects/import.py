@@ -7,7 +7,6 @@ import sys
 
 import boto3
 
-MANY = 3_000
 KEYS = ["a b+c%20", "\u00e4/\u00fc.txt", "x//y", "../x", "control\x01", "empty/"]
 POLICY = (
     '{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:DeleteObject",'
@@ -15,7 +14,7 @@ POLICY = (
 )
 
 
-def plain(s3):
+def plain(s3, small_objects, multipart_bytes, oversized=None):
     """Objects of all kinds, and so many that their copying can be interrupted."""
     s3.create_bucket(Bucket="plain")
 
@@ -23,15 +22,16 @@ def plain(s3):
         s3.put_object(Bucket="plain", Key=f"many/{number:05}", Body=str(number).encode() * 100)
 
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        list(pool.map(small, range(MANY)))
+        list(pool.map(small, range(int(small_objects))))
     for key in KEYS:
         about = {"ContentType": "text/x", "CacheControl": "no-store", "Metadata": {"owner": "ada l."}}
         body = b"" if key.endswith("/") else key.encode()
         s3.put_object(Bucket="plain", Key=key, Body=body, Tagging="kind=a%20b&%C3%BC=1", **about)
-    pathlib.Path("parts").write_bytes(os.urandom(20_000_000))
+    pathlib.Path("parts").write_bytes(os.urandom(int(multipart_bytes)))
     s3.upload_file("parts", "plain", "parts", ExtraArgs={"Metadata": {"a": "1"}, "ContentType": "text/x"})
-    # Larger than what goes in one piece, though it came so.
-    s3.put_object(Bucket="plain", Key="whole", Body=os.urandom((64 << 20) + 1), Tagging="size=large")
+    if oversized:
+        # Uploaded in one request, but too large to be imported in one.
+        s3.put_object(Bucket="plain", Key="whole", Body=os.urandom((64 << 20) + 1), Tagging="size=large")
 
 
 def history(s3):
@@ -106,7 +106,7 @@ def compare(source, copy):
 
 if __name__ == "__main__":
     if sys.argv[1] == "fill":
-        plain(boto3.client("s3"))
+        plain(boto3.client("s3"), *sys.argv[2:])
         history(boto3.client("s3"))
     else:
         endpoint, access_key, secret_key = sys.argv[2:]

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::{Run, S3Fixture, print_note};
 use crate::{
     cloud::{Backend, Cloud},
+    s3::S3Request,
     wait::wait_for,
 };
 
@@ -35,12 +36,24 @@ fn import(cloud: &Cloud, args: &[&str]) -> Result<Vec<ImportResult>> {
     serde_json::from_str(&json).with_context(|| json.clone())
 }
 
-/// The first import is interrupted, the second copies the rest, and the third has nothing to do.
 pub(in crate::scenarios) async fn bucket_import_resumes_after_interruption(run: Run) -> Result<()> {
+    interrupt_and_resume(run, &["500", "9000000"]).await
+}
+
+/// The listings have several pages, and one object is too large for a single request.
+pub(in crate::scenarios) async fn import_of_a_large_bucket_resumes_after_interruption(
+    run: Run,
+) -> Result<()> {
+    interrupt_and_resume(run, &["3000", "20000000", "oversized"]).await
+}
+
+/// The first import is interrupted, the second copies the rest, and the third has nothing to do. `sizes` are the
+/// arguments of the script's `plain`.
+async fn interrupt_and_resume(run: Run, sizes: &[&str]) -> Result<()> {
     let source = start(&run.dir.join("old")).await?;
     let target = start(&run.dir.join("new")).await?;
     let python = source.venv.join("bin/python");
-    source.run(&python, &["moved.py", "fill"])?;
+    source.run(&python, &[&["moved.py", "fill"], sizes].concat())?;
     let secret = run.dir.join("secret").display().to_string();
     fs::write(&secret, &source.key.secret_key)?;
     let key: &[&str] = &["--access-key", &source.key.access_key, "--secret-key-file", &secret];
@@ -48,8 +61,12 @@ pub(in crate::scenarios) async fn bucket_import_resumes_after_interruption(run: 
 
     let log = run.dir.join("import.log");
     let mut first = target.cloud.start_photon(&args, &log)?;
-    let list = || target.cloud.photon(&["storage", "object", "list", "plain", "many/"]);
-    let has_started = async || list().ok()?.contains(" many/").then_some(());
+    // Polling with the CLI would be slow enough for the import to finish first.
+    let has_started = async || {
+        let connection = target.key.connect().await.ok()?;
+        let listing = target.key.send_once(connection, &S3Request::new("GET", "/plain")).await.ok()?;
+        String::from_utf8_lossy(&listing.data).contains("<Key>many/").then_some(())
+    };
     let result = wait_for("the first objects to be copied", FIRST_COPY_TIMEOUT, has_started).await;
     result.with_context(|| first.log_tail())?;
     let status = first.terminate()?;
