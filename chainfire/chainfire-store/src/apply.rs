@@ -41,11 +41,12 @@ pub(crate) struct ApplyBatch {
     /// `None` before the first command.
     settings: Option<(NamespaceId, Settings)>,
     auth: Arc<Auth>,
+    key_limit: usize,
 }
 
 impl ApplyBatch {
-    pub(crate) fn new(auth: Arc<Auth>) -> Self {
-        Self { settings: None, auth }
+    pub(crate) fn new(auth: Arc<Auth>, key_limit: usize) -> Self {
+        Self { settings: None, auth, key_limit }
     }
 
     /// Returns the final auth state and settings. The settings are `None` if no command was applied.
@@ -66,7 +67,14 @@ impl ApplyBatch {
                 (*keys, settings)
             }
         };
-        let mut context = ApplyContext { transaction, keys, index, settings, auth: &mut self.auth };
+        let mut context = ApplyContext {
+            transaction,
+            keys,
+            index,
+            settings,
+            auth: &mut self.auth,
+            key_limit: self.key_limit,
+        };
         if let Some(gap) = revision_skip::gap(command) {
             context.settings.skip(signed(context.revision()), signed(gap));
             context.save_settings();
@@ -109,6 +117,8 @@ pub(crate) struct ApplyContext<'a, 'b> {
     pub(crate) index: u64,
     pub(crate) settings: &'a mut Settings,
     pub(crate) auth: &'a mut Arc<Auth>,
+    /// The number of keys that the command may delete or read: [`LEASE_KEYS_MAX`], except in tests.
+    pub(crate) key_limit: usize,
 }
 
 impl<'b> ApplyContext<'_, 'b> {

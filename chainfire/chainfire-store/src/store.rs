@@ -12,7 +12,7 @@ use flaredb_engine::{
 use prost::Message as _;
 
 use crate::{
-    Auth, StoreError,
+    Auth, LEASE_KEYS_MAX, StoreError,
     apply::{ApplyBatch, MEMBERS_MAX, ROLES_MAX, USERS_MAX},
     internal::{LeaseRow, MemberAttributes, Settings},
     number::signed,
@@ -36,6 +36,8 @@ struct Inner {
     region: Region,
     cache: Mutex<Cache>,
     pages: PageCounts,
+    /// The number of keys that one command may delete or read.
+    key_limit: usize,
 }
 
 /// Cached auth state and settings.
@@ -70,16 +72,31 @@ impl Store {
     /// # Errors
     /// If the region's rows are corrupt.
     pub fn open(engine: &Engine, region: RegionId) -> Result<Self, EngineError> {
+        Self::open_with_key_limit(engine, region, LEASE_KEYS_MAX)
+    }
+
+    /// Lets tests reach the limits of a command with few keys. Replicas with different limits would diverge.
+    #[doc(hidden)]
+    pub fn open_with_key_limit(
+        engine: &Engine,
+        region: RegionId,
+        key_limit: usize,
+    ) -> Result<Self, EngineError> {
         Ok(Self(Arc::new(Inner {
             region: engine.region(region)?,
             cache: Mutex::default(),
             pages: PageCounts::default(),
+            key_limit,
         })))
     }
 
     /// The underlying region, for the applied position, flushes, snapshots and hashes.
     pub fn region(&self) -> &Region {
         &self.0.region
+    }
+
+    pub(crate) fn key_limit(&self) -> usize {
+        self.0.key_limit
     }
 
     /// The count cache for paginated ranges.
@@ -95,7 +112,7 @@ impl Store {
     /// If storage fails or a command cannot be decoded. The replica can then no longer be trusted.
     pub fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<Bytes>, EngineError> {
         let installs = self.region().installs();
-        let mut batch = ApplyBatch::new(self.cached(installs).0);
+        let mut batch = ApplyBatch::new(self.cached(installs).0, self.key_limit());
         let outcomes = self.region().apply_with(entries, applied, |transaction, index, command| {
             batch.apply(transaction, index, command)
         })?;

@@ -22,11 +22,11 @@ use crate::{
     record::{self, ExistingRecord, Header},
     refusal::{COMPACTED, FUTURE_REVISION, KEY_NOT_FOUND, NO_SPACE, REQUEST_TOO_LARGE},
     select,
-    view::{self, Extent, View as _},
+    view::{self, View as _},
 };
 
 /// Limit on the data that one command deletes (including `prev_kv` values) or one transaction reads.
-pub(super) const COMMAND_LIMIT: Extent = Extent { records: 250_000, bytes: 64 << 20 };
+pub(super) const COMMAND_BYTES_MAX: usize = 64 << 20;
 
 struct PendingDelete {
     key: Bytes,
@@ -130,11 +130,12 @@ impl ApplyContext<'_, '_> {
         let mut pending = Vec::new();
         let mut bytes = 0;
         let mut failure = None;
+        let key_limit = self.key_limit;
         self.view(None).visit(&view::span(&range, 0), &mut |row| {
             bytes += row.key.len() + if delete.prev_kv { row.value.len() } else { 0 };
             let entry = PendingDelete::from_row(row, delete.prev_kv).map_err(StoreError::from);
             match entry {
-                Ok(_) if pending.len() == COMMAND_LIMIT.records || bytes > COMMAND_LIMIT.bytes => {
+                Ok(_) if pending.len() == key_limit || bytes > COMMAND_BYTES_MAX => {
                     failure = Some(REQUEST_TOO_LARGE.into());
                 }
                 Ok(entry) => pending.push(entry),

@@ -25,7 +25,8 @@ use crate::{
 };
 
 /// Maximum number of a lease's keys that one command deletes, so that it does not block other writes for
-/// long. Larger leases are deleted over several revisions.
+/// long. Larger leases are deleted over several revisions. The same limit applies to the keys that a range
+/// deletion or a transaction covers.
 pub const LEASE_KEYS_MAX: usize = 250_000;
 /// Page size for scanning a lease's keys.
 const PAGE: usize = 10_000;
@@ -84,7 +85,7 @@ impl ApplyContext<'_, '_> {
             let Some(row) = self.lease(lease.id)?.filter(|row| row.epoch == lease.epoch) else { continue };
             keys += usize::try_from(row.keys).unwrap_or(usize::MAX);
             // Bound the work per command. The leader proposes the rest again.
-            if keys > LEASE_KEYS_MAX && !ids.is_empty() {
+            if keys > self.key_limit && !ids.is_empty() {
                 break;
             }
             self.delete_lease(lease.id, row.epoch)?;
@@ -149,10 +150,10 @@ impl ApplyContext<'_, '_> {
     /// them.
     fn delete_lease_keys(&mut self, id: i64) -> Result<bool, EngineError> {
         let (start, end) = rows::lease_keys(id);
-        let rows = self.transaction.aux_rows(self.keys, &start, &end, LEASE_KEYS_MAX + 1)?;
-        let all_deleted = rows.len() <= LEASE_KEYS_MAX;
+        let rows = self.transaction.aux_rows(self.keys, &start, &end, self.key_limit + 1)?;
+        let all_deleted = rows.len() <= self.key_limit;
         let mut revision = self.begin_revision()?;
-        for (row, _) in rows.iter().take(LEASE_KEYS_MAX) {
+        for (row, _) in rows.iter().take(self.key_limit) {
             let key = rows::key_of_lease(row);
             let existing = self.transaction.current(self.keys, &key)?;
             if existing.is_some() {
@@ -182,7 +183,7 @@ impl ApplyContext<'_, '_> {
         }
         let row = self.lease(id)?.ok_or(LEASE_NOT_FOUND)?;
         let total_keys = usize::try_from(row.keys).unwrap_or(usize::MAX).saturating_add(keys);
-        let is_too_many = total_keys > LEASE_KEYS_MAX && self.transaction.format() < 2;
+        let is_too_many = total_keys > self.key_limit && self.transaction.format() < 2;
         if is_too_many { Err(REQUEST_TOO_LARGE.into()) } else { Ok(()) }
     }
 

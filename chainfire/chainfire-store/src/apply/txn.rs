@@ -9,7 +9,7 @@ use chainfire_proto::{
 };
 use flaredb_engine::Revision;
 
-use super::{ApplyContext, ApplyResult, keys::COMMAND_LIMIT};
+use super::{ApplyContext, ApplyResult, keys::COMMAND_BYTES_MAX};
 use crate::{
     StoreError,
     check::{TXN_OPS_MAX, check_txn},
@@ -40,7 +40,7 @@ impl ApplyContext<'_, '_> {
 
     /// Fails if any of the operations would be rejected.
     fn validate_ops(&mut self, ops: &[&Op]) -> Result<(), StoreError> {
-        let mut budget = COMMAND_LIMIT;
+        let mut budget = Extent { records: self.key_limit, bytes: COMMAND_BYTES_MAX };
         // Format 1 also counted data that is not in the response.
         let counts_all = self.transaction.format() < 2;
         for op in ops {

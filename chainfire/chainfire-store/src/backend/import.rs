@@ -21,7 +21,7 @@ use super::{
     AUTH_REVISION, Bucket, ENABLED, FINISHED, REVISION_MAX, SCHEDULED, decode_u64, lease_id_from_key,
 };
 use crate::{
-    Auth, StoreError,
+    Auth, LEASE_KEYS_MAX, StoreError,
     apply::{ApplyContext, LEASES_MAX, ROLES_MAX, TTL_MAX_S, TTL_MIN_S, USERS_MAX},
     internal::{LeaseRow, RoleRow, Settings, UserRow, outcome::Outcome},
     number::{signed, unsigned},
@@ -166,7 +166,8 @@ impl Import {
         let mut failure = None;
         let result = self.region.apply_with(&entries, applied, |transaction, index, _| {
             let keys = transaction.ensure_namespace(KEYS, FIRST_REVISION)?;
-            let mut context = ApplyContext { transaction, keys, index, settings, auth };
+            let mut context =
+                ApplyContext { transaction, keys, index, settings, auth, key_limit: LEASE_KEYS_MAX };
             apply(progress, &mut context).map_err(|error| {
                 failure = Some(error);
                 EngineError::Corrupt { what: "snapshot" }

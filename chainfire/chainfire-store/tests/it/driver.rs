@@ -91,10 +91,20 @@ impl Driver {
 
     /// A store in the newest format, as in a fully upgraded cluster.
     pub(crate) fn newest() -> Self {
-        let mut driver = Self::new();
-        driver.store.region().take_newest_format().unwrap();
-        driver.index = driver.store.region().applied().index;
-        driver
+        Self::new().upgrade()
+    }
+
+    pub(crate) fn with_key_limit(key_limit: usize) -> Self {
+        let dir = TempDir::new().unwrap();
+        let store = Store::open_with_key_limit(&engine(dir.path()), RegionId(1), key_limit).unwrap();
+        Self { store, dir, index: 0 }
+    }
+
+    /// Switches to the newest format.
+    pub(crate) fn upgrade(mut self) -> Self {
+        self.store.region().take_newest_format().unwrap();
+        self.index = self.store.region().applied().index;
+        self
     }
 
     /// Flushes, closes and reopens the store.

@@ -1,5 +1,6 @@
 //! Per-command limits must not prevent anything that etcd allows.
 
+use bytes::Bytes;
 use chainfire_proto::{
     KeyRange,
     etcdserverpb::{
@@ -15,11 +16,19 @@ use chainfire_store::{
 
 use crate::driver::{Driver, encode, put_with_lease, refused};
 
+/// Only the full tier uses the real limit, at which each test takes about 20 CPU-seconds.
+fn key_limit() -> usize {
+    photon_testkit::cases(2_500, LEASE_KEYS_MAX)
+}
+
+fn key(number: usize) -> Bytes {
+    format!("k{number:07}").into()
+}
+
 /// Writes `keys` keys with the prefix `k`.
 fn fill(driver: &mut Driver, keys: usize, lease: i64) {
     let put = |number: usize| {
-        let key = format!("k{number:07}").into();
-        let put = PutRequest { key, lease, ..PutRequest::default() };
+        let put = PutRequest { key: key(number), lease, ..PutRequest::default() };
         RequestOp { request: Some(Op::RequestPut(put)) }
     };
     let numbers: Vec<usize> = (0..keys).collect();
@@ -46,10 +55,10 @@ fn free(driver: &mut Driver) -> bool {
 
 #[test]
 fn large_lease_is_revoked_immediately_and_keys_are_collected_later() {
-    let mut driver = Driver::newest();
+    let mut driver = Driver::with_key_limit(key_limit()).upgrade();
     driver.grant(7);
-    fill(&mut driver, LEASE_KEYS_MAX + 10, 7);
-    assert_eq!(driver.store.lease_keys(7).unwrap().len(), LEASE_KEYS_MAX + 10);
+    fill(&mut driver, key_limit() + 10, 7);
+    assert_eq!(driver.store.lease_keys(7).unwrap().len(), key_limit() + 10);
     let outcome = driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
     assert!(matches!(outcome, Outcome::Freed(freed) if !freed.all), "the outcome must report leftover keys");
     assert!(driver.store.lease(7).unwrap().is_none() && driver.store.has_leftovers(7).unwrap());
@@ -57,8 +66,7 @@ fn large_lease_is_revoked_immediately_and_keys_are_collected_later() {
     assert_eq!(driver.grant(7), refused(refusal::LEASE_EXISTS));
     assert_eq!(driver.apply(put_with_lease("a", "1", 7)), refused(refusal::LEASE_NOT_FOUND));
     // A leftover key that is overwritten is detached from the lease and survives.
-    let rewritten_key = format!("k{:07}", LEASE_KEYS_MAX + 5);
-    driver.apply(Request::Put(PutRequest { key: rewritten_key.into(), ..PutRequest::default() }));
+    driver.apply(Request::Put(PutRequest { key: key(key_limit() + 5), ..PutRequest::default() }));
     assert!(driver.store.has_to_free().unwrap() && !free(&mut driver));
     assert!(!driver.store.has_leftovers(7).unwrap() && free(&mut driver));
     assert_eq!(count(&driver), 1);
@@ -67,19 +75,20 @@ fn large_lease_is_revoked_immediately_and_keys_are_collected_later() {
 
 #[test]
 fn large_range_is_split_into_chunks() {
-    let mut driver = Driver::newest();
-    fill(&mut driver, 150_000, 0);
+    let mut driver = Driver::with_key_limit(key_limit()).upgrade();
+    let chunk_keys = key_limit() * 2 / 5;
+    fill(&mut driver, chunk_keys * 3 / 2, 0);
     let chunk_end = |range: &KeyRange| driver.store.first_chunk_end(range).unwrap();
     let first = chunk_end(&KeyRange::prefix("k")).unwrap();
-    assert_eq!(first, "k0100000");
+    assert_eq!(first, key(chunk_keys));
     assert_eq!(chunk_end(&KeyRange::new(first, "l")), None);
-    assert_eq!(chunk_end(&KeyRange::From("k0060000".into())), None);
+    assert_eq!(chunk_end(&KeyRange::From(key(chunk_keys * 3 / 5))), None);
 }
 
 #[test]
 fn txn_limit_counts_only_returned_data() {
-    let mut driver = Driver::newest();
-    fill(&mut driver, 250_001, 0);
+    let mut driver = Driver::with_key_limit(key_limit()).upgrade();
+    fill(&mut driver, key_limit() + 1, 0);
     let range = RangeRequest { key: "k".into(), range_end: "l".into(), limit: 2, ..Default::default() };
     let delete = DeleteRangeRequest { key: "m".into(), range_end: "n".into(), prev_kv: false };
     for number in 0..9 {
@@ -95,14 +104,15 @@ fn txn_limit_counts_only_returned_data() {
         panic!()
     };
     let Some(Response::ResponseRange(read)) = response.responses.remove(0).response else { panic!() };
-    assert_eq!((read.kvs.len(), read.count, deleted.deleted), (2, 250_001, 9));
+    let keys = i64::try_from(key_limit() + 1).unwrap();
+    assert_eq!((read.kvs.len(), read.count, deleted.deleted), (2, keys, 9));
 }
 
 #[test]
 fn format_1_keeps_its_stricter_limits() {
-    let mut driver = Driver::new();
+    let mut driver = Driver::with_key_limit(key_limit());
     driver.grant(7);
-    fill(&mut driver, LEASE_KEYS_MAX, 7);
+    fill(&mut driver, key_limit(), 7);
     assert_eq!(driver.apply(put_with_lease("a", "1", 7)), refused(refusal::REQUEST_TOO_LARGE));
     let key = "k".into();
     let range_end = "l".into();
