@@ -57,9 +57,15 @@ pub(crate) fn library_dir(metadata: &Metadata, release: bool) -> Result<PathBuf>
     Ok(xtask::cache::dir()?.join("rocksdb").join(format!("{version}-{profile}")))
 }
 
-/// Compiles the library unless it is cached, or `ROCKSDB_LIB_DIR` names another.
+/// Whether `ROCKSDB_LIB_DIR` names the user's own library. One from `cargo xtask env` may have the wrong profile.
+pub(crate) fn is_provided() -> Result<bool> {
+    let cache = xtask::cache::dir()?.join("rocksdb");
+    Ok(env::var_os("ROCKSDB_LIB_DIR").is_some_and(|dir| !Path::new(&dir).starts_with(cache)))
+}
+
+/// Compiles the library unless it is cached or provided.
 pub(crate) fn build(release: bool) -> Result<()> {
-    if env::var_os("ROCKSDB_LIB_DIR").is_some() {
+    if is_provided()? {
         return Ok(());
     }
     let metadata = workspace::metadata()?;

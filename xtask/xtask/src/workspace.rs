@@ -90,7 +90,7 @@ pub(crate) fn build_environment(release: bool) -> Result<Vec<(&'static str, Path
     if env::var_os(COMMIT_VARIABLE).is_none_or(|commit| commit.is_empty()) {
         variables.extend(MIRRORED_COMMIT.get().map(|commit| (COMMIT_VARIABLE, PathBuf::from(commit))));
     }
-    if env::var_os("ROCKSDB_LIB_DIR").is_none() {
+    if !crate::rocksdb::is_provided()? {
         let library = crate::rocksdb::library_dir(&metadata()?, release)?;
         if library.join(crate::rocksdb::LIBRARY).exists() {
             variables.push(("ROCKSDB_LIB_DIR", library));

@@ -198,7 +198,9 @@ fn check_notices(rows: &[ProcessRow], has_quorum: bool, findings: &mut Findings)
                 "gossip" => continue,
                 // The notice reports the same disk, with the right fix.
                 "placement" | "disks" if has_disk_notice => continue,
-                "damage" => ("disk", "check its disk, then delete those files".to_owned()),
+                "damage" => {
+                    ("disk", "check its disk, then move those files out of the data directory".to_owned())
+                }
                 "disks" => ("disk", "photon storage disk list; photon storage doctor".to_owned()),
                 // Without quorum, every service notes that its records are stale.
                 _ if !has_quorum => continue,
