@@ -1,8 +1,8 @@
 //! Records operators' writes to the shared namespace in the audit log.
 //!
-//! The CLI edits projects, tokens and nodes directly in the database, so this is the only server that sees those
-//! changes. The action is derived from the keys, whose layout `photon-projects` defines. Keys that contain a
-//! token's hash are not recorded.
+//! While the control plane's API is down, the CLI edits projects, tokens and nodes directly in the database. This
+//! is then the only server that sees those changes. The action is derived from the keys, whose layout
+//! `photon-projects` defines. Keys that contain a token's hash are not recorded.
 
 use flaredb_proto::v1::{CommitRequest, write::Op};
 use photon_runtime::audit::Call;

@@ -83,7 +83,7 @@ fn streams_complete_in_any_order() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let address = site.address;
-    let (report_second, second_received) = mpsc::channel();
+    let (report_second, second_received) = mpsc::sync_channel(1);
     thread::scope(|scope| {
         let client = scope.spawn(move || {
             run(async {
