@@ -1,3 +1,5 @@
+//! Salvage of databases with damaged files.
+
 use std::{collections::BTreeMap, fs, ops::ControlFlow};
 
 use sha2::{Digest as _, Sha256};
