@@ -53,7 +53,7 @@ async fn raft_and_audit_rpcs_are_restricted_to_peers() {
     let is_peer_rpc =
         |rpc: &RpcPath| ["photon.raft.", "photon.node."].iter().any(|prefix| rpc.service.starts_with(prefix));
     let peers_only: Vec<RpcPath> = every_rpc().into_iter().filter(is_peer_rpc).collect();
-    assert_eq!(peers_only.len(), 10);
+    assert_eq!(peers_only.len(), 13);
     for credentials in [cloud.operator(), cloud.service("flashdns")] {
         let caller = node.caller(&credentials).await;
         for rpc in &peers_only {
