@@ -26,8 +26,8 @@ use crate::{
 };
 
 const RECORDS: Records = Records { name: "plasmavmc", prefix: "/plasmavmc/" };
-/// The record kinds for nodes and project quotas, which outlive user resources.
-const PERMANENT_KINDS: [&str; 5] = ["cordons", "hosts", "machines", "projects", "reserved"];
+/// The record kinds for the database's identity, nodes and project quotas, which outlive user resources.
+const PERMANENT_KINDS: [&str; 6] = ["cluster", "cordons", "hosts", "machines", "projects", "reserved"];
 const PAGE_SIZE: usize = 1_000;
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
