@@ -13,8 +13,7 @@ impl Domains for Api {
         let request = self.authorize_operator(request, Action::Admin)?;
         require_field("domain", &request.domain)?;
         require_field("project", &request.project)?;
-        let editor = self.editor()?.clone();
-        self.run_operation(async move |access| domains::grant(&editor, &access.context, &request).await)
+        self.edit_as_operator(async move |editor, context| domains::grant(&editor, &context, &request).await)
             .await?;
         Ok(Response::new(cloud::Empty {}))
     }

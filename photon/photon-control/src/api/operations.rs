@@ -4,8 +4,9 @@ use std::{sync::Arc, thread};
 
 use futures::future::LocalBoxFuture;
 use photon_client::{failure::to_status, operations::Access, reporter::Reporter};
-use photon_runtime::operator::Contexts;
-use tokio::{runtime, sync::oneshot};
+use photon_projects::Editor;
+use photon_runtime::operator::{Context, Contexts};
+use tokio::{runtime, sync::oneshot, task::spawn_blocking};
 use tonic::{Code, Status};
 
 use super::Api;
@@ -32,6 +33,9 @@ impl<T> Running<T> {
 impl Api {
     /// Starts `work` on its own thread and runtime, because it blocks at times and its futures are not `Send`.
     /// The caller must have authorized the request.
+    ///
+    /// `work` must not use this voter's own store: a connection that it opened would die with the runtime, and
+    /// stay broken for all later requests. [`Self::edit_as_operator`] is for such work.
     pub(super) fn start_operation<T: Send + 'static>(
         &self,
         reporter: Reporter,
@@ -60,6 +64,21 @@ impl Api {
             }
         })?;
         Ok(Running(receiver))
+    }
+
+    /// Runs a short operation on this voter's own store, within the server's runtime.
+    pub(super) async fn edit_as_operator<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(Editor, Context) -> anyhow::Result<T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let editor = self.editor()?.clone();
+        let context_file = self.pki.with_file_name(CONTEXT_FILE);
+        let run = move || {
+            let context = Contexts::read(&context_file)?.select(None)?.1.clone();
+            runtime::Handle::current().block_on(work(editor, context))
+        };
+        let result = spawn_blocking(run).await.map_err(|error| Status::internal(error.to_string()))?;
+        result.map_err(|error| to_status(&error, Code::Unknown))
     }
 
     /// Runs an operation that reports no steps.

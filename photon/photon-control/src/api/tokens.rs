@@ -57,9 +57,8 @@ impl Tokens for Api {
         request: Request<cloud::CreateJoinTokenRequest>,
     ) -> Reply<cloud::Secret> {
         let request = self.authorize_operator(request, Action::Admin)?;
-        let editor = self.editor()?.clone();
-        let creation = self.run_operation(async move |access| {
-            tokens::create_join_token(&editor, &access.context.ca, request).await
+        let creation = self.edit_as_operator(async move |editor, context| {
+            tokens::create_join_token(&editor, &context.ca, request).await
         });
         Ok(Response::new(cloud::Secret { token: creation.await?.expose() }))
     }
