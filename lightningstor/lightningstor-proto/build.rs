@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/lightningstor/v1/lightningstor.proto",
         "photon/lightningstor/v1/isolation.proto",
         "photon/lightningstor/v1/peers.proto",
+        "photon/lightningstor/v1/placement.proto",
         "photon/lightningstor/v1/protection.proto",
         "photon/lightningstor/v1/recovery.proto",
         "photon/lightningstor/v1/replication.proto",

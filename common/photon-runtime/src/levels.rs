@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = APPLICATIONS;
+pub const CURRENT: u32 = OBJECT_PLACEMENT;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -20,3 +20,6 @@ pub const USERS: u32 = 5;
 /// The level that adds maintained delegations, imported DNSSEC keys, access control on routes, more ACME
 /// challenges, S3 event notifications and append-only keys.
 pub const APPLICATIONS: u32 = 6;
+
+/// The level that adds the cloud-wide storage scheme, and the conversion of stored objects to it.
+pub const OBJECT_PLACEMENT: u32 = 7;

@@ -13,7 +13,7 @@ pub(crate) enum Policy {
 const READ_VERBS: [&str; 8] = ["Check", "Describe", "Export", "Find", "Get", "List", "Read", "Watch"];
 
 /// Services that carry applications' data, or only the cloud's own traffic.
-const DATA_SERVICES: [&str; 13] = [
+const DATA_SERVICES: [&str; 14] = [
     "etcdserverpb.KV",
     "etcdserverpb.Lease",
     "etcdserverpb.Watch",
@@ -21,6 +21,7 @@ const DATA_SERVICES: [&str; 13] = [
     "grpc.reflection.v1.ServerReflection",
     "photon.flaredb.v1.KvCas",
     "photon.flaredb.v1.KvRaw",
+    "photon.lightningstor.v1.PeerInventories",
     "photon.lightningstor.v1.PeerReports",
     "photon.lightningstor.v1.Peers",
     "photon.plasmavmc.v1.UsagePeers",

@@ -88,6 +88,8 @@ impl LocalDisk {
             two_and_one_bytes: by_code[1],
             four_and_two_bytes: by_code[2],
             damaged_files: damaged.map(|file| file.display().to_string()).collect(),
+            available_bytes: None,
+            inventory_version: 0,
         }
     }
 
