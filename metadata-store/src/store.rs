@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::stream::BoxStream;
+use futures::{FutureExt as _, stream::BoxStream};
 
-use crate::{Commit, Page, Record, Revision, Scan, StoreError, Token, Version};
+use crate::{Commit, Page, Record, RecordStream, Revision, Scan, StoreError, Token, Version};
 
 /// A stream of revisions. It ends after an error; to resume, open a new watch after the last delivered
 /// revision.
@@ -67,6 +67,19 @@ pub trait MetadataStore: Send + Sync {
     /// Those of [`MetadataStore::page`].
     async fn scan(&self, prefix: &str, limit: usize, token: Option<&Token>) -> Result<Page, StoreError> {
         self.page(&Scan { limit, ..Scan::under(prefix) }, token).await
+    }
+
+    /// Streams the records of every page of a scan. Common prefixes are left out.
+    fn stream(&self, scan: Scan) -> RecordStream<'_> {
+        RecordStream::new(Box::new(move |token: Option<Token>| {
+            let scan = scan.clone();
+            async move { self.page(&scan, token.as_ref()).await }.boxed()
+        }))
+    }
+
+    /// Streams all records under `prefix` (which must end with `/`), with full values.
+    fn stream_under(&self, prefix: &str) -> RecordStream<'_> {
+        self.stream(Scan::under(prefix))
     }
 
     /// Creates a record.

@@ -138,7 +138,7 @@ impl Editor {
     }
 
     async fn scan_all(&self, prefix: &str) -> Result<Vec<Record>, StoreError> {
-        scan_all(self.0.as_ref(), prefix).await
+        self.0.stream_under(prefix).try_collect().await
     }
 
     /// Adds a counter increment to `change`, or fails if the limit is reached.
@@ -155,19 +155,6 @@ impl Editor {
         let (version, CountRecord { count }) = self.read(kind.count_key).await?.unwrap_or_default();
         let count = count.saturating_sub(1);
         Ok(change.replace(kind.count_key.to_owned(), version, &CountRecord { count })?)
-    }
-}
-
-pub(crate) async fn scan_all(store: &dyn MetadataStore, prefix: &str) -> Result<Vec<Record>, StoreError> {
-    let mut records = Vec::new();
-    let mut page_token = None;
-    loop {
-        let page = store.scan(prefix, 0, page_token.as_ref()).await?;
-        records.extend(page.records);
-        page_token = page.next;
-        if page_token.is_none() {
-            return Ok(records);
-        }
     }
 }
 

@@ -18,8 +18,6 @@ use photon_runtime::{BoxError, errors::chain, next_tick};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::editor::scan_all;
-
 /// The namespace of the uses, by the SHA-256 of the token or session.
 pub const NAMESPACE: Namespace = crate::layout::token_uses::NAMESPACE;
 
@@ -126,7 +124,7 @@ fn key(sha256_hex: &str) -> String {
 
 /// Returns the time of each credential's last use, by its SHA-256.
 pub async fn read_all(store: &dyn MetadataStore) -> Result<HashMap<String, u64>, StoreError> {
-    let records = scan_all(store, NAMESPACE.prefix).await?;
+    let records = store.stream_under(NAMESPACE.prefix).try_collect().await?;
     let entries = records.iter().map(|record| {
         let sha256 = record.key[NAMESPACE.prefix.len()..].to_owned();
         (sha256, record.decode::<UseRecord>().map_or(0, |record| record.unix_ms))

@@ -60,25 +60,19 @@ impl<'a> BackupHolds<'a> {
     /// Returns all holds, oldest first, and the revision at which they were read.
     pub async fn list(&self) -> Result<(Vec<BackupHold>, Version), StoreError> {
         let mut holds = Vec::<BackupHold>::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(&self.prefix, 0, token.as_ref()).await?;
-            for record in page.records {
-                let mut hold: BackupHold = record.decode()?;
-                // A hold's record is always newer than its `revision`, unless it was copied from a store with
-                // higher revisions. Such a revision cannot be compared with this store's, so the hold covers
-                // all deletions.
-                if hold.revision >= record.version.0 {
-                    hold.revision = 0;
-                }
-                holds.push(hold);
+        let mut records = self.store.stream_under(&self.prefix);
+        while let Some(record) = records.try_next().await? {
+            let mut hold: BackupHold = record.decode()?;
+            // A hold's record is always newer than its `revision`, unless it was copied from a store with
+            // higher revisions. Such a revision cannot be compared with this store's, so the hold covers
+            // all deletions.
+            if hold.revision >= record.version.0 {
+                hold.revision = 0;
             }
-            token = page.next;
-            if token.is_none() {
-                holds.sort_by_key(|hold| hold.created_unix_ms);
-                return Ok((holds, page.revision));
-            }
+            holds.push(hold);
         }
+        holds.sort_by_key(|hold| hold.created_unix_ms);
+        Ok((holds, records.revision()))
     }
 
     /// Creates a hold that retains data deleted from now on.

@@ -1,6 +1,6 @@
 //! Scans that read every page.
 
-use metadata_store::{LazyStore, MetadataStore as _, Page, Record, Scan, StoreError};
+use metadata_store::{LazyStore, MetadataStore as _, Record, Scan, StoreError};
 
 /// Decodes all records of a scan.
 pub async fn scan_all<T>(
@@ -9,17 +9,11 @@ pub async fn scan_all<T>(
     decode: fn(&Record) -> Result<T, StoreError>,
 ) -> Result<Vec<T>, StoreError> {
     let mut items = Vec::new();
-    let mut token = None;
-    loop {
-        let Page { records, next, .. } = store.page(scan, token.as_ref()).await?;
-        for record in &records {
-            items.push(decode(record)?);
-        }
-        token = next;
-        if token.is_none() {
-            return Ok(items);
-        }
+    let mut records = store.stream(scan.clone());
+    while let Some(record) = records.try_next().await? {
+        items.push(decode(&record)?);
     }
+    Ok(items)
 }
 
 /// Returns the keys of a scan, without fetching the values.

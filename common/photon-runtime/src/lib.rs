@@ -36,6 +36,7 @@ mod exit;
 pub mod feature_level;
 pub mod grpc;
 pub mod health;
+pub mod https;
 pub mod identity;
 mod levels;
 pub mod machine;

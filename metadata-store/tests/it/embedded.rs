@@ -10,7 +10,7 @@ use flaredb_proto::v1::{
 use futures::{StreamExt as _, future::join_all};
 use metadata_store::{
     Backend, Commit, Credentials, EmbeddedStore, IdempotencyId, MetadataConfig, MetadataStore, Namespace,
-    OpenError, Version, conformance, open,
+    OpenError, Scan, Version, conformance, open,
 };
 use prost::Message as _;
 use tempfile::TempDir;
@@ -38,6 +38,28 @@ async fn reopened_store_keeps_records() {
     let store = open(&config, NAMESPACE, Credentials::default()).await.unwrap();
     assert_eq!(store.fetch("/suite/x").await.unwrap().version, version);
     assert!(store.compare_and_delete("/suite/x", version).await.unwrap() > version);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_reads_every_page_at_one_revision() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
+    for name in ["a", "b/1", "c", "d"] {
+        store.create(&format!("/suite/{name}"), Bytes::from_static(b"{}")).await.unwrap();
+    }
+    let revision = store.revision("/suite/").await.unwrap();
+    // The second page has only the common prefix `b/`.
+    let mut stream = store.stream(Scan { limit: 1, delimiter: Some("/".into()), ..Scan::under("/suite/") });
+
+    assert_eq!(stream.try_next().await.unwrap().unwrap().key, "/suite/a");
+    store.create("/suite/e", Bytes::from_static(b"{}")).await.unwrap();
+    let rest = stream.try_collect().await.unwrap();
+
+    let keys: Vec<_> = rest.into_iter().map(|record| record.key).collect();
+    assert_eq!(keys, ["/suite/c", "/suite/d"]);
+    assert_eq!(stream.revision(), revision);
+    assert_eq!(stream.try_next().await.unwrap(), None);
+    assert!(store.stream_under("/other/").try_next().await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,58 @@
+//! Root certificates and the connector for HTTPS clients.
+
+use std::{sync::Arc, time::Duration};
+
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::connect::HttpConnector;
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::ring::default_provider,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
+
+use crate::BoxError;
+
+/// Connects to `http` and `https` URLs.
+pub type Connector = HttpsConnector<HttpConnector>;
+
+/// Reads the system's trust store.
+pub fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+/// Returns the certificates in `pem`, which may be none.
+///
+/// # Errors
+/// If any of them is malformed.
+pub fn parse_roots(pem: &[u8]) -> Result<RootCertStore, BoxError> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem) {
+        roots.add(certificate?)?;
+    }
+    Ok(roots)
+}
+
+/// Returns the certificates in `pem`, skipping malformed ones.
+pub fn usable_roots(pem: &[u8]) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).flatten());
+    roots
+}
+
+/// The TLS settings of a client that trusts only `roots` and presents no certificate.
+pub fn client_config(roots: Arc<RootCertStore>) -> Result<ClientConfig, rustls::Error> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Builds a connector. Without `connect_timeout`, the caller must limit the time of the whole request.
+pub fn connector(tls: ClientConfig, connect_timeout: Option<Duration>) -> Connector {
+    let mut tcp = HttpConnector::new();
+    // Accept `https` URLs too: the TLS connector wraps this one.
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(connect_timeout);
+    HttpsConnector::from((tcp, tls))
+}
