@@ -1,8 +1,9 @@
-//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, and checks that apply to every
-//! server.
+//! Helpers for crate tests: polling, time budgets, a test CA, a small disk, an API fixture, and checks that
+//! apply to every server.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a helper fails its test by panicking")]
 
+pub mod api;
 pub mod authority;
 pub mod budget;
 pub mod disk;

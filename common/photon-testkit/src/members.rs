@@ -18,14 +18,21 @@ pub static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     ]
 });
 
-/// Authenticates [`MEMBERS`].
+/// PlasmaVMC's identity. In production it authenticates with a certificate.
+pub static PLASMAVMC: LazyLock<(Token, Principal)> = LazyLock::new(|| {
+    let service = "plasmavmc".to_owned();
+    let node = "1".to_owned();
+    (Token::generate(), Principal::Service { service, node })
+});
+
+/// Authenticates [`MEMBERS`] and [`PLASMAVMC`].
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct MemberTokens;
 
 impl TokenSource for MemberTokens {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let member = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(member.map(|(_, principal)| principal.clone()))
+        let caller = MEMBERS.iter().chain([&*PLASMAVMC]).find(|(token, _)| token.sha256_hex() == sha256_hex);
+        Ok(caller.map(|(_, principal)| principal.clone()))
     }
 }
