@@ -3,6 +3,7 @@
 mod compaction;
 mod opening;
 mod reading;
+mod space;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -10,7 +11,7 @@ use std::{
     io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicU32},
     thread::{self, JoinHandle},
     time::Instant,
 };
@@ -20,27 +21,28 @@ use nix::fcntl::Flock;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+pub use self::space::{Space, Usage};
 use crate::{
-    BLOCK_BYTES_MAX, BlockId, DataId, DiskId, OpenError, WriteError,
+    BLOCK_BYTES_MAX, BlockId, BlockObserver, BlockSize, DataId, DiskId, OpenError, WriteError,
     index::Index,
     record::{ALIGN, Header, Kind},
     write_batch::WriteBatch,
-    writer::{Job, PREALLOCATE_PAGES, QueuedJob, Writer, free_bytes, has_space, size_bytes},
+    writer::{FileSystem, Job, QueuedJob, Writer},
 };
 
 /// The maximum number of queued jobs.
 const QUEUE_MAX: usize = 4_096;
 /// The maximum size of queued and in-flight blocks.
 const QUEUE_KIB_MAX: u32 = 64 << 10;
-/// A disk is low on space when its usable free space is below both its size divided by this and
-/// `LOW_SPACE_BYTES_MAX`.
-const LOW_SPACE_DIVISOR: u64 = 20;
-const LOW_SPACE_BYTES_MAX: u64 = 4 << 30;
+/// A small disk is divided into this many extents, so that rewriting one takes little of its space.
+const EXTENTS_MIN: u64 = 32;
+/// The size of those extents is at least this.
+const SMALL_EXTENT_BYTES_MIN: u64 = 2 << 20;
 
 /// Options for opening a disk.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Size of an extent.
+    /// The maximum size of an extent. A small file system gets smaller extents.
     pub extent_bytes: u64,
     /// The space to leave free on the file system.
     pub free_bytes_min: u64,
@@ -52,25 +54,6 @@ impl Default for Options {
     }
 }
 
-/// A disk's space usage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Usage {
-    /// The number of live blocks.
-    pub blocks: usize,
-    /// The total size of the extents.
-    pub bytes: u64,
-    /// The size of the live records in the extents.
-    pub live_bytes: u64,
-    /// The free space on the file system.
-    pub free_bytes: u64,
-    /// The size of the file system.
-    pub size_bytes: u64,
-    /// Whether the disk rejects new blocks for lack of space.
-    pub is_full: bool,
-    /// Whether the disk is full or nearly full.
-    pub is_short: bool,
-}
-
 /// A cloneable handle to a disk. Dropping the last handle waits for queued writes.
 #[derive(Debug, Clone)]
 pub struct Disk(Arc<Inner>);
@@ -80,7 +63,8 @@ struct Inner {
     dir: PathBuf,
     id: DiskId,
     index: Arc<RwLock<Index>>,
-    extent_pages_max: u32,
+    /// The preallocated pages of the active extent that hold no record yet.
+    unused_pages: Arc<AtomicU32>,
     /// The space to leave free on the file system.
     free_bytes_min: u64,
     /// Extents whose compaction hit a read error, and when.
@@ -117,19 +101,22 @@ impl Disk {
         }
         let lock = opening::lock_dir(dir)?;
         let id = opening::load_or_create_id(dir).map_err(io_error)?;
-        let mut index = opening::load_index(dir)?;
+        let size_bytes = FileSystem::query(dir).map_err(io_error)?.size_bytes;
+        let extent_pages_max = extent_pages_max(options, size_bytes);
+        let mut index = opening::load_index(dir, extent_pages_max)?;
         let torn_blocks = opening::find_torn_blocks(&index).map_err(io_error)?;
         torn_blocks.iter().for_each(|id| index.delete(*id));
         let index = Arc::new(RwLock::new(index));
         let (queue, receiver) = mpsc::channel(QUEUE_MAX);
         let failure = Arc::default();
-        let extent_pages_max = u32::try_from(options.extent_bytes / ALIGN).unwrap_or(u32::MAX);
+        let unused_pages = Arc::default();
         let writer = Writer {
             dir: dir.to_owned(),
             index: Arc::clone(&index),
             extent_pages_max,
             free_bytes_min: options.free_bytes_min,
             active: None,
+            unused_pages: Arc::clone(&unused_pages),
             batch: WriteBatch::new(),
             deleted: HashSet::new(),
             written: HashSet::new(),
@@ -141,7 +128,7 @@ impl Disk {
             dir: dir.to_owned(),
             id,
             index,
-            extent_pages_max,
+            unused_pages,
             free_bytes_min: options.free_bytes_min,
             failed_compactions: Mutex::default(),
             failure,
@@ -224,28 +211,17 @@ impl Disk {
         self.index().blocks_of(data).collect()
     }
 
-    /// Returns the disk's space usage.
+    /// The size of a block, if the disk stores it.
+    pub fn block_size(&self, id: BlockId) -> Option<BlockSize> {
+        self.index().location(id).map(|location| location.size())
+    }
+
+    /// Reports every live block to `observer`, and then every change of the live set until the disk is closed.
+    /// Reads and writes wait until this returns.
     ///
-    /// # Errors
-    /// If the file system's free space cannot be queried.
-    pub fn usage(&self) -> io::Result<Usage> {
-        let free_bytes = free_bytes(&self.0.dir)?;
-        let size_bytes = size_bytes(&self.0.dir)?;
-        let is_full = !has_space(free_bytes, self.0.free_bytes_min, PREALLOCATE_PAGES);
-        let margin = (size_bytes / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX);
-        let is_short =
-            !has_space(free_bytes.saturating_sub(margin), self.0.free_bytes_min, PREALLOCATE_PAGES);
-        let index = self.index();
-        let (bytes, live_bytes) = index.bytes();
-        Ok(Usage {
-            blocks: index.block_count(),
-            bytes,
-            live_bytes,
-            free_bytes,
-            size_bytes,
-            is_full,
-            is_short,
-        })
+    /// A block that compaction moves, or that is written again with the same size, is not reported.
+    pub fn observe(&self, observer: Arc<dyn BlockObserver>) {
+        self.0.index.write().observe(observer);
     }
 
     /// A number that grows whenever a block is written, even if its writer has cancelled.
@@ -274,6 +250,12 @@ impl Disk {
     fn index(&self) -> RwLockReadGuard<'_, Index> {
         self.0.index.read()
     }
+}
+
+fn extent_pages_max(options: &Options, size_bytes: u64) -> u32 {
+    let share = size_bytes.saturating_sub(options.free_bytes_min) / EXTENTS_MIN;
+    let extent_bytes = options.extent_bytes.min(share.max(SMALL_EXTENT_BYTES_MIN));
+    u32::try_from(extent_bytes / ALIGN).unwrap_or(u32::MAX)
 }
 
 fn body_bytes(header: &Header) -> u32 {

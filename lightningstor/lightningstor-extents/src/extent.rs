@@ -8,7 +8,7 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, IoSliceMut},
     ops::Range,
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -369,6 +369,13 @@ impl Extent {
     /// Length of the file, in whole pages.
     pub(crate) fn pages(&self) -> io::Result<u32> {
         Ok(u32::try_from(self.file.metadata()?.len().div_ceil(ALIGN)).unwrap_or(u32::MAX))
+    }
+
+    /// The number of pages of the file that take no space.
+    pub(crate) fn unallocated_pages(&self) -> io::Result<u32> {
+        let metadata = self.file.metadata()?;
+        let bytes = metadata.len().saturating_sub(metadata.blocks() * SECTOR_BYTES as u64);
+        Ok(u32::try_from(bytes / ALIGN).unwrap_or(u32::MAX))
     }
 
     /// Truncates the file at `page`.

@@ -1,15 +1,20 @@
 //! The in-memory index of block locations and dead space per extent, rebuilt from the extents at startup.
 
+mod extents;
+
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
     ops::Bound::{Excluded, Unbounded},
     path::PathBuf,
+    sync::Arc,
 };
 
 use foldhash::fast::RandomState;
 
+pub(crate) use self::extents::ExtentState;
+use self::extents::ExtentTable;
 use crate::{
-    BlockId, DataId,
+    BlockId, BlockObserver, BlockSize, DataId,
     extent::Extent,
     record::{ALIGN, record_pages},
 };
@@ -23,31 +28,13 @@ pub(crate) struct BlockLocation {
 }
 
 impl BlockLocation {
-    fn pages(&self) -> u32 {
+    pub(crate) fn size(&self) -> BlockSize {
+        let stored_bytes = u32::try_from(u64::from(self.pages()) * ALIGN).unwrap_or(u32::MAX);
+        BlockSize { bytes: self.bytes, stored_bytes }
+    }
+
+    pub(crate) fn pages(&self) -> u32 {
         record_pages(usize::try_from(self.bytes).unwrap_or(usize::MAX))
-    }
-}
-
-/// An extent and its space usage, in 4 KiB pages.
-#[derive(Debug)]
-pub(crate) struct ExtentState {
-    pub(crate) extent: Extent,
-    /// The end of the last record.
-    pub(crate) end: u32,
-    /// The pages of live blocks and tombstones.
-    pub(crate) live: u32,
-    /// The number of dead pages when holes were last punched.
-    pub(crate) punched: u32,
-    pub(crate) is_summarized: bool,
-}
-
-impl ExtentState {
-    pub(crate) fn empty(extent: Extent) -> Self {
-        Self { extent, end: 1, live: 0, punched: 0, is_summarized: false }
-    }
-
-    pub(crate) fn dead(&self) -> u32 {
-        self.end.saturating_sub(self.live)
     }
 }
 
@@ -55,7 +42,7 @@ impl ExtentState {
 pub(crate) struct Index {
     /// Sorted, so that blocks with the same data ID are adjacent.
     blocks: BTreeMap<BlockId, BlockLocation>,
-    pub(crate) extents: BTreeMap<u32, ExtentState>,
+    pub(crate) extents: ExtentTable,
     /// The number of obsolete records still on disk, per deleted or moved block. A tombstone must be kept
     /// until they are gone.
     dead_records: HashMap<BlockId, u32, RandomState>,
@@ -64,54 +51,84 @@ pub(crate) struct Index {
     /// Files with content that is not recognized.
     pub(crate) damaged_files: Vec<PathBuf>,
     pub(crate) put_count: u64,
+    observers: Vec<Arc<dyn BlockObserver>>,
 }
 
 impl Index {
+    pub(crate) fn new(extent_pages_max: u32) -> Self {
+        Self { extents: ExtentTable::new(extent_pages_max), ..Self::default() }
+    }
+
+    pub(crate) fn observe(&mut self, observer: Arc<dyn BlockObserver>) {
+        for (id, location) in self.blocks.iter() {
+            observer.added(*id, location.size());
+        }
+        self.observers.push(observer);
+    }
+
     pub(crate) fn location(&self, id: BlockId) -> Option<BlockLocation> {
         self.blocks.get(&id).copied()
     }
 
     pub(crate) fn extent(&self, location: BlockLocation) -> Option<Extent> {
-        self.extents.get(&location.extent).map(|state| state.extent.clone())
+        self.extents.get(location.extent).cloned()
     }
 
     /// Records a block's location. Its previous record, if any, becomes dead.
     pub(crate) fn put(&mut self, id: BlockId, location: BlockLocation) {
         self.put_count += 1;
-        self.class_bytes[class(id)] += u64::from(location.bytes);
+        self.extents.update(location.extent, |state| {
+            state.live += location.pages();
+            state.live_blocks += 1;
+        });
         if let Some(previous) = self.blocks.insert(id, location) {
             self.mark_dead(id, previous);
+            if previous.bytes == location.bytes {
+                return;
+            }
+            self.report_removed(id, previous);
         }
-        if let Some(state) = self.extents.get_mut(&location.extent) {
-            state.live += location.pages();
-        }
+        self.report_added(id, location);
     }
 
-    pub(crate) fn add_dead_record(&mut self, id: BlockId) {
+    pub(crate) fn add_dead_record(&mut self, id: BlockId, location: BlockLocation) {
         *self.dead_records.entry(id).or_default() += 1;
+        self.extents.update(location.extent, |state| state.add_dead_block(location.pages()));
     }
 
     pub(crate) fn delete(&mut self, id: BlockId) {
         if let Some(previous) = self.blocks.remove(&id) {
             self.mark_dead(id, previous);
+            self.report_removed(id, previous);
         }
+    }
+
+    fn report_added(&mut self, id: BlockId, location: BlockLocation) {
+        self.class_bytes[class(id)] += u64::from(location.bytes);
+        self.observers.iter().for_each(|observer| observer.added(id, location.size()));
+    }
+
+    fn report_removed(&mut self, id: BlockId, location: BlockLocation) {
+        self.class_bytes[class(id)] -= u64::from(location.bytes);
+        self.observers.iter().for_each(|observer| observer.removed(id, location.size()));
     }
 
     /// Accounts for a tombstone record. Only its full pages count as live, so that compaction merges small
     /// tombstone records.
     pub(crate) fn add_tombstones(&mut self, extent: u32, count: usize) {
         let bytes = (count * BlockId::BYTES) as u64;
-        if let Some(state) = self.extents.get_mut(&extent) {
+        self.extents.update(extent, |state| {
             state.live += u32::try_from(bytes / ALIGN).unwrap_or(0);
-        }
+            state.tombstone_records += 1;
+        });
     }
 
     fn mark_dead(&mut self, id: BlockId, location: BlockLocation) {
-        self.class_bytes[class(id)] -= u64::from(location.bytes);
-        self.add_dead_record(id);
-        if let Some(state) = self.extents.get_mut(&location.extent) {
+        self.add_dead_record(id, location);
+        self.extents.update(location.extent, |state| {
             state.live = state.live.saturating_sub(location.pages());
-        }
+            state.live_blocks = state.live_blocks.saturating_sub(1);
+        });
     }
 
     /// Whether an obsolete record of the block is still on disk, so that its tombstone must be kept.
@@ -121,10 +138,13 @@ impl Index {
 
     /// Removes an extent. `dead` lists its block records, which are all obsolete.
     pub(crate) fn remove(&mut self, extent: u32, dead: &[BlockId]) {
-        if self.extents.remove(&extent).is_some_and(|state| state.live > 0) {
+        if self.extents.remove(extent).is_some_and(|state| state.live_blocks > 0) {
             // Drop blocks whose records have become unrecognizable.
-            for (id, location) in self.blocks.extract_if(.., |_, location| location.extent == extent) {
-                self.class_bytes[class(id)] -= u64::from(location.bytes);
+            let lost = self.blocks.iter().filter(|(_, location)| location.extent == extent);
+            let lost: Vec<_> = lost.map(|(id, location)| (*id, *location)).collect();
+            for (id, location) in lost {
+                self.blocks.remove(&id);
+                self.report_removed(id, location);
             }
         }
         for id in dead {
@@ -150,14 +170,6 @@ impl Index {
     pub(crate) fn blocks_of(&self, data: DataId) -> impl Iterator<Item = BlockId> {
         let block = |index| BlockId { data, index };
         self.blocks.range(block(0)..=block(u32::MAX)).map(|(id, _)| *id)
-    }
-
-    /// Returns the total and the live size of all extents.
-    pub(crate) fn bytes(&self) -> (u64, u64) {
-        let sum = |pages: fn(&ExtentState) -> u32| {
-            self.extents.values().map(|state| u64::from(pages(state)) * ALIGN).sum()
-        };
-        (sum(|state| state.end), sum(|state| state.live))
     }
 }
 

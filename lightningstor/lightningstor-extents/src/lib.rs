@@ -16,7 +16,8 @@
 //! - An extent is never appended to after the process that created it exits. Writes in flight at that point
 //!   were never acknowledged.
 //! - Extents are [compacted](Disk::compact) once garbage exceeds an eighth of the live data. A disk that is
-//!   low on space frees each deleted block immediately.
+//!   low on space punches out deleted blocks immediately, and rewrites an extent once their header pages
+//!   exceed a 32nd of its live data.
 //! - Files with unrecognized content are [set aside](Disk::damaged_files), never removed.
 //! - Writing stops after a failed sync, because the on-disk state is then unknown.
 //! - The disk is never filled completely.
@@ -27,6 +28,7 @@ mod disk;
 mod error;
 mod extent;
 mod index;
+mod observer;
 mod output;
 mod record;
 mod summary;
@@ -35,5 +37,6 @@ mod writer;
 
 pub use block::{BLOCK_BYTES_MAX, BlockId, DataId, DiskId};
 pub use buffers::Buffer;
-pub use disk::{Disk, Options, Usage};
+pub use disk::{Disk, Options, Space, Usage};
 pub use error::{OpenError, ReadError, WriteError};
+pub use observer::{BlockObserver, BlockSize};

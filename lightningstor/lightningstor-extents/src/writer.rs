@@ -4,7 +4,10 @@ use std::{
     collections::HashSet,
     io,
     path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU32, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -14,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use crate::{
     BlockId, DataId, WriteError,
     extent::{self, Extent},
-    index::{BlockLocation, ExtentState, Index},
+    index::{BlockLocation, Index},
     output::Output,
     record::{ALIGN, Header, Kind, record_pages},
     summary,
@@ -23,8 +26,10 @@ use crate::{
 
 /// A commit group is closed once it reaches this size.
 const GROUP_BYTES_MAX: usize = 16 << 20;
-/// The number of 4 KiB pages preallocated at a time.
+/// The maximum number of 4 KiB pages preallocated at a time.
 pub(crate) const PREALLOCATE_PAGES: u32 = 32 << 8;
+/// A preallocation takes at most the space left divided by this, because other disks may share the file system.
+const PREALLOCATE_DIVISOR: u32 = 16;
 /// Unsynced data is always within this many 4 KiB pages of the end.
 pub(crate) const UNSYNCED_PAGES_MAX: u32 = 64 << 8;
 const TOMBSTONES_PER_RECORD_MAX: usize = 10_000;
@@ -62,6 +67,8 @@ pub(crate) struct Writer {
     pub(crate) free_bytes_min: u64,
     /// The extent being appended to.
     pub(crate) active: Option<ActiveExtent>,
+    /// The preallocated pages of the active extent that hold no record yet.
+    pub(crate) unused_pages: Arc<AtomicU32>,
     /// Records appended to the active extent but not yet written.
     pub(crate) batch: WriteBatch,
     /// Blocks deleted by the current group.
@@ -264,6 +271,8 @@ impl Writer {
         }
         if let Some(active) = &mut self.active {
             active.end = page + pages;
+            let unused_pages = if active.is_reserved { active.reserved - active.end } else { 0 };
+            self.unused_pages.store(unused_pages, Ordering::Relaxed);
         }
         let bytes = u32::try_from(header.bytes).unwrap_or(u32::MAX);
         Ok(BlockLocation { extent: extent.number, page, bytes })
@@ -290,13 +299,17 @@ impl Writer {
         }
         let Some(active) = &mut self.active else { return Err(io::ErrorKind::NotFound.into()) };
         if active.end + pages > active.reserved {
-            let free = free_bytes(&self.dir)?;
-            let extra_pages = match PREALLOCATE_PAGES.max(pages) {
-                extra_pages if has_space(free, self.free_bytes_min, extra_pages) => extra_pages,
-                // Allocate only this record, or ordinary writes would use up the reserve.
-                _ if frees_space && has_space(free, 0, pages) => pages,
-                _ => return Err(io::ErrorKind::StorageFull.into()),
-            };
+            let missing_pages = active.end + pages - active.reserved;
+            let file_system = FileSystem::query(&self.dir)?;
+            let available_pages = file_system.free_pages_above(self.free_bytes_min);
+            let allowed_pages = if frees_space { file_system.free_pages_above(0) } else { available_pages };
+            if missing_pages > allowed_pages {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            // Never preallocate from the reserve, or ordinary writes would use it up.
+            let desired_pages = PREALLOCATE_PAGES.min(available_pages / PREALLOCATE_DIVISOR);
+            let remaining_pages = self.extent_pages_max.saturating_sub(active.reserved);
+            let extra_pages = desired_pages.min(remaining_pages).max(missing_pages);
             active.is_reserved = active.extent.reserve(active.reserved, active.reserved + extra_pages)?;
             active.reserved += extra_pages;
         }
@@ -304,7 +317,7 @@ impl Writer {
     }
 
     fn create_extent(&self) -> io::Result<ActiveExtent> {
-        let last = self.read_index(|index| index.extents.last_key_value().map(|(number, _)| *number));
+        let last = self.read_index(|index| index.extents.last_number());
         let mut number = last.map_or(1, |last| last + 1);
         // A partly created extent is not in the index, but still uses its number.
         while extent::path(&self.dir, number).exists() {
@@ -312,8 +325,7 @@ impl Writer {
         }
         let extent = Extent::create(&self.dir, number)?;
         sync_dir(&self.dir)?;
-        let state = ExtentState::empty(extent.clone());
-        self.index.write().extents.insert(number, state);
+        self.index.write().extents.insert(extent.clone(), 1, true);
         let output = extent.output(&self.dir);
         Ok(ActiveExtent { extent, output, end: 1, reserved: 1, is_reserved: false })
     }
@@ -323,6 +335,7 @@ impl Writer {
     fn seal(&mut self) -> io::Result<()> {
         let flush_result = self.flush_batch();
         if let Some(ActiveExtent { extent, end, .. }) = self.active.take() {
+            self.unused_pages.store(0, Ordering::Relaxed);
             flush_result
                 .and_then(|()| extent.truncate(end))
                 .and_then(|()| extent.sync())
@@ -333,10 +346,7 @@ impl Writer {
     }
 
     fn set_extent_end(&self, extent: u32, end: u32) {
-        let mut index = self.index.write();
-        if let Some(state) = index.extents.get_mut(&extent) {
-            state.end = end;
-        }
+        self.index.write().extents.update(extent, |state| state.end = end);
     }
 
     fn sync(&mut self) -> Result<(), WriteError> {
@@ -386,21 +396,24 @@ impl Writer {
     }
 }
 
-/// Whether allocating `extra_pages` leaves at least `free_bytes_min` free.
-pub(crate) fn has_space(free_bytes: u64, free_bytes_min: u64, extra_pages: u32) -> bool {
-    free_bytes >= free_bytes_min.saturating_add(u64::from(extra_pages) * ALIGN)
+/// The space of a file system.
+pub(crate) struct FileSystem {
+    pub(crate) free_bytes: u64,
+    pub(crate) size_bytes: u64,
 }
 
-/// The file system's available space.
-pub(crate) fn free_bytes(dir: &std::path::Path) -> io::Result<u64> {
-    let stat = nix::sys::statvfs::statvfs(dir)?;
-    Ok(stat.blocks_available() * stat.fragment_size())
-}
+impl FileSystem {
+    pub(crate) fn query(dir: &std::path::Path) -> io::Result<Self> {
+        let stat = nix::sys::statvfs::statvfs(dir)?;
+        Ok(Self {
+            free_bytes: stat.blocks_available() * stat.fragment_size(),
+            size_bytes: stat.blocks() * stat.fragment_size(),
+        })
+    }
 
-/// The file system's total size.
-pub(crate) fn size_bytes(dir: &std::path::Path) -> io::Result<u64> {
-    let stat = nix::sys::statvfs::statvfs(dir)?;
-    Ok(stat.blocks() * stat.fragment_size())
+    fn free_pages_above(&self, reserve_bytes: u64) -> u32 {
+        u32::try_from(self.free_bytes.saturating_sub(reserve_bytes) / ALIGN).unwrap_or(u32::MAX)
+    }
 }
 
 pub(crate) fn sync_dir(dir: &std::path::Path) -> io::Result<()> {

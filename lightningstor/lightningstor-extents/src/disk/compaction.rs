@@ -18,13 +18,6 @@ use crate::{
     writer::Job,
 };
 
-/// Compaction starts when garbage exceeds the live data divided by this, plus some slack.
-const GARBAGE_DIVISOR: u64 = 8;
-/// The slack is the extent size divided by this.
-const SLACK_DIVISOR: u32 = 32;
-
-/// Holes are punched once an extent has this many newly dead pages.
-const PUNCHED_PAGES_MIN: u32 = 16;
 /// The delay before retrying an extent with a damaged block, which may be repaired in the meantime.
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
@@ -33,12 +26,15 @@ impl Disk {
     /// do.
     ///
     /// Live blocks are rewritten before the extent is removed. A disk that is low on space punches holes
-    /// instead, which needs no free space. An extent with a damaged block is retried later.
+    /// first, which needs no free space, and then rewrites the extents in which that leaves much garbage.
+    /// An extent with a damaged block is retried later.
     ///
     /// # Errors
     /// If the disk is full or has failed.
     pub async fn compact(&self) -> Result<bool, WriteError> {
-        let (number, result) = match (self.take_punch_candidate(), self.compaction_candidate()) {
+        let is_short = self.is_short();
+        let unpunched = self.index().extents.next_unpunched().filter(|_| is_short).cloned();
+        let (number, result) = match (unpunched, self.compaction_candidate(is_short)) {
             (Some(extent), _) => (extent.number, self.punch(extent).await),
             (None, Some(extent)) => (extent.number, self.rewrite_extent(extent).await),
             (None, None) => return Ok(false),
@@ -58,10 +54,8 @@ impl Disk {
     /// extent does. Performs blocking I/O.
     pub fn summarize(&self) -> bool {
         let mut index = self.0.index.write();
-        let mut sealed = index.extents.values_mut().rev().skip(1);
-        let Some(state) = sealed.find(|state| !state.is_summarized) else { return false };
-        state.is_summarized = true;
-        let extent = state.extent.clone();
+        let Some(extent) = index.extents.next_unsummarized().cloned() else { return false };
+        index.extents.update(extent.number, |state| state.needs_summary = false);
         drop(index);
         if let Err(error) = Summary::scan(&extent).and_then(|summary| summary.store(&self.0.dir, &extent)) {
             tracing::warn!(%error, extent = extent.number, "an extent has no summary; the next start reads all of it");
@@ -69,17 +63,12 @@ impl Disk {
         true
     }
 
-    /// Takes an extent with newly dead blocks, if the disk is short of space.
-    fn take_punch_candidate(&self) -> Option<Extent> {
-        self.usage().ok().filter(|usage| usage.is_short)?;
-        let mut index = self.0.index.write();
-        let state =
-            index.extents.values_mut().find(|state| state.dead() >= state.punched + PUNCHED_PAGES_MIN)?;
-        state.punched = state.dead();
-        Some(state.extent.clone())
+    fn update_extent(&self, number: u32, change: impl FnOnce(&mut ExtentState)) {
+        self.0.index.write().extents.update(number, change);
     }
 
     async fn punch(&self, extent: Extent) -> Result<(), CompactError> {
+        self.update_extent(extent.number, |state| state.punched = state.punchable);
         // Once the extent is sealed, all of its blocks are in the index.
         self.submit(Job::Seal { extent: extent.number }).await?;
         let disk = self.clone();
@@ -101,7 +90,10 @@ impl Disk {
             Ok::<_, io::Error>(is_supported)
         });
         match task.await.map_err(|_join_error| WriteError::Closed)?? {
-            true => Ok(()),
+            true => {
+                self.update_extent(extent.number, |state| state.holes = state.punched);
+                Ok(())
+            }
             false => self.rewrite_extent(extent).await,
         }
     }
@@ -157,24 +149,13 @@ impl Disk {
         failures
     }
 
-    /// Returns the extent with the highest garbage ratio, if the disk has enough garbage to justify
-    /// compaction.
-    fn compaction_candidate(&self) -> Option<Extent> {
+    /// Returns the next extent to rewrite.
+    fn compaction_candidate(&self, is_short: bool) -> Option<Extent> {
         let failures = self.failed_compactions();
         let index = self.index();
-        let slack = u64::from(self.0.extent_pages_max / SLACK_DIVISOR);
-        let dead_pages = |state: &ExtentState| u64::from(state.dead());
-        let garbage: u64 = index.extents.values().map(dead_pages).sum();
-        let live: u64 = index.extents.values().map(|state| u64::from(state.live)).sum();
-        if garbage <= live / GARBAGE_DIVISOR + slack {
-            return None;
-        }
-        let is_skipped =
-            |state: &ExtentState| failures.contains_key(&state.extent.number) || state.extent.is_retained();
-        let is_candidate = |state: &&ExtentState| dead_pages(state) > slack / 2 && !is_skipped(state);
-        let candidates = index.extents.values().filter(is_candidate);
-        let best = candidates.max_by_key(|state| dead_pages(state) * 1_000 / u64::from(state.end.max(1)));
-        best.map(|state| state.extent.clone())
+        let with_residue = index.extents.with_residue().take_while(|_| is_short);
+        let mut candidates = index.extents.with_garbage().chain(with_residue);
+        candidates.find(|extent| !failures.contains_key(&extent.number) && !extent.is_retained()).cloned()
     }
 
     fn scan_contents(&self, extent: &Extent) -> io::Result<ExtentContents> {

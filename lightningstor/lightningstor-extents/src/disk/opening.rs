@@ -12,7 +12,7 @@ use super::body_bytes;
 use crate::{
     BlockId, DiskId, OpenError,
     extent::{self, Extent},
-    index::{BlockLocation, ExtentState, Index},
+    index::{BlockLocation, Index},
     summary::{Entry, Summary},
     writer::{UNSYNCED_PAGES_MAX, sync_dir},
 };
@@ -45,10 +45,10 @@ pub(super) fn load_or_create_id(dir: &Path) -> io::Result<DiskId> {
 }
 
 /// Builds the index by replaying the extents in write order.
-pub(super) fn load_index(dir: &Path) -> Result<Index, OpenError> {
+pub(super) fn load_index(dir: &Path, extent_pages_max: u32) -> Result<Index, OpenError> {
     let io_error = |source| OpenError::Io { path: dir.to_owned(), source };
     let mut numbers = Vec::new();
-    let mut index = Index::default();
+    let mut index = Index::new(extent_pages_max);
     for entry in fs::read_dir(dir).map_err(io_error)? {
         let path = entry.map_err(io_error)?.path();
         numbers.extend(extent::number_from_path(&path));
@@ -57,11 +57,15 @@ pub(super) fn load_index(dir: &Path) -> Result<Index, OpenError> {
         }
     }
     numbers.sort_unstable();
+    let mut holes = Vec::new();
     for number in numbers {
         let path = extent::path(dir, number);
         let io_error = |source| OpenError::Io { path: path.clone(), source };
         match Extent::open(dir, number)? {
-            Some(extent) => read_extent(&mut index, dir, &extent).map_err(io_error)?,
+            Some(extent) => {
+                read_extent(&mut index, dir, &extent).map_err(io_error)?;
+                holes.push((number, extent.unallocated_pages().map_err(io_error)?));
+            }
             None if extent::is_zeroed_from(&path, 0).map_err(io_error)? => {
                 tracing::warn!(file = %path.display(), "removing an extent that contains only zeros");
                 fs::remove_file(&path).map_err(io_error)?;
@@ -72,20 +76,20 @@ pub(super) fn load_index(dir: &Path) -> Result<Index, OpenError> {
             }
         }
     }
+    for (number, pages) in holes {
+        index.extents.update(number, |state| state.holes = pages.min(state.punchable));
+    }
     Ok(index)
 }
 
 /// Finds partly written blocks at the end of the last extent. Those writes were never acknowledged.
 pub(super) fn find_torn_blocks(index: &Index) -> io::Result<Vec<BlockId>> {
     let mut ids = Vec::new();
-    let Some(last) = index.extents.values().rev().find(|state| state.end > 1) else { return Ok(ids) };
-    let synced_end = last.end.saturating_sub(UNSYNCED_PAGES_MAX);
-    last.extent.visit(|page, header| {
-        let location = BlockLocation { extent: last.extent.number, page, bytes: body_bytes(header) };
-        if page >= synced_end
-            && index.location(header.id) == Some(location)
-            && last.extent.is_torn(page, header)
-        {
+    let Some((last, state)) = index.extents.last_with_records() else { return Ok(ids) };
+    let synced_end = state.end.saturating_sub(UNSYNCED_PAGES_MAX);
+    last.visit(|page, header| {
+        let location = BlockLocation { extent: last.number, page, bytes: body_bytes(header) };
+        if page >= synced_end && index.location(header.id) == Some(location) && last.is_torn(page, header) {
             ids.push(header.id);
         }
         Ok(())
@@ -98,7 +102,7 @@ fn read_extent(index: &mut Index, dir: &Path, extent: &Extent) -> io::Result<()>
     let stored = Summary::load(dir, extent);
     let is_summarized = stored.is_some();
     let Summary { entries, end, gaps } = stored.map_or_else(|| Summary::scan(extent), Ok)?;
-    index.extents.insert(number, ExtentState { end, is_summarized, ..ExtentState::empty(extent.clone()) });
+    index.extents.insert(extent.clone(), end, !is_summarized);
     let is_torn =
         |page| Ok::<_, io::Error>(extent.header(page)?.is_none_or(|header| extent.is_torn(page, &header)));
     for record in entries.chunk_by(|entry, next| entry.page == next.page) {
@@ -108,8 +112,8 @@ fn read_extent(index: &mut Index, dir: &Path, extent: &Extent) -> io::Result<()>
                 record.iter().for_each(|entry| index.delete(entry.id));
             }
             // A torn rewrite must not replace the existing copy of the block.
-            Entry { id, page, .. } if index.location(id).is_some() && is_torn(page)? => {
-                index.add_dead_record(id)
+            Entry { id, page, bytes } if index.location(id).is_some() && is_torn(page)? => {
+                index.add_dead_record(id, BlockLocation { extent: number, page, bytes })
             }
             Entry { id, page, bytes } => index.put(id, BlockLocation { extent: number, page, bytes }),
         }
