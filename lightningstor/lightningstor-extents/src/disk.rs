@@ -116,6 +116,7 @@ impl Disk {
             extent_pages_max,
             free_bytes_min: options.free_bytes_min,
             active: None,
+            dir_file: File::open(dir).map_err(io_error)?,
             unused_pages: Arc::clone(&unused_pages),
             batch: WriteBatch::new(),
             deleted: HashSet::new(),
@@ -182,6 +183,14 @@ impl Disk {
     }
 
     async fn submit(&self, job: Job) -> Result<(), WriteError> {
+        self.enqueue(job).await?.await
+    }
+
+    /// Queues a job, and returns a future of its outcome.
+    async fn enqueue(
+        &self,
+        job: Job,
+    ) -> Result<impl Future<Output = Result<(), WriteError>> + use<>, WriteError> {
         let bytes = match &job {
             Job::Write { data, .. } | Job::Move { data, .. } => data.len(),
             _ => 0,
@@ -193,7 +202,7 @@ impl Disk {
         let queue = self.0.queue.as_ref().ok_or(WriteError::Closed)?;
         let send_result = queue.send(QueuedJob { job, reply, _permit: permit }).await;
         send_result.map_err(|_unsent| WriteError::Closed)?;
-        outcome.await.unwrap_or(Err(WriteError::Closed))
+        Ok(async { outcome.await.unwrap_or(Err(WriteError::Closed)) })
     }
 
     /// Whether the disk stores a block.

@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
+use nix::errno::Errno;
+
 use crate::BlockId;
 
 /// An error while opening a disk.
@@ -47,7 +49,8 @@ pub enum WriteError {
         bytes: usize,
     },
     /// This or an earlier write or sync failed, so the outcome is unknown. The disk is read-only until the
-    /// process restarts.
+    /// process restarts, unless the process only lacked a file descriptor: see
+    /// [`Disk::failure`](crate::Disk::failure).
     #[error("the disk is no longer writable")]
     Failed(#[source] Arc<io::Error>),
     /// The disk was closed.
@@ -81,21 +84,25 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Treats a bad sector like bit rot, because another disk may have an intact copy.
+    /// Treats a bad sector or a lost file like bit rot, because another disk may have an intact copy.
     pub(crate) fn from_io(id: BlockId, source: io::Error) -> Self {
-        if is_bad_sector(&source) { Self::Damaged { id, at: 0 } } else { Self::Io { id, source } }
+        let is_lost = is_bad_sector(&source) || source.kind() == io::ErrorKind::NotFound;
+        if is_lost { Self::Damaged { id, at: 0 } } else { Self::Io { id, source } }
     }
 }
 
 /// Whether the error is `EIO`, which may affect only some sectors.
 pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(nix::errno::Errno::EIO as i32)
+    error.raw_os_error() == Some(Errno::EIO as i32)
+}
+
+/// Whether the process or the host has too many open files, which is not a fault of the disk.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error().map(Errno::from_raw), Some(Errno::EMFILE | Errno::ENFILE))
 }
 
 #[cfg(test)]
 mod tests {
-    use nix::errno::Errno;
-
     use super::*;
     use crate::DataId;
 

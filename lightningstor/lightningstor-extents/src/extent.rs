@@ -3,6 +3,8 @@
 //! The first 4 KiB page holds the extent number and the nonce that every record repeats. Unreadable sectors
 //! are skipped like damaged records.
 
+mod handle;
+
 use std::{
     collections::HashMap,
     fs::{File, OpenOptions},
@@ -11,17 +13,19 @@ use std::{
     os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::Bytes;
-use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
+use nix::fcntl::{FallocateFlags, fallocate};
 use rustix::io::{ReadWriteFlags, preadv2};
 
+pub(crate) use self::handle::ExtentHandle;
 use crate::{
     BlockId, OpenError, ReadError,
     buffers::BUFFER_POOL,
     error::is_bad_sector,
+    file_cache::{CachedFile, open_file},
     output::Output,
     record::{
         ALIGN, CHUNK_BYTES, HEAD_BYTES_MAX, HEADER_BYTES, Hash, Header, PAGE_BYTES, RecordPosition, hash,
@@ -37,16 +41,14 @@ const FILE_HEADER_BYTES: usize = 24;
 const SECTOR_BYTES: usize = 512;
 /// The read size when scanning for the next record after a damaged one.
 const WINDOW_BYTES: usize = 1 << 20;
-/// How long to keep an extent after a record was unreadable. This leaves time to repair its blocks, and some
-/// sectors become readable again after a restart.
-const UNREADABLE_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
-/// A cloneable handle to an extent file.
+/// An open extent. Its file stays open until all clones are dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Extent {
     pub(crate) number: u32,
     pub(crate) nonce: u64,
     file: Arc<File>,
+    cached_file: Arc<CachedFile>,
     /// When a possible record header was first found to be unreadable.
     unreadable_since: Arc<OnceLock<Instant>>,
     /// If false, reads fail on a page cache miss.
@@ -60,7 +62,7 @@ pub(crate) fn path(dir: &Path, number: u32) -> PathBuf {
 
 /// Whether a file contains only zeros from `page` onwards. Unreadable sectors count as non-zero.
 pub(crate) fn is_zeroed_from(path: &Path, page: u32) -> io::Result<bool> {
-    let file = File::open(path)?;
+    let file = open_file(path, File::options().read(true))?;
     let mut offset = u64::from(page) * ALIGN;
     let mut window = vec![0; WINDOW_BYTES];
     let zeros = vec![0; WINDOW_BYTES];
@@ -80,22 +82,21 @@ pub(crate) fn number_from_path(path: &Path) -> Option<u32> {
 }
 
 impl Extent {
-    fn new(number: u32, nonce: u64, file: File) -> Self {
-        // Otherwise the first read after each write updates the access time, and may block on the file system
-        // journal.
-        if let Err(error) = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NOATIME)) {
-            tracing::debug!(%error, extent = number, "could not disable access times for the extent");
-        }
-        Self { number, nonce, file: Arc::new(file), unreadable_since: Arc::default(), is_blocking: true }
+    fn new(dir: &Path, number: u32, nonce: u64, options: &mut OpenOptions) -> io::Result<Self> {
+        let cached_file = CachedFile::new(path(dir, number));
+        let file = cached_file.open(options.read(true).write(true))?;
+        Ok(Self { number, nonce, file, cached_file, unreadable_since: Arc::default(), is_blocking: true })
     }
 
     /// Creates an extent file, which is durable once the directory is synced.
     pub(crate) fn create(dir: &Path, number: u32) -> io::Result<Self> {
-        let file =
-            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path(dir, number))?;
-        let nonce = rand::random();
-        file.write_all_at(&encode_file_header(number, nonce), 0)?;
-        Ok(Self::new(number, nonce, file))
+        let extent = Self::new(dir, number, rand::random(), File::options().create_new(true).mode(0o600))?;
+        if let Err(error) = extent.file.write_all_at(&encode_file_header(number, extent.nonce), 0) {
+            // Otherwise every write to a full file system would leave an empty file until the next start.
+            drop(std::fs::remove_file(path(dir, number)));
+            return Err(error);
+        }
+        Ok(extent)
     }
 
     /// Opens an extent. If the file header is damaged, the nonce is recovered from the records. Returns
@@ -103,8 +104,7 @@ impl Extent {
     pub(crate) fn open(dir: &Path, number: u32) -> Result<Option<Self>, OpenError> {
         let path = path(dir, number);
         let io_error = |source| OpenError::Io { path: path.clone(), source };
-        let file = OpenOptions::new().read(true).write(true).open(&path).map_err(io_error)?;
-        let mut extent = Self::new(number, 0, file);
+        let mut extent = Self::new(dir, number, 0, &mut File::options()).map_err(io_error)?;
         let mut file_header = [0; FILE_HEADER_BYTES];
         match extent.read_full(&mut file_header, 0) {
             Ok(true) => {}
@@ -135,11 +135,6 @@ impl Extent {
             return Err(OpenError::Format { path, found: u32_at(4), known: FORMAT });
         }
         Ok(None)
-    }
-
-    /// Returns a handle that reads only from the page cache.
-    pub(crate) fn nonblocking(self) -> Self {
-        Self { is_blocking: false, ..self }
     }
 
     /// Recovers the nonce from the records. User data may look like records, but it is nested in real ones,
@@ -224,11 +219,6 @@ impl Extent {
             }
         }
         Ok(window.len())
-    }
-
-    /// Whether the extent must be kept for now because it has unreadable records.
-    pub(crate) fn is_retained(&self) -> bool {
-        self.unreadable_since.get().is_some_and(|since| since.elapsed() < UNREADABLE_RETENTION)
     }
 
     fn position(&self, page: u32) -> RecordPosition {
@@ -353,10 +343,10 @@ impl Extent {
 
     /// Deallocates a dead record, except for its first page. Returns false if the file system cannot punch
     /// holes.
-    pub(crate) fn punch(&self, page: u32, header: &Header) -> io::Result<bool> {
+    pub(crate) fn punch(&self, page: u32, record_pages: u32) -> io::Result<bool> {
         let bytes = |pages: u32| i64::try_from(u64::from(pages) * ALIGN).unwrap_or(i64::MAX);
         let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        let pages = record_pages(header.bytes) - 1;
+        let pages = record_pages - 1;
         if pages == 0 {
             return Ok(true);
         }

@@ -1,21 +1,15 @@
 //! The in-memory index of block locations and dead space per extent, rebuilt from the extents at startup.
 
+mod block_map;
 mod extents;
 
-use std::{
-    collections::{BTreeMap, HashMap, hash_map::Entry},
-    ops::Bound::{Excluded, Unbounded},
-    path::PathBuf,
-    sync::Arc,
-};
-
-use foldhash::fast::RandomState;
+use std::{path::PathBuf, sync::Arc};
 
 pub(crate) use self::extents::ExtentState;
-use self::extents::ExtentTable;
+use self::{block_map::BlockMap, extents::ExtentTable};
 use crate::{
     BlockId, BlockObserver, BlockSize, DataId,
-    extent::Extent,
+    extent::ExtentHandle,
     record::{ALIGN, record_pages},
 };
 
@@ -41,11 +35,11 @@ impl BlockLocation {
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     /// Sorted, so that blocks with the same data ID are adjacent.
-    blocks: BTreeMap<BlockId, BlockLocation>,
+    blocks: BlockMap<BlockLocation>,
     pub(crate) extents: ExtentTable,
     /// The number of obsolete records still on disk, per deleted or moved block. A tombstone must be kept
     /// until they are gone.
-    dead_records: HashMap<BlockId, u32, RandomState>,
+    dead_records: BlockMap<u32>,
     /// Bytes of live blocks, by the top four bits of their index.
     pub(crate) class_bytes: [u64; 16],
     /// Files with content that is not recognized.
@@ -61,16 +55,16 @@ impl Index {
 
     pub(crate) fn observe(&mut self, observer: Arc<dyn BlockObserver>) {
         for (id, location) in self.blocks.iter() {
-            observer.added(*id, location.size());
+            observer.added(id, location.size());
         }
         self.observers.push(observer);
     }
 
     pub(crate) fn location(&self, id: BlockId) -> Option<BlockLocation> {
-        self.blocks.get(&id).copied()
+        self.blocks.get(id)
     }
 
-    pub(crate) fn extent(&self, location: BlockLocation) -> Option<Extent> {
+    pub(crate) fn extent(&self, location: BlockLocation) -> Option<ExtentHandle> {
         self.extents.get(location.extent).cloned()
     }
 
@@ -92,12 +86,14 @@ impl Index {
     }
 
     pub(crate) fn add_dead_record(&mut self, id: BlockId, location: BlockLocation) {
-        *self.dead_records.entry(id).or_default() += 1;
+        if let Some(count) = self.dead_records.insert(id, 1) {
+            self.dead_records.insert(id, count + 1);
+        }
         self.extents.update(location.extent, |state| state.add_dead_block(location.pages()));
     }
 
     pub(crate) fn delete(&mut self, id: BlockId) {
-        if let Some(previous) = self.blocks.remove(&id) {
+        if let Some(previous) = self.blocks.remove(id) {
             self.mark_dead(id, previous);
             self.report_removed(id, previous);
         }
@@ -133,26 +129,27 @@ impl Index {
 
     /// Whether an obsolete record of the block is still on disk, so that its tombstone must be kept.
     pub(crate) fn has_dead_records(&self, id: BlockId) -> bool {
-        self.dead_records.contains_key(&id)
+        self.dead_records.get(id).is_some()
     }
 
-    /// Removes an extent. `dead` lists its block records, which are all obsolete.
-    pub(crate) fn remove(&mut self, extent: u32, dead: &[BlockId]) {
+    /// Removes an extent.
+    pub(crate) fn remove(&mut self, extent: u32) {
         if self.extents.remove(extent).is_some_and(|state| state.live_blocks > 0) {
             // Drop blocks whose records have become unrecognizable.
             let lost = self.blocks.iter().filter(|(_, location)| location.extent == extent);
-            let lost: Vec<_> = lost.map(|(id, location)| (*id, *location)).collect();
+            let lost: Vec<_> = lost.collect();
             for (id, location) in lost {
-                self.blocks.remove(&id);
+                self.blocks.remove(id);
                 self.report_removed(id, location);
             }
         }
-        for id in dead {
-            if let Entry::Occupied(mut count) = self.dead_records.entry(*id) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
+    }
+
+    /// Accounts for obsolete records that are no longer on disk.
+    pub(crate) fn remove_dead_records(&mut self, ids: &[BlockId]) {
+        for id in ids {
+            if let Some(count @ 2..) = self.dead_records.remove(*id) {
+                self.dead_records.insert(*id, count - 1);
             }
         }
     }
@@ -163,13 +160,12 @@ impl Index {
 
     /// Iterates over the blocks after `block`, in ID order.
     pub(crate) fn blocks_after(&self, block: Option<BlockId>) -> impl Iterator<Item = BlockId> {
-        let from = block.map_or(Unbounded, Excluded);
-        self.blocks.range((from, Unbounded)).map(|(id, _)| *id)
+        let first = block.unwrap_or(BlockId { data: DataId([0; 16]), index: 0 });
+        self.blocks.ids_from(first).skip_while(move |id| Some(*id) == block)
     }
 
     pub(crate) fn blocks_of(&self, data: DataId) -> impl Iterator<Item = BlockId> {
-        let block = |index| BlockId { data, index };
-        self.blocks.range(block(0)..=block(u32::MAX)).map(|(id, _)| *id)
+        self.blocks.ids_from(BlockId { data, index: 0 }).take_while(move |id| id.data == data)
     }
 }
 

@@ -6,7 +6,7 @@
 //! sync.
 //!
 //! `record` defines the on-disk format and `index` the in-memory state. `writer` is the single writer thread,
-//! `write_batch` assembles one write call, and `output` performs it.
+//! `write_batch` assembles one write call, and `output` performs it. `file_cache` bounds the open files.
 //!
 //! # Invariants
 //! - Acknowledged changes are durable: [`Disk::write`] and [`Disk::delete`] return after the sync.
@@ -17,7 +17,7 @@
 //!   were never acknowledged.
 //! - Extents are [compacted](Disk::compact) once garbage exceeds an eighth of the live data. A disk that is
 //!   low on space punches out deleted blocks immediately, and rewrites an extent once their header pages
-//!   exceed a 32nd of its live data.
+//!   exceed a 64th of its live data.
 //! - Files with unrecognized content are [set aside](Disk::damaged_files), never removed.
 //! - Writing stops after a failed sync, because the on-disk state is then unknown.
 //! - The disk is never filled completely.
@@ -27,6 +27,7 @@ mod buffers;
 mod disk;
 mod error;
 mod extent;
+mod file_cache;
 mod index;
 mod observer;
 mod output;

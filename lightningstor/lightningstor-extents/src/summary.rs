@@ -82,7 +82,7 @@ impl Summary {
 
     /// Writes the summary file, unless the extent has damage that the next start should rescan.
     pub(crate) fn store(&self, dir: &Path, extent: &Extent) -> io::Result<()> {
-        if self.gaps > 0 || extent.is_retained() {
+        if self.gaps > 0 || extent.handle().is_retained() {
             return Ok(());
         }
         let mut file = Vec::with_capacity(16 + self.entries.len() * ENTRY_BYTES);

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashSet,
+    fs::File,
     io,
     path::PathBuf,
     sync::{
@@ -11,11 +12,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::{
     BlockId, DataId, WriteError,
+    error::is_out_of_descriptors,
     extent::{self, Extent},
     index::{BlockLocation, Index},
     output::Output,
@@ -33,6 +35,8 @@ const PREALLOCATE_DIVISOR: u32 = 16;
 /// Unsynced data is always within this many 4 KiB pages of the end.
 pub(crate) const UNSYNCED_PAGES_MAX: u32 = 64 << 8;
 const TOMBSTONES_PER_RECORD_MAX: usize = 10_000;
+/// While an extent is removed from the index, reads wait for at most this many of its records.
+const REMOVALS_PER_LOCK_MAX: usize = 1_024;
 
 /// A request to the writer thread.
 #[derive(Debug)]
@@ -61,6 +65,8 @@ pub(crate) struct QueuedJob {
 
 pub(crate) struct Writer {
     pub(crate) dir: PathBuf,
+    /// Stays open, so that syncing the directory cannot fail for lack of a descriptor.
+    pub(crate) dir_file: File,
     pub(crate) index: Arc<RwLock<Index>>,
     pub(crate) extent_pages_max: u32,
     /// The space to leave free on the file system.
@@ -324,8 +330,8 @@ impl Writer {
             number += 1;
         }
         let extent = Extent::create(&self.dir, number)?;
-        sync_dir(&self.dir)?;
-        self.index.write().extents.insert(extent.clone(), 1, true);
+        self.dir_file.sync_all()?;
+        self.index.write().extents.insert(extent.handle(), 1, true);
         let output = extent.output(&self.dir);
         Ok(ActiveExtent { extent, output, end: 1, reserved: 1, is_reserved: false })
     }
@@ -375,17 +381,23 @@ impl Writer {
             Some(damaged_path) => std::fs::rename(file, damaged_path),
             None => std::fs::remove_file(file),
         };
-        result.and_then(|()| sync_dir(&self.dir)).map_err(|error| self.fail(error))?;
+        result.and_then(|()| self.dir_file.sync_all()).map_err(|error| self.fail(error))?;
         let mut index = self.index.write();
-        index.remove(extent, dead);
+        index.remove(extent);
         index.damaged_files.extend(damaged_path);
+        for ids in dead.chunks(REMOVALS_PER_LOCK_MAX) {
+            index.remove_dead_records(ids);
+            RwLockWriteGuard::bump(&mut index);
+        }
         Ok(())
     }
 
-    /// A full disk can recover. Any other error leaves the on-disk state unknown, and disables writes.
+    /// A lack of space or descriptors is temporary. Any other error leaves the on-disk state unknown, and
+    /// disables writes.
     fn handle_io_error(&mut self, error: io::Error) -> WriteError {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => WriteError::NoSpace,
+            _ if is_out_of_descriptors(&error) => WriteError::Failed(Arc::new(error)),
             _ => self.fail(error),
         }
     }
@@ -414,8 +426,4 @@ impl FileSystem {
     fn free_pages_above(&self, reserve_bytes: u64) -> u32 {
         u32::try_from(self.free_bytes.saturating_sub(reserve_bytes) / ALIGN).unwrap_or(u32::MAX)
     }
-}
-
-pub(crate) fn sync_dir(dir: &std::path::Path) -> io::Result<()> {
-    std::fs::File::open(dir)?.sync_all()
 }

@@ -14,7 +14,7 @@ use crate::{
     extent::{self, Extent},
     index::{BlockLocation, Index},
     summary::{Entry, Summary},
-    writer::{UNSYNCED_PAGES_MAX, sync_dir},
+    writer::UNSYNCED_PAGES_MAX,
 };
 
 pub(super) fn lock_dir(dir: &Path) -> Result<Flock<File>, OpenError> {
@@ -37,7 +37,7 @@ pub(super) fn load_or_create_id(dir: &Path) -> io::Result<DiskId> {
             fs::write(&temp_path, id)?;
             File::open(&temp_path)?.sync_all()?;
             fs::rename(&temp_path, &path)?;
-            sync_dir(dir)?;
+            File::open(dir)?.sync_all()?;
             Ok(DiskId(id))
         }
         Err(error) => Err(error),
@@ -86,6 +86,7 @@ pub(super) fn load_index(dir: &Path, extent_pages_max: u32) -> Result<Index, Ope
 pub(super) fn find_torn_blocks(index: &Index) -> io::Result<Vec<BlockId>> {
     let mut ids = Vec::new();
     let Some((last, state)) = index.extents.last_with_records() else { return Ok(ids) };
+    let last = last.clone().open()?;
     let synced_end = state.end.saturating_sub(UNSYNCED_PAGES_MAX);
     last.visit(|page, header| {
         let location = BlockLocation { extent: last.number, page, bytes: body_bytes(header) };
@@ -102,7 +103,7 @@ fn read_extent(index: &mut Index, dir: &Path, extent: &Extent) -> io::Result<()>
     let stored = Summary::load(dir, extent);
     let is_summarized = stored.is_some();
     let Summary { entries, end, gaps } = stored.map_or_else(|| Summary::scan(extent), Ok)?;
-    index.extents.insert(extent.clone(), end, !is_summarized);
+    index.extents.insert(extent.handle(), end, !is_summarized);
     let is_torn =
         |page| Ok::<_, io::Error>(extent.header(page)?.is_none_or(|header| extent.is_torn(page, &header)));
     for record in entries.chunk_by(|entry, next| entry.page == next.page) {

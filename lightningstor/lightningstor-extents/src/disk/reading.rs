@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Disk;
 use crate::{
     BlockId, ReadError,
-    extent::Extent,
+    extent::ExtentHandle,
     index::{BlockLocation, Index},
 };
 
@@ -21,11 +21,33 @@ impl Disk {
     /// If the block is missing, damaged or unreadable.
     pub fn read(&self, id: BlockId, range: Range<usize>) -> Result<Bytes, ReadError> {
         let (extent, location) = find(&self.index(), id)?;
-        extent.read(id, location.page, range)
+        self.read_from(id, extent, location, range)
+    }
+
+    /// Reads a block that was at `location`, and follows it if compaction has freed that record since.
+    fn read_from(
+        &self,
+        id: BlockId,
+        extent: ExtentHandle,
+        location: BlockLocation,
+        range: Range<usize>,
+    ) -> Result<Bytes, ReadError> {
+        let nonce = extent.nonce;
+        let extent = extent.open().map_err(|error| ReadError::from_io(id, error));
+        let result = extent.and_then(|extent| extent.read(id, location.page, range.clone()));
+        if result.is_ok() {
+            return result;
+        }
+        let (current_extent, current_location) = find(&self.index(), id)?;
+        if current_extent.nonce == nonce && current_location == location {
+            return result;
+        }
+        self.read_from(id, current_extent, current_location, range)
     }
 
     /// Reads a range without blocking, for async tasks. Returns `None` if the range is not fully in the page
-    /// cache, exceeds 1 MiB or cannot be read; the caller then falls back to [`read`](Self::read).
+    /// cache, exceeds 1 MiB, is in a closed file or cannot be read; the caller then falls back to
+    /// [`read`](Self::read).
     pub fn read_cached(&self, id: BlockId, range: Range<usize>) -> Option<Bytes> {
         // A large deletion can hold the index lock for a while.
         let index = self.0.index.try_read()?;
@@ -35,12 +57,11 @@ impl Disk {
         if bytes > CACHED_BYTES_MAX {
             return None;
         }
-        extent.nonblocking().read(id, location.page, range).ok()
+        extent.nonblocking()?.read(id, location.page, range).ok()
     }
 }
 
-/// Locates a block. The returned extent stays readable even if compaction moves the block.
-fn find(index: &Index, id: BlockId) -> Result<(Extent, BlockLocation), ReadError> {
+fn find(index: &Index, id: BlockId) -> Result<(ExtentHandle, BlockLocation), ReadError> {
     let location = index.location(id).ok_or(ReadError::Missing(id))?;
     let extent = index.extent(location).ok_or(ReadError::Missing(id))?;
     Ok((extent, location))
@@ -86,6 +107,25 @@ mod tests {
         fs::write(&path, [1_u8]).unwrap();
         let file = File::open(path).unwrap();
         preadv2(&file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Ok(1)
+    }
+
+    #[tokio::test]
+    async fn read_follows_block_out_of_removed_extent() {
+        let dir = TempDir::new().unwrap();
+        let disk = Disk::open(dir.path(), &Options { extent_bytes: 1 << 20, free_bytes_min: 0 }).unwrap();
+        let deleted = BlockId { index: 1, ..ID };
+        disk.write(ID, Bytes::from_static(b"moved")).await.unwrap();
+        disk.write(deleted, vec![7; 100_000].into()).await.unwrap();
+        let (extent, location) = find(&disk.index(), ID).unwrap();
+        let deleted_location = disk.index().location(deleted).unwrap();
+        disk.delete(vec![deleted]).await.unwrap();
+        assert!(disk.compact().await.unwrap());
+        extent.close();
+        extent.clone().open().unwrap_err();
+
+        assert_eq!(disk.read_from(ID, extent.clone(), location, ALL).unwrap(), "moved");
+        let result = disk.read_from(deleted, extent, deleted_location, ALL);
+        assert!(matches!(result, Err(ReadError::Missing(_))), "{result:?}");
     }
 
     #[tokio::test]

@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::extent::Extent;
+use crate::extent::ExtentHandle;
 
 /// Compaction starts when garbage exceeds the live data divided by this, plus some slack.
 const GARBAGE_DIVISOR: u64 = 8;
 /// The slack is the extent size divided by this.
 const SLACK_DIVISOR: u32 = 32;
 /// A disk that is short of space rewrites an extent whose residue exceeds its live data divided by this.
-const RESIDUE_DIVISOR: u32 = 32;
+const RESIDUE_DIVISOR: u32 = 64;
 /// Fewer pages do not justify a scan of an extent.
 const RECLAIMED_PAGES_MIN: u32 = 16;
 
@@ -76,7 +76,7 @@ pub(crate) struct Totals {
 /// The extents of a disk, by number.
 #[derive(Debug, Default)]
 pub(crate) struct ExtentTable {
-    extents: BTreeMap<u32, (Extent, ExtentState)>,
+    extents: BTreeMap<u32, (ExtentHandle, ExtentState)>,
     /// The pages of garbage that never justify compaction.
     slack: u32,
     totals: Totals,
@@ -92,7 +92,7 @@ impl ExtentTable {
     }
 
     /// Adds a new extent, whose records are not accounted for yet.
-    pub(crate) fn insert(&mut self, extent: Extent, end: u32, needs_summary: bool) {
+    pub(crate) fn insert(&mut self, extent: ExtentHandle, end: u32, needs_summary: bool) {
         let state = ExtentState { end, needs_summary, ..ExtentState::default() };
         self.account(extent.number, &ExtentState::default(), &state);
         self.extents.insert(extent.number, (extent, state));
@@ -128,7 +128,7 @@ impl ExtentTable {
         relist(&mut self.unsummarized, old.needs_summary, new.needs_summary);
     }
 
-    pub(crate) fn get(&self, number: u32) -> Option<&Extent> {
+    pub(crate) fn get(&self, number: u32) -> Option<&ExtentHandle> {
         self.extents.get(&number).map(|(extent, _)| extent)
     }
 
@@ -140,12 +140,12 @@ impl ExtentTable {
         self.extents.last_key_value().map(|(number, _)| *number)
     }
 
-    pub(crate) fn last_with_records(&self) -> Option<&(Extent, ExtentState)> {
+    pub(crate) fn last_with_records(&self) -> Option<&(ExtentHandle, ExtentState)> {
         self.extents.values().rev().find(|(_, state)| state.end > 1)
     }
 
     /// Extents by descending garbage ratio, if the disk has enough garbage to justify compaction.
-    pub(crate) fn with_garbage(&self) -> impl Iterator<Item = &Extent> {
+    pub(crate) fn with_garbage(&self) -> impl Iterator<Item = &ExtentHandle> {
         let Totals { pages, live, .. } = self.totals;
         let is_due = pages.saturating_sub(live) > live / GARBAGE_DIVISOR + u64::from(self.slack);
         let ranks = self.by_garbage_ratio.iter().rev().take_while(move |_| is_due);
@@ -153,17 +153,17 @@ impl ExtentTable {
     }
 
     /// Extents with much garbage that only a rewrite can free.
-    pub(crate) fn with_residue(&self) -> impl Iterator<Item = &Extent> {
+    pub(crate) fn with_residue(&self) -> impl Iterator<Item = &ExtentHandle> {
         self.with_residue.iter().filter_map(|number| self.get(*number))
     }
 
     /// An extent with newly dead blocks.
-    pub(crate) fn next_unpunched(&self) -> Option<&Extent> {
+    pub(crate) fn next_unpunched(&self) -> Option<&ExtentHandle> {
         self.get(*self.unpunched.first()?)
     }
 
     /// An extent without a summary, other than the last one, which may still grow.
-    pub(crate) fn next_unsummarized(&self) -> Option<&Extent> {
+    pub(crate) fn next_unsummarized(&self) -> Option<&ExtentHandle> {
         self.get(*self.unsummarized.range(..self.last_number()?).next_back()?)
     }
 }

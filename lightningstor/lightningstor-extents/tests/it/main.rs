@@ -3,6 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod damage;
+mod observer;
+mod open_files;
+mod small_disk;
 
 use std::{collections::BTreeMap, fs, path::Path};
 
