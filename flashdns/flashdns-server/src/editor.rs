@@ -22,7 +22,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use metadata_store::{Commit, Entity, IdempotencyId, MetadataStore as _, StoreError, Version, Write};
+use metadata_store::{Commit, Entity, IdempotencyId, MetadataStore as _, Scan, StoreError, Version, Write};
 use photon_projects::Projects;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 
@@ -437,18 +437,12 @@ impl Editor {
     /// All rows of one owner; [`plan::OWNER_SETS_MAX`] bounds how many there can be.
     async fn read_rows(&self, prefix: String) -> Result<Vec<(String, Row)>, EditError> {
         let mut rows = Vec::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(&prefix, plan::OWNER_SETS_MAX, token.as_ref()).await?;
-            for record in page.records {
-                let row = Row { set: decode(&record)?, version: record.version };
-                rows.push((record.key, row));
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(rows);
-            }
+        let mut records = self.store.stream(Scan { limit: plan::OWNER_SETS_MAX, ..Scan::under(prefix) });
+        while let Some(record) = records.try_next().await? {
+            let row = Row { set: decode(&record)?, version: record.version };
+            rows.push((record.key, row));
         }
+        Ok(rows)
     }
 
     /// Commits, and resends the commit a few times if its outcome is unknown.

@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
+use metadata_store::{Commit, MetadataStore as _, Scan, StoreError, Version, Write};
 
 use self::retained::{Retained, SetKey};
 use crate::{
@@ -412,17 +412,11 @@ fn without_common(removed: Sets, added: Sets) -> (Sets, Sets) {
 
 async fn all_rows(editor: &Editor, root: Id) -> Result<Sets, EditError> {
     let mut sets = Vec::new();
-    let mut token = None;
-    loop {
-        let page = editor.store().scan(&keys::rows(root), ROWS_MAX, token.as_ref()).await?;
-        for record in &page.records {
-            sets.push(decode(record)?);
-        }
-        token = page.next;
-        if token.is_none() {
-            return Ok(sets);
-        }
+    let mut records = editor.store().stream(Scan { limit: ROWS_MAX, ..Scan::under(keys::rows(root)) });
+    while let Some(record) = records.try_next().await? {
+        sets.push(decode(&record)?);
     }
+    Ok(sets)
 }
 
 /// Fails if the sweeper has claimed the generation. Any other conflict can be retried.

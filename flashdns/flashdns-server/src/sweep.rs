@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use metadata_store::{MetadataStore as _, Record, StoreError, Version, Write};
+use metadata_store::{MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use photon_runtime::errors::chain;
 use tokio_util::sync::CancellationToken;
 
@@ -61,16 +61,9 @@ pub(crate) async fn run(
 /// # Errors
 /// If a store operation fails. The next pass collects the rest.
 pub async fn pass(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
-    let mut token = None;
-    loop {
-        let page = store.scan(keys::TRASH, KEYS_MAX, token.as_ref()).await?;
-        for record in &page.records {
-            collect(store, record, now_ms).await?;
-        }
-        token = page.next;
-        if token.is_none() {
-            break;
-        }
+    let mut records = store.stream(Scan { limit: KEYS_MAX, ..Scan::under(keys::TRASH) });
+    while let Some(record) = records.try_next().await? {
+        collect(store, &record, now_ms).await?;
     }
     delete_expired_responses(store, now_ms).await
 }

@@ -120,18 +120,9 @@ impl Hosts {
     /// Reloads all node records from the store.
     pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
         for prefix in PREFIXES {
-            let mut listing = Vec::new();
-            let mut token = None;
-            loop {
-                let Page { records, revision, next, .. } =
-                    self.0.store.scan(prefix, 0, token.as_ref()).await?;
-                listing.extend(records);
-                token = next;
-                if token.is_none() {
-                    self.0.inventory.lock().apply_listing(prefix, revision, &listing);
-                    break;
-                }
-            }
+            let mut records = self.0.store.stream_under(prefix);
+            let listing = records.try_collect().await?;
+            self.0.inventory.lock().apply_listing(prefix, records.revision(), &listing);
         }
         Ok(())
     }

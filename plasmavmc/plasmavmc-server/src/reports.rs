@@ -8,7 +8,7 @@ mod host;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use metadata_store::{Commit, MetadataStore as _, Page, StoreError, Write, decode, encode};
+use metadata_store::{Commit, MetadataStore as _, StoreError, Write, decode, encode};
 use parking_lot::Mutex;
 use photon_records::unix_ms;
 use photon_runtime::errors::chain;
@@ -154,19 +154,12 @@ impl Reports {
 /// Reads this node's stored statuses, including those that earlier processes wrote.
 async fn read_stored(node: &str, store: &ServiceStore) -> Result<StoredStatuses, StoreError> {
     let mut stored = StoredStatuses::new();
-    let mut token = None;
-    loop {
-        let Page { records, next, .. } = store.scan(&keys::guests(node), 0, token.as_ref()).await?;
-        let decoded = records.iter().filter_map(|record| {
-            // Skip records that cannot be decoded, so that they are overwritten.
-            Some((keys::id_of(&record.key)?, decode(&record.key, &record.value).ok()?))
-        });
-        stored.extend(decoded);
-        token = next;
-        if token.is_none() {
-            return Ok(stored);
-        }
+    let mut records = store.stream_under(&keys::guests(node));
+    while let Some(record) = records.try_next().await? {
+        // Skip records that cannot be decoded, so that they are overwritten.
+        stored.extend(keys::id_of(&record.key).zip(decode(&record.key, &record.value).ok()));
     }
+    Ok(stored)
 }
 
 /// Returns the statuses that differ from the stored ones, each stamped with the time at which its state

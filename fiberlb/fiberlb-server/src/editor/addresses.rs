@@ -6,7 +6,7 @@ use std::{
 };
 
 use fiberlb_proto::v1::{ListenerSpec, LoadBalancerSpec};
-use metadata_store::{MetadataStore as _, Page, StoreError, Version};
+use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_records::{Change, read};
 use uuid::Uuid;
 
@@ -132,14 +132,9 @@ async fn first_free_address(
 ) -> Result<IpAddr, EditError> {
     let prefix = keys::addresses(name);
     let mut taken = BTreeSet::new();
-    let mut token = None;
-    loop {
-        let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
-        taken.extend(records.iter().filter_map(|stored| stored.key[prefix.len()..].parse::<IpAddr>().ok()));
-        token = next;
-        if token.is_none() {
-            break;
-        }
+    let mut records = store.stream_under(&prefix);
+    while let Some(record) = records.try_next().await? {
+        taken.extend(record.key[prefix.len()..].parse::<IpAddr>().ok());
     }
     let free_address = pool.addresses().find(|address| !taken.contains(address));
     free_address.ok_or_else(|| AddressError::Exhausted(name.to_owned()).into())
@@ -153,25 +148,17 @@ async fn adopt_existing_addresses(
     records: &mut photon_records::Transaction<'_>,
 ) -> Result<(), EditError> {
     let prefix = keys::all(Kind::Balancer, None);
-    let mut token = None;
     let mut balancers = Vec::new();
     let mut adopted = BTreeMap::<IpAddr, AddressRecord>::new();
-    loop {
-        let Page { records: page, next, .. } = records.store().scan(&prefix, 0, token.as_ref()).await?;
-        for stored in page {
-            let address =
-                stored.decode::<BalancerRecord>()?.address.filter(|address| pool.contains(*address));
-            let Some((address, id)) = address.zip(keys::id_of(&stored.key)) else { continue };
-            let project = keys::project_of(&stored.key).to_owned();
-            let record = AddressRecord::new(&project, id);
-            let share = |taken: &mut AddressRecord| drop(taken.others.insert(id, project));
-            adopted.entry(address).and_modify(share).or_insert(record);
-            balancers.push((stored.key, stored.version));
-        }
-        token = next;
-        if token.is_none() {
-            break;
-        }
+    let mut stream = records.store().stream_under(&prefix);
+    while let Some(stored) = stream.try_next().await? {
+        let address = stored.decode::<BalancerRecord>()?.address.filter(|address| pool.contains(*address));
+        let Some((address, id)) = address.zip(keys::id_of(&stored.key)) else { continue };
+        let project = keys::project_of(&stored.key).to_owned();
+        let record = AddressRecord::new(&project, id);
+        let share = |taken: &mut AddressRecord| drop(taken.others.insert(id, project));
+        adopted.entry(address).and_modify(share).or_insert(record);
+        balancers.push((stored.key, stored.version));
     }
     // Two more operations compare and write the record of all address pools.
     if !records.has_capacity_for(balancers.len() + adopted.len() + 2) {

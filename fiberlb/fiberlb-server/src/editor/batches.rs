@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use fiberlb_proto::v1::{MemberSpec, PoolSpec};
-use metadata_store::{MetadataStore as _, Page, Version};
+use metadata_store::{MetadataStore as _, Version};
 use uuid::Uuid;
 
 use super::{Change, EditError, decode_member, transaction::Transaction};
@@ -153,19 +153,12 @@ impl ReplaceMembers<'_> {
     ) -> Result<BTreeMap<SocketAddr, Version>, EditError> {
         let prefix = keys::members(transaction.project, self.pool);
         let mut current = BTreeMap::new();
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } =
-                transaction.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for record in &records {
-                let (address, version, _) = decode_member(record)?;
-                current.insert(address, version);
-            }
-            token = next;
-            if token.is_none() {
-                return Ok(current);
-            }
+        let mut records = transaction.records.store().stream_under(&prefix);
+        while let Some(record) = records.try_next().await? {
+            let (address, version, _) = decode_member(&record)?;
+            current.insert(address, version);
         }
+        Ok(current)
     }
 
     async fn update(

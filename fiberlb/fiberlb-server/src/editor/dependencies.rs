@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata_store::{MetadataStore as _, Page};
+use metadata_store::MetadataStore as _;
 use photon_records::UseRecord;
 use uuid::Uuid;
 
@@ -85,20 +85,14 @@ impl Transaction<'_, '_> {
     ) -> Result<[Vec<Uuid>; N], EditError> {
         let prefix = keys::uses(id);
         let mut users = user_kinds.map(|_| Vec::new());
-        let mut token = None;
         let prefixes = user_kinds.map(|user_kind| keys::uses_by(id, user_kind));
-        loop {
-            let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for record in records {
-                let index = prefixes.iter().position(|prefix| record.key.starts_with(prefix));
-                let index = index.ok_or_else(|| in_use(kind, &record.key))?;
-                users[index].extend(keys::id_of(&record.key));
-            }
-            token = next;
-            if token.is_none() {
-                return Ok(users);
-            }
+        let mut records = self.records.store().stream_under(&prefix);
+        while let Some(record) = records.try_next().await? {
+            let index = prefixes.iter().position(|prefix| record.key.starts_with(prefix));
+            let index = index.ok_or_else(|| in_use(kind, &record.key))?;
+            users[index].extend(keys::id_of(&record.key));
         }
+        Ok(users)
     }
 }
 

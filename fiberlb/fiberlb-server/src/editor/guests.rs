@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use fiberlb_proto::v1::{MemberSpec, PoolSpec};
-use metadata_store::{MetadataStore as _, Page, Version};
+use metadata_store::{MetadataStore as _, Version};
 use prismnet_proto::v1::MemberQuery;
 use tonic::Code;
 use uuid::Uuid;
@@ -152,20 +152,13 @@ impl Transaction<'_, '_> {
     ) -> Result<(BTreeMap<SocketAddr, MemberRecord>, BTreeMap<SocketAddr, Version>), EditError> {
         let mut members = BTreeMap::new();
         let mut versions = BTreeMap::new();
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } =
-                self.records.store().scan(&keys::members(self.project, pool), 0, token.as_ref()).await?;
-            for entry in &records {
-                let (address, version, record) = decode_member(entry)?;
-                members.insert(address, record);
-                versions.insert(address, version);
-            }
-            token = next;
-            if token.is_none() {
-                return Ok((members, versions));
-            }
+        let mut entries = self.records.store().stream_under(&keys::members(self.project, pool));
+        while let Some(entry) = entries.try_next().await? {
+            let (address, version, record) = decode_member(&entry)?;
+            members.insert(address, record);
+            versions.insert(address, version);
         }
+        Ok((members, versions))
     }
 
     /// Adds, moves and removes the members that follow ports, up to the size of one commit.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use metadata_store::{Entity, MetadataStore as _, Page, Record, Scan, StoreError, Version};
+use metadata_store::{Entity, MetadataStore as _, Record, Scan, StoreError, Version};
 use photon_records::{NameRecord, read};
 use uuid::Uuid;
 
@@ -53,17 +53,13 @@ impl Editor {
     /// Finds the project that owns a resource. Only for callers with access to all projects.
     pub(crate) async fn find_project(&self, kind: Kind, id: Uuid) -> Result<Option<String>, StoreError> {
         let scan = Scan { value_bytes_max: Some(0), ..Scan::under(keys::all(kind, None)) };
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } = self.store().page(&scan, token.as_ref()).await?;
-            if let Some(stored) = records.iter().find(|stored| keys::id_of(&stored.key) == Some(id)) {
-                return Ok(Some(keys::project_of(&stored.key).to_owned()));
-            }
-            token = next;
-            if token.is_none() {
-                return Ok(None);
+        let mut records = self.store().stream(scan);
+        while let Some(record) = records.try_next().await? {
+            if keys::id_of(&record.key) == Some(id) {
+                return Ok(Some(keys::project_of(&record.key).to_owned()));
             }
         }
+        Ok(None)
     }
 
     /// Reads one resource by id.

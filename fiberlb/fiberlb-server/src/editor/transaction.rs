@@ -7,7 +7,7 @@ use std::{
 };
 
 use fiberlb_proto::v1::{ListenerSpec, MemberSpec, PoolSpec};
-use metadata_store::{Entity, MetadataStore as _, Page, StoreError, Version};
+use metadata_store::{Entity, MetadataStore as _, StoreError, Version};
 use photon_records::CommitError;
 use uuid::Uuid;
 
@@ -320,21 +320,15 @@ impl<'a, 's> Transaction<'a, 's> {
     /// Removes a pool's members. Returns false if they do not all fit in this commit.
     pub(super) async fn remove_members(&mut self, pool: Uuid) -> Result<bool, EditError> {
         let prefix = keys::members(self.project, pool);
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for record in records {
-                if self.is_full() {
-                    return Ok(false);
-                }
-                self.usage.release(Kind::Member, 1);
-                self.records.delete_unchecked(record.key);
+        let mut records = self.records.store().stream_under(&prefix);
+        while let Some(record) = records.try_next().await? {
+            if self.is_full() {
+                return Ok(false);
             }
-            token = next;
-            if token.is_none() {
-                return Ok(true);
-            }
+            self.usage.release(Kind::Member, 1);
+            self.records.delete_unchecked(record.key);
         }
+        Ok(true)
     }
 }
 

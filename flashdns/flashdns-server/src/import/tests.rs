@@ -38,16 +38,7 @@ fn file(hosts: usize) -> ZoneFile {
 
 /// Counts the keys under `prefix`.
 async fn count(editor: &Editor, prefix: &str) -> usize {
-    let mut count = 0;
-    let mut token = None;
-    loop {
-        let page = editor.store().scan(prefix, 1000, token.as_ref()).await.unwrap();
-        count += page.records.len();
-        token = page.next;
-        if token.is_none() {
-            return count;
-        }
-    }
+    editor.store().stream_under(prefix).try_collect().await.unwrap().len()
 }
 
 #[tokio::test]

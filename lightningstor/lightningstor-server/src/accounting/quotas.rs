@@ -125,23 +125,17 @@ pub(crate) struct BucketUsage {
 impl BucketUsage {
     pub(crate) async fn read(store: &ServiceStore, bucket: Uuid) -> Result<Self, StoreError> {
         let mut snapshot = Self::default();
-        let mut token = None;
         let quota = keys::quota(bucket);
-        loop {
-            let page = store.scan(&keys::usage(bucket), 0, token.as_ref()).await?;
-            for record in page.records {
-                if record.key == quota {
-                    snapshot.quota = Some((record.version, record.decode()?));
-                } else {
-                    let row = record.decode()?;
-                    snapshot.rows.push(StoredRow { key: record.key, version: record.version, row });
-                }
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(snapshot);
+        let mut records = store.stream_under(&keys::usage(bucket));
+        while let Some(record) = records.try_next().await? {
+            if record.key == quota {
+                snapshot.quota = Some((record.version, record.decode()?));
+            } else {
+                let row = record.decode()?;
+                snapshot.rows.push(StoredRow { key: record.key, version: record.version, row });
             }
         }
+        Ok(snapshot)
     }
 
     /// The bucket's total usage.

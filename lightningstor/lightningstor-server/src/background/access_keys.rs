@@ -40,17 +40,11 @@ pub(crate) async fn expire(objects: Objects, leadership: watch::Receiver<bool>, 
 
 async fn delete_expired(objects: &Objects) -> Result<(), CommitError> {
     let now = objects.data.earliest_unix_ms();
-    let mut token = None;
-    loop {
-        let page = objects.store.scan(keys::ACCESS_KEYS, 0, token.as_ref()).await?;
-        for entry in page.records {
-            if entry.decode::<AccessKeyRecord>()?.scope.is_some_and(|scope| scope.is_expired(now)) {
-                delete(objects, entry).await?;
-            }
-        }
-        token = page.next;
-        if token.is_none() {
-            return Ok(());
+    let mut entries = objects.store.stream_under(keys::ACCESS_KEYS);
+    while let Some(entry) = entries.try_next().await? {
+        if entry.decode::<AccessKeyRecord>()?.scope.is_some_and(|scope| scope.is_expired(now)) {
+            delete(objects, entry).await?;
         }
     }
+    Ok(())
 }

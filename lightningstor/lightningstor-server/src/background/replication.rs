@@ -76,17 +76,11 @@ pub(crate) async fn load(
 
 pub(crate) async fn list(store: &ServiceStore) -> Result<Vec<ReplicationRecord>, StoreError> {
     let mut records = Vec::new();
-    let mut token = None;
-    loop {
-        let page = store.scan(keys::REPLICATIONS, 0, token.as_ref()).await?;
-        for entry in &page.records {
-            records.push(entry.decode()?);
-        }
-        token = page.next;
-        if token.is_none() {
-            return Ok(records);
-        }
+    let mut entries = store.stream_under(keys::REPLICATIONS);
+    while let Some(entry) = entries.try_next().await? {
+        records.push(entry.decode()?);
     }
+    Ok(records)
 }
 
 /// Starts replicating a bucket from its first object. Pending deletions are kept if the destination stays the

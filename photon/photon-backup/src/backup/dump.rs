@@ -26,18 +26,14 @@ pub(crate) fn file_name(service: Namespace) -> String {
 /// Dumps a service's records at one revision.
 pub(crate) async fn save(store: &dyn MetadataStore, service: Namespace, file: &Path) -> Result<()> {
     let mut output = BufWriter::new(File::create(file)?);
-    let mut token = None;
-    loop {
-        let page = store.scan(service.prefix, 0, token.as_ref()).await?;
-        for field in page.records.iter().flat_map(|record| [record.key.as_bytes(), &record.value[..]]) {
+    let mut records = store.stream_under(service.prefix);
+    while let Some(record) = records.try_next().await? {
+        for field in [record.key.as_bytes(), &record.value[..]] {
             output.write_all(&u32::try_from(field.len())?.to_be_bytes())?;
             output.write_all(field)?;
         }
-        token = page.next;
-        if token.is_none() {
-            return Ok(output.flush()?);
-        }
     }
+    Ok(output.flush()?)
 }
 
 /// Loads a dump into an empty store that no service uses.

@@ -151,22 +151,15 @@ impl<'a> Stores<'a> {
     ) -> Result<BTreeMap<String, T>> {
         let store = self.open(path).await?;
         let mut selected = BTreeMap::new();
-        let mut token = None;
-        loop {
-            let records = if path.ends_with('/') {
-                let page = store.scan(path, 0, token.as_ref()).await?;
-                token = page.next;
-                page.records
-            } else {
-                Vec::from_iter(store.get(path, Version::ABSENT).await?)
-            };
-            for record in records {
+        if path.ends_with('/') {
+            let mut records = store.stream_under(path);
+            while let Some(record) = records.try_next().await? {
                 selected.extend(select(&record)?.map(|value| (record.key, value)));
             }
-            if token.is_none() {
-                return Ok(selected);
-            }
+        } else if let Some(record) = store.get(path, Version::ABSENT).await? {
+            selected.extend(select(&record)?.map(|value| (record.key, value)));
         }
+        Ok(selected)
     }
 
     /// Decodes the records under a prefix.

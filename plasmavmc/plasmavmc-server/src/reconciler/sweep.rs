@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use metadata_store::{MetadataStore as _, Page, Scan, StoreError, Version};
+use metadata_store::{MetadataStore as _, Scan, StoreError, Version};
 use photon_records::unix_ms;
 use photon_runtime::aligned_interval;
 use tokio::{
@@ -278,16 +278,11 @@ fn is_turn(nodes: &[String], node: &str, turn: u64) -> bool {
 async fn list_names(store: &ServiceStore, prefix: &str) -> Result<Vec<String>, StoreError> {
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(prefix) };
     let mut names = Vec::new();
-    let mut token = None;
-    loop {
-        let Page { records, next, .. } = store.page(&scan, token.as_ref()).await?;
-        let last_segment = |key: &str| key.rsplit('/').next().unwrap_or_default().to_owned();
-        names.extend(records.iter().map(|record| last_segment(&record.key)));
-        token = next;
-        if token.is_none() {
-            return Ok(names);
-        }
+    let mut records = store.stream(scan);
+    while let Some(record) = records.try_next().await? {
+        names.push(record.key.rsplit('/').next().unwrap_or_default().to_owned());
     }
+    Ok(names)
 }
 
 /// Returns the IDs at the end of the keys under `prefix`.

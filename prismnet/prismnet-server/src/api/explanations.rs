@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use metadata_store::{MetadataStore as _, Page};
+use metadata_store::MetadataStore as _;
 use photon_runtime::Action;
 use prismnet_proto::v1::{
     self, ListFlowsRequest, ListFlowsResponse, TraceRequest, TraceResponse, WhyRequest, WhyResponse,
@@ -72,17 +72,9 @@ impl Api {
     ) -> Result<TenantView, EditError> {
         let mut view = TenantView::new(project, caller.sees_all());
         view.vxlan_port = self.data_plane.as_ref().map(|node| node.vxlan_port);
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } =
-                self.editor.store().scan(keys::PREFIX, 0, token.as_ref()).await?;
-            for record in &records {
-                view.add_record(record, caller.sees(keys::project_of(&record.key)));
-            }
-            token = next;
-            if token.is_none() {
-                break;
-            }
+        let mut records = self.editor.store().stream_under(keys::PREFIX);
+        while let Some(record) = records.try_next().await? {
+            view.add_record(&record, caller.sees(keys::project_of(&record.key)));
         }
         let nodes = self.nodes.living().await?;
         Ok(block_in_place(|| view.complete(nodes)))

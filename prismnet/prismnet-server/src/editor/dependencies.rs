@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata_store::{MetadataStore as _, Page};
+use metadata_store::MetadataStore as _;
 use uuid::Uuid;
 
 use super::{EditError, read::owning_project, transaction::Transaction};
@@ -89,19 +89,13 @@ impl Transaction<'_, '_> {
         let prefix = keys::uses(id);
         let expected = keys::uses_by_kind(id, dependent_kind);
         let mut dependents = Vec::new();
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for record in records {
-                if !record.key.starts_with(&expected) {
-                    return Err(self.in_use_error(kind, &record.key).await?);
-                }
-                dependents.extend(keys::id_of(&record.key));
+        let mut records = self.records.store().stream_under(&prefix);
+        while let Some(record) = records.try_next().await? {
+            if !record.key.starts_with(&expected) {
+                return Err(self.in_use_error(kind, &record.key).await?);
             }
-            token = next;
-            if token.is_none() {
-                return Ok(dependents);
-            }
+            dependents.extend(keys::id_of(&record.key));
         }
+        Ok(dependents)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use metadata_store::{MetadataStore as _, Page, Version};
+use metadata_store::{MetadataStore as _, Version};
 use prismnet_proto::v1::RuleSpec;
 use uuid::Uuid;
 
@@ -259,31 +259,25 @@ impl Transaction<'_, '_> {
     pub(super) async fn remove_rules(&mut self, group: Uuid) -> Result<bool, EditError> {
         let store = self.records.store();
         let prefix = keys::rules(self.project, group);
-        let mut token = None;
-        loop {
-            let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
-            for entry in records {
+        let mut entries = store.stream_under(&prefix);
+        while let Some(entry) = entries.try_next().await? {
+            if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
+                return Ok(false);
+            }
+            let record = entry.decode()?;
+            let mut page = RulesPage::new(entry.key, entry.version, record);
+            while let Some((id, rule)) = page.record.rules.pop_first() {
                 if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
+                    // Leave the rest of the page for the next commit.
+                    page.record.rules.insert(id, rule);
+                    self.records.replace(page.key, page.version, &page.record)?;
                     return Ok(false);
                 }
-                let record = entry.decode()?;
-                let mut page = RulesPage::new(entry.key, entry.version, record);
-                while let Some((id, rule)) = page.record.rules.pop_first() {
-                    if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
-                        // Leave the rest of the page for the next commit.
-                        page.record.rules.insert(id, rule);
-                        self.records.replace(page.key, page.version, &page.record)?;
-                        return Ok(false);
-                    }
-                    page.record.versions.remove(&id);
-                    self.release_rule(group, id, &rule);
-                }
-                self.records.delete_unchecked(page.key);
+                page.record.versions.remove(&id);
+                self.release_rule(group, id, &rule);
             }
-            token = next;
-            if token.is_none() {
-                return Ok(true);
-            }
+            self.records.delete_unchecked(page.key);
         }
+        Ok(true)
     }
 }

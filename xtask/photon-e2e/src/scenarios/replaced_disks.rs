@@ -262,14 +262,9 @@ impl Writers {
             result?;
         }
         let mut stored_keys = BTreeSet::new();
-        let mut next = None;
-        loop {
-            let page = store.scan(SERVICE.prefix, 0, next.as_ref()).await?;
-            stored_keys.extend(page.records.into_iter().map(|record| record.key));
-            next = page.next;
-            if next.is_none() {
-                break;
-            }
+        let mut records = store.stream_under(SERVICE.prefix);
+        while let Some(record) = records.try_next().await? {
+            stored_keys.insert(record.key);
         }
         let acknowledged = self.shared.acknowledged.lock();
         let lost: Vec<&String> = acknowledged.difference(&stored_keys).collect();

@@ -54,34 +54,23 @@ fn parse_object_path(path: &str) -> Option<(Uuid, String)> {
 
 async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
     let mut buckets = BTreeMap::new();
-    let mut token = None;
-    loop {
-        let page = store.page(&Scan::under(keys::BUCKETS), token.as_ref()).await?;
-        for record in page.records {
-            let bucket: BucketRecord = record.decode()?;
-            buckets.insert(bucket.id, record.key[keys::BUCKETS.len()..].to_owned());
-        }
-        token = page.next;
-        if token.is_none() {
-            return Ok(buckets);
-        }
+    let mut records = store.stream_under(keys::BUCKETS);
+    while let Some(record) = records.try_next().await? {
+        let bucket: BucketRecord = record.decode()?;
+        buckets.insert(bucket.id, record.key[keys::BUCKETS.len()..].to_owned());
     }
+    Ok(buckets)
 }
 
 /// Maps each upload ID to its record key.
 async fn uploads(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
     let mut uploads = BTreeMap::new();
-    let mut token = None;
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(keys::UPLOADS) };
-    loop {
-        let page = store.page(&scan, token.as_ref()).await?;
-        let records = page.records.into_iter();
-        uploads.extend(records.filter_map(|record| Some((keys::upload_id(&record.key)?, record.key))));
-        token = page.next;
-        if token.is_none() {
-            return Ok(uploads);
-        }
+    let mut records = store.stream(scan);
+    while let Some(record) = records.try_next().await? {
+        uploads.extend(keys::upload_id(&record.key).map(|id| (id, record.key)));
     }
+    Ok(uploads)
 }
 
 #[cfg(test)]

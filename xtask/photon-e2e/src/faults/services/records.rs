@@ -31,17 +31,13 @@ impl ServiceStore {
     /// Returns all records of the workload.
     pub(super) async fn scan_all(&self) -> Result<verdict::Records, StoreError> {
         let mut records = verdict::Records::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(self.schema.namespace.prefix, 0, token.as_ref()).await?;
-            records.extend(page.records.iter().filter_map(|record| {
-                Some((self.schema.key(&record.key)?, (record.version.0, self.schema.decode(&record.value))))
-            }));
-            token = page.next;
-            if token.is_none() {
-                return Ok(records);
+        let mut stream = self.store.stream_under(self.schema.namespace.prefix);
+        while let Some(record) = stream.try_next().await? {
+            if let Some(key) = self.schema.key(&record.key) {
+                records.insert(key, (record.version.0, self.schema.decode(&record.value)));
             }
         }
+        Ok(records)
     }
 
     /// Streams the changes from revision `from`, mapped to workload keys. The stream ends at the first watch

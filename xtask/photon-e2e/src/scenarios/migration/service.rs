@@ -184,17 +184,11 @@ impl Shared {
 
     async fn scan(&self) -> Result<Records> {
         let mut records = Records::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(self.namespace.prefix, 0, token.as_ref()).await?;
-            for record in page.records {
-                records.insert(record.key, (record.version, String::from_utf8(record.value.to_vec())?));
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(records);
-            }
+        let mut stream = self.store.stream_under(self.namespace.prefix);
+        while let Some(record) = stream.try_next().await? {
+            records.insert(record.key, (record.version, String::from_utf8(record.value.to_vec())?));
         }
+        Ok(records)
     }
 
     /// Mirrors the records through a watch, checking that no change is skipped, until the mirror reaches the

@@ -123,14 +123,9 @@ impl WriteLog {
     /// Checks that every acknowledged record exists at its acknowledged version.
     pub(super) async fn verify(&self) -> Result<()> {
         let mut stored_versions = BTreeMap::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(self.service.prefix, 0, token.as_ref()).await?;
-            stored_versions.extend(page.records.into_iter().map(|record| (record.key, record.version)));
-            token = page.next;
-            if token.is_none() {
-                break;
-            }
+        let mut records = self.store.stream_under(self.service.prefix);
+        while let Some(record) = records.try_next().await? {
+            stored_versions.insert(record.key, record.version);
         }
         for (key, version) in &self.versions {
             let actual = stored_versions.get(key);
