@@ -25,13 +25,10 @@ use photon_runtime::{
     ClientTls, Secret, StartError, Tls,
     audit::FORWARDED_FOR,
     errors::chain,
+    https,
     roster::{Roster, RosterNode},
 };
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring::default_provider,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use rustls::{ClientConfig, crypto::ring::default_provider};
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout},
@@ -96,8 +93,7 @@ impl Upstream {
         roster: Option<PathBuf>,
         node_tls: &Tls,
     ) -> std::result::Result<Self, StartError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(node_tls.ca_pem()).flatten());
+        let roots = https::usable_roots(node_tls.ca_pem());
         let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)

@@ -5,12 +5,11 @@ use std::{fs, path::PathBuf};
 
 use fiberlb_proto::v1::EnableAcmeRequest;
 use http::{Uri, uri::Scheme};
-use photon_runtime::{ConfigError, StartError};
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring::default_provider,
-    pki_types::{CertificateDer, pem::PemObject as _},
+use photon_runtime::{
+    ConfigError, StartError,
+    https::{self, client_config, system_roots},
 };
+use rustls::{ClientConfig, RootCertStore};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -72,7 +71,7 @@ impl AcmeConfig {
 
     /// The TLS configuration for connections to the CA.
     pub(super) fn tls(&self) -> Result<ClientConfig, StartError> {
-        Ok(client_config(self.roots()?)?)
+        Ok(client_config(self.roots()?.into())?)
     }
 
     fn roots(&self) -> Result<RootCertStore, ConfigError> {
@@ -112,7 +111,7 @@ impl AcmeCaRecord {
     /// The TLS configuration for connections to the CA.
     pub(super) fn tls(&self) -> Result<ClientConfig, String> {
         let roots = if self.roots.is_empty() { system_roots() } else { parse_roots(self.roots.as_bytes())? };
-        client_config(roots).map_err(|error| error.to_string())
+        client_config(roots.into()).map_err(|error| error.to_string())
     }
 }
 
@@ -143,23 +142,8 @@ fn is_address(contact: &str) -> bool {
     contact.contains('@') && !contact.contains(char::is_whitespace)
 }
 
-fn client_config(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(default_provider().into());
-    Ok(config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
-}
-
-fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
-}
-
 fn parse_roots(pem: &[u8]) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|error| error.to_string())?;
-        roots.add(certificate).map_err(|error| error.to_string())?;
-    }
+    let roots = https::parse_roots(pem).map_err(|error| error.to_string())?;
     if roots.is_empty() { Err("no PEM certificate found".to_owned()) } else { Ok(roots) }
 }
 

@@ -13,14 +13,13 @@ use std::{
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::{HeaderMap, Request, Response, StatusCode, header::RETRY_AFTER};
 use http_body::Body;
-use hyper_rustls::HttpsConnector;
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
+    client::legacy::Client,
     rt::{TokioExecutor, TokioTimer},
 };
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
 use photon_records::unix_ms;
-use photon_runtime::BoxError;
+use photon_runtime::{BoxError, https};
 use rustls::ClientConfig;
 use tokio::time::timeout;
 
@@ -37,7 +36,7 @@ const TRANSIENT_PROBLEMS: [&str; 3] = [BAD_NONCE, "rateLimited", "serverInternal
 
 /// The HTTP transport for the ACME library.
 #[derive(Debug, Clone)]
-pub(super) struct Http(Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>);
+pub(super) struct Http(Client<https::Connector, BodyWrapper<Bytes>>);
 
 /// An error response from the CA.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,12 +52,7 @@ pub(super) struct CaRejection {
 
 impl Http {
     pub(super) fn new(tls: ClientConfig) -> Self {
-        let mut tcp = HttpConnector::new();
-        // Allow `https` URLs: the outer connector adds TLS.
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let mut connector = HttpsConnector::from((tcp, tls));
+        let mut connector = https::connector(tls, Some(CONNECT_TIMEOUT));
         connector.enforce_https();
         let mut client = Client::builder(TokioExecutor::new());
         client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);

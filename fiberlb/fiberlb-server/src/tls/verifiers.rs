@@ -4,6 +4,7 @@ mod legacy_crl;
 
 use std::sync::{Arc, LazyLock};
 
+use photon_runtime::https;
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -24,11 +25,7 @@ use crate::{
 };
 
 /// The node's system root certificates, loaded once on first use.
-static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(roots)
-});
+static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(https::system_roots()));
 
 /// Builds the verifier for a listener's client certificates.
 pub(super) fn client_verifier(

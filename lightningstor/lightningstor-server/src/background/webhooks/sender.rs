@@ -18,12 +18,8 @@ use hyper_util::{
     client::legacy::Client,
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
-use photon_runtime::BoxError;
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use photon_runtime::{BoxError, https};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{DeliveryError, message};
@@ -36,27 +32,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A longer response body is not read, which closes the connection.
 const DRAINED_BYTES_MAX: usize = 64 << 10;
 
-static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(roots)
-});
+static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(https::system_roots()));
 
 /// Builds the TLS settings that trust the CAs in `ca_pem`, or the system's if it is empty.
 pub(crate) fn tls_config(ca_pem: &str) -> Result<Arc<ClientConfig>, BoxError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
-        roots.add(certificate?)?;
-    }
+    let roots = https::parse_roots(ca_pem.as_bytes())?;
     let roots = match (ca_pem.is_empty(), roots.is_empty()) {
         (true, _) => Arc::clone(&SYSTEM_ROOTS),
         (false, true) => return Err("expected a certificate in PEM format".into()),
         (false, false) => Arc::new(roots),
     };
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    Ok(Arc::new(
-        builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),
-    ))
+    Ok(Arc::new(https::client_config(roots)?))
 }
 
 /// The `Authorization` header for a token. As in MinIO, one with a space names its own scheme.

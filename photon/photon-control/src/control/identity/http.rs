@@ -4,23 +4,15 @@ use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use axum::body::{Body, to_bytes};
 use futures::future::BoxFuture;
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse, url::Url};
-use photon_runtime::BoxError;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use photon_runtime::{BoxError, https};
 use tokio::time::timeout;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) struct ProviderClient(Client<HttpsConnector<HttpConnector>, Body>);
+pub(super) struct ProviderClient(Client<https::Connector, Body>);
 
 /// Whether `url` uses HTTPS, or HTTP on a loopback address.
 pub(super) fn is_protected(url: &str) -> bool {
@@ -31,28 +23,14 @@ pub(super) fn is_protected(url: &str) -> bool {
     url.scheme() == "https" || (url.scheme() == "http" && is_loopback)
 }
 
-/// Returns the usable CA certificates in `pem`.
-pub(super) fn parse_roots(pem: &str) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-    roots
-}
-
 impl ProviderClient {
     /// An empty `ca_pem` selects the system's CAs.
     pub(super) fn new(ca_pem: &str) -> Result<Self, rustls::Error> {
-        let mut roots = parse_roots(ca_pem);
-        if ca_pem.is_empty() {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
+        let roots =
+            if ca_pem.is_empty() { https::system_roots() } else { https::usable_roots(ca_pem.as_bytes()) };
+        let connector = https::connector(https::client_config(Arc::new(roots))?, None);
         let mut builder = Client::builder(TokioExecutor::new());
-        Ok(Self(builder.pool_max_idle_per_host(0).build(HttpsConnector::from((tcp, tls)))))
+        Ok(Self(builder.pool_max_idle_per_host(0).build(connector)))
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, BoxError> {

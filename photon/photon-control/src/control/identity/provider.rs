@@ -2,7 +2,7 @@
 
 use metadata_store::{Entity, Write};
 use photon_join_proto::cloud::{OidcSettings, SetProviderRequest};
-use photon_runtime::{SealingKeys, Secret, errors::chain};
+use photon_runtime::{SealingKeys, Secret, errors::chain, https::usable_roots};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -38,7 +38,9 @@ impl Provider {
             return Err(Status::invalid_argument(format!("issuer: expected {accepted}")));
         }
         let ca_pem = request.ca_pem.trim().to_owned();
-        if ca_pem.contains("PRIVATE KEY") || (!ca_pem.is_empty() && http::parse_roots(&ca_pem).is_empty()) {
+        if ca_pem.contains("PRIVATE KEY")
+            || (!ca_pem.is_empty() && usable_roots(ca_pem.as_bytes()).is_empty())
+        {
             return Err(Status::invalid_argument("ca_pem: expected only certificates, in PEM format"));
         }
         let scopes = request.scopes.iter().flat_map(|scopes| scopes.split([' ', ',']));

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use http::{Request, header};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use photon_runtime::https;
 use ring::hmac;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
 
 use super::{
     channel::{BoxError, Channel},
@@ -39,18 +36,10 @@ fn chat_text(event: &Event) -> String {
     format!("```\n{}\n```", text.replace('`', "'").replace('<', "‹").replace('>', "›"))
 }
 
-fn connector(channel: &Channel) -> Result<HttpsConnector<HttpConnector>, rustls::Error> {
-    let mut certificates = channel.trusted();
-    if certificates.is_empty() && channel.uri().scheme_str() == Some("https") {
-        certificates = rustls_native_certs::load_native_certs().certs;
-    }
-    let mut roots = RootCertStore::empty();
+fn connector(channel: &Channel) -> Result<https::Connector, rustls::Error> {
+    let certificates = channel.trusted();
+    let uses_system_roots = certificates.is_empty() && channel.uri().scheme_str() == Some("https");
+    let mut roots = if uses_system_roots { https::system_roots() } else { RootCertStore::empty() };
     roots.add_parsable_certificates(certificates);
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    Ok(HttpsConnector::from((tcp, config)))
+    Ok(https::connector(https::client_config(Arc::new(roots))?, None))
 }
