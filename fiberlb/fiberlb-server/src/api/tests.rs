@@ -5,7 +5,7 @@ mod certificates;
 mod changes;
 mod policies;
 
-use std::{fs, sync::Arc, time::Duration};
+use std::ops::Deref;
 
 use fiberlb_proto::{
     FILE_DESCRIPTOR_SET,
@@ -17,82 +17,42 @@ use fiberlb_proto::{
     },
 };
 use metadata_store::MetadataConfig;
-use photon_runtime::{
-    AuthConfig, Context, Process, Role, Service, StartError, Started, Token, add_sealing_key,
-    auth::add_token, rpc_paths,
+use photon_runtime::{Process, Token, rpc_paths};
+use photon_testkit::{
+    api::{ApiServer, ServerFiles, WithMembers, with_token},
+    members::MEMBERS,
 };
-use photon_testkit::members::{MEMBERS, MemberTokens};
-use tempfile::TempDir;
-use tokio::time::timeout;
-use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Code, Status, transport::Channel};
 
 use crate::{Config, FiberLb};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// A running server.
+struct Node(ApiServer);
 
-/// FiberLB that authenticates `MEMBERS` without a project database.
-#[derive(Debug)]
-struct WithMembers;
+impl Deref for Node {
+    type Target = ApiServer;
 
-impl Service for WithMembers {
-    const NAME: &'static str = FiberLb::NAME;
-    type Config = Config;
-
-    async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        Ok(FiberLb::start(config, context).await?.tokens(Arc::new(MemberTokens::default())))
+    fn deref(&self) -> &ApiServer {
+        &self.0
     }
-}
-
-/// A running process that serves only the API, and an operator's token.
-struct Node {
-    process: Process,
-    channel: Channel,
-    admin: Token,
-    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let dir = TempDir::new().unwrap();
-        let admin = Token::generate();
-        let path = |name: &str| dir.path().join(name);
-        fs::write(path("sealing.toml"), add_sealing_key("", "tests").unwrap()).unwrap();
-        fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
+        let files = ServerFiles::create();
         let config = Config {
-            auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
-            sealing_keys_file: Some(path("sealing.toml")),
-            metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
-            data_dir: path("data"),
+            auth: files.write_tokens(),
+            sealing_keys_file: Some(files.write_sealing_keys()),
+            metadata: MetadataConfig { data_dir: Some(files.path("metadata")), ..MetadataConfig::default() },
+            data_dir: files.path("data"),
             ..Config::default()
         };
-        let process = Process::start::<WithMembers>(config).await.unwrap();
-        let endpoint = format!("http://{}", process.grpc_address());
-        let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
-        let mut readiness = process.health().watch();
-        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _dir: dir }
+        let process = Process::start::<WithMembers<FiberLb>>(config).await.unwrap();
+        Self(ApiServer::connect(process, files).await)
     }
 
     async fn stop(self) {
-        let Self { process, channel, .. } = self;
-        // Shutdown waits for open connections.
-        drop(channel);
-        process.stop().await.unwrap();
-    }
-
-    /// Calls the RPC at `path` with only the project set, and returns the status code.
-    async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.unwrap();
-        // The project is the first field of all requests that have one.
-        let message = GetLoadBalancerRequest { project: project.to_owned(), ..Default::default() };
-        let request = match token {
-            Some(token) => with_token(token, message),
-            None => Request::new(message),
-        };
-        let codec = tonic_prost::ProstCodec::<GetLoadBalancerRequest, ()>::default();
-        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        result.err().map_or(Code::Ok, |status| status.code())
+        self.0.stop().await;
     }
 
     fn balancers(&self) -> LoadBalancersClient<Channel> {
@@ -134,13 +94,6 @@ impl Node {
     }
 }
 
-fn with_token<T>(token: &Token, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
-    request.metadata_mut().insert("authorization", bearer);
-    request
-}
-
 fn named(name: &str) -> Option<String> {
     Some(name.to_owned())
 }
@@ -167,9 +120,7 @@ async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     assert_eq!(rpcs.len(), 57, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let unknown_token = Token::generate();
-        assert_eq!(node.status_code(&path, Some(&unknown_token), "").await, Code::Unauthenticated, "{path}");
+        node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListLoadBalancers" | "ListListeners" | "ListPools" | "ListCertificates" | "ListAddressPools"
             | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" | "GetAcmeCa" => Code::Ok,

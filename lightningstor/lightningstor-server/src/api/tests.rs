@@ -4,11 +4,7 @@ mod recovery;
 mod sessions;
 mod signing_keys;
 
-use std::{
-    fs,
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lightningstor_proto::{
@@ -19,13 +15,13 @@ use lightningstor_proto::{
     },
 };
 use metadata_store::{EmbeddedStore, MetadataConfig};
-use photon_runtime::{
-    AuthConfig, Context, MemberRole, Principal, Process, Role, Service, StartError, Started, TokenSource,
-    TokensUnread, add_sealing_key, auth::add_token, rpc_paths,
+use photon_runtime::{Process, rpc_paths};
+use photon_testkit::{
+    api::{ApiServer, ServerFiles, WithMembers, with_token},
+    members::{MEMBERS, PLASMAVMC},
 };
 use tempfile::TempDir;
-use tokio::time::timeout;
-use tonic::{Code, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Code, transport::Channel};
 use uuid::Uuid;
 
 use super::*;
@@ -36,93 +32,39 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A viewer and an editor of the first project, and an editor of another one.
-static MEMBERS: LazyLock<[(photon_runtime::Token, Principal); 3]> = LazyLock::new(|| {
-    let member = |name: &str, project: &str, role| {
-        let name = name.to_owned();
-        let project = project.to_owned();
-        (photon_runtime::Token::generate(), Principal::Member { name, project, role })
-    };
-    [
-        member("vic", "default", MemberRole::Viewer),
-        member("eve", "default", MemberRole::Editor),
-        member("max", "other", MemberRole::Editor),
-    ]
-});
+/// A running server.
+struct Node(ApiServer);
 
-/// PlasmaVMC's identity. In production it authenticates with a certificate.
-static PLASMAVMC: LazyLock<(photon_runtime::Token, Principal)> = LazyLock::new(|| {
-    let service = "plasmavmc".to_owned();
-    let node = "1".to_owned();
-    (photon_runtime::Token::generate(), Principal::Service { service, node })
-});
+impl Deref for Node {
+    type Target = ApiServer;
 
-/// LightningSTOR with these callers built in, so that no token database is needed.
-#[derive(Debug)]
-struct WithMembers;
-
-impl TokenSource for WithMembers {
-    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let entry = MEMBERS.iter().chain([&*PLASMAVMC]).find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(entry.map(|(_, principal)| principal.clone()))
+    fn deref(&self) -> &ApiServer {
+        &self.0
     }
-}
-
-impl Service for WithMembers {
-    const NAME: &'static str = LightningStor::NAME;
-    type Config = Config;
-
-    async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        Ok(LightningStor::start(config, context).await?.tokens(Arc::new(WithMembers)))
-    }
-}
-
-/// A running process, and an operator's token.
-struct Node {
-    process: Process,
-    channel: Channel,
-    admin: photon_runtime::Token,
-    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let dir = TempDir::new().unwrap();
-        let admin = photon_runtime::Token::generate();
-        let path = |name: &str| dir.path().join(name);
-        fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
-        fs::write(path("sealing.toml"), add_sealing_key("", "tests").unwrap()).unwrap();
+        let files = ServerFiles::create();
         let config = Config {
-            auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
-            metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
+            auth: files.write_tokens(),
+            metadata: MetadataConfig { data_dir: Some(files.path("metadata")), ..MetadataConfig::default() },
             s3: S3Config { listen: "127.0.0.1:0".parse().unwrap(), ..S3Config::default() },
-            data_dir: path("data"),
-            sealing_keys_file: path("sealing.toml"),
+            data_dir: files.path("data"),
+            sealing_keys_file: files.write_sealing_keys(),
             ..Config::default()
         };
-        let process = Process::start::<WithMembers>(config).await.unwrap();
-        let endpoint = format!("http://{}", process.grpc_address());
-        let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
-        let mut readiness = process.health().watch();
-        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _dir: dir }
+        let process = Process::start::<WithMembers<LightningStor>>(config).await.unwrap();
+        Self(ApiServer::connect(process, files).await)
     }
 
     async fn stop(self) {
-        let Self { process, channel, .. } = self;
-        // Shutdown waits for open connections.
-        drop(channel);
-        process.stop().await.unwrap();
+        self.0.stop().await;
     }
 
     /// Returns the status code of a call with an empty request.
     async fn code(&self, path: &str, token: Option<&photon_runtime::Token>) -> Code {
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.unwrap();
-        let request = token.map_or_else(|| Request::new(()), |token| with_token(token, ()));
-        let codec = tonic_prost::ProstCodec::<(), ()>::default();
-        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        result.err().map_or(Code::Ok, |status| status.code())
+        self.status_code(path, token, "").await
     }
 
     fn keys(&self) -> AccessKeysClient<Channel> {
@@ -152,13 +94,6 @@ impl Node {
     }
 }
 
-fn with_token<T>(token: &photon_runtime::Token, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
-    request.metadata_mut().insert("authorization", bearer);
-    request
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn rpcs_require_authentication_and_viewers_only_read() {
     let node = Node::start().await;
@@ -167,9 +102,7 @@ async fn rpcs_require_authentication_and_viewers_only_read() {
     assert!(rpcs.len() >= 11, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.code(&path, None).await, Code::Unauthenticated, "{path}");
-        let unknown_token = photon_runtime::Token::generate();
-        assert_eq!(node.code(&path, Some(&unknown_token)).await, Code::Unauthenticated, "{path}");
+        node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" | "ListWebhooks" => Code::Ok,
             // Viewers may delete their own read-only keys, so the key is looked up first.

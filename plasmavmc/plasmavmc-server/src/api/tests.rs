@@ -15,6 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use metadata_store::{Commit, MetadataStore as _, Write};
 use photon_runtime::{Token, rpc_paths};
+use photon_testkit::api::with_token;
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
@@ -23,7 +24,7 @@ use plasmavmc_proto::{
     },
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use self::fixture::{MEMBERS, TestServer};
 use crate::metadata::{keys, records::GuestState};
@@ -37,13 +38,6 @@ fn boot_from_volume(volume: &str, name: &str) -> CreateInstanceRequest {
     let name = name.to_owned();
     let source = Some(Source::Volume(volume.to_owned()));
     CreateInstanceRequest { name, source, ..CreateInstanceRequest::default() }
-}
-
-fn with_token<T>(token: &Token, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
-    request.metadata_mut().insert("authorization", bearer);
-    request
 }
 
 /// Returns the code and message of a failed call.
@@ -60,13 +54,7 @@ async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
     assert_eq!(rpcs.len(), 85, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let unknown_token = Token::generate();
-        assert_eq!(
-            server.status_code(&path, Some(&unknown_token), "").await,
-            Code::Unauthenticated,
-            "{path}"
-        );
+        server.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListMachines" | "ListOrphanVolumes" | "ListNodeUsage" | "GetNodeUsage" => Code::PermissionDenied,
             "GetProject" => Code::Ok,

@@ -6,18 +6,14 @@ mod networks;
 mod ports;
 mod routers;
 
-use std::{
-    fs,
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
+use std::ops::Deref;
 
 use metadata_store::MetadataConfig;
-use photon_runtime::{
-    AuthConfig, Context, Principal, Process, Role, Service, StartError, Started, Token, TokenSource,
-    TokensUnread, auth::add_token, rpc_paths,
+use photon_runtime::{Process, Token, rpc_paths};
+use photon_testkit::{
+    api::{ApiServer, ServerFiles, WithMembers, with_token},
+    members::{MEMBERS, PLASMAVMC},
 };
-use photon_testkit::members::MEMBERS;
 use prismnet_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
@@ -25,89 +21,36 @@ use prismnet_proto::{
         ports_client::PortsClient, projects_client::ProjectsClient, subnets_client::SubnetsClient,
     },
 };
-use tempfile::TempDir;
-use tokio::time::timeout;
-use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Code, Status, transport::Channel};
 
 use crate::{Config, PrismNet};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// A running server.
+struct Node(ApiServer);
 
-/// PlasmaVMC's identity. In production it authenticates with a certificate.
-static PLASMAVMC: LazyLock<(Token, Principal)> = LazyLock::new(|| {
-    let service = "plasmavmc".to_owned();
-    let node = "1".to_owned();
-    (Token::generate(), Principal::Service { service, node })
-});
+impl Deref for Node {
+    type Target = ApiServer;
 
-/// PrismNET with `MEMBERS` and `PLASMAVMC` built in, so that no project database is needed.
-#[derive(Debug)]
-struct WithMembers;
-
-impl TokenSource for WithMembers {
-    fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let entry = MEMBERS.iter().chain([&*PLASMAVMC]).find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(entry.map(|(_, principal)| principal.clone()))
+    fn deref(&self) -> &ApiServer {
+        &self.0
     }
-}
-
-impl Service for WithMembers {
-    const NAME: &'static str = PrismNet::NAME;
-    type Config = Config;
-
-    async fn start(config: Config, context: Context) -> Result<Started, StartError> {
-        Ok(PrismNet::start(config, context).await?.tokens(Arc::new(WithMembers)))
-    }
-}
-
-/// A running API-only server, and an operator's token.
-struct Node {
-    process: Process,
-    channel: Channel,
-    admin: Token,
-    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let dir = TempDir::new().unwrap();
-        let admin = Token::generate();
-        let path = |name: &str| dir.path().join(name);
-        fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
+        let files = ServerFiles::create();
         let config = Config {
-            auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
-            metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
-            data_dir: path("data"),
+            auth: files.write_tokens(),
+            metadata: MetadataConfig { data_dir: Some(files.path("metadata")), ..MetadataConfig::default() },
+            data_dir: files.path("data"),
             ..Config::default()
         };
-        let process = Process::start::<WithMembers>(config).await.unwrap();
-        let endpoint = format!("http://{}", process.grpc_address());
-        let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
-        let mut readiness = process.health().watch();
-        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _dir: dir }
+        let process = Process::start::<WithMembers<PrismNet>>(config).await.unwrap();
+        Self(ApiServer::connect(process, files).await)
     }
 
     async fn stop(self) {
-        let Self { process, channel, .. } = self;
-        // Shutdown waits for open connections.
-        drop(channel);
-        process.stop().await.unwrap();
-    }
-
-    /// Calls an RPC with only the project field set, and returns the status code.
-    async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.unwrap();
-        // The project is the first field of all requests that have one.
-        let message = GetNetworkRequest { project: project.to_owned(), ..Default::default() };
-        let request = match token {
-            Some(token) => with_token(token, message),
-            None => Request::new(message),
-        };
-        let codec = tonic_prost::ProstCodec::<GetNetworkRequest, ()>::default();
-        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        result.err().map_or(Code::Ok, |status| status.code())
+        self.0.stop().await;
     }
 
     fn networks(&self) -> NetworksClient<Channel> {
@@ -155,13 +98,6 @@ impl Node {
     }
 }
 
-fn with_token<T>(token: &Token, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
-    request.metadata_mut().insert("authorization", bearer);
-    request
-}
-
 fn network_named(name: &str) -> NetworkSpec {
     NetworkSpec { name: Some(name.to_owned()), ..NetworkSpec::default() }
 }
@@ -180,9 +116,7 @@ async fn all_rpcs_require_token_and_viewers_cannot_write() {
     assert_eq!(rpcs.len(), 67, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let unknown_token = Token::generate();
-        assert_eq!(node.status_code(&path, Some(&unknown_token), "").await, Code::Unauthenticated, "{path}");
+        node.assert_requires_token(&path).await;
         let expected = match rpc.method.as_str() {
             "ListMachines" | "GetEncryption" | "GetAccessPolicy" => Code::PermissionDenied,
             "GetProject" | "GetDefaults" | "AwaitVersion" => Code::Ok,

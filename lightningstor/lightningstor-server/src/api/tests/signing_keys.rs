@@ -2,6 +2,7 @@
 
 use lightningstor_sigv4::{Endpoint, Request as SigV4Request, Signer, SigningKey, authenticate_whole};
 use time::OffsetDateTime;
+use tokio::time::timeout;
 
 use super::*;
 

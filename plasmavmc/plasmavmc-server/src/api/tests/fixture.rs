@@ -1,19 +1,20 @@
 //! The test fixture: an API-only server, and a compute node that exists only as records.
 
-use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf, sync::Mutex};
+use std::{collections::BTreeMap, fs, net::SocketAddr, ops::Deref, path::PathBuf, sync::Mutex};
 
 use metadata_store::{Entity, MetadataConfig, encode};
-use photon_runtime::{AuthConfig, Context, Process, Role, Service, StartError, Started, auth::add_token};
+use photon_runtime::{Context, Process, Service, StartError, Started};
 pub(super) use photon_testkit::members::MEMBERS;
-use photon_testkit::members::MemberTokens;
+use photon_testkit::{
+    api::{ApiServer, ServerFiles},
+    members::MemberTokens,
+};
 use plasmavmc_placement::Resources;
 use plasmavmc_proto::v1::{
-    GetVolumeRequest, instances_client::InstancesClient, operations_client::OperationsClient,
-    volumes_client::VolumesClient,
+    instances_client::InstancesClient, operations_client::OperationsClient, volumes_client::VolumesClient,
 };
-use tempfile::TempDir;
 use tokio::task::JoinSet;
-use tonic::{Streaming, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Streaming, transport::Channel};
 
 use super::*;
 use crate::{
@@ -72,14 +73,19 @@ impl Service for WithMembers {
 
 /// A running API-only server, with a simulated compute node and an operator token.
 pub(super) struct TestServer {
-    process: Process,
-    pub(super) channel: Channel,
-    pub(super) admin: Token,
+    api: ApiServer,
     pub(super) store: ServiceStore,
     pub(super) ec2: Option<Ec2>,
     pub(super) prismnet: Arc<FakePrismNet>,
     _prismnet_task: JoinSet<()>,
-    _dir: TempDir,
+}
+
+impl Deref for TestServer {
+    type Target = ApiServer;
+
+    fn deref(&self) -> &ApiServer {
+        &self.api
+    }
 }
 
 impl TestServer {
@@ -89,28 +95,22 @@ impl TestServer {
 
     /// Starts a server, optionally with the EC2 API. The EC2 port is not opened.
     pub(super) async fn start_with_ec2(ec2: Option<Ec2Config>) -> Self {
-        let dir = TempDir::new().unwrap();
-        let admin = Token::generate();
+        let files = ServerFiles::create();
         let (prismnet, api, prismnet_task) = serve(&["office"]).await;
-        let path = |name: &str| dir.path().join(name);
-        fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
         let config = Config {
-            auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
-            metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
+            auth: files.write_tokens(),
+            metadata: MetadataConfig { data_dir: Some(files.path("metadata")), ..MetadataConfig::default() },
             networks: NetworksConfig { api },
             ec2,
-            data_dir: path("data"),
+            data_dir: files.path("data"),
             ..Config::default()
         };
         let data_dir = config.data_dir.clone();
         let process = Process::start::<WithMembers>(config).await.unwrap();
         let (store, ec2) = STARTED.lock().unwrap().remove(&data_dir).unwrap();
         let endpoint = format!("http://{}", process.grpc_address());
-        let channel = Channel::from_shared(endpoint.clone()).unwrap().connect().await.unwrap();
-        let mut readiness = process.health().watch();
-        timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        let server =
-            Self { process, channel, admin, store, ec2, prismnet, _prismnet_task: prismnet_task, _dir: dir };
+        let api = ApiServer::connect(process, files).await;
+        let server = Self { api, store, ec2, prismnet, _prismnet_task: prismnet_task };
         server.register_node(endpoint).await;
         server
     }
@@ -121,11 +121,8 @@ impl TestServer {
     }
 
     pub(super) async fn stop(self) {
-        let Self { process, channel, ec2, .. } = self;
-        drop(ec2);
-        // Shutdown waits for open connections.
-        drop(channel);
-        process.stop().await.unwrap();
+        drop(self.ec2);
+        self.api.stop().await;
     }
 
     /// Writes the simulated node's capacity and API URL, and waits until the server lists the node.
@@ -172,21 +169,6 @@ impl TestServer {
         let editor = Editor::new(self.store.clone(), Hosts::follow(&self.store, Arc::new(|_| false)));
         let author = Author { is_operator: false, name: NODE_NAME.to_owned() };
         editor.edit("default", &author, change).await.unwrap().0
-    }
-
-    /// Returns the status code of a call whose request contains only a project.
-    pub(super) async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.unwrap();
-        // The project is the first field of all requests that have one.
-        let message = GetVolumeRequest { project: project.to_owned(), ..Default::default() };
-        let request = match token {
-            Some(token) => with_token(token, message),
-            None => Request::new(message),
-        };
-        let codec = tonic_prost::ProstCodec::<GetVolumeRequest, ()>::default();
-        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        result.err().map_or(Code::Ok, |status| status.code())
     }
 
     pub(super) fn instances(&self) -> InstancesClient<Channel> {
