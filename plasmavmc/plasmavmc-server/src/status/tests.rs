@@ -1,54 +1,20 @@
 //! Tests of the statuses and operation outcomes derived from records and node reports.
 
-use std::collections::BTreeMap;
-
 use uuid::Uuid;
 
 use super::*;
-use crate::metadata::records::{FirstBootRecord, Power, Stamp};
+use crate::{metadata::records::Power, plan::examples};
 
 const CHANGED_UNIX_MS: u64 = 1_000;
 
 /// Returns an instance record with the given desired power state and latest change.
 fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
     InstanceRecord {
-        hardware: None,
-        cdrom: None,
-        driver_cdrom: None,
-        detaching_nics: Vec::new(),
-        io_limits: Default::default(),
-        live_move: None,
-        migration: None,
-        detaching: [].into(),
-        devices: [].into(),
-        rollback: None,
-        backup_schedule: None,
-        name: "web".to_owned(),
-        description: String::new(),
-        cpus: 1,
-        memory_mib: 128,
-        image: None,
-        template: None,
-        disks: Vec::new(),
-        nics: Vec::new(),
-        first_boot: FirstBootRecord::default(),
         power,
-        restarts: 0,
-        patience_s: 60,
-        restore: None,
-        machine: "host-1".to_owned(),
-        destination: None,
-        epoch: 1,
-        group: None,
-        recovers: false,
-        is_leased: false,
-        tags: BTreeMap::new(),
         generation,
         change: change.to_owned(),
         changed_unix_ms: CHANGED_UNIX_MS,
-        is_going: false,
-        token: String::new(),
-        stamp: Stamp::default(),
+        ..examples::instance(&[], &[])
     }
 }
 

@@ -69,34 +69,23 @@ fn drained_member_keeps_flows_but_gets_no_new_ones() {
 
 #[test]
 fn flow_fails_over_at_per_client_limit() {
-    let first = Member::new();
-    let second = Member::backup();
-    let first_socket = first.bind_udp();
-    let second_socket = second.bind_udp();
-    let site = Site::with(1, &[&first, &second], None, |listener| {
+    assert_flow_fails_over(|listener| {
         udp(listener);
         listener.handling.client_connections_max = 1;
     });
-    let client = site.udp_client();
-    client.send(b"hello").unwrap();
-    expect(&first_socket, "hello");
-    drop(first_socket);
-    second_socket.set_nonblocking(true).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while second_socket.recv(&mut [0; 10]).is_err() {
-        assert!(Instant::now() < deadline, "{}", site.metrics());
-        client.send(b"again").unwrap();
-        thread::yield_now();
-    }
 }
 
 #[test]
 fn flow_fails_over_when_member_port_closes() {
+    assert_flow_fails_over(udp);
+}
+
+fn assert_flow_fails_over(configure: fn(&mut ListenerRecord)) {
     let first = Member::new();
     let second = Member::backup();
     let first_socket = first.bind_udp();
     let second_socket = second.bind_udp();
-    let site = Site::with(1, &[&first, &second], None, udp);
+    let site = Site::with(1, &[&first, &second], None, configure);
     let client = site.udp_client();
     client.send(b"hello").unwrap();
     expect(&first_socket, "hello");
