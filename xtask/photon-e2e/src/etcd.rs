@@ -116,9 +116,8 @@ impl Etcd {
     /// They share certificates, and use TLS for clients and mutual TLS between nodes.
     pub(crate) async fn start_both(dir: &Path, nodes: usize) -> Result<(Self, Self)> {
         let certificates = chainfire::certificates(dir)?;
-        let planned = chainfire::nodes(dir, &free_ports(nodes)?, &certificates, ClientPort::Tls)?;
-        let chainfire_cluster = Self::run(planned, client_tls(Some(&certificates))?)?;
-        chainfire_cluster.leader().await?;
+        let chainfire_cluster =
+            Self::start_chainfire_with_tls(dir, &free_ports(nodes)?, &certificates).await?;
         Ok((chainfire_cluster, Self::start(dir, nodes, Some(&certificates)).await?))
     }
 

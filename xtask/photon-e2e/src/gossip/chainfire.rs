@@ -5,7 +5,7 @@ use std::{
     collections::BTreeSet,
     fs,
     net::IpAddr,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -21,7 +21,10 @@ use super::{
     NODES,
     swarm::{LogPatterns, Node, Swarm},
 };
-use crate::faults::network::{End, Network, address};
+use crate::{
+    cloud::binary,
+    faults::network::{End, Network, address},
+};
 
 /// The first three nodes are servers.
 const SERVERS: usize = 3;
@@ -157,7 +160,7 @@ fn node(network: &Network, dir: &Path, ca: &Issued, number: usize) -> Result<Nod
     fs::write(file("keys"), KEY)?;
     fs::write(file("toml"), configuration(dir, number))?;
     let mut command = network.wrapper(number)?.to_vec();
-    let binary = binary()?.display().to_string();
+    let binary = binary("chainfire")?.display().to_string();
     command.extend([
         binary,
         subcommand.to_owned(),
@@ -196,12 +199,4 @@ fn configuration(dir: &Path, number: usize) -> String {
         endpoint(number, PEER_PORT),
         endpoint(number, CLIENT_PORT)
     )
-}
-
-/// The `chainfire` binary next to this executable.
-fn binary() -> Result<PathBuf> {
-    let current_exe = std::env::current_exe()?;
-    let binary = current_exe.parent().context("the executable has no parent directory")?.join("chainfire");
-    ensure!(binary.exists(), "{} is not built; cargo xtask e2e builds it", binary.display());
-    Ok(binary)
 }
