@@ -135,6 +135,7 @@ const STORAGE_EXAMPLES: &str = "Examples:
   photon --output json storage key create
   photon storage object put photo.jpg backups/2026/
   photon storage usage
+  photon storage status
   photon storage disk list
   photon storage doctor";
 

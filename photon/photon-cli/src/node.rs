@@ -24,7 +24,7 @@ pub(crate) enum Command {
 pub(crate) enum OnlineCommand {
     /// List nodes.
     List,
-    /// Prepare a node for temporary shutdown: check quorum, migrate its instances and cordon it.
+    /// Prepare a node for temporary shutdown: check quorum and objects, migrate its instances and cordon it.
     Maintenance {
         /// Node name or number.
         node: String,

@@ -12,6 +12,7 @@ mod key;
 mod local_cloud;
 mod object;
 mod orphan;
+mod placement;
 mod policy;
 mod profile;
 mod quota;
@@ -91,6 +92,10 @@ pub(crate) enum StorageCommand {
     /// Manage S3 access keys.
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Show the usable space, the scheme, the failures tolerated, and data that is degraded or moving.
+    Status,
+    /// Set the cloud's redundancy scheme. Stored objects are converted in the background.
+    Scheme(placement::Scheme),
     /// List, drain and remove storage disks.
     #[command(subcommand)]
     Disk(disk::DiskCommand),
@@ -130,7 +135,14 @@ pub(crate) async fn run(
     timeout_s: u64,
 ) -> Result<()> {
     if !owner.project.is_empty()
-        && matches!(command, StorageCommand::Disk(_) | StorageCommand::Doctor(_) | StorageCommand::Orphan(_))
+        && matches!(
+            command,
+            StorageCommand::Status
+                | StorageCommand::Scheme(_)
+                | StorageCommand::Disk(_)
+                | StorageCommand::Doctor(_)
+                | StorageCommand::Orphan(_)
+        )
     {
         return Err(Misuse("this command applies to all projects; leave out --project".to_owned()).into());
     }
@@ -138,6 +150,8 @@ pub(crate) async fn run(
     client.project = owner.project;
     match command {
         StorageCommand::Key(command) => key::run(command, &client, output).await,
+        StorageCommand::Status => placement::show_status(&client, output).await,
+        StorageCommand::Scheme(args) => placement::set_scheme(args, &client).await,
         StorageCommand::Disk(command) => disk::run(command, &client, output).await,
         StorageCommand::Bucket(command) => bucket::run(command, &client, context, output).await,
         StorageCommand::Object(command) => object::run(command, &client, context, output).await,

@@ -27,9 +27,10 @@ use flashdns_proto::v1::{
 };
 use lightningstor_proto::v1::{
     access_keys_client::AccessKeysClient, buckets_client::BucketsClient, budgets_client::BudgetsClient,
-    disks_client::DisksClient, doctor_client::DoctorClient, projects_client::ProjectsClient,
-    recovery_client::RecoveryClient, replications_client::ReplicationsClient,
-    sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
+    disks_client::DisksClient, doctor_client::DoctorClient, placement_client::PlacementClient,
+    projects_client::ProjectsClient, recovery_client::RecoveryClient,
+    replications_client::ReplicationsClient, sessions_client::SessionsClient,
+    system_storage_client::SystemStorageClient,
 };
 use metadata_store::{Namespace, migrate::Migration};
 use photon_runtime::{
@@ -218,6 +219,17 @@ impl LightningStor {
         })
     }
 
+    #[cfg(test)]
+    pub(crate) fn without_credentials(address: std::net::SocketAddr) -> Self {
+        Self {
+            forwarded_host: None,
+            project: String::new(),
+            ca: std::path::PathBuf::new(),
+            channel: Credentials(ClientTls::default()).channel(&format!("http://{address}")).unwrap(),
+            timeout: Duration::from_secs(60),
+        }
+    }
+
     /// Returns the URL by which this client reaches the S3 `endpoint` that the node advertises. Behind NAT,
     /// the login's host replaces the node's address. A configured host name is kept.
     pub fn reachable_s3_endpoint(&self, endpoint: String) -> String {
@@ -278,6 +290,11 @@ impl LightningStor {
     /// Returns the client for object data in backups and restores.
     pub fn recovery(&self) -> RecoveryClient<AuthChannel> {
         RecoveryClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    /// Returns the client for capacity, the scheme and maintenance.
+    pub fn placement(&self) -> PlacementClient<AuthChannel> {
+        PlacementClient::new(self.channel.clone())
     }
 
     pub fn disks(&self) -> DisksClient<AuthChannel> {

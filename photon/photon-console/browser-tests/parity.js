@@ -388,11 +388,13 @@ compare("backups, disks and nodes", async (user, twins) => {
   await twins.act("Unschedule");
   await twins.act("Remove");
   await user.go("Storage", "Disks");
+  await user.page.getByText("copies (too few nodes for 4+2)").waitFor();
   await twins.act("Drain", { "Accept fewer copies": true }, "192.168.1.11");
   await twins.act("Use again");
   // Without this, one of two nodes cannot be drained.
   await twins.act("Drain", { "Accept fewer copies": true }, "192.168.1.11");
   await user.go("Overview");
+  await user.page.getByText("Usable space left", { exact: true }).waitFor();
   await twins.act("Add node", {}, undefined, NO_TRACE);
   for (const label of ["Maintenance", "Drain"]) {
     await twins.act(label, {}, /^n2/);

@@ -159,3 +159,18 @@ fn policy_rejects_missing_file_and_wildcard_prefix() {
     let help = home.run_ok(&["storage", "policy", "--help"]);
     assert!(help.contains("photon storage policy public backups --prefix public/\n"), "{help}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_and_scheme_explain_an_older_server() {
+    let home = Home::new();
+    // Like an older LightningSTOR, this server lacks the placement API.
+    let server = crate::flashdns::start(&home).await;
+    let endpoint = format!("https://{}", server.grpc_address());
+    let set = ["context", "set", "test", "--ca", "pki/ca.crt", "--token-file", "pki/admin.token"];
+    home.run_ok(&[&set[..], &["--lightningstor-endpoint", &endpoint]].concat());
+    for args in [&["storage", "status"][..], &["storage", "scheme", "2+1", "--reduce-redundancy"]] {
+        let output = home.photon(args);
+        assert_eq!(output.code, 1, "{output:?}");
+        assert!(output.stderr.contains("older version without this command"), "{output:?}");
+    }
+}

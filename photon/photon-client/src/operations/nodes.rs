@@ -4,6 +4,7 @@ mod absences;
 mod drain;
 mod maintenance;
 mod remove;
+mod storage;
 mod voters;
 
 use std::{net::IpAddr, time::Duration};
@@ -14,7 +15,9 @@ use photon_projects::{EditError, Editor, Machine};
 use tokio::{net::TcpStream, time::timeout};
 
 pub use self::absences::read as read_absences;
+use self::storage::NodeStorage;
 use super::Access;
+use crate::connect::LightningStor;
 
 /// A node that does not accept a connection within this time counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,6 +47,17 @@ struct TargetNode<'a> {
     others: Vec<Machine>,
     editor: Editor,
     access: &'a Access,
+}
+
+impl TargetNode<'_> {
+    fn has_storage(&self) -> bool {
+        self.access.context.lightningstor_endpoint.is_some()
+    }
+
+    async fn storage(&self) -> Result<NodeStorage> {
+        let client = LightningStor::from_context(&self.access.context, self.access.timeout_s)?;
+        NodeStorage::load(client, self.node.address, self.access.reporter.clone()).await
+    }
 }
 
 /// Runs an operation on the node with this name or number.

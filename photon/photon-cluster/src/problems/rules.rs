@@ -27,8 +27,17 @@ const LEVELS: &str = "levels";
 const VOTES: &str = "votes";
 
 /// The kinds of notices that are errors. All others are warnings.
-const ERROR_NOTICES: &[&str] =
-    &["database", "disk-failed", "disk-missing", "dnssec", "host-access", "objects-lost", "overlay"];
+const ERROR_NOTICES: &[&str] = &[
+    "database",
+    "disk-failed",
+    "disk-missing",
+    "dnssec",
+    "host-access",
+    "objects-lost",
+    "objects-unprotected",
+    "overlay",
+    "storage-full",
+];
 /// The kinds of notices about one of LightningSTOR's disks.
 const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.
@@ -43,9 +52,14 @@ const SERVICE_NOTICES: &[&str] = &[
     "names",
     "node access",
     "notification-failed",
+    "objects-degraded",
     "objects-lost",
+    "objects-unprotected",
     "replication-failing",
     "replication-paused",
+    "storage-full",
+    "storage-headroom",
+    "storage-scheme",
     "webhook-failing",
 ];
 

@@ -11,6 +11,7 @@ import { historyCharts, plot } from "../ui/usage.js";
 import { badge, card, heading, link, meter, mono, secrets, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 import { nodeCharts } from "./instances/usage.js";
+import { storageStatus } from "./storage/status.js";
 
 const INSPECTED_NODES_MAX = 16;
 const INSPECTION_TIMEOUT_MS = 4000;
@@ -191,6 +192,7 @@ const Summary = () => html`
     ${live(() => storage.list("Disks/ListDisks"), storageCapacity)}
   </div>
   ${live(() => cloud.list("Problems/ListProblems"), problemTable)}
+  ${storageStatus()}
   ${live(
     loadNodes,
     ({ nodes, recent }) => html`

@@ -14,6 +14,7 @@ import { amount, badge, facts, heading, link, meter, mono, secrets, size, tabs, 
 import { html } from "../vendor/preact.js";
 import { ObjectBrowser } from "./storage/objects.js";
 import { bucketSettings, replicationState } from "./storage/settings.js";
+import { storageStatus } from "./storage/status.js";
 import { bucketEvents, Webhooks } from "./storage/webhooks.js";
 
 /**
@@ -195,7 +196,7 @@ function diskActions({ id, state: diskState }) {
   ];
 }
 
-const Disks = () =>
+const diskTable = () =>
   liveTable(() => storage.list("Disks/ListDisks"), {
     noun: "disks",
     empty: "Start LightningSTOR on a node to add its disk.",
@@ -214,6 +215,8 @@ const Disks = () =>
     },
     rowActions: diskActions,
   });
+
+const Disks = () => [storageStatus(), diskTable()];
 
 /** @type {Section} */
 export const objectStorage = {

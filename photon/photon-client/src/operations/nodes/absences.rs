@@ -22,16 +22,17 @@ pub async fn read(access: &Access) -> Result<Absences> {
     read_from(open(access).await?.as_ref()).await
 }
 
-/// Records an absence, or fails if it would cost a quorum.
-pub(super) async fn begin(target: &TargetNode<'_>, absence: Absence) -> Result<()> {
+/// Records an absence, or fails if it would cost a quorum. Returns the node's previous absence.
+pub(super) async fn begin(target: &TargetNode<'_>, absence: Absence) -> Result<Option<Absence>> {
     let store = open(target.access).await?;
     let prober = Prober::new(&target.access.context, PROBE_TIMEOUT)?;
     let started = Instant::now();
     for _ in 0..ATTEMPTS_MAX {
         let mut absences = read_from(store.as_ref()).await?;
         let nodes = target.editor.machines().await?;
+        let previous = absences.of(&target.node);
         match absences.begin(&target.node, absence, &nodes, &prober.processes().await) {
-            Ok(()) if try_write(&absences, store.as_ref()).await? => return Ok(()),
+            Ok(()) if try_write(&absences, store.as_ref()).await? => return Ok(previous),
             Err(error) if !error.may_be_transient || started.elapsed() > READY_TIMEOUT => {
                 bail!(Misuse(error.to_string()))
             }

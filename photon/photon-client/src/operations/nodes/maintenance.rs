@@ -1,27 +1,69 @@
 //! Prepares a node for a temporary shutdown. The node keeps its stored objects and its voter status.
+//!
+//! Maintenance is recorded twice: as an absence, and in LightningSTOR. The absence is written first and removed
+//! last, so after an interruption `photon node list` and the problems still show the node.
 
 use anyhow::{Context as _, Result};
 use photon_cluster::Absence;
 
-use super::{TargetNode, absences};
+use super::{
+    TargetNode, absences,
+    storage::{NodeStorage, is_refusal},
+};
 use crate::{connect::PlasmaVmc, vm::Compute};
 
 pub(super) async fn run(target: &TargetNode<'_>, cancel: bool) -> Result<()> {
     let name = &target.node.name;
-    if !cancel {
-        absences::begin(target, Absence::Maintenance).await?;
-    }
-    move_instances(target, cancel).await.with_context(|| {
-        format!("{name} stays in maintenance; to end it: photon node maintenance {name} --cancel")
-    })?;
-    if cancel {
-        absences::end(target).await?;
-    }
-    let message = match cancel {
-        true => format!("{name} is back in service"),
-        false => format!("{name} can be switched off; afterwards: photon node maintenance {name} --cancel"),
+    let message = if cancel {
+        end(target).await.with_context(|| stays_in_maintenance(name))?;
+        format!("{name} is back in service")
+    } else {
+        begin(target).await?;
+        move_instances(target, false).await.with_context(|| stays_in_maintenance(name))?;
+        format!("{name} can be switched off; afterwards: photon node maintenance {name} --cancel")
     };
     Ok(target.access.reporter.result(&message)?)
+}
+
+fn stays_in_maintenance(name: &str) -> String {
+    format!("{name} stays in maintenance; to end it: photon node maintenance {name} --cancel")
+}
+
+/// Writes both records. A refusal changes neither.
+async fn begin(target: &TargetNode<'_>) -> Result<()> {
+    if !target.has_storage() {
+        return absences::begin(target, Absence::Maintenance).await.map(drop);
+    }
+    let name = &target.node.name;
+    let storage = target.storage().await;
+    let storage =
+        storage.with_context(|| format!("do not switch {name} off: its objects cannot be checked"))?;
+    let previous = absences::begin(target, Absence::Maintenance).await?;
+    let Err(error) = storage.begin_maintenance().await else { return Ok(()) };
+    // After any other error than a refusal, LightningSTOR may still write its record.
+    let can_roll_back = is_refusal(&error) && previous != Some(Absence::Maintenance);
+    if can_roll_back && roll_back(target, &storage, previous).await.is_ok() {
+        return Err(error.context(format!("do not switch {name} off")));
+    }
+    Err(error.context(format!("do not switch {name} off; {}", stays_in_maintenance(name))))
+}
+
+async fn roll_back(target: &TargetNode<'_>, storage: &NodeStorage, previous: Option<Absence>) -> Result<()> {
+    // A node with several storage processes may have been refused only for the last one.
+    storage.end_maintenance().await?;
+    match previous {
+        Some(absence) => absences::begin(target, absence).await.map(drop),
+        None => absences::end(target).await,
+    }
+}
+
+/// Uncordons a node and removes both records, if they exist.
+pub(super) async fn end(target: &TargetNode<'_>) -> Result<()> {
+    move_instances(target, true).await?;
+    if target.has_storage() {
+        target.storage().await?.end_maintenance().await?;
+    }
+    absences::end(target).await
 }
 
 /// Cordons a node and moves its instances away, or uncordons it.

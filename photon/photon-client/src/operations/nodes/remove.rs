@@ -7,14 +7,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use lightningstor_proto::v1::DrainDiskRequest;
-use photon_projects::Machine;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Response, Status};
 
-use super::{TargetNode, drain, voters};
+use super::{TargetNode, voters};
 use crate::{
-    connect::{FiberLb, LightningStor, PlasmaVmc, PrismNet},
+    connect::{FiberLb, PlasmaVmc, PrismNet},
     operations::Access,
     reporter::Reporter,
 };
@@ -58,7 +56,8 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
 }
 
 /// Deregisters the node from each service in the context, so that none of them waits for it.
-async fn deregister(TargetNode { node, access, .. }: &TargetNode<'_>) {
+async fn deregister(target: &TargetNode<'_>) {
+    let TargetNode { node, access, .. } = target;
     let Access { context, timeout_s, reporter } = access;
     let name = || node.name.clone();
     if let Ok(lb) = FiberLb::from_context(context, *timeout_s) {
@@ -78,25 +77,13 @@ async fn deregister(TargetNode { node, access, .. }: &TargetNode<'_>) {
         let request = vm.request(plasmavmc_proto::v1::RemoveMachineRequest { machine: name() });
         warn_on_failure(reporter, "vm", &node.name, vm.nodes().remove_machine(request).await);
     }
-    if let Ok(storage) = LightningStor::from_context(context, *timeout_s)
-        && let Err(error) = mark_disks_gone(node, &storage, reporter).await
+    if target.has_storage()
+        && let Err(error) = async { target.storage().await?.mark_gone().await }.await
     {
-        reporter.remark(&format!("LightningSTOR restores its data only after disks.away_after_s: {error:#}"));
-    }
-}
-
-/// Marks a node's disks as gone, so that the other disks rebuild their data immediately. Removing a disk is
-/// left to the operator, because it may hold the last copy of some data.
-async fn mark_disks_gone(node: &Machine, storage: &LightningStor, reporter: &Reporter) -> Result<()> {
-    for disk in drain::node_disks(node, storage).await? {
-        let id = disk.id;
-        let request = DrainDiskRequest { id: id.clone(), is_gone: true, ..DrainDiskRequest::default() };
-        storage.disks().drain_disk(storage.request(request)).await?;
         reporter.remark(&format!(
-            "the other disks are rebuilding this disk's data; afterwards run: photon storage disk remove {id}"
+            "LightningSTOR may not be rebuilding its data yet; see photon storage status: {error:#}"
         ));
     }
-    Ok(())
 }
 
 fn warn_on_failure<T>(reporter: &Reporter, service: &str, node: &str, response: Result<Response<T>, Status>) {

@@ -145,3 +145,20 @@ fn missing_disk_is_one_problem() {
     cloud.processes.push(row);
     assert_eq!(cloud.summary(), "error disk-missing/lightningstor/a");
 }
+
+#[test]
+fn placement_notices_belong_to_the_service() {
+    for (kind, severity) in [
+        ("objects-degraded", "warning"),
+        ("objects-unprotected", "error"),
+        ("storage-full", "error"),
+        ("storage-headroom", "warning"),
+        ("storage-scheme", "warning"),
+    ] {
+        let mut cloud = Cloud::healthy();
+        let mut row = process("lightningstor", "a");
+        row.warnings = vec![Warning { check: kind.into(), problem: "p".into(), fix: "f".into() }];
+        cloud.processes.push(row);
+        assert_eq!(cloud.summary(), format!("{severity} {kind}/lightningstor"));
+    }
+}
