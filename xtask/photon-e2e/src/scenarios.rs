@@ -41,6 +41,7 @@ mod one_cloud;
 mod openstack;
 mod overload;
 mod patroni;
+mod placement;
 mod power_cuts;
 mod prefixes;
 mod problems;

@@ -30,7 +30,7 @@ const SERVICES: [(&str, &str); 6] = [
     ("plasmavmc", include_str!("../../../../docs/openapi/plasmavmc.json")),
 ];
 /// The service, method, request body, expected status, and an expected part of the response.
-const CALLS: [(&str, &str, &str, &str, &str); 11] = [
+const CALLS: [(&str, &str, &str, &str, &str); 13] = [
     ("flashdns", "Zones/CreateZone", r#"{"name":"example.org"}"#, "200", r#""name":"example.org.""#),
     ("flashdns", "Zones/GetZone", r#"{"name":"example.net"}"#, "404", r#"{"code":"not_found","message""#),
     ("flashdns", "Zones/ExportZone", r#"{"name":"example.org"}"#, "200", r#"{"result":{"text":""#),
@@ -40,6 +40,8 @@ const CALLS: [(&str, &str, &str, &str, &str); 11] = [
     ("flaredb", "Cluster/AddMember", r#"{"node_id":"2","endpoint":"x"}"#, "400", "invalid_argument"),
     ("flaredb", "KvCas/Watch", r#"{"namespace":"absent"}"#, "404", r#""code":"not_found""#),
     ("lightningstor", "Disks/ListDisks", "{}", "200", r#""disks":["#),
+    ("lightningstor", "Placement/GetStorageStatus", "{}", "200", r#""active_scheme":"copies""#),
+    ("lightningstor", "Placement/SetScheme", r#"{"scheme":"9+9"}"#, "400", "invalid_argument"),
     ("fiberlb", "LoadBalancers/ListLoadBalancers", "{}", "200", r#""load_balancers":[]"#),
     ("plasmavmc", "Instances/ListInstances", "{}", "200", r#""instances":[]"#),
 ];

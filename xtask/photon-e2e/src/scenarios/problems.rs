@@ -13,6 +13,10 @@ pub(super) async fn problems_of_disks_are_reported(run: Run) -> Result<()> {
     script(run, "problems/disks.sh").await
 }
 
+pub(super) async fn problems_of_object_placement_are_reported(run: Run) -> Result<()> {
+    script(run, "problems/objects.sh").await
+}
+
 pub(super) async fn problems_of_nodes_are_reported(run: Run) -> Result<()> {
     script(run, "problems/nodes.sh").await
 }

@@ -54,6 +54,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   187 problems::notifications_outlive_their_sender_and_the_quorum "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb   303 problems::problems_of_services_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img socat",
     Full Flaredb   353 problems::problems_of_disks_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img curl mkfs.ext4",
+    Full Flaredb   200 problems::problems_of_object_placement_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb   404 problems::problems_of_nodes_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img python3 socat wireguard-go" exclusive,
     Full Flaredb   101 problems::problems_of_an_upgrade_are_reported "root ip jq nft /usr/lib/python3/dist-packages/aiosmtpd qemu-system-x86_64 qemu-img node python3 xz",
     Gate Flaredb    15 databases::lost_database_is_refused "root ip dig jq qemu-system-x86_64 qemu-img",

@@ -1,0 +1,39 @@
+//! Objects on small disks that fill up, fail and are replaced. `placement/standalone.sh` runs one of the scripts
+//! without this program.
+
+use std::os::unix::fs::symlink;
+
+use anyhow::Result;
+
+use super::{
+    Run,
+    objects::CLIENTS,
+    openstack::venv,
+    scripts::{run_script, script},
+};
+
+pub(super) async fn full_nodes_refuse_uploads_and_keep_objects_redundant(run: Run) -> Result<()> {
+    run_case(run, "full_nodes").await
+}
+
+pub(super) async fn nearly_full_storage_survives_outages_replacements_and_drains(run: Run) -> Result<()> {
+    run_case(run, "repairs").await
+}
+
+pub(super) async fn objects_converge_to_the_scheme_after_growth_and_repairs(run: Run) -> Result<()> {
+    run_case(run, "conversion").await
+}
+
+pub(super) async fn restarted_node_catches_up_and_equal_nodes_fill_evenly(run: Run) -> Result<()> {
+    run_case(run, "equal_nodes").await
+}
+
+pub(super) async fn maintenance_keeps_objects_readable_and_postpones_the_rebuild(run: Run) -> Result<()> {
+    script(run, "placement/maintenance.sh").await
+}
+
+async fn run_case(run: Run, case: &str) -> Result<()> {
+    symlink(venv(&CLIENTS)?, run.dir.join("venv"))?;
+    let variables = vec![("CASE", case.to_owned()), ("SEED", run.seed.to_string())];
+    run_script(run.dir.clone(), "placement/case.sh", variables).await
+}
