@@ -40,7 +40,7 @@ cluster.converge("the node replacement", "4+2")
 photon("storage scheme 2+1", fails_with="--reduce-redundancy")
 equal(status()["scheme"], "4+2")
 photon("storage scheme 2+1 --reduce-redundancy")
-# Both schemes take the same space, so only the tolerance shows that the conversion has begun.
+# Both schemes take the same space, so only the tolerance shows that the conversion is running.
 wait_for("the conversion", lambda: status()["failures_tolerated"] == 1)
 cluster.converge("the change of scheme", "2+1")
 
