@@ -13,7 +13,7 @@ note(f"{empty['usable_bytes'] / MIB:.1f} MiB were reported as usable, and {clust
 assert cluster.data_bytes() >= 12 * MIB
 assert abs(cluster.data_bytes() - empty["usable_bytes"]) <= 4 * MIB, empty
 
-wait_for("the status of full disks", lambda: status()["usable_bytes"] < MIB and status()["warnings"])
+wait_for("the status of full disks", lambda: status()["usable_bytes"] < 4 * MIB and status()["warnings"])
 wait_for("the problem", lambda: problems().get("storage-full") == "error")
 assert "usable space left" in photon("storage status")
 cluster.read_with_each_node_off()

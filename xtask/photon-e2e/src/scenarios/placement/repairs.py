@@ -33,7 +33,7 @@ cluster.converge("the disk replacement", "copies")
 
 # Three other nodes remain, but their space is too small.
 drained_disk = disks(drained)[0]["id"]
-photon(f"storage disk drain {drained_disk} --no-wait", fails_with="add ")
+photon(f"storage disk drain {drained_disk} --no-wait", fails_with="does not fit")
 equal({disk["state"] for disk in disks()}, {"used"})
 
 cluster.add([96])

@@ -44,6 +44,7 @@ tenant shop
 refused 'may not read' as shop notify list
 
 # A failing channel does not hold up the other, and one voter sends.
+eventually disks_are_settled 3
 touch refuse
 photon node maintenance n3
 eventually ids mail maintenance began

@@ -15,7 +15,6 @@ small_disk n1 128
 up
 add_channels
 upload_objects
-photon storage scheme 4+2
 round copies
 
 for n in 3 4; do
@@ -25,3 +24,4 @@ done
 eventually disks_are_settled 4
 eventually is_protected
 round headroom
+round degraded

@@ -32,6 +32,7 @@ eventually prints 'no vote in chainfire' as laptop doctor
 refused 'until n3 has its vote' photon node maintenance n2
 at n3 nft delete table ip test
 eventually prints 'tolerates 1 failure' status
+eventually disks_are_settled 3
 
 # Of two concurrent requests at different voters, exactly one succeeds.
 on n2 node maintenance n2 &> n2.request &

@@ -12,6 +12,7 @@ log_in olga olga < olga.password
 join 2 --voter
 join 3 --voter
 eventually prints 'tolerates 1 failure' eval 'photon status 2>&1'
+eventually disks_are_settled 3
 
 prints 'n3 holds the data' by olga node promote n3
 prints 'n3 can be switched off' by olga node maintenance n3
