@@ -44,6 +44,20 @@ pub(super) struct NewHead<'a> {
 }
 
 impl NewHead<'_> {
+    /// Whether the extra change depends on the record at `path`.
+    fn compares(&self, path: &str) -> bool {
+        self.extra_change.compares.iter().any(|compare| compare.key == path)
+    }
+
+    /// Marks `old` as shared if the new head is a copy of it. This must precede moving or releasing `old`,
+    /// which would otherwise count as the only holder of its data.
+    fn mark_if_source(&self, old: &mut Head) {
+        let first_data = |head: &Head| head.stored().next().map(|(data, _)| data);
+        if self.head.details.is_shared && first_data(self.head) == first_data(old) {
+            old.details.is_shared = true;
+        }
+    }
+
     /// Checks the head against the bucket's settings, which may have changed during the upload, and returns
     /// its lock.
     fn resolve_lock(&self, bucket: &Bucket) -> Result<Option<Lock>, ObjectError> {
@@ -95,7 +109,7 @@ impl Objects {
         condition: &Condition,
     ) -> Result<Option<HeadSummary>, ObjectError> {
         let path = keys::object(bucket.record.id, key);
-        let assumes_absent = new.is_some()
+        let assumes_absent = new.is_some_and(|new| !new.compares(&path))
             && bucket.record.versioning.is_none()
             && !matches!(condition, Condition::Present | Condition::Etag(_) | Condition::Unchanged(_));
         let mut gap = Version::ABSENT;
@@ -106,7 +120,10 @@ impl Objects {
             }
             bucket.check_actor()?;
             condition.check(current.as_ref().map(|(_, head)| head))?;
-            let (change, new_version) = match bucket.record.versioning {
+            if let (Some(new), Some((_, old))) = (new, &mut current) {
+                new.mark_if_source(old);
+            }
+            let (mut change, new_version) = match bucket.record.versioning {
                 None if new.is_none() && current.is_none() => return Ok(None),
                 None => {
                     new.map_or(Ok(None), |new| new.resolve_lock(bucket))?;
@@ -122,11 +139,10 @@ impl Objects {
                         continue;
                     };
                     let (change, summary) =
-                        next_version(bucket, key, versioning, current.as_ref(), &state, new)?;
+                        next_version(bucket, key, versioning, current.as_ref(), state, new)?;
                     (change, Some(summary))
                 }
             };
-            let mut change = change;
             outbox::track(bucket, key, &mut change)?;
             let cause = bucket.actor.cause;
             let event = match (&new_version, new) {
@@ -156,9 +172,7 @@ impl Objects {
                 Err(error) => return Err(error.into()),
             };
             for mismatch in &conflict.found {
-                if new.is_some_and(|new| {
-                    new.extra_change.compares.iter().any(|compare| compare.key == mismatch.key)
-                }) {
+                if new.is_some_and(|new| new.compares(&mismatch.key)) {
                     return Err(ObjectError::ClaimLost);
                 }
                 if mismatch.key == path {
@@ -271,9 +285,12 @@ fn next_version(
     key: &str,
     versioning: Versioning,
     current: Option<&HeadRecord>,
-    state: &VersionState,
+    mut state: VersionState,
     new: Option<NewHead<'_>>,
 ) -> Result<(Change, HeadSummary), ObjectError> {
+    if let Some(new) = new {
+        state.mark_source(new);
+    }
     let id = bucket.record.id;
     let path = keys::object(id, key);
     let latest = current.or_else(|| state.marker.as_ref().map(|(_, marker)| marker));
@@ -347,6 +364,15 @@ fn next_version(
 }
 
 impl VersionState {
+    fn mark_source(&mut self, new: NewHead<'_>) {
+        if let Some((_, (_, latest))) = &mut self.marker {
+            new.mark_if_source(latest);
+        }
+        if let Some((_, (_, null))) = &mut self.null {
+            new.mark_if_source(null);
+        }
+    }
+
     /// Makes `change` conflict with every concurrent addition to a key that has no current object.
     fn guard_latest(&self, bucket: Uuid, key: &str, versioning: Versioning, change: &mut Change) {
         let Some((path, (version, marker))) = &self.marker else {
@@ -381,9 +407,16 @@ fn compare_unchanged(path: &str, current: Option<&HeadRecord>) -> Compare {
     Compare { key: path.to_owned(), version: version_of(current) }
 }
 
+/// A copy's extra change rewrites its source to mark it as shared. That write is omitted if `change` itself
+/// replaces, moves or deletes the source.
 fn merge_change(change: &mut Change, extra_change: &Change) {
     change.compares.extend(extra_change.compares.iter().cloned());
-    change.writes.extend(extra_change.writes.iter().cloned());
+    let own_count = change.writes.len();
+    for write in &extra_change.writes {
+        if change.writes[..own_count].iter().all(|own| own.key() != write.key()) {
+            change.writes.push(write.clone());
+        }
+    }
     change.usage.extend(&extra_change.usage);
     change.charges.extend(&extra_change.charges);
 }

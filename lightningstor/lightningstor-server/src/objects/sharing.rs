@@ -2,6 +2,8 @@
 //!
 //! Shared data is reference-counted. Deleting an object leaves a marker, from which the sweeper decrements
 //! the count. The data becomes garbage when the count reaches zero.
+//!
+//! A copy onto the same key is no exception: it adds a reference, and the version that it replaces releases one.
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 
@@ -19,7 +21,7 @@ use crate::{
 
 impl Objects {
     /// Copies the version `expected` by sharing its data, with the headers, lock and ACL in `metadata`.
-    /// Returns `None` if that version is gone, or if the copy would replace it or needs different encryption.
+    /// Returns `None` if that version is gone, or if the copy needs different encryption.
     pub(crate) async fn share(
         &self,
         (from, key, expected): (&Bucket, &str, &HeadSummary),
@@ -28,10 +30,6 @@ impl Objects {
         metadata: &Details,
         condition: &Condition,
     ) -> Result<Option<Head>, ObjectError> {
-        let is_same_key = from.record.id == to.record.id && key == target_key;
-        if is_same_key && to.actor.cause != Cause::Rollback {
-            return Ok(None);
-        }
         for _ in 0..ATTEMPTS_MAX {
             // The `null` version may be another object by now.
             let source_version = self.find_version(from, key, expected.version()).await?;
@@ -39,7 +37,8 @@ impl Objects {
             else {
                 return Ok(None);
             };
-            if is_same_key && source_version.is_current {
+            // A concurrent deletion has made the version current, so the rollback must decide again.
+            if to.actor.cause == Cause::Rollback && source_version.is_current {
                 return Ok(None);
             }
             let source = &source_version.record.1;

@@ -1,5 +1,7 @@
 //! Tests of garbage collection.
 
+mod self_copies;
+
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use photon_projects::DEFAULT_PROJECT;

@@ -114,3 +114,30 @@ async fn missing_source_is_404_only_with_list_permission() {
         assert_eq!(response.status, status, "{action}: {}", response.text);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacing_metadata_keeps_the_stored_data() {
+    let owner = Owner::new().await;
+    owner.cluster.settled().await;
+    let bucket = owner.objects.catalog.fetch_bucket(BUCKET).await.unwrap().unwrap();
+    let stored = async || owner.objects.head(&bucket, "a").await.unwrap().details.stored;
+    let data = "x".repeat(30_000);
+    for encryption in [None, Some(("x-amz-server-side-encryption", "AES256"))] {
+        owner.put("a", encryption.as_slice(), &data).await;
+        let original = stored().await;
+        let mut headers = vec![
+            ("x-amz-copy-source", "/photos/a"),
+            ("x-amz-metadata-directive", "REPLACE"),
+            ("x-amz-meta-a", "2"),
+        ];
+        headers.extend(encryption);
+
+        owner.put("a", &headers, "").await;
+
+        assert_eq!(original.len(), 1);
+        assert_eq!(stored().await, original);
+        let response = owner.send("GET", "/a", &[], "").await;
+        assert_eq!(response.header("x-amz-meta-a"), "2");
+        assert!(response.text == data);
+    }
+}
