@@ -12,6 +12,7 @@ mod listing;
 pub(crate) mod outbox;
 pub(crate) mod quota_usage;
 mod quotas;
+mod read_events;
 mod recovery;
 mod replace;
 mod restore;

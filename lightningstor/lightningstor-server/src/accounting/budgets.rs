@@ -8,6 +8,7 @@
 mod activation;
 mod footprint;
 mod limits;
+mod read_events;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -45,6 +46,7 @@ pub(crate) struct Budgets {
     pub(crate) defaults: Defaults,
     /// Open once all nodes support budgets, sessions and the system project.
     pub(crate) gate: FeatureGate,
+    pub(crate) read_events: read_events::ReadEvents,
     projects: Mutex<HashMap<String, Arc<Project>>>,
     requests: Budget<(String, bool)>,
     activation: Mutex<activation::Activation>,
@@ -105,6 +107,7 @@ impl Budgets {
             store,
             defaults,
             gate,
+            read_events: read_events::ReadEvents::default(),
             projects: Mutex::default(),
             requests: Budget::default(),
             activation: Mutex::default(),
@@ -113,6 +116,16 @@ impl Budgets {
 
     /// Reserves metadata for a commit, if the budget allows it.
     pub(crate) async fn reserve(&self, id: &str, growth: Footprint) -> Result<Reservation, CommitError> {
+        self.reserve_leaving(id, growth, Footprint::default()).await
+    }
+
+    /// Like [`Self::reserve`], but `spare` must remain unused.
+    async fn reserve_leaving(
+        &self,
+        id: &str,
+        growth: Footprint,
+        spare: Footprint,
+    ) -> Result<Reservation, CommitError> {
         if growth.non_negative().is_zero() || id == SYSTEM_PROJECT {
             return Ok(self.reserve_unchecked(id, growth));
         }
@@ -122,7 +135,7 @@ impl Budgets {
         let local = project.unmeasured() + growth;
         let assumed =
             Footprint { records: local.records * ASSUMED_WRITERS, bytes: local.bytes * ASSUMED_WRITERS };
-        let is_safe = |used| limits.check_growth(used + assumed.non_negative(), growth).is_ok();
+        let is_safe = |used| limits.check_growth(used + spare + assumed.non_negative(), growth).is_ok();
         let used = match *measurement {
             Some((updated_at, used)) if is_safe(used) || updated_at.elapsed() < CACHE_TTL => used,
             _ => {
@@ -133,7 +146,7 @@ impl Budgets {
                 used
             }
         };
-        limits.check_growth(used + project.unmeasured(), growth)?;
+        limits.check_growth(used + spare + project.unmeasured(), growth)?;
         Ok(Reservation::new(Arc::clone(&project), growth))
     }
 

@@ -3,12 +3,12 @@
 //! A queue is counted in usage rows under the webhook's ID, as a bucket's objects are. Its limit is a quota on
 //! those rows, so it is exact, and a commit that would exceed it changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata_store::{Compare, Record, StoreError, Write};
 use uuid::Uuid;
 
-use super::{ATTEMPTS_MAX, Cause, ObjectError, Objects};
+use super::Cause;
 use crate::{
     accounting::{
         budgets::{Footprint, charge_for},
@@ -16,7 +16,7 @@ use crate::{
     },
     catalog::Bucket,
     clock,
-    commits::{Change, CommitError},
+    commits::Change,
     metadata::{
         head::{Head, HeadSummary},
         keys,
@@ -73,34 +73,52 @@ impl<'a> Event<'a> {
     /// Adds the event to `change`, once for each webhook that subscribes to it. The change must compare the
     /// bucket.
     pub(super) fn enqueue(self, bucket: &Bucket, key: &str, change: &mut Change) -> Result<(), StoreError> {
-        let mut webhooks = Vec::new();
-        for subscription in &bucket.record.subscriptions {
-            let Some(name) = subscription.select(self.name, key) else { continue };
-            if webhooks.contains(&subscription.webhook) {
-                continue;
-            }
-            webhooks.push(subscription.webhook);
-            let head = self.head.filter(|_| subscription.format == Format::Minio);
-            let record = EventRecord {
-                name: name.to_owned(),
-                unix_ms: clock::unix_ms(),
-                format: subscription.format,
-                subscription: subscription.id.clone(),
-                bucket: bucket.name.clone(),
-                key: key.to_owned(),
-                principal: principal(bucket).to_owned(),
-                address: bucket.actor.address,
-                request_id: REQUEST_ID.try_with(|id| format!("{id:016X}")).unwrap_or_default(),
-                version: bucket.record.versioning.map(|_| self.summary.version().to_string()),
-                content: self.head.map(|_| (self.summary.bytes, self.summary.etag())),
-                headers: head.map(reported_headers).unwrap_or_default(),
-            };
-            let value = metadata_store::encode(&record)?;
-            change.usage.push((subscription.webhook, ONE_EVENT));
-            change.charge(subscription.webhook, Footprint::from_charge(charge_for(value.len())));
-            let key = format!("{}{}", keys::events(subscription.webhook), Uuid::now_v7().simple());
-            change.writes.push(Write::Put { key, value });
+        for webhook in self.webhooks(bucket, key) {
+            self.enqueue_for(webhook, bucket, key, change)?;
         }
+        Ok(())
+    }
+
+    /// The webhooks that subscribe to the event.
+    pub(super) fn webhooks(self, bucket: &Bucket, key: &str) -> BTreeSet<Uuid> {
+        let subscriptions = bucket.record.subscriptions.iter();
+        let selecting = subscriptions.filter(|subscription| subscription.select(self.name, key).is_some());
+        selecting.map(|subscription| subscription.webhook).collect()
+    }
+
+    /// Like [`Self::enqueue`] for one webhook, with its first subscription that selects the event.
+    pub(super) fn enqueue_for(
+        self,
+        webhook: Uuid,
+        bucket: &Bucket,
+        key: &str,
+        change: &mut Change,
+    ) -> Result<(), StoreError> {
+        let mut own =
+            bucket.record.subscriptions.iter().filter(|subscription| subscription.webhook == webhook);
+        let selected =
+            own.find_map(|subscription| Some((subscription, subscription.select(self.name, key)?)));
+        let Some((subscription, name)) = selected else { return Ok(()) };
+        let head = self.head.filter(|_| subscription.format == Format::Minio);
+        let record = EventRecord {
+            name: name.to_owned(),
+            unix_ms: clock::unix_ms(),
+            format: subscription.format,
+            subscription: subscription.id.clone(),
+            bucket: bucket.name.clone(),
+            key: key.to_owned(),
+            principal: principal(bucket).to_owned(),
+            address: bucket.actor.address,
+            request_id: REQUEST_ID.try_with(|id| format!("{id:016X}")).unwrap_or_default(),
+            version: bucket.record.versioning.map(|_| self.summary.version().to_string()),
+            content: self.head.map(|_| (self.summary.bytes, self.summary.etag())),
+            headers: head.map(reported_headers).unwrap_or_default(),
+        };
+        let value = metadata_store::encode(&record)?;
+        change.usage.push((webhook, ONE_EVENT));
+        change.charge(webhook, Footprint::from_charge(charge_for(value.len())));
+        let key = format!("{}{}", keys::events(webhook), Uuid::now_v7().simple());
+        change.writes.push(Write::Put { key, value });
         Ok(())
     }
 }
@@ -129,30 +147,4 @@ pub(crate) fn dequeue<'a>(webhook: Uuid, events: impl IntoIterator<Item = &'a Re
         change.charge(webhook, -Footprint::from_charge(charge_for(event.value.len())));
     }
     change
-}
-
-impl Objects {
-    /// Queues the event of a read, which must succeed before the object is returned.
-    pub(crate) async fn record_read(
-        &self,
-        bucket: &Bucket,
-        key: &str,
-        name: &'static str,
-        head: &Head,
-    ) -> Result<(), ObjectError> {
-        let mut bucket = bucket.clone();
-        for _ in 0..ATTEMPTS_MAX {
-            let mut change = Change::default();
-            Event::on(name, head).enqueue(&bucket, key, &mut change)?;
-            if change.writes.is_empty() {
-                return Ok(());
-            }
-            change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
-            match self.commit_in(&bucket, change).await {
-                Err(CommitError::Conflict(_)) => bucket = self.reload_bucket(&bucket).await?,
-                result => return result.map_err(|error| ObjectError::in_bucket(&bucket, error)),
-            }
-        }
-        Err(ObjectError::Contended)
-    }
 }

@@ -1,4 +1,5 @@
-//! Runs one worker per webhook on the leader, and reports those that fail.
+//! Runs one worker per webhook on the leader, and reports those that fail. Every node reports the read events
+//! that it drops.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -7,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, future::join};
 use metadata_store::{MetadataStore as _, StoreError};
 use parking_lot::Mutex;
 use photon_projects::Projects;
@@ -34,6 +35,8 @@ use crate::{
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Dropped events are logged once per interval, and reported until a whole one passes without any.
+const DROP_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of failing webhooks that the health notice names.
 const NAMED_MAX: usize = 3;
 
@@ -49,6 +52,8 @@ pub(super) struct Shared {
     /// A description of each failing webhook.
     failing: Mutex<BTreeMap<Uuid, String>>,
     failing_count: Gauge,
+    /// Describes a read event that this process has dropped recently.
+    recent_drop: Mutex<Option<String>>,
     notice: Condition,
 }
 
@@ -63,15 +68,37 @@ impl Shared {
         });
     }
 
+    async fn report_drops(&self) {
+        let read_events = &self.objects.budgets.read_events;
+        let mut drops = read_events.last_drop.subscribe();
+        if read_events.dropped.get() > 0 {
+            drops.mark_changed();
+        }
+        while drops.changed().await.is_ok() {
+            let description = drops.borrow_and_update().clone();
+            tracing::warn!(total = read_events.dropped.get(), "{description}");
+            self.set_recent_drop(Some(description));
+            sleep(DROP_REPORT_INTERVAL).await;
+            if !drops.has_changed().unwrap_or_default() {
+                self.set_recent_drop(None);
+            }
+        }
+    }
+
+    fn set_recent_drop(&self, description: Option<String>) {
+        self.update_failing(|_| *self.recent_drop.lock() = description);
+    }
+
     fn update_failing(&self, update: impl FnOnce(&mut BTreeMap<Uuid, String>)) {
         let mut failing = self.failing.lock();
         update(&mut failing);
         self.failing_count.set(i64::try_from(failing.len()).unwrap_or(i64::MAX));
-        if failing.is_empty() {
-            return self.notice.ok();
-        }
         let mut named: Vec<_> = failing.values().take(NAMED_MAX).cloned().collect();
         named.extend((failing.len() > NAMED_MAX).then(|| format!("{} more fail", failing.len() - NAMED_MAX)));
+        named.extend(self.recent_drop.lock().clone());
+        if named.is_empty() {
+            return self.notice.ok();
+        }
         self.notice.warn(named.join("; "), "check the receiver; see: photon storage webhook list");
     }
 }
@@ -107,6 +134,7 @@ impl Supervisor {
             projects,
             failing: Mutex::default(),
             failing_count: Gauge::default(),
+            recent_drop: Mutex::default(),
             notice: health.notice("webhook-failing"),
         };
         Self { shared: Arc::new(shared), tasks: JoinSet::new(), workers: HashMap::new() }
@@ -121,6 +149,11 @@ impl Supervisor {
         );
         registry.register("webhook_failures", "Failed requests to the receivers of events", failures.clone());
         registry.register(
+            "webhook_dropped_read_events",
+            "Events of reads that could not be queued",
+            self.shared.objects.budgets.read_events.dropped.clone(),
+        );
+        registry.register(
             "webhooks_failing",
             "Webhooks with events that cannot be delivered",
             failing_count.clone(),
@@ -128,7 +161,9 @@ impl Supervisor {
     }
 
     pub(crate) async fn run(mut self, leadership: watch::Receiver<bool>, stop: CancellationToken) {
-        stop.run_until_cancelled(self.follow_leadership(leadership)).await;
+        let shared = Arc::clone(&self.shared);
+        let work = join(self.follow_leadership(leadership), shared.report_drops());
+        stop.run_until_cancelled(work).await;
     }
 
     async fn follow_leadership(&mut self, mut leadership: watch::Receiver<bool>) {

@@ -278,7 +278,7 @@ pub(super) async fn get_object(
     // connection.
     let first = data.try_next().await.map_err(failure::unreadable)?;
     if !bucket.record.subscriptions.is_empty() {
-        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::GET, &head)).await?;
+        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::GET, &head)).await;
     }
     output.body = Some(match first {
         Some(whole) if whole.len() as u64 == range_bytes => s3s::Body::from(whole).into(),
@@ -325,7 +325,7 @@ pub(super) async fn head_object(
     }
     codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
     if !bucket.record.subscriptions.is_empty() {
-        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::HEAD, &head)).await?;
+        Box::pin(codec.objects.record_read(&bucket, &input.key, notifications::HEAD, &head)).await;
     }
     let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
     response.headers.extend(encryption::response_headers(head.details.encryption.as_ref(), &request.headers));

@@ -1,10 +1,12 @@
 //! Notification configurations, the queues that they fill, and append-only keys.
 
+use futures::future::join_all;
 use metadata_store::{MetadataStore as _, Record, Version};
 use uuid::Uuid;
 
 use super::*;
 use crate::{
+    accounting::budgets::Limits,
     metadata::{
         keys,
         webhooks::{EventRecord, WebhookRecord},
@@ -21,11 +23,15 @@ const MC_CONFIGURATION: &str = "<NotificationConfiguration><QueueConfiguration><
 impl Owner {
     /// Stores a webhook, to which nothing delivers.
     async fn add_webhook(&self, project: &str, events_max: u64) -> Uuid {
+        self.add_named_webhook(project, "primary", events_max).await
+    }
+
+    async fn add_named_webhook(&self, project: &str, name: &str, events_max: u64) -> Uuid {
         let webhook = WebhookRecord {
             id: Uuid::now_v7(),
             project: project.to_owned(),
             account: String::new(),
-            name: "primary".to_owned(),
+            name: name.to_owned(),
             origin: String::new(),
             sealed_secrets: String::new(),
             has_token: false,
@@ -35,6 +41,14 @@ impl Owner {
         };
         self.objects.put_webhook(&webhook, Version::ABSENT, events_max).await.unwrap();
         webhook.id
+    }
+
+    /// Reads the object `a` 40 times at once, and expects every read to succeed.
+    async fn read_concurrently(&self) {
+        let reads = ["GET", "HEAD"].repeat(20).into_iter().map(|method| self.send(method, "/a", &[], ""));
+        for response in join_all(reads).await {
+            assert_eq!(response.status, 200, "{}", response.text);
+        }
     }
 
     async fn pending_events(&self, webhook: Uuid) -> Vec<Record> {
@@ -58,7 +72,7 @@ async fn configuration_needs_a_webhook_of_the_own_project() {
 #[tokio::test(flavor = "multi_thread")]
 async fn event_is_committed_with_its_change_and_charged_until_delivered() {
     let owner = Owner::new().await;
-    let webhook = owner.add_webhook(DEFAULT_PROJECT, 2).await;
+    let webhook = owner.add_webhook(DEFAULT_PROJECT, 4).await;
     assert_eq!(owner.send("PUT", "?notification", &[], MC_CONFIGURATION).await.status, 200);
     let bucket = owner.objects.catalog.fetch_bucket(BUCKET).await.unwrap().unwrap();
     let records = async || owner.objects.budgets.measure(DEFAULT_PROJECT).await.unwrap().records;
@@ -70,18 +84,60 @@ async fn event_is_committed_with_its_change_and_charged_until_delivered() {
     assert_eq!(owner.send("GET", "/a", &[], "").await.status, 200);
     assert_eq!(records().await, initial + 3);
 
-    for (method, suffix) in [("PUT", "/b"), ("DELETE", "/a"), ("DELETE", "/a?versionId=null"), ("GET", "/a")]
-    {
+    owner.put("a", &[], "data").await;
+    owner.put("a", &[], "data").await;
+    for (method, suffix) in [("PUT", "/b"), ("DELETE", "/a"), ("DELETE", "/a?versionId=null")] {
         let response = owner.send(method, suffix, &[], "").await;
         assert!(response.status == 503 && response.text.contains("SlowDown"), "{method}: {}", response.text);
     }
+    assert_eq!(owner.send("GET", "/a", &[], "").await.text, "data");
     let pending = owner.pending_events(webhook).await;
     let names: Vec<_> = pending.iter().map(|record| record.decode::<EventRecord>().unwrap().name).collect();
-    assert_eq!(names, ["ObjectCreated:Put", "ObjectAccessed:Get"]);
+    assert_eq!(names, ["ObjectCreated:Put", "ObjectAccessed:Get", "ObjectCreated:Put", "ObjectCreated:Put"]);
 
     owner.objects.commits.commit(dequeue(webhook, &pending)).await.unwrap();
     assert_eq!(records().await, initial + 1);
     assert_eq!(owner.send("GET", "/a", &[], "").await.text, "data");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_events_leave_half_of_the_queue_to_changes() {
+    let owner = Owner::new().await;
+    owner.put("a", &[], "data").await;
+    let small = owner.add_webhook(DEFAULT_PROJECT, 6).await;
+    let large = owner.add_named_webhook(DEFAULT_PROJECT, "large", 100_000).await;
+    let second_queue = "</QueueConfiguration><QueueConfiguration><Event>s3:ObjectAccessed:*</Event>\
+        <Queue>arn:minio:sqs::large:webhook</Queue></QueueConfiguration>";
+    let configuration = MC_CONFIGURATION.replace("</QueueConfiguration>", second_queue);
+    assert_eq!(owner.send("PUT", "?notification", &[], &configuration).await.status, 200);
+
+    owner.read_concurrently().await;
+
+    assert_eq!(owner.pending_events(small).await.len(), 3);
+    assert_eq!(owner.pending_events(large).await.len(), 40);
+    assert_eq!(owner.objects.budgets.read_events.dropped.get(), 37);
+    for key in ["b", "c", "d"] {
+        owner.put(key, &[], "data").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_events_leave_half_of_the_metadata_budget_to_changes() {
+    let owner = Owner::new().await;
+    owner.put("a", &[], "data").await;
+    let webhook = owner.add_webhook(DEFAULT_PROJECT, 100_000).await;
+    assert_eq!(owner.send("PUT", "?notification", &[], MC_CONFIGURATION).await.status, 200);
+    let budgets = &owner.objects.budgets;
+    let used = budgets.measure(DEFAULT_PROJECT).await.unwrap().records.unsigned_abs();
+    budgets.set(DEFAULT_PROJECT, Limits { records: Some(used + 12), ..Limits::default() }).await.unwrap();
+
+    owner.read_concurrently().await;
+
+    assert_eq!(owner.pending_events(webhook).await.len(), 6);
+    assert_eq!(budgets.read_events.dropped.get(), 34);
+    for key in ["b", "c", "d"] {
+        owner.put(key, &[], "data").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -141,6 +141,18 @@ def problems() -> str:
     return subprocess.run([os.environ["PHOTON"], "status"], capture_output=True, text=True, check=False).stderr
 
 
+def reads_outlast_a_dead_receiver(s3: Any) -> None:
+    subscribe(s3, "reads", "/hang", "--max-pending 6", arn="minio_arn", Events=[*CHANGES, "s3:ObjectAccessed:*"])
+    for pending in [3, 4, 5, 6]:
+        s3.put_object(Bucket="reads", Key="a")
+        for read in [s3.get_object, s3.head_object] * 4:
+            read(Bucket="reads", Key="a")
+        equal(webhook("reads")["pending_events"], pending)
+    wait_for("the operator's warning", lambda: "read events of bucket reads are dropped" in problems())
+    photon("storage event remove reads all")
+    photon("storage webhook delete reads --force")
+
+
 def rejected_event_blocks_no_other(s3: Any) -> None:
     subscribe(s3, "mixed", "/mixed", arn="minio_arn")
     for key in "poison", "good":
@@ -165,6 +177,7 @@ def main() -> None:
     full_queue_refuses_changes(s3)
     each_operation_has_its_event(s3, key["access_key"])
     rejected_event_blocks_no_other(s3)
+    reads_outlast_a_dead_receiver(s3)
 
     subscribe(s3, "kills", "/kills")
     photon("storage bucket versioning kills on")
