@@ -9,6 +9,7 @@
 mod access;
 mod access_log;
 mod audit;
+mod authentication;
 mod codec;
 mod failure;
 mod form;
@@ -23,21 +24,20 @@ mod payload;
 mod proxies;
 mod unsupported;
 
-use std::{fmt, ops::RangeInclusive, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{CONNECTION, CONTENT_RANGE, HOST, VARY},
     request::Parts,
 };
-use lightningstor_sigv4::{AuthType, Caller, Endpoint, authenticate, authenticate_form};
+use lightningstor_sigv4::{Endpoint, v2};
 use photon_projects::Projects;
 use s3s::{
     S3Error, S3ErrorCode,
     config::StaticConfigProvider,
     service::{S3Service, S3ServiceBuilder},
 };
-use time::OffsetDateTime;
 use tonic::body::Body;
 
 use self::{
@@ -45,7 +45,6 @@ use self::{
     codec::{Codec, Document, RequestDocument},
     form::Form,
     hosts::Domains,
-    identity::Signature,
     keep_alive::KeepAlive,
     metering::MeteredAccess,
     payload::{Outcome, Payload},
@@ -53,8 +52,7 @@ use self::{
 pub(crate) use self::{identity::Identity, metering::Metered};
 use crate::{
     background::replication::via,
-    catalog::{AccessKey, Catalog},
-    clock,
+    catalog::Catalog,
     config::S3Config,
     objects::{Objects, events},
     rules::cors::{self, CorsRequest},
@@ -186,15 +184,22 @@ impl S3 {
         }
         set_host_header(&mut request);
         let (mut parts, body) = request.into_parts();
-        let (payload, identity) = self.authenticate_request(&parts).await?;
-        if form::is_form(&parts) {
-            return Box::pin(self.dispatch_form(parts, payload, body)).await;
-        }
         // Only the response to `CompleteMultipartUpload` needs the URI.
         if parts.method == Method::POST {
             parts.extensions.insert(OriginalUri(parts.uri.clone()));
         }
-        self.0.domains.resolve(&mut parts)?;
+        // Version 2 signs the path with the bucket, and Version 4 the path as it is sent.
+        let (payload, identity) = if parts.uri.query().is_some_and(v2::is_url) {
+            self.0.domains.resolve(&mut parts)?;
+            Box::pin(self.authenticate_v2_url(&mut parts)).await?
+        } else {
+            let (payload, identity) = self.authenticate_request(&parts).await?;
+            if form::is_form(&parts) {
+                return Box::pin(self.dispatch_form(parts, payload, body)).await;
+            }
+            self.0.domains.resolve(&mut parts)?;
+            (payload, identity)
+        };
         names::check(parts.uri.path())?;
         normalize::strip(&mut parts, payload.bytes())?;
         parts.extensions.insert(identity);
@@ -236,101 +241,6 @@ impl S3 {
         }
         let result = result.map_err(|error| S3Error::with_source(S3ErrorCode::InternalError, error.into()));
         result.map(fix_response)
-    }
-
-    /// Authenticates a request. Returns the payload verifier and the caller's identity.
-    async fn authenticate_request(&self, request: &Parts) -> Result<(Payload, Identity), S3Error> {
-        let headers: Vec<_> =
-            request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let uri = &request.uri;
-        let sigv4_request = lightningstor_sigv4::Request {
-            method: request.method.as_str(),
-            path: uri.path(),
-            query: uri.query().unwrap_or_default(),
-            headers: &headers,
-        };
-        let caller = authenticate(&sigv4_request, &self.0.endpoint, OffsetDateTime::now_utc());
-        let claim = match caller.map_err(failure::from_auth_error)? {
-            Caller::Signed(claim) => claim,
-            Caller::Anonymous(payload, body) => {
-                return Ok((Payload::new(payload, body), Identity::default()));
-            }
-        };
-        let key = self.find_access_key(claim.access_key(), claim.session_token()).await?;
-        let body = claim.verify(&key.signing_key(claim.scope())).map_err(failure::from_auth_error)?;
-        let payload_hash = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
-        let signature = Signature {
-            owner: Arc::clone(&key.owner),
-            is_read_only: key.is_read_only,
-            is_operator: key.is_operator,
-            scope: key.scope.clone(),
-            access_key: claim.access_key().to_owned(),
-            auth_type: claim.auth_type(),
-            signed_at: claim.signed_at(),
-            payload: payload_hash.unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
-        };
-        Ok((Payload::new(claim.payload().clone(), body), signature.into()))
-    }
-
-    /// Authenticates a POST form. Returns the allowed file sizes and the caller's identity.
-    async fn authenticate_form_upload(
-        &self,
-        request: &Parts,
-        form: &Form,
-    ) -> Result<(RangeInclusive<u64>, Identity), S3Error> {
-        let headers: Vec<_> =
-            request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let path = request.uri.path();
-        let sigv4_request =
-            lightningstor_sigv4::Request { method: "POST", path, query: "", headers: &headers };
-        let fields = form.fields();
-        let sigv4_form = lightningstor_sigv4::Form { bucket: form.bucket(), fields: &fields };
-        let claim =
-            authenticate_form(&sigv4_request, sigv4_form, &self.0.endpoint, OffsetDateTime::now_utc());
-        let Some(claim) = claim.map_err(failure::from_auth_error)? else {
-            return Ok((0..=u64::MAX, Identity::default()));
-        };
-        let key = self.find_access_key(claim.access_key(), claim.session_token()).await?;
-        let size_range = claim.verify(&key.signing_key(claim.scope())).map_err(failure::from_auth_error)?;
-        let signature = Signature {
-            owner: Arc::clone(&key.owner),
-            is_read_only: key.is_read_only,
-            is_operator: key.is_operator,
-            scope: key.scope.clone(),
-            access_key: claim.access_key().to_owned(),
-            auth_type: AuthType::Form,
-            signed_at: claim.signed_at(),
-            payload: "UNSIGNED-PAYLOAD".to_owned(),
-        };
-        Ok((size_range, signature.into()))
-    }
-
-    /// Looks up an access key or session, and rejects expired ones.
-    async fn find_access_key(
-        &self,
-        id: &str,
-        session_token: Option<&str>,
-    ) -> Result<Arc<AccessKey>, S3Error> {
-        if let Some(token) = session_token {
-            let claims = self.0.catalog.open_session(id, token).ok_or(S3ErrorCode::InvalidToken)?;
-            if let Some(projects) = &self.0.projects
-                && !claims.is_backed_by(projects).map_err(|_unread| S3ErrorCode::ServiceUnavailable)?
-            {
-                let message = "the user's session or role has ended";
-                return Err(S3Error::with_message(S3ErrorCode::InvalidToken, message));
-            }
-            let key = claims.into_key();
-            if key.scope.as_ref().is_none_or(|scope| scope.is_expired(clock::unix_ms())) {
-                return Err(S3Error::new(S3ErrorCode::ExpiredToken));
-            }
-            return Ok(Arc::new(key));
-        }
-        let key = self.0.catalog.access_key(id).await.map_err(failure::from_key_error)?;
-        let key = key.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))?;
-        if key.scope.as_ref().is_some_and(|scope| scope.is_expired(clock::unix_ms())) {
-            return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "the access key has expired"));
-        }
-        Ok(key)
     }
 }
 

@@ -78,15 +78,9 @@ fn parse_claim(
 }
 
 fn anonymous(request: &Request<'_>) -> Result<Caller, AuthError> {
-    let declared = request.single_value(payload::HEADER)?.unwrap_or(payload::UNSIGNED);
-    match Payload::parse(declared, request)? {
-        // Signed chunks need the request's signature as their seed.
-        Payload::Chunked { signed: true, .. } => Err(AuthError::ContentSha256 { found: declared.to_owned() }),
-        payload => {
-            let body = Body::new(&payload, None);
-            Ok(Caller::Anonymous(payload, body))
-        }
-    }
+    let payload = Payload::without_seed(request)?;
+    let body = Body::new(&payload, None);
+    Ok(Caller::Anonymous(payload, body))
 }
 
 fn claim_from_header(

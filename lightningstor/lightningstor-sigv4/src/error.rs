@@ -6,6 +6,10 @@ use time::OffsetDateTime;
 
 use crate::{AuthType, Code, PolicyError, timestamp};
 
+/// The remedy for a signature of another version.
+pub(crate) const USE_VERSION_4: &str =
+    "sign with AWS4-HMAC-SHA256 (for S3 in boto3, set signature_version to s3v4)";
+
 /// The reason why a request could not be authenticated.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {
@@ -16,7 +20,7 @@ pub enum AuthError {
     )]
     TwoWays,
     /// An unsupported algorithm: Signature Version 2, Version 4A, or an unknown one.
-    #[error("{found:?} is not supported; sign with AWS4-HMAC-SHA256")]
+    #[error("{found:?} is not supported; {USE_VERSION_4}")]
     Algorithm {
         /// The algorithm in the request.
         found: String,

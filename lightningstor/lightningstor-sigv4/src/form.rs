@@ -20,10 +20,11 @@ use crate::{
 pub const FORM_BYTES_MAX: usize = 20 * 1024;
 
 /// A form's signature fields, other than the policy.
-const SIGNATURE_FIELDS: [&str; 4] = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
+pub(crate) const SIGNATURE_FIELDS: [&str; 4] =
+    ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 
 /// The signature fields of Signature Version 2.
-const SIGNATURE_FIELDS_V2: [&str; 2] = ["awsaccesskeyid", "signature"];
+pub(crate) const SIGNATURE_FIELDS_V2: [&str; 2] = ["awsaccesskeyid", "signature"];
 
 /// A received POST form.
 #[derive(Clone, Copy)]
@@ -41,13 +42,18 @@ impl<'a> Form<'a> {
         self.fields.iter().filter(move |(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, value)| *value)
     }
 
-    fn single_value(self, name: &'static str) -> Result<&'a str, Fault> {
+    pub(crate) fn single_value(self, name: &'static str) -> Result<&'a str, Fault> {
         let mut values = self.values(name);
         let value = values.next().ok_or(Fault::Missing(name))?;
         if values.next().is_some() { Err(Fault::Repeated(name)) } else { Ok(value) }
     }
 
-    fn has_any(self, names: &[&str]) -> bool {
+    pub(crate) fn session_token(self) -> Result<Option<&'a str>, Fault> {
+        let name = "x-amz-security-token";
+        self.has_any(&[name]).then(|| self.single_value(name)).transpose()
+    }
+
+    pub(crate) fn has_any(self, names: &[&str]) -> bool {
         names.iter().any(|name| self.values(name).next().is_some())
     }
 }
@@ -86,17 +92,7 @@ pub fn authenticate_form<'a>(
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Option<FormClaim<'a>>, AuthError> {
-    let found = form.fields.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if found > FORM_BYTES_MAX {
-        return Err(AuthError::FormSize { found });
-    }
-    if request.values("authorization").next().is_some() {
-        return Err(AuthError::TwoWays);
-    }
-    // A POST with a query is a different operation.
-    if !request.query.is_empty() {
-        return Err(AuthError::FormQuery);
-    }
+    check_request(request, form)?;
     if form.has_any(&SIGNATURE_FIELDS_V2) {
         return Err(AuthError::Algorithm { found: "AWSAccessKeyId".to_owned() });
     }
@@ -115,13 +111,28 @@ pub fn authenticate_form<'a>(
     Ok(Some(claim))
 }
 
+/// The checks that apply to every form, whatever its signature.
+pub(crate) fn check_request(request: &Request<'_>, form: Form<'_>) -> Result<(), AuthError> {
+    let found = form.fields.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if found > FORM_BYTES_MAX {
+        return Err(AuthError::FormSize { found });
+    }
+    if request.values("authorization").next().is_some() {
+        return Err(AuthError::TwoWays);
+    }
+    // A POST with a query is a different operation.
+    if !request.query.is_empty() {
+        return Err(AuthError::FormQuery);
+    }
+    Ok(())
+}
+
 fn parse_claim<'a>(form: Form<'a>, endpoint: &Endpoint, now: OffsetDateTime) -> Result<FormClaim<'a>, Fault> {
     let date = form.single_value("x-amz-date")?;
     let signed_at = timestamp::parse(date).ok_or_else(|| Fault::Time { found: date.to_owned() })?;
     let (access_key, scope) = parse_credential(form.single_value("x-amz-credential")?, endpoint, signed_at)?;
     let signature = Digest::parse(form.single_value("x-amz-signature")?).ok_or(Fault::Signature)?;
-    let token = "x-amz-security-token";
-    let session_token = if form.has_any(&[token]) { Some(form.single_value(token)?) } else { None };
+    let session_token = form.session_token()?;
     let policy = form.single_value("policy")?;
     Ok(FormClaim { form, access_key, scope, session_token, signed_at, now, policy, signature })
 }
@@ -158,6 +169,6 @@ impl FormClaim<'_> {
                 Mismatch { string_to_sign: self.policy.to_owned(), canonical_request: String::new() };
             return Err(AuthError::Signature(Box::new(mismatch)));
         }
-        Ok(policy::check(self.policy, self.form, self.now)?)
+        Ok(policy::check(self.policy, self.form, self.now)?.size_range)
     }
 }

@@ -27,6 +27,8 @@
 //! - keep a payload invisible until [`Body::finish`] succeeds;
 //! - limit the size of headers and paths, as HTTP servers do.
 //!
+//! [`v2`] verifies presigned URLs and forms of Signature Version 2, under its own rules.
+//!
 //! Authorization is out of scope.
 //!
 //! ```
@@ -72,6 +74,7 @@ mod sign;
 mod signed_headers;
 mod timestamp;
 mod uri;
+pub mod v2;
 
 pub use crate::{
     authenticate::{Caller, authenticate, authenticate_whole},

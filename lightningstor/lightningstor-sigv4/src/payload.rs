@@ -31,6 +31,17 @@ pub enum Payload {
 }
 
 impl Payload {
+    /// Parses the mode of a request without a Version 4 signature, which signed chunks need as their seed.
+    pub(crate) fn without_seed(request: &Request<'_>) -> Result<Self, AuthError> {
+        let declared = request.single_value(HEADER)?.unwrap_or(UNSIGNED);
+        match Self::parse(declared, request)? {
+            Self::Chunked { signed: true, .. } => {
+                Err(AuthError::ContentSha256 { found: declared.to_owned() })
+            }
+            payload => Ok(payload),
+        }
+    }
+
     /// Parses the value of `x-amz-content-sha256` and the headers that go with it.
     pub(crate) fn parse(declared: &str, request: &Request<'_>) -> Result<Self, AuthError> {
         let trailers = trailers(request, matches!(declared, UNSIGNED_CHUNKS | SIGNED_CHUNKS_AND_TRAILERS))?;

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use crate::{Code, Form, timestamp};
 
 /// Fields that need no condition, in addition to those that start with `x-ignore-`.
-const UNCONDITIONAL: [&str; 3] = ["x-amz-signature", "policy", "file"];
+const UNCONDITIONAL: [&str; 5] = ["x-amz-signature", "awsaccesskeyid", "signature", "policy", "file"];
 
 /// An invalid policy, or a form that violates its policy.
 #[derive(Debug, thiserror::Error)]
@@ -81,12 +81,14 @@ enum Condition {
     Length(RangeInclusive<u64>),
 }
 
-/// Checks a form against its signed policy. Returns the allowed file size range.
-pub(crate) fn check(
-    policy: &str,
-    form: Form<'_>,
-    now: OffsetDateTime,
-) -> Result<RangeInclusive<u64>, PolicyError> {
+/// The limits of a policy that do not concern fields.
+pub(crate) struct Limits {
+    pub(crate) size_range: RangeInclusive<u64>,
+    pub(crate) expires_at: OffsetDateTime,
+}
+
+/// Checks a form against its signed policy.
+pub(crate) fn check(policy: &str, form: Form<'_>, now: OffsetDateTime) -> Result<Limits, PolicyError> {
     let text = STANDARD.decode(policy).ok().and_then(|text| String::from_utf8(text).ok());
     let text = to_standard_json(&text.ok_or(PolicyError::Encoding)?);
     let document: Document = serde_json::from_str(&text).map_err(PolicyError::Document)?;
@@ -113,7 +115,7 @@ pub(crate) fn check(
         }
     }
     check_coverage(form, &covered_fields)?;
-    Ok(length)
+    Ok(Limits { size_range: length, expires_at: at })
 }
 
 /// Every field must be covered by a condition. So must the bucket, or the policy would be valid for all

@@ -68,6 +68,12 @@ impl fmt::Display for Scope {
     }
 }
 
+/// Whether `text` has the syntax of an access key ID.
+pub(crate) fn is_access_key(text: &str) -> bool {
+    let is_printable = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/');
+    is_printable && (1..=ACCESS_KEY_BYTES_MAX).contains(&text.len())
+}
+
 /// Parses `<access key>/<date>/<region>/<service>/aws4_request`, which must match this endpoint and the
 /// signing date.
 ///
@@ -83,8 +89,7 @@ pub(crate) fn parse_credential(
     let [Some(access_key), Some(date), Some(region), Some(service), Some(TERMINATOR), None] = parts else {
         return Err(malformed());
     };
-    let is_printable = !access_key.is_empty() && access_key.bytes().all(|byte| byte.is_ascii_graphic());
-    if !is_printable || access_key.len() > ACCESS_KEY_BYTES_MAX {
+    if !is_access_key(access_key) {
         return Err(malformed());
     }
     if service != endpoint.service {

@@ -1,12 +1,13 @@
-//! Signature Version 4: signed headers, presigned URLs, `aws-chunked` payloads and form policies. An input is
-//! an HTTP/1 request.
+//! S3 signatures: signed headers, presigned URLs, `aws-chunked` payloads and form policies. An input is an
+//! HTTP/1 request.
 
 pub(crate) mod seeds;
+mod version_2;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lightningstor_sigv4::{
     Body, Caller, Endpoint, Form, Received, Request, Signer, SigningKey, authenticate, authenticate_form,
-    decode_value,
+    decode_value, v2,
 };
 use time::OffsetDateTime;
 
@@ -27,6 +28,9 @@ pub(crate) fn check(input: &[u8]) -> bool {
     let headers: Vec<_> = parsed.headers.iter().map(|header| (header.name, header.value)).collect();
     let request = Request { method: parsed.method.unwrap(), path, query, headers: &headers };
     let payload = &input[head_bytes..];
+    if v2::is_url(query) {
+        return version_2::check_url(&request);
+    }
     if request.method == "POST" {
         return check_form(&request, payload);
     }
@@ -93,14 +97,20 @@ fn check_signer(request: &Request<'_>) {
 /// Signs `policy`, so that it gets parsed, and checks a form whose fields are the request's headers.
 fn check_form(request: &Request<'_>, policy: &[u8]) -> bool {
     let encoded = STANDARD.encode(policy);
-    let signature = seeds::sign(&encoded);
-    let mut fields = vec![("policy", encoded.as_str()), ("x-amz-signature", signature.as_str())];
+    let (signature_field, signature) = match header(request, "AWSAccessKeyId") {
+        Some(_) => ("signature", version_2::sign(&encoded)),
+        None => ("x-amz-signature", seeds::sign(&encoded)),
+    };
+    let mut fields = vec![("policy", encoded.as_str()), (signature_field, signature.as_str())];
     fields.extend(
         request.headers.iter().filter_map(|(name, value)| Some((*name, str::from_utf8(value).ok()?))),
     );
     let post = Request { headers: &[("host", b"s3.example")], ..*request };
     let is_allowed = |fields: &[(&str, &str)]| {
         let form = Form { bucket: "bucket", fields };
+        if v2::is_form(form) {
+            return version_2::allows_form(&post, form);
+        }
         let Ok(Some(claim)) = authenticate_form(&post, form, &Endpoint::s3(REGION), NOW) else {
             return false;
         };

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use lightningstor_sigv4::{Scope, SigningKey};
+use lightningstor_sigv4::{Scope, SigningKey, v2};
 use parking_lot::Mutex;
 use photon_runtime::Secret;
 
@@ -48,6 +48,11 @@ impl AccessKey {
         let key = SigningKey::derive(self.secret.expose(), scope);
         cache.insert(scope.clone(), key.clone());
         key
+    }
+
+    /// Returns the key for Signature Version 2.
+    pub(crate) fn v2_key(&self) -> v2::Key {
+        v2::Key::new(self.secret.expose())
     }
 
     /// Returns the signing key as bytes, for another service that verifies signatures.

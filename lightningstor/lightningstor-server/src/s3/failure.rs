@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{Response, StatusCode};
-use lightningstor_sigv4::{AuthError, BodyError, Code};
+use lightningstor_sigv4::{AuthError, BodyError, Code, v2::V2Error};
 use metadata_store::StoreError;
 use photon_runtime::errors::chain;
 use s3s::{S3Error, S3ErrorCode};
@@ -27,6 +27,10 @@ fn with_code(code: Code, message: String) -> S3Error {
 }
 
 pub(super) fn from_auth_error(error: AuthError) -> S3Error {
+    with_code(error.code(), error.to_string())
+}
+
+pub(super) fn from_v2_error(error: V2Error) -> S3Error {
     with_code(error.code(), error.to_string())
 }
 

@@ -22,10 +22,28 @@ pub(crate) struct Signature {
     pub(crate) is_operator: bool,
     pub(crate) scope: Option<Arc<KeyScope>>,
     pub(crate) access_key: String,
+    pub(crate) version: SignatureVersion,
     pub(crate) auth_type: AuthType,
+    /// Version 2 has no signing time. It gets the earliest possible one, so that limits on the age hold.
     pub(crate) signed_at: OffsetDateTime,
     /// The payload's `x-amz-content-sha256` value, such as a hash or `UNSIGNED-PAYLOAD`.
     pub(crate) payload: String,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SignatureVersion {
+    V2,
+    V4,
+}
+
+impl SignatureVersion {
+    /// The value of the `s3:signatureversion` condition key.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::V2 => "AWS",
+            Self::V4 => "AWS4-HMAC-SHA256",
+        }
+    }
 }
 
 impl From<Signature> for Identity {
@@ -62,6 +80,7 @@ impl Identity {
             is_operator: false,
             scope: scope.map(Arc::new),
             access_key: "PK1".to_owned(),
+            version: SignatureVersion::V4,
             auth_type: AuthType::Header,
             signed_at: OffsetDateTime::now_utc(),
             payload: "UNSIGNED-PAYLOAD".to_owned(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use photon_projects::DEFAULT_PROJECT;
 use photon_runtime::Origin;
+use time::OffsetDateTime;
 
 use super::*;
 use crate::{storage::placement::ErasureCode, test_cluster::TestCluster};
@@ -17,6 +18,7 @@ mod events;
 mod lifecycle;
 mod lists;
 mod locks;
+mod presigned;
 mod reads;
 mod settings;
 mod system;

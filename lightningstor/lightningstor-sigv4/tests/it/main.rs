@@ -10,3 +10,4 @@ mod helpers;
 mod payloads;
 mod random;
 mod tampering;
+mod version_2;

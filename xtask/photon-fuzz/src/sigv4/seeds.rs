@@ -1,9 +1,9 @@
-//! Requests with each kind of signature and payload. All signed ones upload [`DATA`] to [`PATH`].
+//! Requests with each kind of signature and payload. Those of Version 4 upload [`DATA`] to [`PATH`].
 
 use lightningstor_sigv4::{Digest, Endpoint, Request, hex};
 use ring::hmac::{self, HMAC_SHA256};
 
-use super::{ACCESS_KEY, REGION, SECRET_KEY, signer};
+use super::{ACCESS_KEY, REGION, SECRET_KEY, signer, version_2};
 
 pub(super) const PATH: &str = "/bucket/a%20key";
 pub(super) const DATA: &[u8] = b"some data";
@@ -32,6 +32,8 @@ pub(crate) fn all() -> Vec<Vec<u8>> {
         signed_chunks(&Request { headers: &[HOST, LENGTH, TRAILER], ..request }, true),
         format!("{anonymous}{CHECKSUM}\r\n\r\n").into(),
         form(),
+        version_2::url_seed(),
+        version_2::form_seed(),
     ]
 }
 

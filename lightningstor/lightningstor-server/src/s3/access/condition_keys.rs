@@ -129,7 +129,7 @@ impl<'a> RequestInfo<'a> {
             context.add("aws:PrincipalAccount", &signature.owner.account.0);
             context.add("aws:userid", &signature.access_key);
             context.add("s3:authType", signature.auth_type.as_str());
-            context.add("s3:signatureversion", "AWS4-HMAC-SHA256");
+            context.add("s3:signatureversion", signature.version.as_str());
             context.add("s3:signatureAge", age_ms.to_string());
             context.add("s3:x-amz-content-sha256", &signature.payload);
         }

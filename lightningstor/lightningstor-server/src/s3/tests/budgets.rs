@@ -1,6 +1,7 @@
 //! Per-project budgets, and the protection of locks from scoped keys.
 
 use http::Extensions;
+use lightningstor_sigv4::AuthType;
 use metadata_store::{MetadataStore as _, Version};
 use photon_runtime::feature_level::FeatureGate;
 use time::{Duration, format_description::well_known::Rfc3339};
@@ -12,6 +13,7 @@ use crate::{
         keys,
         records::{BucketRecord, KeyScope},
     },
+    s3::identity::{Signature, SignatureVersion},
 };
 
 impl Owner {
@@ -34,6 +36,7 @@ fn identity(scope: Option<KeyScope>, is_operator: bool) -> Identity {
         is_operator,
         scope: scope.map(Arc::new),
         access_key: "PK2".to_owned(),
+        version: SignatureVersion::V4,
         auth_type: AuthType::Header,
         signed_at: OffsetDateTime::now_utc(),
         payload: "UNSIGNED-PAYLOAD".to_owned(),

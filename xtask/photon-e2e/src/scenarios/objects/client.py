@@ -302,6 +302,9 @@ def hosts(_s3):
         s3.put_object(Bucket="own-host", Key=key, Body=key.encode())
         assert s3.get_object(Bucket="own-host", Key=key)["Body"].read() == key.encode()
     assert [found["Key"] for found in s3.list_objects_v2(Bucket="own-host")["Contents"]] == ["a b//c", "own-host/x"]
+    link = s3.generate_presigned_url("get_object", Params={"Bucket": "own-host", "Key": "a b//c"})
+    asked.append(link)
+    assert urllib.request.build_opener(urllib.request.ProxyHandler({})).open(link).read() == b"a b//c"
     assert all(url.startswith("http://own-host.s3.photon.test:") for url in asked), asked
     assert [found["Name"] for found in s3.list_buckets()["Buckets"]] == ["own-host"]
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import access
 import boto3
+import version_2
 from harness import MIB, S3, Key, client, equal, kill, multipart, new_key, outcome, photon, send, spawn, start_cloud, wait_for
 
 
@@ -144,6 +145,13 @@ def logged(text: str) -> str:
     return matches()[0]
 
 
+def log_omits_signatures(key: Key) -> None:
+    signatures = version_2.upload_for_log(key, "web", "by-link")
+    assert key["access_key"] in logged("/web/by-link")
+    log = Path("cloud/logs/lightningstor.log").read_text()
+    equal([signature for signature in signatures if signature in log], [])
+
+
 def connection_reuse(key: Key) -> None:
     """A refusal whose body never arrives closes the connection, and announces it. Other responses keep it open."""
     with socket.create_connection(("127.0.0.1", 9000), timeout=60) as connection:
@@ -168,12 +176,14 @@ def main() -> None:
                   access.scoped_keys, access.public_acls, access.grants, docker_registry]:
         check(s3)
     s3.delete_object(Bucket="web", Key="b")
+    version_2.check(key)
     profiles()
     mirror_is_equal(s3)
     kill(cloud)
     config = Path("cloud/config/lightningstor.toml")
     config.write_text(config.read_text().replace("[s3]\n", '[s3]\nregion = "eu-home-1"\ntrusted_proxies = ["127.0.0.2"]\naccess_log = "all"\n'))
     start_cloud()
+    log_omits_signatures(key)
     behind_a_proxy(key)
 
 
