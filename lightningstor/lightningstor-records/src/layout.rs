@@ -9,6 +9,10 @@ metadata_store::declare_records! {
     DISKS = "cluster/disks/", Keep, Edit;
     /// The map from placement groups to disks.
     PLACEMENT = "cluster/placement", Keep, Restore;
+    /// The cloud's scheme. Reads do not depend on it.
+    SCHEME = "cluster/scheme", Keep, Restore;
+    /// The disks of the nodes in maintenance.
+    MAINTENANCE = "cluster/maintenance", Keep, Discard;
     /// `<id>`: an access key. One that was revoked after the backup stays revoked.
     ACCESS_KEYS = "access-keys/", Edit, Restore;
     /// `<id>`: the project for which an imported key's ID is reserved. A reservation outlives its key.

@@ -9,6 +9,7 @@ mod budgets;
 mod disks;
 mod doctor;
 mod key_imports;
+mod placement;
 mod projects;
 mod protection;
 mod recovery;
@@ -31,8 +32,8 @@ use tonic::{Request, Response, Status};
 
 use self::visibility::Caller;
 pub(crate) use self::{
-    buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, recovery::RecoveryApi, system::SystemApi,
-    webhooks::WebhooksApi,
+    buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, placement::PlacementApi, recovery::RecoveryApi,
+    system::SystemApi, webhooks::WebhooksApi,
 };
 use crate::{
     S3Config,

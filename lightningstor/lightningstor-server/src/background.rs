@@ -5,6 +5,7 @@ pub(crate) mod access_keys;
 pub(crate) mod doctor;
 pub(crate) mod health;
 pub(crate) mod lifecycle;
+pub(crate) mod planner;
 pub(crate) mod repair;
 pub(crate) mod replication;
 pub(crate) mod sweep;

@@ -101,7 +101,7 @@ impl Default for LifecycleConfig {
 pub struct DisksConfig {
     /// The data directories, one per disk. Default: `data_dir`.
     pub folders: Vec<PathBuf>,
-    /// The redundancy scheme for new data. With too few nodes, data is replicated instead.
+    /// The redundancy scheme, until `photon storage scheme` sets one. With too few nodes, data is replicated.
     pub redundancy: Redundancy,
     /// The delay before an unresponsive or failed disk's data is rebuilt elsewhere.
     pub away_after_s: u64,

@@ -14,7 +14,8 @@ use lightningstor_proto::{
     v1::{
         access_keys_server::AccessKeysServer, buckets_server::BucketsServer, budgets_server::BudgetsServer,
         disks_server::DisksServer, doctor_server::DoctorServer, key_imports_server::KeyImportsServer,
-        peer_reports_server::PeerReportsServer, peers_server::PeersServer, projects_server::ProjectsServer,
+        peer_inventories_server::PeerInventoriesServer, peer_reports_server::PeerReportsServer,
+        peers_server::PeersServer, placement_server::PlacementServer, projects_server::ProjectsServer,
         protection_server::ProtectionServer, recovery_server::RecoveryServer,
         replications_server::ReplicationsServer, sessions_server::SessionsServer,
         system_storage_server::SystemStorageServer, webhooks_server::WebhooksServer,
@@ -29,7 +30,7 @@ use photon_runtime::{
     TlsVersion,
     config::{check_address, check_writable_dir},
     errors::chain,
-    feature_level::{APPLICATIONS, DISASTER_RECOVERY, PROJECT_ISOLATION},
+    feature_level::{APPLICATIONS, DISASTER_RECOVERY, OBJECT_PLACEMENT, PROJECT_ISOLATION},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -38,12 +39,13 @@ use tokio::{
 
 use crate::{
     accounting::budgets::{Budgets, Defaults},
-    api::{Api, BucketsApi, DisksApi, DoctorApi, RecoveryApi, SystemApi, WebhooksApi},
+    api::{Api, BucketsApi, DisksApi, DoctorApi, PlacementApi, RecoveryApi, SystemApi, WebhooksApi},
     background::{
         access_keys,
         doctor::Doctor,
         health,
         lifecycle::Runner,
+        planner::Planner,
         repair::{Repair, scrub},
         replication::Supervisor,
         sweep::{Retention, Sweeper},
@@ -151,6 +153,7 @@ impl Service for LightningStor {
         let webhooks = start_webhooks(&config, &objects, &projects, is_acting.clone(), &context);
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
         context.tasks.spawn_critical("key expiry", expiry);
+        let placement = start_planner(&blocks, is_acting.clone(), &context);
         let doctor = start_doctor(store, &blocks, is_acting.clone(), &context);
         start_lifecycle(&config.lifecycle, objects.clone(), is_acting, &context);
         photon_registry::announce(
@@ -167,18 +170,12 @@ impl Service for LightningStor {
         let system = SystemApi::new(Arc::new(buckets), context.tasks.clone());
         let recovery = RecoveryApi { objects: objects.clone(), projects: projects.clone(), doctor };
         let peers = PeersApi {
-            disks: local_disks,
-            peers: blocks.disks().peers().clone(),
+            disks: blocks.disks().clone(),
+            configured_code: blocks.configured_code(),
             leader_contact: peer_reached,
         };
-        let grpc = grpc_server(
-            Arc::new(api),
-            system,
-            DisksApi(blocks),
-            recovery,
-            peers,
-            config.server.message_size_max(),
-        );
+        let grpc =
+            grpc_server(Arc::new(api), system, placement, recovery, peers, config.server.message_size_max());
         let webhooks =
             WebhooksServer::new(webhooks).max_decoding_message_size(config.server.message_size_max());
         let s3 = s3_server(objects, projects.clone(), &config.s3, &context);
@@ -309,17 +306,24 @@ fn start_disk_maintenance(
         metrics,
     };
     context.tasks.spawn_critical("sweeper", sweeper.run(context.tasks.shutdown()));
-    let throttle = Arc::new(Throttle::new(config.repair_bytes_per_s));
+    let repair = Repair::new(blocks.clone(), config.repair_bytes_per_s);
+    context.tasks.spawn_critical("repair", repair.run(context.tasks.shutdown()));
     let interval = Duration::from_secs(config.scrub_interval_s);
     for disk in blocks.disks().local() {
-        let repair = Repair { disk: disk.clone(), blocks: blocks.clone(), throttle: Arc::clone(&throttle) };
-        context.tasks.spawn_critical("repair", repair.run(context.tasks.shutdown()));
         let throttle = Throttle::new(config.scrub_bytes_per_s);
         context
             .tasks
             .spawn_critical("scrub", scrub(disk.clone(), throttle, interval, context.tasks.shutdown()));
     }
     is_acting
+}
+
+/// Starts the task that plans the placement, and returns its API.
+fn start_planner(blocks: &Blocks, leadership: watch::Receiver<bool>, context: &Context) -> PlacementApi {
+    let gate = context.feature_gate(OBJECT_PLACEMENT);
+    let planner = Planner::new(blocks.clone(), gate.clone(), &context.health);
+    context.tasks.spawn_critical("planner", planner.run(leadership, context.tasks.shutdown()));
+    PlacementApi::new(blocks.clone(), gate)
 }
 
 /// Adds the disks to the cluster once the metadata store is open.
@@ -398,12 +402,13 @@ fn start_lifecycle(
 fn grpc_server(
     api: Arc<Api>,
     system: SystemApi,
-    disks: DisksApi,
+    placement: PlacementApi,
     recovery: RecoveryApi,
     peers: PeersApi,
     message_bytes_max: usize,
 ) -> GrpcServer {
     let doctor = DoctorApi::new(recovery.doctor.clone(), recovery.objects.clone());
+    let disks = DisksApi(placement.blocks.clone());
     let peers = Arc::new(peers);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)
@@ -422,12 +427,14 @@ fn grpc_server(
         )
         .service(SystemStorageServer::new(system).max_decoding_message_size(message_bytes_max))
         .service(DisksServer::new(disks).max_decoding_message_size(message_bytes_max))
+        .service(PlacementServer::new(placement).max_decoding_message_size(message_bytes_max))
         .streams(&[
             "/photon.lightningstor.v1.Doctor/Examine",
             "/photon.lightningstor.v1.Doctor/ResolveOrphans",
         ])
         .service(DoctorServer::new(doctor).max_decoding_message_size(message_bytes_max))
         .service(RecoveryServer::new(recovery).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
+        .internal(PeerInventoriesServer::from_arc(Arc::clone(&peers)))
         .internal(PeerReportsServer::from_arc(Arc::clone(&peers)))
         .internal(PeersServer::from_arc(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
 }

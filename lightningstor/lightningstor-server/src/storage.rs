@@ -2,7 +2,7 @@
 //!
 //! [`data`] splits a stream into blocks, with [`digests`] and [`encryption`]. [`blocks`] encodes each block
 //! as [`shards`] and sends them to local or remote [`disks`]. [`cluster`] tracks the disks and the map that
-//! [`placement`] computes.
+//! [`placement`] computes from a [`survey`] of the disks.
 
 pub(crate) mod blocks;
 pub(crate) mod cluster;
@@ -13,3 +13,4 @@ pub(crate) mod encryption;
 pub(crate) mod hashing;
 pub(crate) mod placement;
 pub(crate) mod shards;
+pub(crate) mod survey;

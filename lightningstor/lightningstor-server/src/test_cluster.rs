@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::storage::placement::{ErasureCode, next_map};
+use crate::storage::placement::{ErasureCode, GROUPS};
 use bytes::Bytes;
 use lightningstor_extents::{DataId, Disk, DiskId, OpenError, Options};
 use metadata_store::EmbeddedStore;
@@ -21,6 +21,7 @@ use crate::{
     Config,
     accounting::budgets::{Budgets, Defaults},
     background::{
+        planner::Planner,
         repair::{Repair, scrub},
         throttle::Throttle,
     },
@@ -34,6 +35,7 @@ use crate::{
         data::{DataStore, InlineLimit},
         disks::{Disks, LocalDisk, Peers},
         hashing::Hashing,
+        survey::Survey,
     },
 };
 
@@ -97,12 +99,13 @@ impl TestCluster {
         let cluster = Cluster::new(store.clone());
         let blocks = Blocks::new(Disks::new(local_disks.clone(), cluster.clone(), Peers::new(None)), code);
         let address: Arc<str> = "http://127.0.0.1:1".into();
+        let (leadership, is_leader) = watch::channel(false);
         let controller = PlacementController {
             blocks: blocks.clone(),
             own_address: Arc::clone(&address),
             // Local disks never become unresponsive.
             away_after: Duration::ZERO,
-            leadership: watch::Sender::new(false),
+            leadership,
             // Not the shared notifier, so a disk stays away until a test signals that it is reachable again.
             leader_contact: Arc::default(),
         };
@@ -110,11 +113,10 @@ impl TestCluster {
         tasks.spawn(committer.run(stop.clone()));
         tasks.spawn(cluster.clone().run(stop.clone()));
         tasks.spawn(controller.run(stop.clone()));
-        let throttle = Arc::new(Throttle::new(u64::MAX));
+        let planner = Planner::new(blocks.clone(), FeatureGate::open(), &Health::default());
+        tasks.spawn(planner.run(is_leader, stop.clone()));
+        tasks.spawn(Repair::new(blocks.clone(), u64::MAX).run(stop.clone()));
         for disk in &local_disks {
-            let repair =
-                Repair { disk: disk.clone(), blocks: blocks.clone(), throttle: Arc::clone(&throttle) };
-            tasks.spawn(repair.run(stop.clone()));
             tasks.spawn(scrub(
                 disk.clone(),
                 Throttle::new(u64::MAX),
@@ -172,14 +174,26 @@ impl TestCluster {
         assert!(result.is_ok(), "timed out waiting for the view: {:?}", self.blocks.disks().cluster().view());
     }
 
-    /// Waits until all disks have joined, none is still being filled, and the placement map has converged.
+    pub(crate) async fn survey(&self) -> Survey {
+        Survey::take(&self.blocks).await
+    }
+
+    /// Waits until the scheme is recorded, no disk is still being filled, and the placement map has converged.
     pub(crate) async fn settled(&self) {
-        self.wait_for_view(|view| {
-            let are_known = self.disks().iter().all(|disk| view.disks.contains_key(&disk.id()));
-            let is_filling = view.map.groups().iter().flatten().flatten().any(|slot| slot.is_filling);
-            are_known && !is_filling && next_map(&view.map, &view.members()).is_none()
-        })
-        .await;
+        let mut views = self.blocks.disks().cluster().views();
+        loop {
+            let Survey { view, model, .. } = self.survey().await;
+            let has_scheme = view.scheme.as_ref().is_some_and(|record| {
+                record.is_set_by_operator || model.scheme.code == self.blocks.configured_code()
+            });
+            if has_scheme
+                && !(0..GROUPS).any(|group| model.is_filling(group))
+                && model.next_map() == *model.map
+            {
+                return;
+            }
+            timeout(TIMEOUT, views.changed()).await.expect("the placement does not settle").unwrap();
+        }
     }
 
     /// Writes a block of the given size, and returns it with its content.

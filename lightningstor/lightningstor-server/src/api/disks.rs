@@ -18,6 +18,8 @@ use crate::{
     storage::{
         blocks::Blocks,
         cluster::{KnownDisk, View, failed_disk_advice},
+        placement::Shortage,
+        survey::Survey,
     },
 };
 
@@ -32,6 +34,18 @@ impl DisksApi {
         let info = disk.and_then(|disk| Some((disk, view.disks.get(&disk)?.clone())));
         info.ok_or_else(|| {
             Status::not_found(format!("there is no disk {id:?}; `photon storage disk list` shows all"))
+        })
+    }
+
+    async fn check_drain(&self, disk: DiskId, reduces_redundancy: bool) -> Result<(), Status> {
+        let Survey { view, model, .. } = Survey::take(&self.0).await;
+        let Some(index) = view.index_of(disk) else { return Ok(()) };
+        model.check_drain(index, reduces_redundancy).map_err(|shortage| {
+            Status::failed_precondition(match shortage {
+                Shortage::Domains => "too few other disks could take its data; add one first, or accept fewer copies with --reduce-redundancy",
+                Shortage::Space => "its data does not fit into the free space of the other disks; add a disk, or delete objects",
+                Shortage::Availability => "the disks that could take its data are off or in maintenance; bring them back first",
+            })
         })
     }
 }
@@ -92,12 +106,8 @@ impl Disks for DisksApi {
                 return Err(Status::invalid_argument("is_cancelled and is_gone: at most one is accepted"));
             }
         };
-        if state == DiskState::Draining
-            && !self.0.disks().cluster().view().can_drain(disk, reduces_redundancy)
-        {
-            return Err(Status::failed_precondition(
-                "too few other disks could take its data; add one first, or accept fewer copies with --reduce-redundancy",
-            ));
+        if state == DiskState::Draining {
+            self.check_drain(disk, reduces_redundancy).await?;
         }
         // An offline or failed disk keeps its state until it recovers.
         let change = |record: DiskRecord| match record.state {
@@ -106,6 +116,8 @@ impl Disks for DisksApi {
         };
         let result = self.0.disks().cluster().change_disk(disk, change).await;
         result.map_err(|error| store_status(&error))?;
+        let is_changed = |info: &KnownDisk| change(info.record.clone()).as_ref() == Some(&info.record);
+        self.0.disks().cluster().await_view(|view| view.disks.get(&disk).is_none_or(is_changed)).await;
         Ok(Response::new(DrainDiskResponse {}))
     }
 
@@ -120,9 +132,9 @@ impl Disks for DisksApi {
         let mut slots = view.map.groups().iter().flatten().flatten();
         // A disk that is backfilling a slot may still read from this one.
         let is_needed = slots.any(|slot| slot.disk == disk || slot.former == Some(disk));
-        // Without a replacement, the disk loses its slots long before its data has been copied.
+        // A disk without slots keeps each shard until its replacement is verified.
         let has_data = self.0.disks().usage(disk).is_none_or(|usage| usage.used_bytes > 0);
-        let is_needed = is_needed || info.record.reduces_redundancy && has_data;
+        let is_needed = is_needed || has_data;
         let rejection = match info.record.state {
             DiskState::Draining | DiskState::Failed if !is_needed => None,
             DiskState::Away => None,

@@ -26,7 +26,8 @@ use crate::{
     objects::{ObjectError, Objects, PART_NUMBER_MAX, Restored, Saved},
     storage::{
         blocks::{Block, BlockError},
-        data::{MANIFEST_BLOCK_NUMBER, Manifest, Reservation},
+        data::{Manifest, Reservation},
+        shards::MANIFEST_BLOCK_NUMBER,
     },
 };
 

@@ -8,7 +8,6 @@ use photon_runtime::Health;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    background::repair::Recoding,
     metadata::records::DiskState,
     storage::{cluster::failed_disk_advice, disks::Disks},
 };
@@ -18,9 +17,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Returns a disk's warnings, each with a remedy.
 pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
     let Some(usage) = disks.usage(disk) else { return Vec::new() };
-    let full = usage
-        .is_full
-        .then(|| "is full, so new data is refused or degraded; delete objects, or add a disk".to_owned());
+    let full = usage.is_full.then(|| {
+        "is full, so new data goes to other disks or is refused; delete objects, or add a disk".to_owned()
+    });
     let damaged = usage.damaged_files.iter().map(|file| {
         format!(
             "has a damaged file set aside; if `photon storage doctor --data` finds nothing lost: rm {file}"
@@ -72,7 +71,6 @@ pub(crate) async fn report(
 
 fn remarks(disks: &Disks) -> Vec<String> {
     let view = disks.cluster().view();
-    let recoding = Recoding::assess(disks);
     let mut remarks = Vec::new();
     let slots = || view.map.groups().iter().flatten().flatten();
     for local in disks.local() {
@@ -81,14 +79,6 @@ fn remarks(disks: &Disks) -> Vec<String> {
         if slots().any(|slot| slot.disk == disk && slot.is_filling && slot.former.is_none()) {
             remarks.push(format!("degraded: disk {disk} is still being filled"));
         }
-    }
-    if disks.local().iter().any(|local| recoding.bytes_on(&local.usage()) > 0) {
-        let status = if recoding.is_possible {
-            "is being re-encoded"
-        } else {
-            "cannot be re-encoded yet: add space, or upgrade all nodes"
-        };
-        remarks.push(format!("degraded: erasure-coded data has too few nodes, and {status}"));
     }
     let absent = view.disks.iter().filter(|(disk, info)| {
         (info.record.state == DiskState::Away || disks.is_unresponsive(**disk))

@@ -161,7 +161,10 @@ impl Sweeper {
     /// The disks to delete from, or `None` while any of them is unresponsive.
     fn targets(&self) -> Option<Targets> {
         let view = self.disks.cluster().view();
-        let disks: Vec<DiskId> = view.readable_disks().collect();
+        // A node in maintenance is never marked offline, and must not delay deletions for that long.
+        let is_switched_off =
+            |disk: &DiskId| view.maintenance.contains(disk) && self.disks.is_unresponsive(*disk);
+        let disks: Vec<DiskId> = view.readable_disks().filter(|disk| !is_switched_off(disk)).collect();
         let covers_all_disks = view.disks.iter().all(|(disk, info)| {
             matches!(info.record.state, DiskState::Used | DiskState::Draining)
                 && self.disks.is_writable(*disk)

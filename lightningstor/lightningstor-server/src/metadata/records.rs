@@ -19,6 +19,33 @@ impl Entity for PlacementRecord {
     const SCHEMA: u32 = 1;
 }
 
+/// The scheme that all data converges to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SchemeRecord {
+    /// A value of `disks.redundancy`.
+    pub(crate) scheme: String,
+    /// Until an operator sets the scheme, it follows the nodes' settings.
+    pub(crate) is_set_by_operator: bool,
+    /// An operator has accepted that converted data tolerates fewer failures, or there was no such data.
+    pub(crate) converts_all: bool,
+}
+
+impl Entity for SchemeRecord {
+    const KIND: &'static str = "Scheme";
+    const SCHEMA: u32 = 1;
+}
+
+/// The disks of the nodes in maintenance. A node that is reinstalled has other disks, and inherits nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MaintenanceRecord {
+    pub(crate) disks: Vec<String>,
+}
+
+impl Entity for MaintenanceRecord {
+    const KIND: &'static str = "Maintenance";
+    const SCHEMA: u32 = 1;
+}
+
 /// The immutable identifiers of the project that owns a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Owner {

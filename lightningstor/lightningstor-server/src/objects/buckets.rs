@@ -139,17 +139,11 @@ impl Objects {
     /// All buckets, in the order of their names.
     pub(crate) async fn all_buckets(&self) -> Result<Vec<Bucket>, ObjectError> {
         let mut buckets = Vec::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(keys::BUCKETS, 0, token.as_ref()).await?;
-            for entry in &page.records {
-                buckets.push(self.catalog.decode_bucket(&entry.key[keys::BUCKETS.len()..], entry)?);
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(buckets);
-            }
+        let mut entries = self.store.stream_under(keys::BUCKETS);
+        while let Some(entry) = entries.try_next().await? {
+            buckets.push(self.catalog.decode_bucket(&entry.key[keys::BUCKETS.len()..], &entry)?);
         }
+        Ok(buckets)
     }
 
     /// The project's buckets, in the order of their names.

@@ -159,17 +159,11 @@ impl QuotaUsage {
         is_in_project: impl Fn(&Record) -> Result<bool, StoreError> + Send + Sync,
     ) -> Result<u64, StoreError> {
         let mut count = 0;
-        let mut token = None;
-        loop {
-            let page = self.store.scan(prefix, 0, token.as_ref()).await?;
-            for record in &page.records {
-                count += u64::from(is_in_project(record)?);
-            }
-            token = page.next;
-            if token.is_none() {
-                return Ok(count);
-            }
+        let mut records = self.store.stream_under(prefix);
+        while let Some(record) = records.try_next().await? {
+            count += u64::from(is_in_project(&record)?);
         }
+        Ok(count)
     }
 }
 

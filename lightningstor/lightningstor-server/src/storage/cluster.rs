@@ -3,30 +3,30 @@
 mod join;
 mod placement_controller;
 mod prober;
+mod view;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{sync::Arc, time::Duration};
 
-use crate::storage::placement::{ErasureCode, GROUPS, Group, Map, Member, State, next_map};
+use crate::storage::placement::{GROUPS, Map, SLOTS, Slot};
 use lightningstor_extents::DiskId;
-use metadata_store::{Cache, CacheLimits, MetadataStore, Snapshot, StoreError, Version};
+use metadata_store::{Cache, CacheLimits, Entity, MetadataStore, StoreError, Version};
 use photon_runtime::errors::chain;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
     join::{DiskRegistrar, NodeLocation, failed_disk_advice},
     placement_controller::PlacementController,
+    view::{KnownDisk, View},
 };
 use crate::metadata::{
     ServiceStore, keys,
-    records::{DiskRecord, DiskState, PlacementRecord},
+    records::{DiskRecord, PlacementRecord},
 };
 
 /// The maximum number of compare-and-swap attempts.
 const ATTEMPTS_MAX: usize = 100;
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the cluster state. Clones share the cache.
 #[derive(Debug, Clone)]
@@ -37,128 +37,6 @@ struct Inner {
     store: ServiceStore,
     records: Cache,
     view: watch::Sender<Arc<View>>,
-}
-
-/// A snapshot of the disks and the placement map.
-#[derive(Debug, Default)]
-pub(crate) struct View {
-    pub(crate) disks: BTreeMap<DiskId, KnownDisk>,
-    pub(crate) map: Arc<Map<DiskId>>,
-    pub(crate) placement_version: Version,
-}
-
-/// A disk of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KnownDisk {
-    /// The address of its process.
-    pub(crate) address: Arc<str>,
-    pub(crate) record: DiskRecord,
-}
-
-impl View {
-    pub(crate) fn has_same_records(&self, other: &Self) -> bool {
-        self.placement_version == other.placement_version && self.disks == other.disks
-    }
-
-    /// The disks as input for the placement planner.
-    pub(crate) fn members(&self) -> Vec<Member<DiskId>> {
-        let member = |(disk, info): (&DiskId, &KnownDisk)| Member {
-            disk: *disk,
-            node: info.address.to_string(),
-            zone: info.record.zone.clone(),
-            weight: (info.record.bytes >> 30).max(1),
-            state: match info.record.state {
-                DiskState::Draining if info.record.reduces_redundancy => State::Leaving,
-                state => api_state(state),
-            },
-        };
-        self.disks.iter().map(member).collect()
-    }
-
-    /// The disks that can be read: all except those marked offline.
-    pub(crate) fn readable_disks(&self) -> impl Iterator<Item = DiskId> {
-        self.disks.iter().filter(|(_, info)| info.record.state != DiskState::Away).map(|(disk, _)| *disk)
-    }
-
-    /// Whether a disk's process reports that nothing can be written to it.
-    pub(crate) fn has_failed(&self, disk: DiskId) -> bool {
-        self.disks.get(&disk).is_some_and(|info| info.record.failure.is_some())
-    }
-
-    /// Whether other disks can take over all of a disk's data. Groups that are backfilling are reassigned
-    /// later, and are ignored.
-    pub(crate) fn can_drain(&self, disk: DiskId, reduces_redundancy: bool) -> bool {
-        let state = if reduces_redundancy { State::Leaving } else { State::Draining };
-        let mut members = self.members();
-        members.iter_mut().filter(|member| member.disk == disk).for_each(|member| member.state = state);
-        let map = next_map(&self.map, &members);
-        let groups = map.as_ref().unwrap_or(&self.map).groups();
-        let uses_disk = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.disk == disk);
-        let is_filling = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.is_filling);
-        !groups.iter().any(|group| uses_disk(group) && !is_filling(group))
-    }
-
-    /// Whether every placement group has a disk.
-    fn is_placed(&self) -> bool {
-        self.map.groups().iter().all(|group| group[..ErasureCode::Copies.slots()].iter().any(Option::is_some))
-    }
-
-    /// The number of nodes with disks that accept new data.
-    pub(crate) fn nodes(&self) -> usize {
-        self.count_nodes(self.active_disks())
-    }
-
-    fn count_nodes(&self, disks: impl Iterator<Item = DiskId>) -> usize {
-        disks.filter_map(|disk| Some(&self.disks.get(&disk)?.address)).collect::<BTreeSet<_>>().len()
-    }
-
-    /// Whether a group's blocks span fewer nodes than their code requires, in a cluster of `nodes` nodes.
-    pub(crate) fn spans_too_few_nodes(&self, group: usize, code: ErasureCode, nodes: usize) -> bool {
-        let required = if code == ErasureCode::Copies { nodes.min(code.slots()) } else { code.slots() };
-        let disks = self.map.groups()[group][..code.slots()].iter().flatten().map(|slot| slot.disk);
-        nodes > 1 && self.count_nodes(disks) < required
-    }
-
-    /// The number of nodes that are not draining, or of disks if there is only one node. Offline and failed
-    /// disks count, because they may return.
-    pub(crate) fn failure_domains(&self) -> usize {
-        let remaining = self.disks.iter().filter(|(_, info)| info.record.state != DiskState::Draining);
-        match self.count_nodes(remaining.clone().map(|(disk, _)| *disk)) {
-            1 => remaining.count(),
-            nodes => nodes,
-        }
-    }
-
-    /// The code for new data: `preferred` if the cluster has enough failure domains, otherwise replication.
-    pub(crate) fn code(&self, preferred: ErasureCode) -> ErasureCode {
-        let fits = |code: ErasureCode| {
-            self.map.groups().iter().all(|group| group[..code.slots()].iter().all(Option::is_some))
-        };
-        if self.count_active_domains(|_| true) >= preferred.slots() && fits(preferred) {
-            preferred
-        } else {
-            ErasureCode::Copies
-        }
-    }
-
-    /// The disks that accept new data.
-    pub(crate) fn active_disks(&self) -> impl Iterator<Item = DiskId> {
-        self.disks.iter().filter(|(_, info)| info.record.state == DiskState::Used).map(|(disk, _)| *disk)
-    }
-
-    /// Counts the nodes with an active disk that matches `predicate`. In a single-node cluster, counts the
-    /// matching disks.
-    pub(crate) fn count_active_domains(&self, predicate: impl Fn(DiskId) -> bool) -> usize {
-        let disks = || self.active_disks().filter_map(|disk| Some((disk, &self.disks.get(&disk)?.address)));
-        match disks().map(|(_, address)| address).collect::<BTreeSet<_>>().len() {
-            1 => disks().filter(|(disk, _)| predicate(*disk)).count(),
-            _ => disks()
-                .filter(|(disk, _)| predicate(*disk))
-                .map(|(_, address)| address)
-                .collect::<BTreeSet<_>>()
-                .len(),
-        }
-    }
 }
 
 impl Cluster {
@@ -174,10 +52,10 @@ impl Cluster {
         let mut versions = self.0.records.versions();
         loop {
             versions.borrow_and_update();
-            match build_view(&self.0.records.snapshot(), &self.view()) {
+            match self.view().update(&self.0.records.snapshot()) {
                 // The cache's version also advances with writes to other prefixes.
-                Ok(view) if view.has_same_records(&self.view()) => {}
-                Ok(view) => drop(self.0.view.send_replace(Arc::new(view))),
+                Ok(None) => {}
+                Ok(Some(view)) => drop(self.0.view.send_replace(Arc::new(view))),
                 Err(error) => tracing::error!(error = %chain(&error), "the records of disks cannot be read"),
             }
             tokio::select! {
@@ -223,52 +101,63 @@ impl Cluster {
         Err(StoreError::unavailable("too many concurrent changes to the disk"))
     }
 
-    /// Replaces the placement map. Returns false if it has changed since `view`.
-    async fn put_map(&self, view: &View, map: &Map<DiskId>) -> Result<bool, StoreError> {
-        let value = metadata_store::encode(&PlacementRecord::from_map(map))?;
-        match self.0.store.compare_and_set(keys::PLACEMENT, view.placement_version, value).await {
+    /// Reads a record of the cluster from the store, with its version.
+    pub(crate) async fn get<E: Entity>(&self, key: &str) -> Result<(Option<E>, Version), StoreError> {
+        match self.0.store.get(key, Version::ABSENT).await? {
+            Some(entry) => Ok((Some(entry.decode()?), entry.version)),
+            None => Ok((None, Version::ABSENT)),
+        }
+    }
+
+    /// Replaces a record of the cluster. Returns false if it no longer has `version`.
+    pub(crate) async fn put<E: Entity + Sync>(
+        &self,
+        key: &str,
+        version: Version,
+        record: &E,
+    ) -> Result<bool, StoreError> {
+        match self.0.store.compare_and_set(key, version, metadata_store::encode(record)?).await {
             Ok(_) => Ok(true),
             Err(StoreError::Conflict(_)) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Marks a disk's slots in these groups as fully backfilled.
-    pub(crate) async fn finish_backfill(&self, disk: DiskId, groups: &[usize]) -> Result<(), StoreError> {
+    /// Replaces a record of the cluster, whatever its version.
+    pub(crate) async fn set<E: Entity + Sync>(&self, key: &str, record: &E) -> Result<(), StoreError> {
         for _ in 0..ATTEMPTS_MAX {
-            let mut map = Map::default();
-            let mut view = View::default();
-            if let Some(entry) = self.0.store.get(keys::PLACEMENT, Version::ABSENT).await? {
-                map = entry.decode::<PlacementRecord>()?.to_map()?;
-                view.placement_version = entry.version;
+            let (_, version) = self.get::<E>(key).await?;
+            if self.put(key, version, record).await? {
+                return Ok(());
             }
-            if !map.finish_backfill(disk, groups) || self.put_map(&view, &map).await? {
+        }
+        Err(StoreError::unavailable("too many concurrent changes to the record"))
+    }
+
+    /// Replaces the placement map. Returns false if it no longer has `version`.
+    pub(crate) async fn put_map(&self, version: Version, map: &Map<DiskId>) -> Result<bool, StoreError> {
+        self.put(keys::PLACEMENT, version, &PlacementRecord::from_map(map)).await
+    }
+
+    /// Marks the slots of these groups and disks as fully backfilled.
+    pub(crate) async fn finish_backfill(&self, filled: &[(usize, DiskId)]) -> Result<(), StoreError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let (Some(record), version) = self.get::<PlacementRecord>(keys::PLACEMENT).await? else {
+                return Ok(());
+            };
+            let mut map = record.to_map()?;
+            if !map.finish_backfill(filled) || self.put_map(version, &map).await? {
                 return Ok(());
             }
         }
         Err(StoreError::unavailable("too many concurrent changes to the placement"))
     }
-}
 
-/// Builds a view from the records. The map is decoded only if it has changed.
-fn build_view(records: &Snapshot, previous: &View) -> Result<View, StoreError> {
-    let mut view = View {
-        disks: BTreeMap::new(),
-        map: Arc::clone(&previous.map),
-        placement_version: previous.placement_version,
-    };
-    for entry in records.under(keys::DISKS) {
-        let record: DiskRecord = entry.decode()?;
-        let address = record.address.as_str().into();
-        view.disks.insert(keys::disk_id(&entry.key)?, KnownDisk { address, record });
+    /// Waits briefly until the view shows a change of this process, so that its next request does too.
+    pub(crate) async fn await_view(&self, shows_change: impl Fn(&View) -> bool) {
+        let mut views = self.views();
+        drop(timeout(VIEW_TIMEOUT, views.wait_for(|view| shows_change(view))).await);
     }
-    if let Some(entry) = records.get(keys::PLACEMENT)
-        && entry.version != previous.placement_version
-    {
-        view.map = Arc::new(entry.decode::<PlacementRecord>()?.to_map()?);
-        view.placement_version = entry.version;
-    }
-    Ok(view)
 }
 
 impl PlacementRecord {
@@ -295,8 +184,6 @@ impl PlacementRecord {
     }
 
     fn to_map(&self) -> Result<Map<DiskId>, StoreError> {
-        use crate::storage::placement::{SLOTS, Slot};
-
         let corrupt = || StoreError::corrupt(keys::PLACEMENT, "it refers to unknown disks");
         let disks = self.disks.iter().map(|id| keys::parse_disk(id)).collect::<Result<Vec<_>, _>>()?;
         let disk = |number: u16| disks.get(usize::from(number)).copied().ok_or_else(corrupt);
@@ -318,15 +205,6 @@ impl PlacementRecord {
     }
 }
 
-fn api_state(state: DiskState) -> State {
-    match state {
-        DiskState::Used => State::Active,
-        DiskState::Draining => State::Draining,
-        DiskState::Away => State::Offline,
-        DiskState::Failed => State::Failed,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -337,19 +215,11 @@ mod tests {
 
     #[test]
     fn map_with_backfilling_slots_round_trips() {
-        let member = |number: u8| Member {
-            disk: disk(number),
-            node: number.to_string(),
-            zone: String::new(),
-            weight: 1,
-            state: State::Active,
+        let slot = |number: u8| {
+            let former = (number == 1).then(|| disk(9));
+            (number < 5).then(|| Slot { disk: disk(number), is_filling: number < 2, former })
         };
-        let mut members: Vec<_> = (0..7).map(member).collect();
-        let mut map = next_map(&Map::default(), &members[..6]).unwrap();
-        let all: Vec<_> = (0..GROUPS).collect();
-        assert!((1..6).all(|number| map.finish_backfill(disk(number), &all)));
-        members[2].state = State::Offline;
-        let map = next_map(&map, &members).unwrap();
+        let map = Map::new(vec![[0, 1, 2, 3, 4, 5].map(slot); GROUPS]);
         let record = PlacementRecord::from_map(&map);
         assert_eq!(record.to_map().unwrap(), map);
         assert!(metadata_store::encode(&record).unwrap().len() < 64 << 10);

@@ -16,11 +16,7 @@ use metadata_store::Write;
 use sync_wrapper::SyncStream;
 
 pub(crate) use self::intents::INTENT_TTL_S;
-pub(crate) use self::{
-    inline_limit::InlineLimit,
-    manifest::{MANIFEST_BLOCK_NUMBER, Manifest},
-    raw::Reservation,
-};
+pub(crate) use self::{inline_limit::InlineLimit, manifest::Manifest, raw::Reservation};
 use self::{
     intents::{WriteIntent, WriteIntents},
     memory_budget::MemoryBudget,
@@ -271,7 +267,7 @@ impl From<ErasureCode> for StoredCode {
     fn from(code: ErasureCode) -> Self {
         match code {
             ErasureCode::Copies => Self::Copies,
-            ErasureCode::TwoAndOne => Self::TwoAndOne,
+            ErasureCode::TwoAndOne | ErasureCode::PaddedTwoAndOne => Self::TwoAndOne,
             ErasureCode::FourAndTwo => Self::FourAndTwo,
         }
     }

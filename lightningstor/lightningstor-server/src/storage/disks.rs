@@ -1,10 +1,12 @@
 //! Uniform access to all disks of the cluster: local disks directly, remote ones through their process.
 
 mod error;
+mod inventory;
 mod leader_report;
 mod local;
 mod peers;
 mod readers;
+mod release;
 mod service;
 
 use std::{ops::Range, sync::Arc};
@@ -17,8 +19,9 @@ use lightningstor_proto::v1;
 pub(crate) use self::{
     error::DiskError,
     leader_report::{LeaderReport, PING_INTERVAL},
-    local::{LocalDisk, RepairWork},
+    local::LocalDisk,
     peers::Peers,
+    release::Replaced,
     service::PeersApi,
 };
 use crate::storage::cluster::Cluster;
@@ -90,19 +93,37 @@ impl Disks {
     pub(crate) fn usage(&self, disk: DiskId) -> Option<v1::DiskUsage> {
         match self.local_disk(disk) {
             Some(local) => Some(local.usage()),
-            None => self
-                .0
-                .peers
-                .disks(&self.address(disk)?)?
-                .into_iter()
-                .find(|usage| usage.disk_id == disk.0[..]),
+            None => self.0.peers.disk(&self.address(disk)?, disk),
         }
+    }
+
+    /// The space that uploads may use on a disk, if it is known. It is about a second old, except that a local
+    /// disk is checked again if `needed_bytes` would not fit.
+    pub(crate) fn upload_bytes(&self, disk: DiskId, needed_bytes: u64) -> Option<u64> {
+        match self.local_disk(disk) {
+            Some(local) => Some(local.upload_bytes(needed_bytes)),
+            None => self.usage(disk)?.available_bytes,
+        }
+    }
+
+    /// Returns a disk's totals, or `None` if its process runs an earlier release.
+    pub(crate) async fn inventory(
+        &self,
+        disk: DiskId,
+    ) -> Result<Option<v1::GetInventoryResponse>, DiskError> {
+        if let Some(local) = self.local_disk(disk) {
+            return Ok(Some(local.inventory()));
+        }
+        let request = v1::GetInventoryRequest { disk_id: id_bytes(disk) };
+        self.peer(disk)?.call_inventories(async move |peer| peer.get_inventory(request).await).await
     }
 
     /// Whether every process is known to fall back to replicas of a block whose head names an erasure code.
     /// Earlier releases do not.
     pub(crate) fn all_support_replica_fallback(&self) -> bool {
-        self.0.cluster.view().readable_disks().all(|disk| self.is_local(disk) || self.usage(disk).is_some())
+        let view = self.0.cluster.view();
+        view.scheme.is_some()
+            || view.readable_disks().all(|disk| self.is_local(disk) || self.usage(disk).is_some())
     }
 
     fn address(&self, disk: DiskId) -> Option<Arc<str>> {
@@ -237,7 +258,7 @@ impl Disks {
     /// Schedules a repair of these groups on a disk.
     pub(crate) async fn request_repair(&self, disk: DiskId, groups: &[usize]) -> Result<(), DiskError> {
         if let Some(local) = self.local_disk(disk) {
-            local.repair_queue().add(groups);
+            local.repair_queue().prompt();
             return Ok(());
         }
         let groups = groups.iter().filter_map(|group| u32::try_from(*group).ok()).collect();

@@ -1,20 +1,38 @@
-//! Erasure coding and shard placement. Pure: no clock, I/O, randomness or dependency on other modules.
+//! The model of placement, in bytes and failure domains. Pure: no clock, I/O, randomness or dependency on
+//! other modules.
 //!
-//! An [`ErasureCode`] encodes a block into shards and reconstructs it from a subset. Each block belongs
-//! permanently to one [placement group](group_of). A [`Map`] assigns each group's shards to disks, and
-//! [`next_map`] computes an improved map after disks change. Object records name no disks, so moving data
-//! rewrites no metadata.
+//! An [`ErasureCode`] encodes a block into shards. Each block belongs permanently to one
+//! [placement group](group_of), and a [`Map`] assigns each group's shards to disks. Object records name no
+//! disks, so moving data rewrites no metadata. A [`Piece`] is a shard or copy on one disk, and disks are
+//! identified by their index in the [`Topology`].
+//!
+//! An [`Upload`] places a new block. A [`Model`] adds what the disks hold, and decides everything else: the
+//! next map (`plan`), each block's repair (`repair`), and what survives a failure (`health`).
 //!
 //! # Invariants
 //! - No disk has two slots of a group. Neither does a node or zone, if the cluster has enough of them.
-//! - Rebalancing moves at most one slot of a group at a time. The slots of a dead disk are reassigned
-//!   immediately.
-//! - A slot's former disk keeps its shards until the new disk has them.
+//! - A disk gets a slot only if its bytes fit.
+//! - A piece is released only if the block tolerates as many failures without it, up to its scheme's number.
+//!   This holds for any map, so a wrong map costs moves but never data.
 
 mod erasure;
+mod health;
 mod map;
+mod model;
 mod plan;
+mod repair;
+mod scheme;
+#[cfg(test)]
+mod simulation;
+mod topology;
+mod upload;
 
 pub(crate) use erasure::{CodeError, ErasureCode};
+pub(crate) use health::{Census, Health};
 pub(crate) use map::{GROUPS, Group, Map, SLOTS, Slot, group_of};
-pub(crate) use plan::{Member, State, next_map};
+pub(crate) use model::{Cohort, Contact, Contents, DiskSpace, Holding, Model, Obstacle, Tally};
+pub(crate) use plan::Shortage;
+pub(crate) use repair::{Release, Rewrite};
+pub(crate) use scheme::Scheme;
+pub(crate) use topology::{Member, Piece, State, Topology, is_readable_as};
+pub(crate) use upload::{Condition, Rejection, Upload};

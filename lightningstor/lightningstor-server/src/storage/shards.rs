@@ -7,11 +7,13 @@
 //! code (4 bits) · shard (4 bits) · number of the block (24 bits)
 //! ```
 
-use crate::storage::placement::{ErasureCode, group_of};
+use crate::storage::placement::{ErasureCode, Piece, group_of};
 use lightningstor_extents::{BlockId, DataId};
 
 /// The width of the block number.
 const NUMBER_BITS: u32 = 24;
+/// The highest block number, which object data never reaches.
+pub(crate) const MANIFEST_BLOCK_NUMBER: u32 = (1 << NUMBER_BITS) - 1;
 
 /// A shard of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +41,7 @@ impl ShardId {
             ErasureCode::Copies => 0,
             ErasureCode::TwoAndOne => 1,
             ErasureCode::FourAndTwo => 2,
+            ErasureCode::PaddedTwoAndOne => 3,
         };
         let index = code << 28 | u32::from(self.shard) << NUMBER_BITS | self.number;
         BlockId { data: self.data, index }
@@ -51,15 +54,25 @@ impl ShardId {
             0 => ErasureCode::Copies,
             1 => ErasureCode::TwoAndOne,
             2 => ErasureCode::FourAndTwo,
+            3 => ErasureCode::PaddedTwoAndOne,
             _ => return None,
         };
         let shard = u8::try_from(on_disk.index >> NUMBER_BITS & 0xf).unwrap_or_default();
         Some(Self { data: on_disk.data, number: block_number(on_disk), code, shard })
     }
 
-    /// The ID that the whole block has when it is replicated instead of erasure coded.
-    pub(crate) fn as_copy(self) -> Self {
-        Self { code: ErasureCode::Copies, shard: 0, ..self }
+    /// The on-disk ID of a piece of the same block.
+    pub(crate) fn of_piece(self, piece: Piece) -> BlockId {
+        Self { code: piece.code, shard: piece.shard, ..self }.on_disk()
+    }
+
+    /// This shard as a piece on the disk with this index.
+    pub(crate) fn piece(self, disk: usize) -> Piece {
+        Piece { disk, code: self.code, shard: self.shard }
+    }
+
+    pub(crate) fn is_manifest(self) -> bool {
+        self.number == MANIFEST_BLOCK_NUMBER
     }
 
     pub(crate) fn group(self) -> usize {

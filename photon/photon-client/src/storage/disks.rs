@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use lightningstor_proto::v1::{Disk, DrainDiskRequest, ListDisksRequest};
+use lightningstor_proto::v1::{Disk, DiskState, DrainDiskRequest, ListDisksRequest};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::Status;
@@ -54,8 +54,10 @@ async fn wait_until_empty(
         let disks = list(client).await?;
         let remaining_slots = disks.iter().find(|disk| disk.id == id).map_or(0, |disk| disk.slots);
         let filling_slots: u32 = disks.iter().map(|disk| disk.filling_slots).sum();
-        let has_data = request.reduces_redundancy
-            && disks.iter().any(|disk| disk.id == id && disk.used_bytes != Some(0));
+        let has_data = disks.iter().any(|disk| {
+            let has_blocks = disk.used_bytes.map_or(request.reduces_redundancy, |bytes| bytes > 0);
+            disk.id == id && disk.state() == DiskState::Draining && has_blocks
+        });
         if remaining_slots + filling_slots == 0 && !has_data {
             return Ok(());
         }

@@ -77,15 +77,16 @@ impl Probe {
     /// Probes blocks, each identified by one of its shards.
     pub(super) async fn find(&mut self, blocks: &[ShardId]) -> Vec<BlockHealth> {
         let mut results = self.find_as_coded(blocks).await;
-        // A block that is incomplete under its head's erasure code may have been re-encoded as replicas.
-        let is_suspect = |index: &usize| {
-            blocks[*index].code != ErasureCode::Copies && results[*index] != BlockHealth::default()
-        };
-        let suspects: Vec<_> = (0..blocks.len()).filter(is_suspect).collect();
-        let copies: Vec<_> = suspects.iter().map(|index| blocks[*index].as_copy()).collect();
-        for (index, copy) in suspects.into_iter().zip(self.find_as_coded(&copies).await) {
-            if !copy.is_lost {
-                results[index] = copy;
+        // A block that is incomplete under its head's code may have been converted.
+        for code in [ErasureCode::FourAndTwo, ErasureCode::Copies, ErasureCode::PaddedTwoAndOne] {
+            let is_suspect =
+                |index: &usize| blocks[*index].code != code && results[*index] != BlockHealth::default();
+            let suspects: Vec<_> = (0..blocks.len()).filter(is_suspect).collect();
+            let converted: Vec<_> = suspects.iter().map(|index| ShardId { code, ..blocks[*index] }).collect();
+            for (index, health) in suspects.into_iter().zip(self.find_as_coded(&converted).await) {
+                if !health.is_lost && (results[index].is_lost || health == BlockHealth::default()) {
+                    results[index] = health;
+                }
             }
         }
         results
@@ -120,8 +121,7 @@ impl Probe {
     async fn search_all_disks(&mut self, view: &View, blocks: &[ShardId], results: &mut [BlockHealth]) {
         let mut queries = Queries::new();
         for (index, block) in blocks.iter().enumerate().filter(|(index, _)| results[*index].is_lost) {
-            let shards = if block.code == ErasureCode::Copies { 1 } else { block.code.slots() };
-            for shard in (0_u8..).take(shards) {
+            for shard in block.code.shards() {
                 let on_disk = ShardId { shard, ..*block }.on_disk();
                 view.readable_disks()
                     .for_each(|disk| queries.entry(disk).or_default().push((index, shard, on_disk)));

@@ -81,6 +81,6 @@ mod tests {
             () = scrub(disk.clone(), Throttle::new(u64::MAX), Duration::from_secs(3_600), CancellationToken::new()) => {}
             () = wait_for("the pass ends", || std::fs::read_to_string(position_path(&disk)).unwrap().contains("null")) => {}
         }
-        assert_eq!(disk.repair_queue().take().damaged, [block(2)].into());
+        assert_eq!(disk.repair_queue().next_damaged().await, [block(2)].into());
     }
 }

@@ -1,6 +1,8 @@
 //! Tests repair with lost, damaged, new, draining and stalled disks in one process.
 
-use std::{fs, iter::repeat_with, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
+mod conversion;
+
+use std::{collections::BTreeMap, fs, iter::repeat_with, os::unix::fs::FileExt as _, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
@@ -10,9 +12,8 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::Repair;
+use super::{Pass, Repair};
 use crate::{
-    background::throttle::Throttle,
     metadata::{
         keys,
         records::{DiskRecord, DiskState},
@@ -21,6 +22,7 @@ use crate::{
         blocks::{Block, BlockError},
         placement::{ErasureCode, GROUPS},
         shards::ShardId,
+        survey::Listing,
     },
     test_cluster::{TestCluster, wait_for},
 };
@@ -34,6 +36,17 @@ async fn write_blocks(cluster: &TestCluster, blocks: usize, step_bytes: usize) -
 async fn put_state(cluster: &TestCluster, disk: usize, state: DiskState) {
     let change = |record| Some(DiskRecord { state, ..record });
     cluster.blocks.disks().cluster().change_disk(cluster.id(disk), change).await.unwrap();
+    cluster.wait_for_view(|view| view.disks[&cluster.id(disk)].record.state == state).await;
+}
+
+async fn run_pass(cluster: &TestCluster) {
+    let repair = Repair::new(cluster.blocks.clone(), u64::MAX);
+    Pass::new(&repair, cluster.survey().await).run(&mut BTreeMap::new()).await;
+}
+
+async fn can_drain(cluster: &TestCluster, disk: usize) -> bool {
+    let survey = cluster.survey().await;
+    survey.model.check_drain(survey.view.index_of(cluster.id(disk)).unwrap(), false).is_ok()
 }
 
 /// Counts the shards that are on their assigned disks.
@@ -173,26 +186,31 @@ async fn offline_disk_does_not_hand_off_blocks() {
     put_state(&cluster, holder, DiskState::Away).await;
     cluster.wait_for_view(|view| view.active_disks().count() == 3).await;
     cluster.settled().await;
-    let disk = cluster.disks()[holder].clone();
-    let blocks = cluster.blocks.clone();
-    let repair = Repair { disk, blocks, throttle: Arc::new(Throttle::new(u64::MAX)) };
-    repair.trim(&cluster.blocks.disks().cluster().view()).await.unwrap();
+    run_pass(&cluster).await;
     assert!(cluster.disks()[holder].has(block), "the block was handed off");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trim_finds_nothing_on_settled_disks() {
+async fn writes_leave_no_group_to_list() {
     let cluster = TestCluster::new(4, ErasureCode::Copies).await;
     cluster.settled().await;
-    let write_count = || cluster.disks().iter().map(|disk| disk.disk().write_count()).sum::<u64>();
-    assert_eq!(write_count(), 0);
-    cluster.write(20_000).await;
-    assert!(write_count() >= 3);
-    for disk in cluster.disks() {
-        let throttle = Arc::new(Throttle::new(u64::MAX));
-        let repair = Repair { disk: disk.clone(), blocks: cluster.blocks.clone(), throttle };
-        assert!(repair.trim(&cluster.blocks.disks().cluster().view()).await.unwrap());
-    }
+    let written_blocks = write_blocks(&cluster, 5, 79).await;
+    wait_for("all copies are written", || count_placed_shards(&cluster, &written_blocks) == 15).await;
+    let model = cluster.survey().await.model;
+    assert!(!(0..GROUPS).any(|group| model.is_unsettled(group)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_disk_catches_up_without_hints() {
+    let cluster = TestCluster::new(3, ErasureCode::TwoAndOne).await;
+    cluster.settled().await;
+    let written_blocks = write_blocks(&cluster, 10, 79).await;
+    let disk = cluster.disks()[2].disk();
+    disk.delete(disk.blocks(None, usize::MAX)).await.unwrap();
+
+    let cluster = cluster.restart(3, ErasureCode::TwoAndOne).await;
+
+    wait_for("the disk has its shards", || count_placed_shards(&cluster, &written_blocks) == 30).await;
 }
 
 /// Simulates blocks that were written with a stale map.
@@ -200,62 +218,54 @@ async fn trim_finds_nothing_on_settled_disks() {
 async fn full_disk_does_not_block_handoff_to_other_disks() {
     let cluster = TestCluster::with_full_disk(5, ErasureCode::Copies, 4).await;
     cluster.settled().await;
-    let view = cluster.blocks.disks().cluster().view();
-    let group_has_disk = |group: usize, disk| {
-        view.map.groups()[group].iter().flatten().any(|slot| slot.disk == cluster.id(disk))
-    };
-    let is_of_kind = |group, source, has_full_disk| {
-        !group_has_disk(group, source) && group_has_disk(group, 4) == has_full_disk
-    };
-    // Which disks share groups depends on their ids, and on the order in which they have joined.
-    let has_kind = |source, has_full_disk| (0..GROUPS).any(|group| is_of_kind(group, source, has_full_disk));
-    let source = (0..4).find(|source| has_kind(*source, false) && has_kind(*source, true)).unwrap();
-    let random_shard = || ShardId {
-        data: DataId(Uuid::now_v7().into_bytes()),
-        number: 0,
-        code: ErasureCode::Copies,
-        shard: 0,
-    };
-    let mut written_blocks = Vec::new();
-    for has_full_disk in [false, true] {
-        for shard in repeat_with(random_shard)
-            .filter(|shard| is_of_kind(shard.group(), source, has_full_disk))
-            .take(60)
-        {
-            cluster.disks()[source].disk().write(shard.on_disk(), Bytes::from_static(b"data")).await.unwrap();
-            written_blocks.push((shard.on_disk(), has_full_disk));
-        }
+    let blocks: Vec<_> = repeat_with(|| new_block(ErasureCode::Copies, 100)).take(40).collect();
+    for (block, data) in &blocks {
+        cluster.disks()[0].disk().write(block.shard(0).on_disk(), data.clone()).await.unwrap();
     }
-    let disk = cluster.disks()[source].clone();
-    let blocks = cluster.blocks.clone();
-    let repair = Repair { disk, blocks, throttle: Arc::new(Throttle::new(u64::MAX)) };
-    assert!(!repair.trim(&view).await.unwrap(), "misplaced blocks remain");
-    for (block, should_remain) in written_blocks {
-        let presence: Vec<_> = cluster.disks().iter().map(|disk| disk.has(block)).collect();
-        assert_eq!(presence[source], should_remain, "{block} is on {presence:?}");
-        assert!(
-            (0..4).filter(|disk| *disk != source && presence[*disk]).count() >= 2,
-            "{block} is on {presence:?}"
-        );
+    let count_all = || cluster.disks().iter().map(|disk| disk.disk().blocks(None, 99).len()).sum::<usize>();
+    wait_for("each block has three copies", || {
+        count_placed_shards(&cluster, &blocks) == 120 && count_all() == 120
+    })
+    .await;
+    cluster.check(&blocks).await;
+}
+
+/// A data ID's blocks span several pages, which end at different blocks on each disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn listing_returns_each_block_once_with_all_pieces() {
+    let cluster = TestCluster::new(2, ErasureCode::Copies).await;
+    cluster.settled().await;
+    let survey = cluster.survey().await;
+    for (index, disk) in (0..).zip(cluster.disks()) {
+        let blocks = (0..12_000_u32).filter(|number| index == 0 || number % 8 != 0).map(|number| {
+            let data = DataId(u128::from(number / 3_000).to_be_bytes());
+            // These shards have no slots, so repair leaves them alone.
+            ShardId { data, number, code: ErasureCode::FourAndTwo, shard: 4 + index }.on_disk()
+        });
+        stream::iter(blocks)
+            .for_each_concurrent(500, async |block| disk.disk().write(block, "x".into()).await.unwrap())
+            .await;
     }
+    let mut listing = Listing::new(cluster.blocks.disks(), &survey, &Vec::from_iter(0..GROUPS));
+    let mut listed = Vec::new();
+    while let Some(blocks) = listing.next().await.unwrap() {
+        listed.extend(blocks.iter().map(|(id, pieces)| (id.number, pieces.len())));
+    }
+    assert!(listed.into_iter().eq((0..12_000).map(|number| (number, 1 + usize::from(number % 8 != 0)))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_moves_to_new_disks_and_leaves_the_old_one() {
     let cluster = TestCluster::new(1, ErasureCode::FourAndTwo).await;
     cluster.settled().await;
-    assert!(
-        !cluster.blocks.disks().cluster().view().can_drain(cluster.id(0), false),
-        "there is no other disk"
-    );
+    assert!(!can_drain(&cluster, 0).await, "there is no other disk");
     let written_blocks = write_blocks(&cluster, 20, 7_919).await;
     assert!(written_blocks.iter().all(|(block, _)| block.code == ErasureCode::Copies));
     // The single copy becomes three replicas once there are enough disks.
     let cluster = cluster.restart(5, ErasureCode::FourAndTwo).await;
     cluster.settled().await;
     assert_eq!(count_placed_shards(&cluster, &written_blocks), 20 * 3);
-    let view = cluster.blocks.disks().cluster().view();
-    assert!(view.can_drain(cluster.id(0), false), "four others can take its data");
+    assert!(can_drain(&cluster, 0).await, "four others can take its data");
     put_state(&cluster, 0, DiskState::Draining).await;
     cluster.settled().await;
     assert_eq!(count_placed_shards(&cluster, &written_blocks), 20 * 3);

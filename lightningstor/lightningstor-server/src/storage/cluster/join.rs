@@ -140,7 +140,8 @@ impl DiskRegistrar {
     async fn join(&self) -> Result<Vec<DiskId>, StoreError> {
         let mut registered_ids = Vec::new();
         let mut missing = Vec::new();
-        for entry in self.known_disks().await? {
+        let entries: Vec<Record> = self.store.stream_under(keys::DISKS).try_collect().await?;
+        for entry in entries {
             let id = keys::disk_id(&entry.key)?;
             let record = entry.decode::<DiskRecord>()?;
             if let Some(local) = self.disks.iter().find(|disk| disk.id() == id) {
@@ -163,19 +164,6 @@ impl DiskRegistrar {
             tracing::info!(disk = %disk.id(), "added a new disk");
         }
         Ok(missing)
-    }
-
-    async fn known_disks(&self) -> Result<Vec<Record>, StoreError> {
-        let mut disks = Vec::new();
-        let mut token = None;
-        loop {
-            let page = self.store.scan(keys::DISKS, 0, token.as_ref()).await?;
-            disks.extend(page.records);
-            token = page.next;
-            if token.is_none() {
-                return Ok(disks);
-            }
-        }
     }
 
     /// Updates the record of a known disk that is present. The sweeper applies the deletions that it missed

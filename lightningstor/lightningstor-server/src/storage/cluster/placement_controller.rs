@@ -1,8 +1,7 @@
-//! The placement controller, which assigns disks to placement groups.
+//! Elects the leader, and takes unreachable and unwritable disks out of service.
 //!
-//! The responsive process with the lowest address leads. The leader marks unreachable disks offline and
-//! unwritable ones failed, and reassigns their groups. Two processes may both act as leader; their writes use
-//! compare-and-swap, so one of them retries.
+//! The responsive process with the lowest address leads. Two processes may both act as leader; their writes
+//! use compare-and-swap, so one of them retries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::storage::placement::next_map;
 use lightningstor_extents::DiskId;
 use metadata_store::StoreError;
 use photon_runtime::errors::chain;
@@ -40,8 +38,6 @@ impl PlacementController {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
         let mut prober = Prober::new(self.blocks.disks().clone(), Arc::clone(&self.own_address));
-        // The last view whose map needed no change.
-        let mut converged_view = Arc::new(View::default());
         // When each disk's failure was first observed.
         let mut failed_since = BTreeMap::<DiskId, Instant>::new();
         loop {
@@ -50,12 +46,8 @@ impl PlacementController {
             for disk in view.disks.keys().filter(|disk| view.has_failed(**disk)) {
                 failed_since.entry(*disk).or_insert_with(Instant::now);
             }
-            match self.reconcile(&mut prober, &view, &converged_view, &failed_since).await {
-                Ok(true) => converged_view = view,
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(error = %chain(&error), "could not update the placement; retrying")
-                }
+            if let Err(error) = self.reconcile(&mut prober, &view, &failed_since).await {
+                tracing::warn!(error = %chain(&error), "could not update the disks; retrying");
             }
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -65,16 +57,13 @@ impl PlacementController {
         }
     }
 
-    /// Pings the peers and, if this process leads, updates the placement. Returns true if the map has
-    /// converged.
+    /// Pings the peers and, if this process leads, evicts disks.
     async fn reconcile(
         &self,
         prober: &mut Prober,
         view: &Arc<View>,
-        converged_view: &Arc<View>,
         failed_since: &BTreeMap<DiskId, Instant>,
-    ) -> Result<bool, StoreError> {
-        let disks = self.blocks.disks();
+    ) -> Result<(), StoreError> {
         let was_leader = *self.leadership.borrow();
         let reachable = prober.probe(view, was_leader).await;
         self.blocks.send_repair_hints().await;
@@ -82,7 +71,7 @@ impl PlacementController {
         let is_leader = has_lowest_address && !view.disks.is_empty();
         self.leadership.send_if_modified(|current| std::mem::replace(current, is_leader) != is_leader);
         if !is_leader {
-            return Ok(false);
+            return Ok(());
         }
         self.leader_contact.notify_one();
         // Evict disks only with a majority, or this process may be the partitioned one. Nodes already marked
@@ -92,31 +81,26 @@ impl PlacementController {
         let is_reachable =
             |address: &&&Arc<str>| ***address == self.own_address || reachable.contains(**address);
         let has_majority = members.iter().filter(is_reachable).count() * 2 > members.len();
-        if has_majority && self.evict_disks(view, failed_since).await? {
-            return Ok(false);
+        if has_majority {
+            self.evict_disks(view, failed_since).await?;
         }
-        if Arc::ptr_eq(view, converged_view) {
-            return Ok(true);
-        }
-        match next_map(&view.map, &view.members()) {
-            Some(map) => disks.cluster().put_map(view, &map).await.map(|_| false),
-            None => Ok(true),
-        }
+        Ok(())
     }
 
-    /// Marks disks offline or failed once they have been unresponsive or unwritable for `away_after`. Returns
-    /// whether any were marked.
+    /// Marks disks offline or failed once they have been unresponsive or unwritable for `away_after`. A node
+    /// in maintenance may stay unresponsive.
     async fn evict_disks(
         &self,
         view: &View,
         failed_since: &BTreeMap<DiskId, Instant>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         let disks = self.blocks.disks();
         let has_timed_out = |since: &Instant| since.elapsed() >= self.away_after;
-        let mut evicted_any = false;
         for (disk, info) in view.disks.iter().filter(|(_, info)| info.record.state != DiskState::Away) {
-            let unresponsive_since =
-                disks.peers().unresponsive_since(&info.address).filter(|_| !disks.is_local(*disk));
+            let unresponsive_since = disks
+                .peers()
+                .unresponsive_since(&info.address)
+                .filter(|_| !disks.is_local(*disk) && !view.maintenance.contains(disk));
             let has_failed =
                 info.record.state != DiskState::Failed && failed_since.get(disk).is_some_and(has_timed_out);
             let state = match (unresponsive_since.as_ref().is_some_and(has_timed_out), has_failed) {
@@ -132,8 +116,7 @@ impl PlacementController {
                 Some(DiskRecord { state, ..record })
             };
             disks.cluster().change_disk(*disk, change).await?;
-            evicted_any = true;
         }
-        Ok(evicted_any)
+        Ok(())
     }
 }

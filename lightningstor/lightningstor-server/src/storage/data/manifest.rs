@@ -23,11 +23,9 @@ use crate::{
         blocks::{Block, BlockError},
         disks::DiskError,
         placement::ErasureCode,
+        shards::MANIFEST_BLOCK_NUMBER,
     },
 };
-
-/// The highest block number, which object data never reaches.
-pub(crate) const MANIFEST_BLOCK_NUMBER: u32 = (1 << 24) - 1;
 
 /// An object as it was first written.
 #[derive(Clone, PartialEq, Message)]
@@ -98,7 +96,7 @@ impl DataStore {
 
     /// Reads the manifest stored under a data ID.
     pub(crate) async fn read_manifest(&self, data: DataId) -> Option<Manifest> {
-        let encoded = self.blocks.read_whole_shard(manifest_block(data).shard(0), None).await.ok()?;
+        let encoded = self.blocks.read_whole_block(manifest_block(data).shard(0)).await.ok()?;
         Manifest::decode(encoded).ok()
     }
 }

@@ -3,18 +3,24 @@
 use std::{
     collections::{BTreeSet, HashMap},
     ops::Range,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use lightningstor_extents::{BlockId, DataId, Disk, DiskId};
-use lightningstor_proto::v1::DiskUsage;
+use lightningstor_proto::v1::{DiskUsage, GetInventoryResponse};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{BlockPage, DiskError, readers::Readers};
-use crate::{metrics::DiskCounts, storage::shards::group};
+use super::{BlockPage, DiskError, inventory::Inventory, readers::Readers, release::Releasing};
+use crate::{
+    metrics::DiskCounts,
+    storage::{placement::DiskSpace, shards::group},
+};
 
 /// How long deletions are remembered: the longest that moving a block can take.
 const DELETION_TTL: Duration = Duration::from_secs(600);
@@ -24,6 +30,8 @@ const DAMAGED_FILES_MAX: usize = 5;
 const PAGE_BLOCKS_MAX: usize = 10_000;
 /// The maximum number of blocks scanned per page.
 const SCANNED_BLOCKS_MAX: usize = 200_000;
+/// A disk with less space for uploads is reported as full.
+const FULL_BYTES: u64 = 1 << 20;
 
 /// A cloneable handle to a disk of this process.
 #[derive(Debug, Clone)]
@@ -33,31 +41,35 @@ pub(crate) struct LocalDisk {
     recent_deletions: Arc<Mutex<HashMap<DataId, Instant>>>,
     repair_queue: Arc<RepairQueue>,
     counts: DiskCounts,
+    inventory: Arc<Inventory>,
+    /// The space for uploads at the last measurement, less the writes since.
+    upload_bytes: Arc<AtomicU64>,
+    pub(super) releasing: Arc<Releasing>,
 }
 
 /// A disk's pending repair work.
 #[derive(Debug, Default)]
 pub(crate) struct RepairQueue {
-    pending: Mutex<RepairWork>,
-    added: Notify,
-}
-
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct RepairWork {
-    pub(crate) groups: BTreeSet<usize>,
     /// Damaged blocks. They are kept until they are replaced, because most of each is still readable.
-    pub(crate) damaged: BTreeSet<BlockId>,
+    damaged: Mutex<BTreeSet<BlockId>>,
+    damage_added: Notify,
+    prompt: Notify,
 }
 
 impl LocalDisk {
     pub(crate) fn new(disk: Disk) -> Self {
         let readers = Readers::default();
+        let inventory = Arc::new(Inventory::new());
+        disk.observe(Arc::<Inventory>::clone(&inventory));
         Self {
             disk,
             readers,
             recent_deletions: Arc::default(),
             repair_queue: Arc::default(),
             counts: DiskCounts::default(),
+            inventory,
+            upload_bytes: Arc::default(),
+            releasing: Arc::default(),
         }
     }
 
@@ -79,18 +91,40 @@ impl LocalDisk {
         let usage = self.disk.usage().ok();
         let by_code = self.disk.class_bytes();
         let damaged = self.disk.damaged_files().into_iter().take(DAMAGED_FILES_MAX);
+        let upload_bytes = self.measure_upload_bytes();
         DiskUsage {
             disk_id: super::id_bytes(self.id()),
             used_bytes: by_code.iter().sum(),
             free_bytes: usage.map_or(0, |usage| usage.free_bytes),
-            is_full: usage.is_some_and(|usage| usage.is_full),
+            is_full: upload_bytes.is_some_and(|bytes| bytes < FULL_BYTES),
             is_short: usage.is_some_and(|usage| usage.is_short),
-            two_and_one_bytes: by_code[1],
+            two_and_one_bytes: by_code[1] + by_code[3],
             four_and_two_bytes: by_code[2],
             damaged_files: damaged.map(|file| file.display().to_string()).collect(),
-            available_bytes: None,
-            inventory_version: 0,
+            available_bytes: upload_bytes,
+            inventory_version: self.inventory.version(),
         }
+    }
+
+    fn measure_upload_bytes(&self) -> Option<u64> {
+        let free_bytes = self.disk.space().ok()?.available_bytes;
+        let space = DiskSpace { used_bytes: self.inventory.bytes(), free_bytes, ..DiskSpace::default() };
+        self.upload_bytes.store(space.upload_bytes(), Ordering::Relaxed);
+        Some(space.upload_bytes())
+    }
+
+    /// The space for uploads. It is measured only if `needed_bytes` seem not to fit. If that fails, the write
+    /// itself decides.
+    pub(super) fn upload_bytes(&self, needed_bytes: u64) -> u64 {
+        match self.upload_bytes.load(Ordering::Relaxed) {
+            bytes if bytes >= needed_bytes => bytes,
+            _ => self.measure_upload_bytes().unwrap_or(needed_bytes),
+        }
+    }
+
+    pub(super) fn inventory(&self) -> GetInventoryResponse {
+        let free_bytes = self.disk.space().map_or(0, |space| space.available_bytes + space.reclaimable_bytes);
+        GetInventoryResponse { totals: self.inventory.totals(), free_bytes, configured_scheme: String::new() }
     }
 
     pub(crate) fn repair_queue(&self) -> &RepairQueue {
@@ -109,15 +143,24 @@ impl LocalDisk {
         if is_moved && self.was_deleted(block.data) {
             return Err(DiskError::Deleted);
         }
+        let bytes = data.len() as u64;
         if !is_moved {
+            if self.upload_bytes(bytes) < bytes {
+                return Err(DiskError::NoSpace);
+            }
             // A restore can bring deleted data back.
             self.recent_deletions.lock().remove(&block.data);
         }
+        self.upload_bytes.update(Ordering::Relaxed, Ordering::Relaxed, |left| left.saturating_sub(bytes));
         self.disk.write(block, data).await.map_err(|error| self.count_error(error.into()))?;
         // The data may have been deleted during the write.
         if is_moved && self.was_deleted(block.data) {
             self.disk.delete(vec![block]).await?;
             return Err(DiskError::Deleted);
+        }
+        if is_moved {
+            self.counts.repaired.inc();
+            self.counts.repaired_bytes.inc_by(bytes);
         }
         Ok(())
     }
@@ -213,39 +256,31 @@ impl LocalDisk {
     }
 }
 
-impl RepairWork {
-    pub(crate) fn add(&mut self, other: Self) {
-        self.groups.extend(other.groups);
-        self.damaged.extend(other.damaged);
-    }
-}
-
 impl RepairQueue {
-    pub(crate) fn add(&self, groups: &[usize]) {
-        self.pending.lock().groups.extend(groups);
-        self.added.notify_one();
+    /// Makes the disk's process check the groups that it repairs.
+    pub(crate) fn prompt(&self) {
+        self.prompt.notify_one();
+    }
+
+    pub(crate) async fn prompted(&self) {
+        self.prompt.notified().await;
     }
 
     /// Returns true if the block was not already queued.
-    fn add_damaged(&self, block: BlockId) -> bool {
-        let is_new = self.pending.lock().damaged.insert(block);
-        self.added.notify_one();
+    pub(crate) fn add_damaged(&self, block: BlockId) -> bool {
+        let is_new = self.damaged.lock().insert(block);
+        self.damage_added.notify_one();
         is_new
     }
 
-    /// Takes all pending work.
-    pub(crate) fn take(&self) -> RepairWork {
-        std::mem::take(&mut *self.pending.lock())
-    }
-
-    /// Waits for pending work, and takes it.
-    pub(crate) async fn next(&self) -> RepairWork {
+    /// Waits for damaged blocks, and takes them.
+    pub(crate) async fn next_damaged(&self) -> BTreeSet<BlockId> {
         loop {
-            let work = self.take();
-            if work != RepairWork::default() {
-                return work;
+            let damaged = std::mem::take(&mut *self.damaged.lock());
+            if !damaged.is_empty() {
+                return damaged;
             }
-            self.added.notified().await;
+            self.damage_added.notified().await;
         }
     }
 }

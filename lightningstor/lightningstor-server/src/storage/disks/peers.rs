@@ -9,9 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lightningstor_extents::DiskId;
 use lightningstor_proto::v1::{
-    DiskUsage, PingRequest, PingResponse, ReportRequest, peer_reports_client::PeerReportsClient,
-    peers_client::PeersClient,
+    DiskUsage, PingRequest, PingResponse, ReportRequest, peer_inventories_client::PeerInventoriesClient,
+    peer_reports_client::PeerReportsClient, peers_client::PeersClient,
 };
 use parking_lot::Mutex;
 use photon_dial::Dialer;
@@ -59,7 +60,7 @@ struct PeerState {
 #[derive(Debug)]
 pub(crate) struct Peer {
     address: Arc<str>,
-    client: PeersClient<Channel>,
+    channel: Channel,
     peers: Peers,
 }
 
@@ -84,8 +85,7 @@ impl Peers {
     /// Returns a client for requests to the peer at `address`, which is then in use.
     pub(super) fn client(&self, address: &Arc<str>) -> Result<Peer, DiskError> {
         let channel = self.channel(address, true)?;
-        let client = PeersClient::new(channel).max_decoding_message_size(Self::MESSAGE_BYTES_MAX);
-        Ok(Peer { address: Arc::clone(address), client, peers: self.clone() })
+        Ok(Peer { address: Arc::clone(address), channel, peers: self.clone() })
     }
 
     fn channel(&self, address: &Arc<str>, is_request: bool) -> Result<Channel, DiskError> {
@@ -187,6 +187,12 @@ impl Peers {
         self.0.states.lock().get(address)?.disks.clone()
     }
 
+    /// The usage that a peer last reported for one disk.
+    pub(super) fn disk(&self, address: &str, disk: DiskId) -> Option<DiskUsage> {
+        let states = self.0.states.lock();
+        states.get(address)?.disks.as_ref()?.iter().find(|usage| usage.disk_id == disk.0[..]).cloned()
+    }
+
     /// Whether the peer failed to respond to the last request.
     pub(crate) fn is_unresponsive(&self, address: &str) -> bool {
         self.unresponsive_since(address).is_some()
@@ -210,12 +216,26 @@ impl Peers {
 impl Peer {
     /// Makes an RPC, and records whether the peer responded.
     pub(super) async fn call<T>(
-        mut self,
+        self,
         request: impl AsyncFnOnce(&mut PeersClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T, DiskError> {
-        let response = request(&mut self.client).await.map(Response::into_inner).map_err(DiskError::from);
+        let mut client =
+            PeersClient::new(self.channel.clone()).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX);
+        let response = request(&mut client).await.map(Response::into_inner).map_err(DiskError::from);
         self.peers.record_liveness(&self.address, !matches!(response, Err(DiskError::Unreachable(_))));
         response
+    }
+
+    /// Makes an RPC of `PeerInventories`. Returns `None` if the peer runs an earlier release.
+    pub(super) async fn call_inventories<T>(
+        self,
+        request: impl AsyncFnOnce(&mut PeerInventoriesClient<Channel>) -> Result<Response<T>, Status>,
+    ) -> Result<Option<T>, DiskError> {
+        match request(&mut PeerInventoriesClient::new(self.channel.clone())).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            // Verification waits for disks, so a failure does not mean that the peer is down.
+            response => Ok(Some(response?.into_inner())),
+        }
     }
 }
 

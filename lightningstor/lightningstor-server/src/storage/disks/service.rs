@@ -6,22 +6,24 @@ use bytes::Bytes;
 use lightningstor_extents::{DataId, DiskId};
 use lightningstor_proto::v1::{
     CheckGroupsRequest, CheckGroupsResponse, DeleteDataRequest, DeleteDataResponse, FindBlocksRequest,
-    FindBlocksResponse, ListBlocksRequest, ListBlocksResponse, PingRequest, PingResponse, ReadBlockRequest,
-    ReadBlockResponse, ReportRequest, WriteBlockRequest, WriteBlockResponse,
-    peer_reports_server::PeerReports, peers_server::Peers,
+    FindBlocksResponse, GetInventoryRequest, GetInventoryResponse, ListBlocksRequest, ListBlocksResponse,
+    PingRequest, PingResponse, ReadBlockRequest, ReadBlockResponse, ReleaseBlocksRequest,
+    ReleaseBlocksResponse, ReportRequest, WriteBlockRequest, WriteBlockResponse,
+    peer_inventories_server::PeerInventories, peer_reports_server::PeerReports, peers_server::Peers,
 };
 use photon_runtime::{Action, Resource, authorize, principal};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
-use super::{DiskError, LocalDisk, block_id, block_message, parse_id};
-use crate::{clock, metadata::NAMESPACE};
+use super::{DiskError, Disks, LocalDisk, Replaced, block_id, block_message, parse_id};
+use crate::{clock, metadata::NAMESPACE, storage::placement::ErasureCode};
 
-/// Implements the `Peers` and `PeerReports` gRPC services, which only other LightningSTOR processes may call.
+/// Implements the gRPC services that only other LightningSTOR processes may call.
 #[derive(Debug)]
 pub(crate) struct PeersApi {
-    pub(crate) disks: Vec<LocalDisk>,
-    pub(crate) peers: super::Peers,
+    pub(crate) disks: Disks,
+    /// This process's `disks.redundancy`.
+    pub(crate) configured_code: ErasureCode,
     /// Notified whenever the leader pings this process.
     pub(crate) leader_contact: Arc<Notify>,
 }
@@ -29,14 +31,14 @@ pub(crate) struct PeersApi {
 impl PeersApi {
     fn disk(&self, id: &Bytes) -> Result<&LocalDisk, DiskError> {
         let id = DiskId(parse_id(id)?);
-        self.disks.iter().find(|disk| disk.id() == id).ok_or(DiskError::Unknown(id))
+        self.disks.local_disk(id).ok_or(DiskError::Unknown(id))
     }
 
     fn ping_response(&self) -> Response<PingResponse> {
         Response::new(PingResponse {
             unix_ms: clock::unix_ms(),
             supports_replication: true,
-            disks: self.disks.iter().map(LocalDisk::usage).collect(),
+            disks: self.disks.local().iter().map(LocalDisk::usage).collect(),
         })
     }
 }
@@ -58,9 +60,40 @@ fn missing(field: &str) -> Status {
 #[tonic::async_trait]
 impl PeerReports for PeersApi {
     async fn report(&self, request: Request<ReportRequest>) -> Result<Response<PingResponse>, Status> {
-        self.peers.receive_report(authorize_peer(request)?);
+        self.disks.peers().receive_report(authorize_peer(request)?);
         self.leader_contact.notify_one();
         Ok(self.ping_response())
+    }
+}
+
+#[tonic::async_trait]
+impl PeerInventories for PeersApi {
+    async fn get_inventory(
+        &self,
+        request: Request<GetInventoryRequest>,
+    ) -> Result<Response<GetInventoryResponse>, Status> {
+        let inventory = self.disk(&authorize_peer(request)?.disk_id)?.inventory();
+        let configured_scheme = self.configured_code.name().to_owned();
+        Ok(Response::new(GetInventoryResponse { configured_scheme, ..inventory }))
+    }
+
+    async fn verify_blocks(
+        &self,
+        request: Request<FindBlocksRequest>,
+    ) -> Result<Response<FindBlocksResponse>, Status> {
+        let FindBlocksRequest { disk_id, blocks } = authorize_peer(request)?;
+        let blocks: Vec<_> = blocks.iter().map(block_id).collect::<Result<_, _>>()?;
+        Ok(Response::new(FindBlocksResponse { is_there: self.disk(&disk_id)?.verify(&blocks).await }))
+    }
+
+    async fn release_blocks(
+        &self,
+        request: Request<ReleaseBlocksRequest>,
+    ) -> Result<Response<ReleaseBlocksResponse>, Status> {
+        let ReleaseBlocksRequest { disk_id, releases } = authorize_peer(request)?;
+        let releases: Vec<_> = releases.iter().map(Replaced::from_message).collect::<Result<_, _>>()?;
+        let kept_blocks = self.disks.release(self.disk(&disk_id)?.id(), &releases).await?;
+        Ok(Response::new(ReleaseBlocksResponse { kept_blocks }))
     }
 }
 
@@ -136,8 +169,8 @@ impl Peers for PeersApi {
         &self,
         request: Request<CheckGroupsRequest>,
     ) -> Result<Response<CheckGroupsResponse>, Status> {
-        let CheckGroupsRequest { disk_id, groups: numbers } = authorize_peer(request)?;
-        self.disk(&disk_id)?.repair_queue().add(&groups(&numbers));
+        let CheckGroupsRequest { disk_id, .. } = authorize_peer(request)?;
+        self.disk(&disk_id)?.repair_queue().prompt();
         Ok(Response::new(CheckGroupsResponse {}))
     }
 }

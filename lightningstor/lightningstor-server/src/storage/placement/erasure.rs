@@ -22,6 +22,9 @@ pub(crate) enum ErasureCode {
     TwoAndOne,
     /// Four data shards and two parity shards. Tolerates two losses at 50% overhead.
     FourAndTwo,
+    /// `TwoAndOne` of a converted block, padded as for `FourAndTwo`. Only the head has a block's exact length,
+    /// so a conversion cannot tell where `TwoAndOne` would split it.
+    PaddedTwoAndOne,
 }
 
 /// A Reed–Solomon encoding or decoding error.
@@ -30,14 +33,42 @@ pub(crate) enum ErasureCode {
 pub(crate) struct CodeError(#[from] reed_solomon_simd::Error);
 
 impl ErasureCode {
-    #[cfg(test)]
-    pub(crate) const ALL: [Self; 3] = [Self::Copies, Self::TwoAndOne, Self::FourAndTwo];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Copies, Self::TwoAndOne, Self::FourAndTwo, Self::PaddedTwoAndOne];
+
+    /// The name of the code's scheme, as in `disks.redundancy`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Copies => "copies",
+            Self::TwoAndOne | Self::PaddedTwoAndOne => "2+1",
+            Self::FourAndTwo => "4+2",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|code| code.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    /// The code of blocks that are converted to this code's scheme.
+    pub(crate) fn for_conversion(self) -> Self {
+        if self == Self::TwoAndOne { Self::PaddedTwoAndOne } else { self }
+    }
+
+    /// The number of shards or replicas that a block can lose.
+    pub(crate) fn parity_shards(self) -> usize {
+        self.slots() - self.data_shards()
+    }
+
+    /// The indexes of a block's distinct shards.
+    pub(crate) fn shards(self) -> impl Iterator<Item = u8> {
+        (0..).take(if self == Self::Copies { 1 } else { self.slots() })
+    }
 
     /// The number of shards needed to reconstruct a block.
     pub(crate) fn data_shards(self) -> usize {
         match self {
             Self::Copies => 1,
-            Self::TwoAndOne => 2,
+            Self::TwoAndOne | Self::PaddedTwoAndOne => 2,
             Self::FourAndTwo => 4,
         }
     }
@@ -46,7 +77,7 @@ impl ErasureCode {
     pub(crate) fn slots(self) -> usize {
         match self {
             Self::Copies => COPIES,
-            Self::TwoAndOne => 3,
+            Self::TwoAndOne | Self::PaddedTwoAndOne => 3,
             Self::FourAndTwo => 6,
         }
     }
@@ -61,6 +92,7 @@ impl ErasureCode {
     pub(crate) fn shard_bytes(self, block_bytes: usize) -> usize {
         match self {
             Self::Copies => block_bytes,
+            Self::PaddedTwoAndOne => 2 * Self::FourAndTwo.shard_bytes(block_bytes),
             _ => block_bytes.div_ceil(self.data_shards()).next_multiple_of(COLUMN_BYTES),
         }
     }
@@ -73,8 +105,7 @@ impl ErasureCode {
         let bytes = self.shard_bytes(block.len());
         let mut shards: Vec<_> =
             (0..self.data_shards()).map(|part| padded(block, part * bytes, bytes)).collect();
-        let parity =
-            reed_solomon_simd::encode(self.data_shards(), self.slots() - self.data_shards(), &shards)?;
+        let parity = reed_solomon_simd::encode(self.data_shards(), self.parity_shards(), &shards)?;
         shards.extend(parity.into_iter().map(Bytes::from));
         Ok(shards)
     }
@@ -86,7 +117,7 @@ impl ErasureCode {
             return Ok(shard.clone());
         }
         let data_count = self.data_shards();
-        let parity_count = self.slots() - self.data_shards();
+        let parity_count = self.parity_shards();
         let numbered = || others.iter().map(|(shard, data)| (usize::from(*shard), data));
         let data_shards = numbered().filter(|(shard, _)| *shard < data_count);
         let parity_shards = numbered()
@@ -178,7 +209,7 @@ mod tests {
 
         #[test]
         fn any_range_is_readable_with_one_lost_shard(
-            bytes in 1_usize..20_000, from: prop::sample::Index, to: prop::sample::Index, which in 0_usize..3, lost in 0_u8..6,
+            bytes in 1_usize..20_000, from: prop::sample::Index, to: prop::sample::Index, which in 0_usize..4, lost in 0_u8..6,
         ) {
             let code = ErasureCode::ALL[which];
             let block = block(bytes);

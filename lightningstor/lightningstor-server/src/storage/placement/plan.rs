@@ -1,303 +1,394 @@
-//! The placement planner: replaces lost disks, fills empty slots and rebalances.
+//! The planner of the map: replaces lost disks, fills empty slots, redirects stuck moves and rebalances.
+//!
+//! Slots are shared out by the disks' weights, which are stable. Bytes decide whether a slot fits, and
+//! override the weights on a disk that is nearly full.
 
-use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, HashMap},
+mod balance;
+mod demand;
+
+use self::demand::{Demand, LaterSlots};
+use super::{
+    Contact, ErasureCode, Map, Model, Obstacle, SLOTS, Slot, State, map::FIRST_SLOTS,
+    model::REBUILD_PERCENT_MAX,
 };
 
-use super::{Group, Map, SLOTS, Slot};
+/// The percentage up to which a disk takes the data of a disk that will not return.
+const FILL_PERCENT_MAX: u64 = 97;
 
-/// The maximum number of rebalancing moves per step.
-const MOVES_MAX: usize = 256;
-/// Replication and 2+1 use only the first slots, so these are balanced separately.
-const FIRST_SLOTS: usize = 3;
-
-/// A disk as input to the planner.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Member<D> {
-    pub(crate) disk: D,
-    /// The node, whose disks fail together.
-    pub(crate) node: String,
-    pub(crate) zone: String,
-    /// The disk's relative share of the data.
-    pub(crate) weight: u64,
-    pub(crate) state: State,
-}
-
-/// The state of a disk.
+/// Why the data of some disks has nowhere to go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    /// The disk is in service.
-    Active,
-    /// The disk is being emptied, and keeps its shards until other disks have them.
-    Draining,
-    /// Like `Draining`, but releases its slots even without a replacement.
-    Leaving,
-    /// The disk's process has been unresponsive for too long.
-    Offline,
-    /// The disk is unwritable. It serves the shards that it has until other disks have them.
-    Failed,
+pub(crate) enum Shortage {
+    /// The other disks are in too few failure domains.
+    Domains,
+    Space,
+    /// The disks that could take it are silent or in maintenance.
+    Availability,
 }
 
-impl State {
-    fn is_readable(self) -> bool {
-        self != Self::Offline
+impl Model {
+    /// Returns an improved map, which is the current one if nothing should change.
+    pub(crate) fn next_map(&self) -> Map<usize> {
+        let mut plan = Plan::new(self, None);
+        plan.replace();
+        plan.fill();
+        plan.redirect();
+        plan.balance();
+        plan.map
+    }
+
+    /// Checks that the other disks can take all data of a disk, besides that of the other draining disks.
+    pub(crate) fn check_drain(&self, disk: usize, reduces_redundancy: bool) -> Result<(), Shortage> {
+        let model =
+            self.with_state(&[disk], if reduces_redundancy { State::Leaving } else { State::Draining });
+        let promised = |model: &Self| model.topology.promised_tolerance(self.scheme.code);
+        let would_weaken = promised(&model) < promised(self);
+        if would_weaken && !reduces_redundancy {
+            return Err(Shortage::Domains);
+        }
+        let shortages = Plan::new(&model, Some(100)).replace();
+        let is_relevant = |(other, shortage): &(usize, Shortage)| {
+            *other == disk || *shortage == Shortage::Space && !model.topology.state(*other).remains()
+        };
+        match shortages.into_iter().find(is_relevant) {
+            // Fewer domains would do for copies, but those do not fit.
+            Some(_) if model.obstacle() == Some(Obstacle::Space) => Err(Shortage::Space),
+            Some((_, shortage)) => Err(shortage),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a rebuild after the loss of these disks has enough space, with `data_percent` of today's data.
+    pub(crate) fn rebuild_fits(&self, disks: &[usize], data_percent: u64) -> bool {
+        let model = self.with_state(disks, State::Offline);
+        let shortages = Plan::new(&model, Some(data_percent)).replace();
+        shortages.iter().all(|(_, shortage)| *shortage != Shortage::Space)
+    }
+
+    /// Returns a disk of a failure domain for which [`Self::rebuild_fits`] is false.
+    pub(crate) fn find_unaffordable_loss(&self, data_percent: u64) -> Option<usize> {
+        let used_bytes: u64 = self.disks.iter().map(|disk| disk.used_bytes).sum();
+        let mut in_service = (0..self.disks.len()).filter(|disk| self.is_in_service(*disk));
+        // Any one disk could take everything, so the forecasts are not worth their time.
+        if in_service.all(|disk| used_bytes * 2 <= self.disks[disk].free_bytes) {
+            return None;
+        }
+        let mut domains = self.topology.domains().iter().map(|domain| self.topology.disks_of(*domain));
+        domains.find(|disks| !self.rebuild_fits(disks, data_percent))?.first().copied()
     }
 }
 
-/// Returns an improved map, or `None` if nothing should change. Groups that are backfilling change only if
-/// they lose a disk.
-pub(crate) fn next_map<D: Copy + Ord>(map: &Map<D>, members: &[Member<D>]) -> Option<Map<D>> {
-    let mut plan = Plan::new(map.clone(), members);
-    plan.replace();
-    plan.fill();
-    plan.balance();
-    (plan.map != *map).then_some(plan.map)
+struct Plan<'a> {
+    model: &'a Model,
+    map: Map<usize>,
+    demands: Vec<Demand>,
+    loads: Vec<Load>,
+    /// The plan describes the state after all moves and conversions, and is not stored.
+    is_forecast: bool,
 }
 
-struct Plan<D> {
-    map: Map<D>,
-    disks: BTreeMap<D, DiskLoad>,
+/// What the map assigns to a disk.
+#[derive(Debug, Clone, Copy, Default)]
+struct Load {
+    /// The numbers of first and of later slots, which are balanced separately.
+    slots: [u64; 2],
+    bytes: u64,
+    /// The part of `bytes` that the disk does not have yet.
+    incoming_bytes: u64,
 }
 
-/// The planner's state for a disk, with node and zone names interned as numbers.
-struct DiskLoad {
-    node: usize,
+/// Identifies a slot.
+#[derive(Debug, Clone, Copy)]
+struct Position {
+    group: usize,
+    index: usize,
+}
+
+impl Position {
+    fn half(self) -> usize {
+        usize::from(self.index >= FIRST_SLOTS)
+    }
+}
+
+/// How many other slots of its group a disk would fail with. Lower is better.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Overlap {
+    domain: usize,
     zone: usize,
-    weight: u64,
-    state: State,
-    /// The disk's slot counts in the first and second halves of the groups.
-    loads: [u64; 2],
 }
 
-/// The cost of assigning a slot to a disk. Lower is better: shared failure domains are compared first, then
-/// load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Cost {
-    same_node: usize,
-    same_zone: usize,
-    /// Slots per unit of weight, in fixed point scaled by [`UNIT`].
-    load: u128,
+/// `amount / size` in fixed point.
+fn ratio(amount: u64, size: u64) -> u128 {
+    (u128::from(amount) << 60) / u128::from(size.max(1))
 }
 
-const UNIT: u128 = 1 << 64;
-
-fn load(slots: u64, weight: u64) -> u128 {
-    u128::from(slots) * UNIT / u128::from(weight.max(1))
-}
-
-impl Cost {
-    /// Whether a slot should move to this cost from `current`. A move for load alone must go from an
-    /// overloaded disk to an underloaded one, or it would be reversed later.
-    fn justifies_move(self, current: Self, fair_load: u128) -> bool {
-        match (self.same_node, self.same_zone).cmp(&(current.same_node, current.same_zone)) {
-            Ordering::Less => true,
-            Ordering::Equal => self.load < current.load && self.load <= fair_load && current.load > fair_load,
-            Ordering::Greater => false,
-        }
-    }
-}
-
-impl<D: Copy + Ord> Plan<D> {
-    fn new(map: Map<D>, members: &[Member<D>]) -> Self {
-        let mut nodes = Interner::default();
-        let mut zones = Interner::default();
-        let mut disks = BTreeMap::new();
-        for Member { disk, node, zone, weight, state } in members {
-            let node = nodes.intern(node);
-            let zone = zones.intern(zone);
-            disks.insert(*disk, DiskLoad { node, zone, weight: *weight, state: *state, loads: [0; 2] });
-        }
-        for group in map.groups() {
-            for (slot_index, slot) in group.iter().enumerate() {
-                let info = slot.and_then(|slot| disks.get_mut(&slot.disk));
-                info.into_iter().for_each(|info| info.loads[half(slot_index)] += 1);
+impl<'a> Plan<'a> {
+    /// A forecast scales the data by `forecast_percent`.
+    fn new(model: &'a Model, forecast_percent: Option<u64>) -> Self {
+        let mut plan = Self {
+            model,
+            map: Map::new(vec![[None; SLOTS]; model.groups.len()]),
+            demands: Demand::of_groups(model, forecast_percent),
+            loads: vec![Load::default(); model.disks.len()],
+            is_forecast: forecast_percent.is_some(),
+        };
+        for position in plan.positions() {
+            if position.half() == 0 || plan.demands[position.group].later_slots != LaterSlots::Unused {
+                plan.set_slot(position, model.map.groups()[position.group][position.index]);
             }
         }
-        Self { map, disks }
+        plan
     }
 
-    fn state(&self, disk: D) -> Option<State> {
-        self.disks.get(&disk).map(|info| info.state)
+    fn positions(&self) -> impl Iterator<Item = Position> + use<> {
+        (0..self.demands.len() * SLOTS)
+            .map(|number| Position { group: number / SLOTS, index: number % SLOTS })
     }
 
-    /// Reassigns the slots of disks that are not in service.
-    fn replace(&mut self) {
-        for group_index in 0..self.map.groups().len() {
-            for slot_index in 0..SLOTS {
-                let group = self.map.groups()[group_index];
-                let Some(slot) = group[slot_index] else { continue };
-                let former = slot.former.filter(|disk| self.state(*disk).is_some_and(State::is_readable));
-                let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-                let new = match self.state(slot.disk) {
-                    Some(State::Active) => Some(Slot { former, ..slot }),
-                    Some(State::Draining | State::Leaving) if !is_settled => Some(Slot { former, ..slot }),
-                    state => {
-                        let replacement = self.best_disk(group_index, slot_index);
-                        let has_all_shards = state.is_some_and(State::is_readable) && !slot.is_filling;
-                        let former = if has_all_shards { Some(slot.disk) } else { former };
-                        let new = replacement.map(|(disk, _)| Slot { disk, is_filling: true, former });
-                        let is_active = |other: &Slot<D>| self.state(other.disk) == Some(State::Active);
-                        let leaves = state == Some(State::Leaving) && group.iter().flatten().any(is_active);
-                        // Without a replacement, a disk that may return keeps its slot.
-                        new.or_else(|| state.filter(|_| !leaves).map(|_| slot))
+    fn slot(&self, position: Position) -> Option<Slot<usize>> {
+        self.map.groups()[position.group][position.index]
+    }
+
+    /// Whether a slot needs a disk.
+    fn is_needed(&self, position: Position) -> bool {
+        position.half() == 0 || self.demands[position.group].later_slots == LaterSlots::Needed
+    }
+
+    /// Reassigns the slots of disks that are not in service. Returns an entry for each slot that stays.
+    fn replace(&mut self) -> Vec<(usize, Shortage)> {
+        let topology = &self.model.topology;
+        let mut shortages = Vec::new();
+        for position in self.positions() {
+            let Some(slot) = self.slot(position).filter(|_| self.is_needed(position)) else { continue };
+            let state = topology.state(slot.disk);
+            if state == State::Active || self.move_back(position, |former| former == State::Active) {
+                continue;
+            }
+            let percent_max = if state.remains() { REBUILD_PERCENT_MAX } else { FILL_PERCENT_MAX };
+            match self.best_disk(position, percent_max) {
+                Ok(disk) => self.assign(position, disk),
+                Err(Shortage::Domains) if state == State::Leaving && !topology.domains().is_empty() => {
+                    // A shard, unlike a copy, must be converted before its disk can go.
+                    if self.demands[position.group].keeps_shards {
+                        shortages.push((slot.disk, Shortage::Space));
+                    } else if self.others(position, FIRST_SLOTS).next().is_some() {
+                        self.set_slot(position, None);
                     }
-                };
-                self.set_slot(group_index, slot_index, new);
+                }
+                // Without a replacement, a disk that may return keeps its slot.
+                Err(shortage) => shortages.push((slot.disk, shortage)),
             }
         }
+        shortages
     }
 
-    /// Assigns disks to empty slots. With fewer than six disks, only three slots are filled: no code uses
-    /// four or five, and the extra slots would prevent draining.
+    /// Assigns disks to empty slots.
     fn fill(&mut self) {
-        let active = self.disks.values().filter(|info| info.state == State::Active).count();
-        let slots = if active < SLOTS { FIRST_SLOTS } else { SLOTS };
-        for group_index in 0..self.map.groups().len() {
-            for slot_index in 0..slots {
-                let group = &self.map.groups()[group_index];
-                if group[slot_index].is_none()
-                    && let Some((disk, _)) = self.best_disk(group_index, slot_index)
-                {
-                    // A group that holds no data has nothing to backfill.
-                    let is_filling =
-                        group.iter().flatten().any(|slot| !slot.is_filling || slot.former.is_some());
-                    self.set_slot(group_index, slot_index, Some(Slot { disk, is_filling, former: None }));
-                } else if group[slot_index].is_none() && slot_index < FIRST_SLOTS {
-                    self.promote(group_index, slot_index);
-                }
+        for position in self.positions() {
+            if self.slot(position).is_some() || !self.is_needed(position) {
+                continue;
+            }
+            let is_unplaced = self.others(position, FIRST_SLOTS).next().is_none();
+            let any_disk = || self.candidates(position).first().copied().filter(|_| is_unplaced);
+            if let Some(disk) = self.best_disk(position, FILL_PERCENT_MAX).ok().or_else(any_disk) {
+                self.assign(position, disk);
             }
         }
     }
 
-    /// Moves the disk of a later slot to one of the first slots. After disks have left, replicas have nowhere
-    /// else to go.
-    fn promote(&mut self, group_index: usize, slot_index: usize) {
-        let group = self.map.groups()[group_index];
-        let mut later = (FIRST_SLOTS..SLOTS).rev().filter_map(|later| Some((later, group[later]?.disk)));
-        if let Some((later, disk)) = later.find(|(_, disk)| self.state(*disk) == Some(State::Active)) {
-            self.set_slot(group_index, later, None);
-            self.set_slot(group_index, slot_index, Some(Slot { disk, is_filling: true, former: None }));
-        }
-    }
-
-    /// Moves slots to disks that have less load or share fewer failure domains with the group.
-    fn balance(&mut self) {
-        let mut moves = 0;
-        let fair_loads = [0, FIRST_SLOTS].map(|slot_index| self.fair_load(slot_index));
-        for group_index in 0..self.map.groups().len() {
-            for slot_index in 0..SLOTS {
-                let group = &self.map.groups()[group_index];
-                let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-                if let Some(slot) = group[slot_index].filter(|_| is_settled && moves < MOVES_MAX)
-                    && let Some(info) = self.disks.get(&slot.disk).filter(|info| info.state == State::Active)
-                    && let Some((disk, cost)) = self.best_disk(group_index, slot_index)
-                    && cost
-                        .justifies_move(self.cost(group, slot_index, info, 0), fair_loads[half(slot_index)])
-                {
-                    self.set_slot(
-                        group_index,
-                        slot_index,
-                        Some(Slot { disk, is_filling: true, former: Some(slot.disk) }),
-                    );
-                    moves += 1;
-                } else if let Some(other) =
-                    self.find_swap(group_index, slot_index).filter(|_| moves < MOVES_MAX)
-                {
-                    self.swap(group_index, slot_index, other);
-                    moves += 1;
-                }
+    /// Sends each move that cannot finish elsewhere or back.
+    fn redirect(&mut self) {
+        for position in self.positions() {
+            let Some(slot) = self.slot(position).filter(|slot| slot.is_filling) else { continue };
+            if !self.model.is_in_service(slot.disk) || !self.is_stuck(position, slot.disk) {
+                continue;
+            }
+            if !self.move_back(position, |former| former == State::Active)
+                && let Ok(disk) = self.best_disk(position, FILL_PERCENT_MAX)
+            {
+                self.assign(position, disk);
+            } else {
+                self.move_back(position, |former| !former.remains());
             }
         }
     }
 
-    /// Finds a later slot to swap with a first slot that shares its node with another. If every disk is
-    /// already in the group, only a swap can separate the replicas. Backfilling groups are skipped.
-    fn find_swap(&self, group_index: usize, slot_index: usize) -> Option<usize> {
-        let group = &self.map.groups()[group_index];
-        let node = |slot_index: usize| Some(self.disks.get(&group[slot_index]?.disk)?.node);
-        let is_shared =
-            |candidate| (0..FIRST_SLOTS).any(|other| other != slot_index && node(other) == candidate);
-        let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-        let needs_swap = is_settled
-            && slot_index < FIRST_SLOTS
-            && node(slot_index).is_some()
-            && is_shared(node(slot_index));
-        let is_better = |other: &usize| node(*other).is_some() && !is_shared(node(*other));
-        (FIRST_SLOTS..SLOTS).find(|other| needs_swap && is_better(other))
-    }
-
-    /// Swaps the disks of two slots in a group.
-    fn swap(&mut self, group_index: usize, one: usize, other: usize) {
-        let group = self.map.groups()[group_index];
-        if let (Some(first), Some(second)) = (group[one], group[other]) {
-            let slot = |to: Slot<D>, from: Slot<D>| Slot {
-                disk: to.disk,
-                is_filling: true,
-                former: Some(from.disk),
-            };
-            self.set_slot(group_index, one, Some(slot(second, first)));
-            self.set_slot(group_index, other, Some(slot(first, second)));
+    fn is_stuck(&self, position: Position, disk: usize) -> bool {
+        let free_bytes = self.model.disks[disk].upload_bytes();
+        if self.incoming_bytes(position, disk) > 0 {
+            return self.loads[disk].incoming_bytes > free_bytes;
         }
+        // The demand is too low if no disk has all blocks.
+        free_bytes < self.demands[position.group].unseen_bytes
     }
 
-    /// The load that all disks would have if it were spread evenly.
-    fn fair_load(&self, slot_index: usize) -> u128 {
-        let active = || self.disks.values().filter(|info| info.state == State::Active);
-        let slots: u64 = active().map(|info| info.loads[half(slot_index)]).sum();
-        load(slots, active().map(|info| info.weight).sum())
-    }
-
-    /// Returns the cheapest disk for a slot among those not yet in the group, and its cost.
-    fn best_disk(&self, group_index: usize, slot_index: usize) -> Option<(D, Cost)> {
-        let group = &self.map.groups()[group_index];
-        let is_free = |disk: D| !group.iter().flatten().any(|slot| slot.disk == disk);
-        let free = self.disks.iter().filter(|(disk, info)| info.state == State::Active && is_free(**disk));
-        let costs = free.map(|(disk, info)| (*disk, self.cost(group, slot_index, info, 1)));
-        // Rotate the tie-break, so that the same disks are not always grouped together.
-        let tie_break = |position: usize| (position + group_index * (slot_index + 1)) % self.disks.len();
-        let best = costs.enumerate().min_by_key(|(position, (_, cost))| (*cost, tie_break(*position)));
-        best.map(|(_, best)| best)
-    }
-
-    /// The cost of a disk in this slot if it had `extra_slots` more slots than now.
-    fn cost(&self, group: &Group<D>, slot_index: usize, info: &DiskLoad, extra_slots: u64) -> Cost {
-        let mut cost = Cost { same_node: 0, same_zone: 0, load: 0 };
-        for (other, slot) in group.iter().enumerate().filter(|(other, _)| *other != slot_index) {
-            let Some(neighbour) = slot.and_then(|slot| self.disks.get(&slot.disk)) else { continue };
-            // Conflicts among the first slots weigh more, because replicated data uses no others.
-            let weight = if half(slot_index) + half(other) == 0 { SLOTS } else { 1 };
-            cost.same_node += if neighbour.node == info.node { weight } else { 0 };
-            cost.same_zone += if neighbour.zone == info.zone { weight } else { 0 };
+    /// Returns a slot that is moving to its former disk, if that disk's state is accepted.
+    fn move_back(&mut self, position: Position, accepts: impl Fn(State) -> bool) -> bool {
+        let topology = &self.model.topology;
+        let Some(Slot { disk, former: Some(former), .. }) = self.slot(position) else { return false };
+        let is_possible = accepts(topology.state(former))
+            && self.others(position, SLOTS).all(|other| other != former)
+            && self.overlap(position, former).domain <= self.overlap(position, disk).domain;
+        if is_possible {
+            self.set_slot(position, Some(Slot { disk: former, is_filling: false, former: None }));
         }
-        cost.load = load(info.loads[half(slot_index)] + extra_slots, info.weight);
-        cost
+        is_possible
     }
 
-    fn set_slot(&mut self, group_index: usize, slot_index: usize, slot: Option<Slot<D>>) {
-        let previous = std::mem::replace(&mut self.map.groups_mut()[group_index][slot_index], slot);
-        if let Some(info) = previous.and_then(|slot| self.disks.get_mut(&slot.disk)) {
-            info.loads[half(slot_index)] -= 1;
+    /// The disks of a group's other slots, among the first `width`.
+    fn others(&self, position: Position, width: usize) -> impl Iterator<Item = usize> {
+        let slots = self.map.groups()[position.group][..width].iter().enumerate();
+        slots.filter(move |(index, _)| *index != position.index).filter_map(|(_, slot)| Some((*slot)?.disk))
+    }
+
+    /// The active disks that may take a slot. A failure domain gets a second slot only if all have one.
+    fn candidates(&self, position: Position) -> Vec<usize> {
+        let topology = &self.model.topology;
+        let current = self.slot(position).map(|slot| slot.disk);
+        let takes_later_disks = position.half() == 0 && self.demands[position.group].gives_up_later_slots;
+        let width = if takes_later_disks { FIRST_SLOTS } else { SLOTS };
+        let mut excluded_domains = Vec::new();
+        for scope in [FIRST_SLOTS, width].into_iter().filter(|scope| position.index < *scope) {
+            let used: Vec<_> = self.others(position, scope).map(|disk| topology.domain(disk)).collect();
+            let keeps_spread = current.is_some_and(|disk| {
+                topology.state(disk) != State::Leaving && !used.contains(&topology.domain(disk))
+            });
+            if keeps_spread || topology.domains().iter().any(|domain| !used.contains(domain)) {
+                excluded_domains.extend(used);
+            }
         }
-        if let Some(info) = slot.and_then(|slot| self.disks.get_mut(&slot.disk)) {
-            info.loads[half(slot_index)] += 1;
+        let excluded: Vec<_> = self.others(position, width).chain(current).collect();
+        let is_allowed = |disk: &usize| {
+            topology.state(*disk) == State::Active
+                && !excluded.contains(disk)
+                && !excluded_domains.contains(&topology.domain(*disk))
+        };
+        (0..self.loads.len()).filter(is_allowed).collect()
+    }
+
+    fn accepts_slots(&self, disk: usize) -> bool {
+        self.model.is_in_service(disk) && !self.model.topology.members()[disk].in_maintenance
+    }
+
+    /// Returns the best disk for a slot, which is then at most `percent_max` full.
+    fn best_disk(&self, position: Position, percent_max: u64) -> Result<usize, Shortage> {
+        let mut disks = self.candidates(position);
+        if disks.is_empty() {
+            return Err(Shortage::Domains);
         }
+        disks.retain(|disk| self.accepts_slots(*disk));
+        if disks.is_empty() {
+            return Err(Shortage::Availability);
+        }
+        disks.retain(|disk| self.bytes(position) == 0 || self.fits(position, *disk, percent_max));
+        let cost = |disk: &usize| {
+            let is_crowded = !self.fits(position, *disk, balance::BALANCE_PERCENT_MAX);
+            let crowding = is_crowded.then(|| self.fill_with(position, *disk));
+            let lacks_shard = !self.has_shard(position, *disk);
+            (self.overlap(position, *disk), lacks_shard, crowding, self.rank(position, *disk))
+        };
+        disks.into_iter().min_by_key(cost).ok_or(Shortage::Space)
     }
-}
 
-/// Assigns consecutive numbers to names.
-#[derive(Default)]
-struct Interner<'a>(HashMap<&'a str, usize>);
-
-impl<'a> Interner<'a> {
-    fn intern(&mut self, name: &'a str) -> usize {
-        let next = self.0.len();
-        *self.0.entry(name).or_insert(next)
+    fn has_shard(&self, position: Position, disk: usize) -> bool {
+        self.model.groups[position.group].0.iter().map(|holding| holding.piece).any(|piece| {
+            let is_coded = piece.code != ErasureCode::Copies;
+            piece.disk == disk && is_coded && piece.code.shard_of(position.index) == Some(piece.shard)
+        })
     }
-}
 
-fn half(slot_index: usize) -> usize {
-    usize::from(slot_index >= FIRST_SLOTS)
+    /// A disk's slots per weight with this one, and a tie-break that varies the disks that share groups.
+    fn rank(&self, position: Position, disk: usize) -> (u128, usize) {
+        (self.slot_load(position, disk, 1), (disk + position.group * (position.index + 1)) % self.loads.len())
+    }
+
+    fn slot_load(&self, position: Position, disk: usize, extra_slots: u64) -> u128 {
+        ratio(
+            self.loads[disk].slots[position.half()] + extra_slots,
+            self.model.topology.members()[disk].weight,
+        )
+    }
+
+    fn overlap(&self, position: Position, disk: usize) -> Overlap {
+        let topology = &self.model.topology;
+        let members = topology.members();
+        let mut overlap = Overlap::default();
+        for index in 0..SLOTS {
+            let other = Position { index, ..position };
+            if index != position.index
+                && self.is_needed(other)
+                && let Some(slot) = self.slot(other)
+            {
+                // Conflicts among the first slots weigh more, because replicated data uses no others.
+                let weight = if position.half() + other.half() == 0 { SLOTS } else { 1 };
+                overlap.domain += weight * usize::from(topology.domain(slot.disk) == topology.domain(disk));
+                overlap.zone += weight * usize::from(members[slot.disk].zone == members[disk].zone);
+            }
+        }
+        overlap
+    }
+
+    fn bytes(&self, position: Position) -> u64 {
+        self.demands[position.group].bytes[position.half()]
+    }
+
+    fn incoming_bytes(&self, position: Position, disk: usize) -> u64 {
+        if self.model.disks[disk].contact != Contact::Current {
+            return 0;
+        }
+        self.bytes(position).saturating_sub(self.model.groups[position.group].bytes_on(disk))
+    }
+
+    /// The share of a disk that its slots take, with this one.
+    fn fill_with(&self, position: Position, disk: usize) -> u128 {
+        ratio(self.loads[disk].bytes + self.bytes(position), self.model.disks[disk].capacity())
+    }
+
+    /// Whether a slot fits on a disk, both in the end and beside what the disk holds now.
+    fn fits(&self, position: Position, disk: usize, percent_max: u64) -> bool {
+        let space = self.model.disks[disk];
+        if space.capacity() == 0 || self.fill_with(position, disk) > ratio(percent_max, 100) {
+            return false;
+        }
+        let incoming_bytes =
+            self.incoming_bytes(position, disk).max(self.demands[position.group].unseen_bytes);
+        let peak_bytes = space.used_bytes + self.loads[disk].incoming_bytes + incoming_bytes;
+        self.is_forecast || ratio(peak_bytes, space.capacity()) <= ratio(FILL_PERCENT_MAX, 100)
+    }
+
+    /// Starts to move a slot to a disk, which gives up any other slot in the group.
+    fn assign(&mut self, position: Position, disk: usize) {
+        for other in (0..SLOTS).map(|index| Position { index, ..position }) {
+            if self.slot(other).is_some_and(|slot| slot.disk == disk) {
+                self.set_slot(other, None);
+            }
+        }
+        let is_filling = !self.demands[position.group].is_empty;
+        let former =
+            self.slot(position).and_then(|slot| if slot.is_filling { slot.former } else { Some(slot.disk) });
+        let is_source = |former: &usize| {
+            is_filling && *former != disk && self.model.topology.state(*former) != State::Offline
+        };
+        self.set_slot(position, Some(Slot { disk, is_filling, former: former.filter(is_source) }));
+    }
+
+    fn set_slot(&mut self, position: Position, slot: Option<Slot<usize>>) {
+        let bytes = self.bytes(position);
+        if let Some(Slot { disk, .. }) = self.slot(position) {
+            let incoming_bytes = self.incoming_bytes(position, disk);
+            let load = &mut self.loads[disk];
+            load.slots[position.half()] -= 1;
+            load.bytes -= bytes;
+            load.incoming_bytes -= incoming_bytes;
+        }
+        if let Some(Slot { disk, .. }) = slot {
+            let incoming_bytes = self.incoming_bytes(position, disk);
+            let load = &mut self.loads[disk];
+            load.slots[position.half()] += 1;
+            load.bytes += bytes;
+            load.incoming_bytes += incoming_bytes;
+        }
+        self.map.groups_mut()[position.group][position.index] = slot;
+    }
 }
 
 #[cfg(test)]

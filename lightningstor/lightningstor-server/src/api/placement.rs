@@ -1,0 +1,265 @@
+//! The operator API for capacity, the scheme and maintenance. Every answer comes from a new survey.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use lightningstor_proto::v1::{
+    CheckNodeLossRequest, CheckNodeLossResponse, GetStorageStatusRequest, SetMaintenanceRequest,
+    SetMaintenanceResponse, SetSchemeRequest, SetSchemeResponse, StorageStatus, placement_server::Placement,
+};
+use photon_runtime::{Action, feature_level::FeatureGate};
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::{Request, Response, Status};
+
+use super::{authorize_operator, store_status};
+use crate::{
+    background::planner::findings,
+    metadata::{
+        keys,
+        records::{MaintenanceRecord, SchemeRecord},
+    },
+    storage::{
+        blocks::Blocks,
+        placement::{Census, ErasureCode, Obstacle, Scheme},
+        survey::{CensusCache, Survey},
+    },
+};
+
+/// The period over which the progress of a repair is measured.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
+/// How long a request for maintenance waits for a node that has just returned.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(4);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
+const UNCOUNTED: &str = "the disks differ in too many blocks to check them in time; wait until `photon storage status` shows that the repair is done";
+
+/// Implements the `Placement` gRPC service.
+#[derive(Debug)]
+pub(crate) struct PlacementApi {
+    pub(crate) blocks: Blocks,
+    gate: FeatureGate,
+    census: CensusCache,
+}
+
+impl PlacementApi {
+    pub(crate) fn new(blocks: Blocks, gate: FeatureGate) -> Self {
+        Self { blocks, gate, census: CensusCache::default() }
+    }
+
+    async fn survey(&self) -> Result<Survey, Status> {
+        let survey = Survey::take(&self.blocks).await;
+        if survey.view.ids.is_empty() {
+            return Err(Status::unavailable("this process does not know the cluster's disks yet"));
+        }
+        Ok(survey)
+    }
+
+    /// Extrapolates the progress since an earlier survey.
+    async fn remaining_s(&self, earlier: &Survey, taken_at: Instant) -> Option<u64> {
+        let pending_bytes = |survey: &Survey| survey.model.health(&Census::new()).pending_bytes;
+        sleep_until(taken_at + PROGRESS_PERIOD).await;
+        let left = pending_bytes(&Survey::take(&self.blocks).await);
+        let done = pending_bytes(earlier).saturating_sub(left);
+        let remaining_ms = (u128::from(left) * taken_at.elapsed().as_millis()).checked_div(done.into())?;
+        u64::try_from(remaining_ms.div_ceil(1_000)).ok()
+    }
+
+    /// Checks that all data is readable without the `absent` disks.
+    async fn check_absence(&self, survey: &Survey, absent: &[usize], address: &str) -> Result<(), Status> {
+        let Survey { view, model, .. } = survey;
+        // The only node of a cloud has no way to keep its objects available.
+        if view.disks_at(address).len() == view.ids.len() {
+            return Ok(());
+        }
+        let census = self.census.census(self.blocks.disks(), survey).await;
+        let loss = model.loss(&census, absent);
+        if loss.unreadable_bytes == 0 && !loss.affects_new_data {
+            return if model.is_counted(&census) {
+                Ok(())
+            } else {
+                Err(Status::failed_precondition(UNCOUNTED))
+            };
+        }
+        let unavailable =
+            (0..view.ids.len()).filter(|disk| absent.contains(disk) || !model.disks[*disk].responds());
+        let others: BTreeSet<_> =
+            unavailable.map(|disk| view.address_of(disk)).filter(|other| *other != address).collect();
+        let fix = match Vec::from_iter(others).join(", ") {
+            others if others.is_empty() => {
+                "wait until `photon storage status` shows no degraded data".to_owned()
+            }
+            others => format!("first bring back the nodes that are off or in maintenance: {others}"),
+        };
+        Err(Status::failed_precondition(format!(
+            "without this node, some objects would be unreadable; {fix}"
+        )))
+    }
+
+    /// Returns false after a concurrent change, which the next attempt then takes into account.
+    async fn try_set_maintenance(&self, request: &SetMaintenanceRequest) -> Result<bool, Status> {
+        let cluster = self.blocks.disks().cluster();
+        let stored = cluster.get::<MaintenanceRecord>(keys::MAINTENANCE).await;
+        let (record, version) = stored.map_err(|error| store_status(&error))?;
+        let record = record.unwrap_or_default();
+        let survey = self.survey().await?;
+        let view = &survey.view;
+        let own = view.disks_at(&request.address);
+        let mut absent: Vec<_> = (0..view.ids.len()).collect();
+        absent.retain(|disk| !own.contains(disk) && record.disks.contains(&view.ids[*disk].to_string()));
+        if !request.is_cancelled && !own.is_empty() {
+            absent.extend(own);
+            self.check_absence(&survey, &absent, &request.address).await?;
+            // A node of an earlier release could handle the end of the maintenance, and would leave the record.
+            if view.scheme.is_none() && !self.gate.is_open() {
+                return Ok(true);
+            }
+        }
+        let disks: BTreeSet<_> = absent.iter().map(|disk| view.ids[*disk]).collect();
+        let updated = MaintenanceRecord { disks: disks.iter().map(ToString::to_string).collect() };
+        if updated != record
+            && !cluster
+                .put(keys::MAINTENANCE, version, &updated)
+                .await
+                .map_err(|error| store_status(&error))?
+        {
+            return Ok(false);
+        }
+        cluster.await_view(|view| view.maintenance == disks).await;
+        Ok(true)
+    }
+}
+
+#[tonic::async_trait]
+impl Placement for PlacementApi {
+    async fn get_storage_status(
+        &self,
+        request: Request<GetStorageStatusRequest>,
+    ) -> Result<Response<StorageStatus>, Status> {
+        authorize_operator(&request, Action::Read)?;
+        let survey = self.survey().await?;
+        let taken_at = Instant::now();
+        let Survey { view, model, .. } = &survey;
+        let health = model.health(&self.census.census(self.blocks.disks(), &survey).await);
+        let findings = findings(&survey, &health);
+        let mut warnings: Vec<_> =
+            findings.iter().map(|finding| format!("{}; {}", finding.problem, finding.fix)).collect();
+        if health.is_estimate {
+            warnings.push("the disks differ in many blocks, so these figures are estimates; for exact ones: photon storage doctor".to_owned());
+        } else if health.fragment_bytes > 0 {
+            warnings.push("some blocks have too few shards, from unfinished uploads or lost objects; to tell which: photon storage doctor".to_owned());
+        }
+        let in_maintenance = view.maintenance.iter().filter_map(|disk| view.disks.get(disk));
+        let in_maintenance: BTreeSet<_> = in_maintenance.map(|info| info.record.address.clone()).collect();
+        let target = model.target();
+        let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        Ok(Response::new(StorageStatus {
+            scheme: model.scheme.code.name().to_owned(),
+            active_scheme: target.name().to_owned(),
+            scheme_cost: model.topology.width(target) as f64 / target.data_shards() as f64,
+            failure_domain: if model.topology.is_single_node() { "disk" } else { "node" }.to_owned(),
+            scheme_failures_tolerated: count(model.topology.promised_tolerance(target)),
+            failures_tolerated: count(health.tolerance),
+            data_bytes: health.data_bytes,
+            raw_used_bytes: model.disks.iter().map(|disk| disk.used_bytes).sum(),
+            raw_bytes: model.disks.iter().map(|disk| disk.capacity()).sum(),
+            usable_bytes: model.usable_bytes(),
+            degraded_bytes: health.degraded_bytes,
+            unreadable_bytes: health.unreadable_bytes,
+            moving_bytes: health.moving_bytes,
+            remaining_s: if health.pending_bytes > 0 {
+                self.remaining_s(&survey, taken_at).await
+            } else {
+                None
+            },
+            maintenance_addresses: in_maintenance.into_iter().collect(),
+            warnings,
+        }))
+    }
+
+    async fn set_scheme(
+        &self,
+        request: Request<SetSchemeRequest>,
+    ) -> Result<Response<SetSchemeResponse>, Status> {
+        authorize_operator(&request, Action::Admin)?;
+        let SetSchemeRequest { scheme, reduces_redundancy } = request.into_inner();
+        let code = ErasureCode::from_name(&scheme).ok_or_else(|| {
+            Status::invalid_argument(format!("scheme: {scheme:?} is not one of 4+2, 2+1 and copies"))
+        })?;
+        self.gate.require("a cloud-wide scheme").await?;
+        let cluster = self.blocks.disks().cluster();
+        let (stored, version) =
+            cluster.get::<SchemeRecord>(keys::SCHEME).await.map_err(|error| store_status(&error))?;
+        let name = code.name();
+        let converts_all =
+            reduces_redundancy || stored.is_some_and(|record| record.scheme == name && record.converts_all);
+        let model = self.survey().await?.model.with_scheme(Scheme { code, is_recorded: true, converts_all });
+        let problem = match model.obstacle() {
+            _ if !converts_all && model.scheme_weakens_data() => Some(
+                "stored objects would tolerate fewer failures of nodes or zones; accept that with --reduce-redundancy",
+            ),
+            Some(Obstacle::Space) => Some("stored objects would not fit; add disks, or delete objects"),
+            Some(Obstacle::Upgrade) => {
+                Some("nodes of an earlier release could not read the objects; upgrade them")
+            }
+            Some(Obstacle::Consent) | None => None,
+        };
+        if let Some(problem) = problem {
+            return Err(Status::failed_precondition(format!("with {name}, {problem}")));
+        }
+        let record = SchemeRecord { scheme: name.to_owned(), is_set_by_operator: true, converts_all };
+        let stored = cluster.set(keys::SCHEME, &record).await;
+        stored.map_err(|error| store_status(&error))?;
+        cluster
+            .await_view(|view| view.scheme_version > version && self.blocks.scheme(view).code == code)
+            .await;
+        Ok(Response::new(SetSchemeResponse {}))
+    }
+
+    async fn check_node_loss(
+        &self,
+        request: Request<CheckNodeLossRequest>,
+    ) -> Result<Response<CheckNodeLossResponse>, Status> {
+        authorize_operator(&request, Action::Read)?;
+        let survey = self.survey().await?;
+        let mut absent = Vec::new();
+        for address in BTreeSet::from_iter(request.into_inner().addresses) {
+            let disks = survey.view.disks_at(&address);
+            if disks.is_empty() {
+                return Err(Status::not_found(format!(
+                    "no disk has the address {address:?}; `photon storage disk list` shows all"
+                )));
+            }
+            absent.extend(disks);
+        }
+        let census = self.census.census(self.blocks.disks(), &survey).await;
+        if !survey.model.is_counted(&census) {
+            return Err(Status::failed_precondition(UNCOUNTED));
+        }
+        let loss = survey.model.loss(&census, &absent);
+        Ok(Response::new(CheckNodeLossResponse {
+            unreadable_bytes: loss.unreadable_bytes,
+            lost_bytes: loss.lost_bytes,
+            rebuild_fits: survey.model.rebuild_fits(&absent, 100),
+        }))
+    }
+
+    async fn set_maintenance(
+        &self,
+        request: Request<SetMaintenanceRequest>,
+    ) -> Result<Response<SetMaintenanceResponse>, Status> {
+        authorize_operator(&request, Action::Admin)?;
+        let request = request.into_inner();
+        if request.address.is_empty() {
+            return Err(Status::invalid_argument(
+                "address is required; `photon storage disk list` shows all",
+            ));
+        }
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        loop {
+            match self.try_set_maintenance(&request).await {
+                Ok(true) => return Ok(Response::new(SetMaintenanceResponse {})),
+                Ok(false) => {}
+                Err(status) if Instant::now() >= deadline => return Err(status),
+                Err(_) => sleep(CATCH_UP_INTERVAL).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! How well the stored data is protected, and what would be unreadable or lost without some disks.
+
+use std::collections::BTreeMap;
+
+use super::{Cohort, ErasureCode, Model, Piece};
+
+/// The cohorts of the groups whose blocks were listed.
+pub(crate) type Census = BTreeMap<usize, Vec<Cohort>>;
+
+/// The state of all data. Sizes exclude redundancy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Health {
+    pub(crate) data_bytes: u64,
+    pub(crate) degraded_bytes: u64,
+    pub(crate) unreadable_bytes: u64,
+    /// Blocks that no returning disk would make readable: lost data, or remains of interrupted uploads.
+    pub(crate) fragment_bytes: u64,
+    /// Blocks with all of their redundancy that are being moved or converted.
+    pub(crate) moving_bytes: u64,
+    /// Blocks that repair can work on now, degraded or not.
+    pub(crate) pending_bytes: u64,
+    /// The number of further failures that all data survives.
+    pub(crate) tolerance: usize,
+    /// A group that needs a listing had none.
+    pub(crate) is_estimate: bool,
+}
+
+/// The effect of losing some disks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Loss {
+    /// Data that is unreadable without these disks and the silent ones.
+    pub(crate) unreadable_bytes: u64,
+    /// Data that stays unreadable when the silent disks return.
+    pub(crate) lost_bytes: u64,
+    /// Data that is uploaded before these disks fail could be unreadable too.
+    pub(crate) affects_new_data: bool,
+}
+
+impl Model {
+    /// A group's cohorts. If all disks of its copies are silent, it is assumed to have some.
+    fn cohorts(&self, group: usize, census: &Census, unseen_bytes: u64) -> Vec<Cohort> {
+        let mut cohorts = census.get(&group).cloned().unwrap_or_else(|| self.groups[group].cohorts());
+        if !self.assigned(group, ErasureCode::Copies).any(|piece| self.disks[piece.disk].responds()) {
+            cohorts.push(Cohort { pieces: Vec::new(), is_manifest: false, bytes: unseen_bytes });
+        }
+        cohorts
+    }
+
+    fn mean_group_bytes(&self) -> u64 {
+        let used_bytes: u64 = self.disks.iter().map(|disk| disk.used_bytes).sum();
+        (used_bytes / self.groups.len() as u64).max(1)
+    }
+
+    /// A block's pieces, with those that silent disks should have.
+    fn presumed_pieces(&self, group: usize, pieces: &[Piece]) -> Vec<Piece> {
+        let code = self.best_code(pieces);
+        let slots = self.map.groups()[group].iter().enumerate();
+        let presumed = slots.filter_map(|(index, slot)| {
+            let slot = (*slot)?;
+            let disk = if slot.is_filling { slot.former? } else { slot.disk };
+            Some(Piece { disk, code, shard: code.shard_of(index)? }).filter(|_| !self.disks[disk].responds())
+        });
+        presumed.chain(pieces.iter().copied()).collect()
+    }
+
+    /// The responding disks' pieces of a block that is placed as the map says.
+    fn new_pieces(&self, group: usize) -> impl Iterator<Item = Piece> {
+        let target = self.target();
+        let has_slots = self.assigned(group, target).count() == target.slots();
+        let assigned = self.assigned(group, if has_slots { target } else { ErasureCode::Copies });
+        assigned.filter(|piece| self.disks[piece.disk].responds())
+    }
+
+    /// Whether an unreadable block would stay so with every disk.
+    fn is_fragment(&self, pieces: &[Piece]) -> bool {
+        let code = self.best_code(pieces);
+        let silent = (0..self.disks.len()).filter(|disk| !self.disks[*disk].responds());
+        let shards = code
+            .shards()
+            .filter(|shard| pieces.iter().any(|piece| piece.code == code && piece.shard == *shard));
+        shards.count() + silent.count() < code.data_shards()
+    }
+
+    /// Whether a census has every group that needs a listing.
+    pub(crate) fn is_counted(&self, census: &Census) -> bool {
+        (0..self.groups.len()).all(|group| census.contains_key(&group) || !self.needs_listing(group))
+    }
+
+    pub(crate) fn health(&self, census: &Census) -> Health {
+        let topology = &self.topology;
+        let mut health = Health {
+            tolerance: topology.promised_tolerance(self.target()),
+            is_estimate: !self.is_counted(census),
+            ..Health::default()
+        };
+        let all_respond = self.disks.iter().all(|disk| disk.responds());
+        let unseen_bytes = self.mean_group_bytes();
+        for group in 0..self.groups.len() {
+            if !all_respond {
+                health.tolerance =
+                    health.tolerance.min(topology.tolerance(self.new_pieces(group)).unwrap_or(0));
+            }
+            for Cohort { pieces, is_manifest, bytes } in self.cohorts(group, census, unseen_bytes) {
+                let Some(tolerance) = topology.tolerance(pieces.iter().copied()) else {
+                    if self.is_fragment(&pieces) {
+                        health.fragment_bytes += bytes;
+                    } else {
+                        health.data_bytes += bytes;
+                        health.unreadable_bytes += bytes;
+                        health.tolerance = 0;
+                    }
+                    continue;
+                };
+                let is_pending = self.is_pending(group, &pieces, is_manifest);
+                health.pending_bytes += if is_pending { bytes } else { 0 };
+                if tolerance < topology.promised_tolerance(self.best_code(&pieces)) {
+                    health.degraded_bytes += bytes;
+                } else if is_pending {
+                    health.moving_bytes += bytes;
+                }
+                if !is_manifest {
+                    health.data_bytes += bytes;
+                    health.tolerance = health.tolerance.min(tolerance);
+                }
+            }
+        }
+        health
+    }
+
+    /// What happens to the data without the disks in `absent`.
+    pub(crate) fn loss(&self, census: &Census, absent: &[usize]) -> Loss {
+        let survives = |pieces: &[Piece]| {
+            let remaining = pieces.iter().copied().filter(|piece| !absent.contains(&piece.disk));
+            self.topology.tolerance(remaining).is_some()
+        };
+        let mut loss = Loss::default();
+        let unseen_bytes = self.mean_group_bytes();
+        for group in 0..self.groups.len() {
+            loss.affects_new_data |= !survives(&self.new_pieces(group).collect::<Vec<_>>());
+            for Cohort { pieces, is_manifest, bytes } in self.cohorts(group, census, unseen_bytes) {
+                if is_manifest || survives(&pieces) || self.is_fragment(&pieces) {
+                    continue;
+                }
+                loss.unreadable_bytes += bytes;
+                if !survives(&self.presumed_pieces(group, &pieces)) {
+                    loss.lost_bytes += bytes;
+                }
+            }
+        }
+        loss
+    }
+}
