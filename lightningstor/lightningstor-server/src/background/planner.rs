@@ -3,17 +3,19 @@
 //! It surveys the disks after each change of the records, and every few seconds while their contents change.
 
 mod findings;
+mod notices;
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::join;
 use metadata_store::StoreError;
 use photon_dial::next_tick;
 use photon_runtime::{Health, errors::chain, feature_level::FeatureGate};
 use tokio::{sync::watch, task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use self::findings::Notices;
 pub(crate) use self::findings::findings;
+use self::notices::Confirmation;
 use crate::{
     background::repair::prompt_coordinators,
     metadata::{keys, records::SchemeRecord},
@@ -32,28 +34,39 @@ const PAUSE_FACTOR: u32 = 10;
 pub(crate) struct Planner {
     blocks: Blocks,
     gate: FeatureGate,
-    notices: Notices,
+    health: Health,
+    confirmation: Confirmation,
     census: CensusCache,
     next_report_at: Instant,
 }
 
 impl Planner {
     pub(crate) fn new(blocks: Blocks, gate: FeatureGate, health: &Health) -> Self {
-        let notices = Notices::new(health);
-        Self { blocks, gate, notices, census: CensusCache::default(), next_report_at: Instant::now() }
+        Self {
+            blocks,
+            gate,
+            health: health.clone(),
+            confirmation: Confirmation::default(),
+            census: CensusCache::default(),
+            next_report_at: Instant::now(),
+        }
     }
 
     pub(crate) async fn run(mut self, mut leadership: watch::Receiver<bool>, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
         // The state in which the last round found nothing left to do.
         let mut settled_state = None;
+        let report = notices::report(self.blocks.disks().clone(), self.health.clone(), leadership.clone());
+        let mut reported = self.blocks.disks().peers().findings().subscribe();
         let work = async {
             loop {
                 let is_leader = *leadership.borrow_and_update();
+                // A process that also believed that it leads may have replaced the findings.
+                if reported.borrow_and_update().has_changed() {
+                    settled_state = None;
+                }
                 let state = is_leader.then(|| (disks_version(self.blocks.disks()), self.gate.is_open()));
-                if !is_leader {
-                    self.notices.clear();
-                } else if state != settled_state {
+                if is_leader && state != settled_state {
                     views.mark_unchanged();
                     let result = Box::pin(self.round()).await.inspect_err(|error| {
                         tracing::warn!(error = %chain(error), "could not update the placement; retrying");
@@ -67,7 +80,7 @@ impl Planner {
                 }
             }
         };
-        stop.run_until_cancelled(work).await;
+        stop.run_until_cancelled(join(work, report)).await;
     }
 
     /// Returns true if no further round is needed until something changes.
@@ -102,7 +115,7 @@ impl Planner {
             return Ok(false);
         };
         self.next_report_at = Instant::now() + started_at.elapsed() * PAUSE_FACTOR;
-        Ok(self.notices.update(&findings) && !is_repairing && !is_incomplete)
+        Ok(self.confirmation.publish(disks, findings) && !is_repairing && !is_incomplete)
     }
 }
 

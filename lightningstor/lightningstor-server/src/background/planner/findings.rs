@@ -1,9 +1,6 @@
 //! The problems of the stored data, for `photon doctor` and `photon storage status`.
 
-use std::time::Duration;
-
-use photon_runtime::health::Condition;
-use tokio::time::Instant;
+use lightningstor_proto::v1::PlacementFinding as Finding;
 
 use crate::storage::{
     placement::{Health, Obstacle},
@@ -15,23 +12,15 @@ const UNPROTECTED: &str = "objects-unprotected";
 const HEADROOM: &str = "storage-headroom";
 const FULL: &str = "storage-full";
 const SCHEME: &str = "storage-scheme";
+pub(super) const KINDS: [&str; 5] = [DEGRADED, UNPROTECTED, HEADROOM, FULL, SCHEME];
 
 /// The warning about headroom comes when a rebuild of this percentage of the data would not fit.
 const HEADROOM_DATA_PERCENT: u64 = 110;
 /// With less usable space, ordinary uploads fail.
 const USABLE_BYTES_MIN: u64 = 4 << 20;
-/// A finding becomes a notice once it has lasted this long, because a write in flight looks degraded too.
-const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(crate) kind: &'static str,
-    pub(crate) problem: String,
-    pub(crate) fix: String,
-}
-
-fn finding(kind: &'static str, problem: &str, fix: &str) -> Finding {
-    Finding { kind, problem: problem.to_owned(), fix: fix.to_owned() }
+fn finding(kind: &str, problem: &str, fix: &str) -> Finding {
+    Finding { kind: kind.to_owned(), problem: problem.to_owned(), fix: fix.to_owned() }
 }
 
 pub(crate) fn findings(survey: &Survey, health: &Health) -> Vec<Finding> {
@@ -110,45 +99,4 @@ fn scheme(Survey { view, model, configured_codes }: &Survey) -> Option<Finding> 
         view.address_of(disk)
     );
     Some(finding(SCHEME, &problem, "give all nodes the same setting, or run: photon storage scheme SCHEME"))
-}
-
-/// The health notices for the findings.
-#[derive(Debug)]
-pub(super) struct Notices(Vec<Notice>);
-
-#[derive(Debug)]
-struct Notice {
-    kind: &'static str,
-    condition: Condition,
-    found_at: Option<Instant>,
-}
-
-impl Notices {
-    pub(super) fn new(health: &photon_runtime::Health) -> Self {
-        let notice = |kind| Notice { kind, condition: health.notice(kind), found_at: None };
-        Self([DEGRADED, UNPROTECTED, HEADROOM, FULL, SCHEME].map(notice).into())
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.update(&[]);
-    }
-
-    /// Returns false if a finding still awaits its confirmation.
-    pub(super) fn update(&mut self, findings: &[Finding]) -> bool {
-        let mut is_final = true;
-        for Notice { kind, condition, found_at } in &mut self.0 {
-            let Some(finding) = findings.iter().find(|finding| finding.kind == *kind) else {
-                if found_at.take().is_some() {
-                    condition.ok();
-                }
-                continue;
-            };
-            if found_at.get_or_insert_with(Instant::now).elapsed() >= CONFIRMATION_DELAY {
-                condition.warn(&finding.problem, &finding.fix);
-            } else {
-                is_final = false;
-            }
-        }
-        is_final
-    }
 }

@@ -25,7 +25,7 @@ const DURATION_MAX: Duration = Duration::from_secs(1_800);
 /// A hung disk must not stop the repair of other groups.
 const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How a pass has ended.
+/// The result of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Settled,
@@ -153,6 +153,9 @@ impl<'a> Pass<'a> {
             let mut pending = Vec::new();
             for (id, pieces) in blocks {
                 let model = &self.survey.model;
+                if only_degraded && model.is_filling(id.group()) && model.is_fragment(&pieces) {
+                    self.count_unrepairable(id.group());
+                }
                 if !model.is_pending(id.group(), &pieces, id.is_manifest()) {
                     self.note_lagging(id.group(), &pieces);
                 } else if only_degraded && !model.is_degraded(&pieces) {
@@ -182,6 +185,13 @@ impl<'a> Pass<'a> {
         for local in self.disks().local() {
             let count = coordinators.iter().filter(|disk| view.ids[**disk] == local.id()).count();
             local.counts().missing.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+
+    fn count_unrepairable(&self, group: usize) {
+        let coordinator = self.survey.model.coordinator(group).map(|disk| self.survey.view.ids[disk]);
+        if let Some(local) = self.disks().local().iter().find(|local| Some(local.id()) == coordinator) {
+            local.counts().unrepairable.inc();
         }
     }
 

@@ -11,8 +11,9 @@ use std::{
 
 use lightningstor_extents::DiskId;
 use lightningstor_proto::v1::{
-    DiskUsage, PingRequest, PingResponse, ReportRequest, peer_inventories_client::PeerInventoriesClient,
-    peer_reports_client::PeerReportsClient, peers_client::PeersClient,
+    DiskUsage, PingRequest, PingResponse, PlacementFinding, ReportRequest, ShareFindingsRequest,
+    peer_inventories_client::PeerInventoriesClient, peer_reports_client::PeerReportsClient,
+    peers_client::PeersClient,
 };
 use parking_lot::Mutex;
 use photon_dial::Dialer;
@@ -41,6 +42,7 @@ struct Inner {
     /// How far the slowest responsive peer's clock lags this process's.
     clock_lag_ms: AtomicU64,
     report: watch::Sender<Option<Arc<LeaderReport>>>,
+    findings: watch::Sender<Vec<PlacementFinding>>,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +81,7 @@ impl Peers {
             states: Mutex::default(),
             clock_lag_ms: AtomicU64::new(0),
             report: watch::Sender::default(),
+            findings: watch::Sender::default(),
         }))
     }
 
@@ -140,6 +143,20 @@ impl Peers {
     /// Subscribes to the leader's reports.
     pub(crate) fn reports(&self) -> watch::Receiver<Option<Arc<LeaderReport>>> {
         self.0.report.subscribe()
+    }
+
+    /// Sends the leader's findings to a peer, if it responds.
+    pub(crate) async fn share_findings(&self, address: &Arc<str>, findings: Vec<PlacementFinding>) {
+        if let Ok(peer) = self.client(address) {
+            let request = ShareFindingsRequest { findings };
+            let call = peer.call_inventories(async move |peer| peer.share_findings(request).await);
+            drop(tokio::time::timeout(PING_TIMEOUT, call).await);
+        }
+    }
+
+    /// The leader's latest findings.
+    pub(crate) fn findings(&self) -> &watch::Sender<Vec<PlacementFinding>> {
+        &self.0.findings
     }
 
     /// Adopts what the leader reports about a peer. A peer that it stops listing is unresponsive until it

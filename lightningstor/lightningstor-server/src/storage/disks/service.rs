@@ -8,8 +8,9 @@ use lightningstor_proto::v1::{
     CheckGroupsRequest, CheckGroupsResponse, DeleteDataRequest, DeleteDataResponse, FindBlocksRequest,
     FindBlocksResponse, GetInventoryRequest, GetInventoryResponse, ListBlocksRequest, ListBlocksResponse,
     PingRequest, PingResponse, ReadBlockRequest, ReadBlockResponse, ReleaseBlocksRequest,
-    ReleaseBlocksResponse, ReportRequest, WriteBlockRequest, WriteBlockResponse,
-    peer_inventories_server::PeerInventories, peer_reports_server::PeerReports, peers_server::Peers,
+    ReleaseBlocksResponse, ReportRequest, ShareFindingsRequest, ShareFindingsResponse, WriteBlockRequest,
+    WriteBlockResponse, peer_inventories_server::PeerInventories, peer_reports_server::PeerReports,
+    peers_server::Peers,
 };
 use photon_runtime::{Action, Resource, authorize, principal};
 use tokio::sync::Notify;
@@ -94,6 +95,14 @@ impl PeerInventories for PeersApi {
         let releases: Vec<_> = releases.iter().map(Replaced::from_message).collect::<Result<_, _>>()?;
         let kept_blocks = self.disks.release(self.disk(&disk_id)?.id(), &releases).await?;
         Ok(Response::new(ReleaseBlocksResponse { kept_blocks }))
+    }
+
+    async fn share_findings(
+        &self,
+        request: Request<ShareFindingsRequest>,
+    ) -> Result<Response<ShareFindingsResponse>, Status> {
+        self.disks.peers().findings().send_replace(authorize_peer(request)?.findings);
+        Ok(Response::new(ShareFindingsResponse {}))
     }
 }
 

@@ -66,13 +66,15 @@ impl Model {
     /// The responding disks' pieces of a block that is placed as the map says.
     fn new_pieces(&self, group: usize) -> impl Iterator<Item = Piece> {
         let target = self.target();
+        let responding =
+            move |code| self.assigned(group, code).filter(|piece| self.disks[piece.disk].responds());
         let has_slots = self.assigned(group, target).count() == target.slots();
-        let assigned = self.assigned(group, if has_slots { target } else { ErasureCode::Copies });
-        assigned.filter(|piece| self.disks[piece.disk].responds())
+        let is_possible = has_slots && responding(target).count() > target.data_shards();
+        responding(if is_possible { target } else { ErasureCode::Copies })
     }
 
-    /// Whether an unreadable block would stay so with every disk.
-    fn is_fragment(&self, pieces: &[Piece]) -> bool {
+    /// Whether a block would be unreadable even with the silent disks.
+    pub(crate) fn is_fragment(&self, pieces: &[Piece]) -> bool {
         let code = self.best_code(pieces);
         let silent = (0..self.disks.len()).filter(|disk| !self.disks[*disk].responds());
         let shards = code
