@@ -2,4 +2,4 @@
 # Runs the Python script named by CASE, with boto3 and the harness of the other object scenarios.
 scripts=$(dirname "$0")
 export PYTHONPATH=$scripts/../objects/applications
-exec "${PYTHON:-venv/bin/python}" -B "$scripts/$CASE.py"
+exec venv/bin/python -B "$scripts/$CASE.py"
