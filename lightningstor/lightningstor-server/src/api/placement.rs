@@ -161,9 +161,10 @@ impl Placement for PlacementApi {
             raw_used_bytes: model.disks.iter().map(|disk| disk.used_bytes).sum(),
             raw_bytes: model.disks.iter().map(|disk| disk.capacity()).sum(),
             usable_bytes: model.usable_bytes(),
-            degraded_bytes: health.degraded_bytes,
+            // Manifests need repair too, but do not count as data.
+            degraded_bytes: health.degraded_bytes.min(health.data_bytes),
             unreadable_bytes: health.unreadable_bytes,
-            moving_bytes: health.moving_bytes,
+            moving_bytes: health.moving_bytes.min(health.data_bytes),
             remaining_s: if health.pending_bytes > 0 {
                 self.remaining_s(&survey, taken_at).await
             } else {

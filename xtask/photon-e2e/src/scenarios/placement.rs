@@ -1,5 +1,4 @@
-//! Objects on small disks that fill up, fail and are replaced. `placement/standalone.sh` runs one of the scripts
-//! without this program.
+//! Objects on small disks that fill up, fail and are replaced.
 
 use std::os::unix::fs::symlink;
 
