@@ -9,6 +9,7 @@ test("a login link works once, and its session can store an object", async () =>
   const link = photon("console");
   const user = await User.visit(link);
   await user.sees("photon backup schedule");
+  await user.sees("copies (too few disks for 4+2)");
   await user.audit("first-login");
   assert.equal((await user.request("POST", "/session", { code: link.split("=")[1] })).status(), 401);
   assert.equal((await user.request("GET", "/session", undefined, { origin: "https://other.test" })).status(), 403);
