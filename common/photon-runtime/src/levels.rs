@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = OBJECT_PLACEMENT;
+pub const CURRENT: u32 = SECRET_ROTATION;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -23,3 +23,6 @@ pub const APPLICATIONS: u32 = 6;
 
 /// The level that adds the cloud-wide storage scheme, and the conversion of stored objects to it.
 pub const OBJECT_PLACEMENT: u32 = 7;
+
+/// The level that adds the replacement of shared secrets, more settings of backup schedules, and heartbeats.
+pub const SECRET_ROTATION: u32 = 8;
