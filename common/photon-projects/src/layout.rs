@@ -64,6 +64,8 @@ pub mod control {
         CHANNELS = "notifications/channels", Keep, Restore;
         /// The problems that were notified.
         LEDGER = "notifications/ledger", Keep, Restore;
+        /// The heartbeats that this cloud may call. A copy on a new host must not report the original as alive.
+        ACTIVE_HEARTBEATS = "notifications/active-heartbeats", Keep, Discard;
         /// `<record key>`: a token or access key that a restore removed, but that was not revoked.
         ROLLED_BACK = "restores/rolled-back/", Keep, Restore;
     }
