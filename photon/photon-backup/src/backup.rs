@@ -14,6 +14,7 @@ mod job;
 pub(crate) mod location;
 mod mounts;
 pub(crate) mod objects;
+pub(crate) mod pace;
 mod pack;
 pub(crate) mod repository;
 mod retention;
