@@ -7,18 +7,16 @@
 use std::{error::Error as StdError, sync::Arc, time::Duration};
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring,
-    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{self, Channel, Error, Uri};
 use tower::{Service, ServiceExt as _, service_fn};
 
 use crate::{
-    Certificate, CredentialsError, Tls,
+    CredentialsError, Tls,
+    certificate::client_resolver,
+    client_builder,
     coalescing::{BUFFER_BYTES, CoalescingStream},
 };
 
@@ -45,14 +43,9 @@ impl Handshake {
     /// # Errors
     /// If the PEM data is malformed, or the key does not match the certificate.
     pub fn new(tls: &Tls, domain: Option<&str>) -> Result<Self, CredentialsError> {
-        let mut roots = RootCertStore::empty();
-        let ca_certificates = CertificateDer::pem_slice_iter(&tls.ca).collect::<Result<Vec<_>, _>>()?;
-        roots.add_parsable_certificates(ca_certificates);
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
+        let builder = client_builder(&tls.ca)?;
         let mut config = match &tls.identity {
-            Some((chain, key)) => builder.with_client_cert_resolver(Certificate::from_pem(chain, key)?),
+            Some((chain, key)) => builder.with_client_cert_resolver(client_resolver(chain, key)?),
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = vec![HTTP2.to_vec()];

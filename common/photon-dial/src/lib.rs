@@ -7,6 +7,8 @@
 //!   if it cannot take effect twice ([`Safety`]).
 //! - **Credentials never leave the host in plaintext** ([`Dialer`]).
 //! - **A new connection presents the process's newest certificate** ([`Certificate`]).
+//! - **Clients follow replaced credential files** ([`follow_ca_file`], [`follow_certificate_file`],
+//!   [`follow_token_file`]).
 //! - **Every call has a deadline**, each node gets a share of it ([`Retries`]), and backoff is bounded and
 //!   jittered.
 //!
@@ -14,24 +16,30 @@
 //! [`next_tick`].
 
 mod attempts;
+mod authority;
 mod backoff;
+mod bearer;
 mod certificate;
 mod coalescing;
 mod deprecated;
 mod diagnosis;
 mod dialer;
 mod endpoint;
+mod followed;
 mod pool;
 mod retries;
 mod status;
 mod ticks;
 
 pub use attempts::{Attempts, CallError, Next, NodeError, Outcome, Safety, Verdict};
+pub use authority::{client_builder, follow_ca_file};
 pub use backoff::pause;
-pub use certificate::{Certificate, CredentialsError};
+pub use bearer::{Bearer, follow_token_file};
+pub use certificate::{Certificate, CredentialsError, follow_certificate_file};
 pub use diagnosis::CLOSED;
 pub use dialer::{BadSetting, Dialer, Tls};
 pub use endpoint::{Endpoint, Handshake};
+pub use followed::{FollowedFile, unloadable_files};
 pub use pool::{Node, Pool, Route};
 pub use retries::{Attempt, Retries, until_answered};
 pub use status::{describe_error, describe_status, is_local, message_of, was_not_sent};

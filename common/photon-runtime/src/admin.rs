@@ -1,4 +1,4 @@
-//! The admin port: plain HTTP on loopback with `/metrics`, `/livez` and `/readyz`.
+//! The admin port: plain HTTP on loopback with `/metrics`, `/livez`, `/readyz` and `/credentials`.
 //!
 //! It is read-only. It starts serving as soon as the ports are bound, so that a slow startup can be observed,
 //! and stops after the last task has finished.
@@ -14,11 +14,12 @@ use axum::{
 };
 use serde::Serialize;
 use serde_json::json;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, task::spawn_blocking};
 
 use crate::{
     health::{Health, ProcessInfo},
     metrics::Metrics,
+    reload::LoadedCredentials,
 };
 
 /// The state that the admin endpoints report.
@@ -27,6 +28,7 @@ pub(crate) struct Admin {
     pub(crate) about: ProcessInfo,
     pub(crate) health: Health,
     pub(crate) metrics: Metrics,
+    pub(crate) credentials: LoadedCredentials,
 }
 
 impl Admin {
@@ -40,6 +42,7 @@ impl Admin {
             .route("/metrics", get(metrics))
             .route("/livez", get(livez))
             .route("/readyz", get(readyz))
+            .route("/credentials", get(credentials))
             .with_state(self);
         axum::serve(listener, routes).with_graceful_shutdown(shutdown).await
     }
@@ -65,6 +68,16 @@ async fn readyz(State(admin): State<Admin>) -> Response {
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
     json_response(code, &admin.about.report(&readiness))
+}
+
+/// Succeeds if the process uses the present contents of all its credential files.
+async fn credentials(State(admin): State<Admin>) -> Response {
+    let Ok(files) = spawn_blocking(|| admin.credentials.lagging_files()).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let lagging: Vec<_> = files.iter().map(|file| file.to_string_lossy()).collect();
+    let code = if lagging.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    json_response(code, &json!({ "lagging": lagging }))
 }
 
 fn json_response(code: StatusCode, body: &impl Serialize) -> Response {

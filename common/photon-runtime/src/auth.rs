@@ -13,10 +13,11 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use http::{HeaderMap, header::AUTHORIZATION};
 use parking_lot::RwLock;
 use rustls_pki_types::CertificateDer;
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 use tonic::Status;
 
 use self::tokens::Tokens;
@@ -29,8 +30,9 @@ use crate::{
     errors::chain,
     identity::{Identity, IdentityError},
     open_port::CommonName,
-    principal::{Principal, UserRef},
+    principal::{Principal, Role, UserRef},
     reload::watch_files,
+    secret::Secret,
     token::{digest_hex, split_scope},
 };
 
@@ -42,6 +44,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Authenticator {
     cluster: String,
     tokens: Arc<RwLock<Tokens>>,
+    tokens_changed: Arc<Notify>,
     /// Consulted for tokens that are not in the file.
     fallback: Option<Arc<dyn TokenSource>>,
 }
@@ -83,7 +86,7 @@ impl Authenticator {
     /// If the file cannot be read or parsed.
     pub fn load(config: &AuthConfig) -> Result<Self, ConfigError> {
         let tokens = config.tokens_file.as_deref().map(Tokens::read).transpose()?.unwrap_or_default();
-        Ok(Self { cluster: config.cluster.clone(), tokens: Arc::new(RwLock::new(tokens)), fallback: None })
+        Ok(Self { cluster: config.cluster.clone(), tokens: Arc::new(RwLock::new(tokens)), ..Self::default() })
     }
 
     /// Sets a second source for tokens that are not in the file.
@@ -98,10 +101,16 @@ impl Authenticator {
         watch_files(&[&file], || self.reload(&file)).await;
     }
 
+    /// Whether the process accepts exactly the tokens that the file lists now.
+    pub(crate) fn has_loaded(&self, file: &Path) -> bool {
+        Tokens::read(file).is_ok_and(|tokens| tokens == *self.tokens.read())
+    }
+
     fn reload(&self, file: &Path) {
         match Tokens::read(file) {
             Ok(tokens) => {
                 *self.tokens.write() = tokens;
+                self.tokens_changed.notify_waiters();
                 tracing::info!(file = %file.display(), "reloaded the tokens file");
             }
             Err(error) => {
@@ -161,21 +170,39 @@ impl Authenticator {
         self.tokens.read().has_name(name)
     }
 
-    /// Returns a future that completes when the request's stored token or session no longer has the rights
-    /// that it has now. Returns `None` for certificates and for the tokens file.
-    pub(crate) fn revocation(&self, headers: &HeaderMap) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let token = bearer(headers.get(AUTHORIZATION)?.as_bytes())?;
-        if self.tokens.read().find(token).is_some() {
-            return None;
-        }
-        let principal = self.owner(token).ok();
-        let token = crate::Secret::new(token);
+    /// Returns a future that completes, with the status that ends the response, when the request's token no
+    /// longer has the rights that it has now. Returns `None` for certificates, and for a single response to a
+    /// token from the file, whose call may itself have replaced that token.
+    pub(crate) fn revocation(
+        &self,
+        headers: &HeaderMap,
+        is_stream: bool,
+    ) -> Option<BoxFuture<'static, Status>> {
+        let token = Secret::new(bearer(headers.get(AUTHORIZATION)?.as_bytes())?);
         let authenticator = self.clone();
-        Some(async move {
+        let file_role = self.tokens.read().role(token.expose());
+        if let Some(role) = file_role {
+            return is_stream.then(|| Box::pin(authenticator.removal_from_file(token, role)) as _);
+        }
+        let principal = self.owner(token.expose()).ok();
+        Some(Box::pin(async move {
             while principal.is_some() && authenticator.owner(token.expose()).ok() == principal {
                 sleep(RECHECK_INTERVAL).await;
             }
-        })
+            Status::unauthenticated("the token or session has ended, or its role has changed")
+        }))
+    }
+
+    /// Ignores the token's name, which changes while it is being replaced. The status is `UNAVAILABLE`, so that
+    /// a client reconnects with its new token, and does not take writes in flight for refused.
+    async fn removal_from_file(self, token: Secret, role: Role) -> Status {
+        loop {
+            let change = self.tokens_changed.notified();
+            if self.tokens.read().role(token.expose()) != Some(role) {
+                return Status::unavailable("the stream's token was replaced or revoked; connect again");
+            }
+            change.await;
+        }
     }
 
     /// Returns a token's principal. The file is checked first, so its operators can authenticate while the
@@ -212,13 +239,11 @@ impl From<Unauthenticated> for Status {
 mod tests {
     use std::fs;
 
+    use futures::FutureExt as _;
     use http::HeaderValue;
 
     use super::*;
-    use crate::{
-        principal::{MemberRole, Role},
-        token::Token,
-    };
+    use crate::{principal::MemberRole, token::Token};
 
     fn operator() -> Principal {
         Principal::Operator { name: "ada".to_owned(), role: Role::Admin }
@@ -232,7 +257,7 @@ mod tests {
         let tokens =
             format!("[[token]]\nname = \"ada\"\nsha256 = \"{}\"\nrole = \"admin\"\n", token.sha256_hex());
         let tokens = Arc::new(RwLock::new(tokens.parse().unwrap()));
-        Authenticator { cluster: "photon".to_owned(), tokens, fallback: None }
+        Authenticator { cluster: "photon".to_owned(), tokens, ..Authenticator::default() }
     }
 
     /// A token source with one token hash, or `None` if it is not loaded yet.
@@ -329,5 +354,20 @@ mod tests {
         let authenticator = authenticator(&Token::generate());
         let peer = authenticator.peer(Some(&[CertificateDer::from(vec![1, 2, 3])]));
         assert!(matches!(peer, Peer::Unknown(error) if *error == IdentityError::NotACertificate));
+    }
+
+    #[test]
+    fn stream_survives_a_new_name_but_not_a_new_role() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("tokens.toml");
+        let token = Token::generate();
+        let authenticator = authenticator(&token);
+        let credentials = headers(&[&format!("Bearer {}", token.expose())]);
+        let mut revocation = authenticator.revocation(&credentials, true).unwrap();
+        for (role, has_ended) in [(Role::Admin, false), (Role::Viewer, true)] {
+            fs::write(&file, add_token("", "admin.previous", &token, role).unwrap()).unwrap();
+            authenticator.reload(&file);
+            assert_eq!(revocation.as_mut().now_or_never().is_some(), has_ended);
+        }
     }
 }

@@ -3,6 +3,9 @@
 //! The client performs a TLS handshake and sends no application data. The server's chain must include a CA
 //! certificate whose key matches the hash and that has signed the server's certificate. Later calls use this
 //! CA certificate for ordinary TLS verification.
+//!
+//! While the CA is being replaced, the chain has both CAs, and both are returned. The handshake's signature
+//! covers the chain, so the second CA comes from the server that the pin has authenticated.
 
 use std::{
     io,
@@ -57,7 +60,8 @@ pub enum CaDiscoveryError {
 }
 
 impl CaPin {
-    /// Fetches the pinned CA's certificate (PEM) from the server at `address`. May block for several seconds.
+    /// Fetches the CA certificates (PEM) from the server at `address`, with the pinned one first.
+    /// May block for several seconds.
     ///
     /// # Errors
     /// If the server is unreachable or fails verification.
@@ -77,7 +81,9 @@ impl CaPin {
         let connection = result.map_err(|source| classify_connect_error(address, source))?;
         let chain = connection.peer_certificates().unwrap_or_default();
         let authority = chain.iter().find(|certificate| self.matches(certificate));
-        authority.map(pem).ok_or(CaDiscoveryError::Stranger(address))
+        let authority = authority.ok_or(CaDiscoveryError::Stranger(address))?;
+        let others = chain.iter().filter(|certificate| is_root(certificate) && !self.matches(certificate));
+        Ok([authority].into_iter().chain(others).map(pem).collect())
     }
 
     /// Completes a TLS handshake without sending application data.
@@ -112,6 +118,10 @@ pub fn authority_sha256(ca_pem: &[u8]) -> Option<[u8; 32]> {
 fn public_key_sha256(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     Some(Sha256::digest(certificate.public_key().raw).into())
+}
+
+fn is_root(der: &CertificateDer<'_>) -> bool {
+    parse_x509_certificate(der).is_ok_and(|(_, ca)| ca.is_ca() && ca.subject() == ca.issuer())
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> String {
@@ -157,7 +167,7 @@ impl ServerCertVerifier for Verifier {
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&self.provider));
         let verifier = verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
-        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
+        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
@@ -205,9 +215,8 @@ mod tests {
             validity: Validity::days(1).unwrap(),
         };
         let server_certificate = pki::issue(ca, &leaf).unwrap();
-        let chain = [&server_certificate.cert_pem, &ca.cert_pem]
-            .map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap())
-            .to_vec();
+        let chain_pem = format!("{}{}", server_certificate.cert_pem, ca.cert_pem);
+        let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).flatten().collect();
         let key = PrivateKeyDer::from_pem_slice(server_certificate.key_pem.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
@@ -250,5 +259,22 @@ mod tests {
         let closed_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let result = CaPin([0; 32]).authority_pem(closed_port);
         assert!(matches!(result, Err(CaDiscoveryError::Unreached { .. })), "{result:?}");
+    }
+
+    #[test]
+    fn bundle_is_returned_only_for_the_pin_of_the_signer() {
+        let pin = |ca: &Issued| CaPin(authority_sha256(ca.cert_pem.as_bytes()).unwrap());
+        let signer = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
+        // The first has the same subject as the signer.
+        for create in [pki::create_ca, pki::create_next_ca] {
+            let other = create("photon", Validity::days(1).unwrap()).unwrap();
+            let bundle = Issued { cert_pem: other.cert_pem.clone() + &signer.cert_pem, ..signer.clone() };
+
+            let pem = pin(&signer).authority_pem(serve(&bundle)).unwrap();
+
+            assert_eq!(pem, signer.cert_pem.clone() + &other.cert_pem);
+            let result = pin(&other).authority_pem(serve(&bundle));
+            assert!(matches!(result, Err(CaDiscoveryError::Stranger(_))), "{result:?}");
+        }
     }
 }

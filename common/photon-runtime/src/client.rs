@@ -10,12 +10,8 @@ use std::{
 };
 
 pub use photon_dial::Endpoint;
-use photon_dial::Handshake;
-use tonic::{
-    Request, Status,
-    metadata::{Ascii, MetadataValue, errors::InvalidMetadataValue},
-    service::Interceptor,
-};
+use photon_dial::{Bearer, Handshake};
+use tonic::{Request, Status, service::Interceptor};
 
 use crate::{
     errors::BoxError,
@@ -138,7 +134,7 @@ impl ClientTls {
     /// Returns an interceptor that adds the token, if any, to every call.
     pub fn bearer(&self) -> BearerToken {
         // A token has only letters, digits and an underscore, so it is always a valid header value.
-        BearerToken(self.token().and_then(|token| BearerToken::value(token).ok()))
+        BearerToken(self.token().and_then(|token| Bearer::new(token).ok()))
     }
 
     /// Describes a failed call for users, with a hint if a client certificate may be missing.
@@ -158,20 +154,12 @@ impl ClientTls {
 
 /// Sends `authorization: Bearer <token>` with every call.
 #[derive(Clone, Default)]
-pub struct BearerToken(Option<MetadataValue<Ascii>>);
-
-impl BearerToken {
-    fn value(token: &str) -> Result<MetadataValue<Ascii>, InvalidMetadataValue> {
-        let mut value = MetadataValue::try_from(format!("Bearer {token}"))?;
-        value.set_sensitive(true);
-        Ok(value)
-    }
-}
+pub struct BearerToken(Option<Bearer>);
 
 impl Interceptor for BearerToken {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
-            request.metadata_mut().insert("authorization", value.clone());
+        if let Some(bearer) = &self.0 {
+            request.metadata_mut().insert("authorization", bearer.header());
         }
         Ok(request)
     }

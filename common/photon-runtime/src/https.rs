@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
+pub use photon_dial::client_builder;
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::ring::default_provider,

@@ -7,6 +7,7 @@
 
 mod certified;
 mod proof;
+mod replacement;
 
 use std::{
     fs::{OpenOptions, Permissions},
@@ -26,6 +27,7 @@ use time::OffsetDateTime;
 pub use self::{
     certified::{Certified, sha256_hex},
     proof::{is_proof, prove},
+    replacement::{ca_for_key, create_next_ca, is_signed_by, recertify, split_certificates},
 };
 use crate::identity::{Identity, IdentityError};
 
@@ -128,24 +130,36 @@ impl Validity {
 /// # Errors
 /// If `cluster` is not a valid identity segment.
 pub fn create_ca(cluster: &str, validity: Validity) -> Result<Issued, PkiError> {
-    self_sign(cluster, validity, &KeyPair::generate()?)
+    self_sign(&first_ca_name(cluster)?, validity, &KeyPair::generate()?)
 }
 
-/// Returns the certificate of a CA from [`create_ca`] with a new expiry. Its name and key stay, so pins and
-/// issued certificates remain valid. Returns `None` for any other CA and for a bundle.
+/// Returns `ca.cert_pem` with a new expiry in the certificate of `ca.key_pem`. Its name and key stay, so pins
+/// and issued certificates remain valid. The other certificates of a bundle are kept. Returns `None` for a CA
+/// that is not from [`create_ca`] or [`create_next_ca`].
 ///
 /// # Errors
 /// If the CA's PEM is invalid.
 pub fn renew_ca(ca: &Issued, cluster: &str, validity: Validity) -> Result<Option<String>, PkiError> {
-    let renewed = self_sign(cluster, validity, &KeyPair::from_pem(&ca.key_pem)?)?.cert_pem;
-    let is_same = Certified::of_pem(&ca.cert_pem)?.has_subject_and_key_of(&Certified::of_pem(&renewed)?);
-    let is_bundle = ca.cert_pem.matches("BEGIN CERTIFICATE").count() > 1;
-    Ok((is_same && !is_bundle).then_some(renewed))
+    let key = KeyPair::from_pem(&ca.key_pem)?;
+    let own = ca_for_key(&ca.cert_pem, &ca.key_pem);
+    let own = own.as_ref().unwrap_or(&ca.cert_pem);
+    let old = Certified::of_pem(own)?;
+    for name in [first_ca_name(cluster)?, replacement::next_ca_name(cluster, &key)?] {
+        let renewed = self_sign(&name, validity, &key)?.cert_pem;
+        if old.has_subject_and_key_of(&Certified::of_pem(&renewed)?) {
+            return Ok(Some(ca.cert_pem.replace(own.trim_end(), renewed.trim_end())));
+        }
+    }
+    Ok(None)
 }
 
-fn self_sign(cluster: &str, validity: Validity, key: &KeyPair) -> Result<Issued, PkiError> {
+fn first_ca_name(cluster: &str) -> Result<String, PkiError> {
     Identity::new(cluster, "ca", "ca")?;
-    let mut params = base_params(&format!("PhotonCloud CA {cluster}"), validity);
+    Ok(format!("PhotonCloud CA {cluster}"))
+}
+
+fn self_sign(name: &str, validity: Validity, key: &KeyPair) -> Result<Issued, PkiError> {
+    let mut params = base_params(name, validity);
     params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -201,9 +215,13 @@ fn service_params(leaf: &Leaf) -> Result<CertificateParams, PkiError> {
 /// # Errors
 /// If the CA's PEM is invalid.
 pub fn issue_to_person(ca: &Issued, name: &str, validity: Validity) -> Result<Issued, PkiError> {
+    issue_with_new_key(ca, user_params(name, validity))
+}
+
+fn user_params(name: &str, validity: Validity) -> CertificateParams {
     let mut params = base_params(name, validity);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    issue_with_new_key(ca, params)
+    params
 }
 
 fn issue_with_new_key(ca: &Issued, params: CertificateParams) -> Result<Issued, PkiError> {
@@ -216,7 +234,10 @@ fn sign_certificate(
     mut params: CertificateParams,
     key: &impl PublicKeyData,
 ) -> Result<String, PkiError> {
-    let issuer = Issuer::from_ca_cert_pem(&ca.cert_pem, KeyPair::from_pem(&ca.key_pem)?)?;
+    let ca_key = KeyPair::from_pem(&ca.key_pem)?;
+    let ca_pem = ca_for_key(&ca.cert_pem, &ca.key_pem)
+        .ok_or_else(|| rcgen::Error::X509("the CA file has no certificate of the CA's key".to_owned()))?;
+    let issuer = Issuer::from_ca_cert_pem(&ca_pem, ca_key)?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
     Ok(params.signed_by(key, &issuer)?.pem())
@@ -301,8 +322,6 @@ mod tests {
         assert!(new.is_valid_at(now_s) && new.is_valid_at(0));
         assert_eq!(new.public_key, old.public_key);
         assert_eq!(renew_ca(&ca, "other", current).unwrap(), None);
-        let bundle = Issued { cert_pem: ca.cert_pem.repeat(2), ..ca };
-        assert_eq!(renew_ca(&bundle, "photon", current).unwrap(), None);
     }
 
     #[test]

@@ -29,6 +29,7 @@ use crate::{
     health::{self, Condition, Health, ProcessInfo},
     metrics::Metrics,
     open_files,
+    reload::LoadedCredentials,
     roster::{TrustedKeys, fail_on_removal},
     service::{Context, Service, Started},
     shutdown::{Shutdown, TaskFailure},
@@ -225,6 +226,10 @@ impl Prepared {
             about: process_info.clone(),
             health: context.health.clone(),
             metrics: context.metrics.clone(),
+            credentials: LoadedCredentials {
+                certificate: context.tls.clone().zip(common.tls.cert.clone()),
+                tokens: common.auth.tokens_file.clone().map(|file| (authenticator.clone(), file)),
+            },
         };
         // The admin server starts before the service, so report "not ready" until then.
         let serving = context.health.condition("serving");

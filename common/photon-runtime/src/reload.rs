@@ -1,10 +1,23 @@
 //! Reloads files when they change, without a restart.
 
 mod changes;
+mod loaded;
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::SystemTime};
+use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path, time::SystemTime};
 
-pub(crate) use self::changes::{POLL_INTERVAL, possible_change};
+pub(crate) use self::{
+    changes::{POLL_INTERVAL, possible_change},
+    loaded::LoadedCredentials,
+};
+use crate::ConfigError;
+
+/// Explains why the file in the setting `key` cannot be [followed](crate::FollowedFile).
+pub(crate) fn follow_error(key: &'static str, path: &Path, error: io::Error) -> ConfigError {
+    match error.kind() {
+        io::ErrorKind::InvalidData => ConfigError::file(key, path, error.to_string().trim_end(), None),
+        _ => ConfigError::unreadable(key, path, error),
+    }
+}
 
 /// A file's inode, length and modification time, or `None` if the file is missing.
 type Stamp = Option<(u64, u64, SystemTime)>;

@@ -3,10 +3,20 @@
 //!
 //! Every process that stores secrets has the key file. The first key encrypts, and the others only decrypt
 //! older secrets. A sealed secret includes the name of its key and is bound to its purpose.
+//!
+//! A line `# retired: NAME` marks a key that may have leaked. It still decrypts stored secrets, but no longer
+//! authenticates values that clients present. It is a comment because older releases reject unknown fields.
 
-use std::{fmt, path::Path, str::FromStr};
+use std::{
+    fmt,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    path::Path,
+    str::FromStr,
+    sync::Arc,
+};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use photon_dial::FollowedFile;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     hkdf::{HKDF_SHA256, Prk, Salt},
@@ -16,14 +26,32 @@ use zeroize::Zeroizing;
 
 use crate::{
     config::{ConfigError, toml_problem},
-    read_text,
+    reload::follow_error,
     secret::Secret,
+    text::NOT_UTF8,
 };
 
 const KEY_BYTES: usize = 32;
+const RETIRED_PREFIX: &str = "# retired:";
 
-/// The named keys that encrypt stored secrets, and the first key's raw text for key derivation.
-pub struct SealingKeys(Vec<(String, LessSafeKey)>, Secret);
+/// The named keys that encrypt stored secrets.
+#[derive(Clone)]
+pub struct SealingKeys(Source);
+
+#[derive(Clone)]
+enum Source {
+    Text(Arc<Keyring>),
+    File(Arc<FollowedFile<Keyring>>),
+}
+
+/// One version of the key file.
+struct Keyring {
+    keys: Vec<(String, LessSafeKey)>,
+    /// The first key's text, for key derivation.
+    first: Secret,
+    retired: Vec<String>,
+    fingerprint: u64,
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,13 +81,20 @@ pub enum SealingError {
 }
 
 impl SealingKeys {
-    /// Reads the key file configured under `key`.
+    /// Reads the key file configured under `key`. The keys follow later changes of the file.
     ///
     /// # Errors
     /// If the file is unreadable or invalid, or has no keys.
     pub fn read(key: &'static str, path: &Path) -> Result<Self, ConfigError> {
-        let text = read_text(path).map_err(|source| ConfigError::unreadable(key, path, source))?;
-        text.parse().map_err(|problem: String| ConfigError::file(key, path, problem.trim_end(), None))
+        let file = FollowedFile::open(path, |bytes| str::from_utf8(bytes).or(Err(NOT_UTF8))?.parse());
+        Ok(Self(Source::File(file.map_err(|error| follow_error(key, path, error))?)))
+    }
+
+    fn keyring(&self) -> Arc<Keyring> {
+        match &self.0 {
+            Source::Text(keyring) => Arc::clone(keyring),
+            Source::File(file) => file.current(),
+        }
     }
 
     /// Encrypts a secret. `purpose` identifies the secret and its owner, and the same value is required to
@@ -68,7 +103,8 @@ impl SealingKeys {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn seal(&self, purpose: &str, secret: &str) -> Result<String, SealingError> {
-        let Some((name, key)) = self.0.first() else { return Err(SealingError::NoKey(String::new())) };
+        let keyring = self.keyring();
+        let Some((name, key)) = keyring.keys.first() else { return Err(SealingError::NoKey(String::new())) };
         let mut sealed = Vec::with_capacity(NONCE_LEN + secret.len() + AES_256_GCM.tag_len());
         sealed.extend(rand::random::<[u8; NONCE_LEN]>());
         let nonce = Nonce::try_assume_unique_for_key(&sealed).map_err(|_length| SealingError::Random)?;
@@ -85,7 +121,8 @@ impl SealingKeys {
     /// If its key is missing, or authentication fails.
     pub fn open(&self, purpose: &str, sealed: &str) -> Result<Secret, SealingError> {
         let (name, text) = sealed.rsplit_once('.').ok_or(SealingError::Changed)?;
-        let key = self.0.iter().find(|(key_name, _)| key_name == name);
+        let keyring = self.keyring();
+        let key = keyring.keys.iter().find(|(key_name, _)| key_name == name);
         let (_, key) = key.ok_or_else(|| SealingError::NoKey(name.to_owned()))?;
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_malformed| SealingError::Changed)?;
         // Decryption happens in place, so wipe the buffer afterwards.
@@ -98,11 +135,28 @@ impl SealingKeys {
         Ok(Secret::new(text))
     }
 
+    /// Like [`SealingKeys::open`], for a value that a client presents as proof, such as a session token.
+    ///
+    /// # Errors
+    /// Also if its key is retired.
+    pub fn open_presented(&self, purpose: &str, sealed: &str) -> Result<Secret, SealingError> {
+        let (name, _) = sealed.rsplit_once('.').ok_or(SealingError::Changed)?;
+        if self.keyring().retired.iter().any(|retired| retired == name) {
+            return Err(SealingError::Changed);
+        }
+        self.open(purpose, sealed)
+    }
+
+    /// Returns a value that differs after a key was added, removed or moved, for callers that cache results.
+    pub fn fingerprint(&self) -> u64 {
+        self.keyring().fingerprint
+    }
+
     /// Derives a key for data that is not stored (HKDF, RFC 5869). All processes with the same key file get
     /// the same result, and keys for different purposes are independent. Only the first sealing key is used,
     /// so adding a new one rotates all derived keys.
     pub fn derive(&self, purpose: &str) -> Prk {
-        Salt::new(HKDF_SHA256, purpose.as_bytes()).extract(self.1.expose().as_bytes())
+        Salt::new(HKDF_SHA256, purpose.as_bytes()).extract(self.keyring().first.expose().as_bytes())
     }
 }
 
@@ -121,6 +175,14 @@ impl FromStr for SealingKeys {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        Ok(Self(Source::Text(Arc::new(text.parse()?))))
+    }
+}
+
+impl FromStr for Keyring {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
         let file: File = toml::from_str(text).map_err(|error| toml_problem(text, &error))?;
         let Some(first) = file.key.first().map(|entry| entry.secret.clone()) else {
             return Err("it has no keys".to_owned());
@@ -136,13 +198,16 @@ impl FromStr for SealingKeys {
                 key.ok_or_else(|| format!("the secret of key {name:?} is not {KEY_BYTES} bytes in Base64"))?;
             keys.push((name, LessSafeKey::new(key)));
         }
-        Ok(Self(keys, first))
+        let retired = text.lines().filter_map(|line| line.trim().strip_prefix(RETIRED_PREFIX));
+        let retired = retired.map(|name| name.trim().to_owned()).collect();
+        let fingerprint = BuildHasherDefault::<DefaultHasher>::default().hash_one(text);
+        Ok(Self { keys, first, retired, fingerprint })
     }
 }
 
 impl fmt::Debug for SealingKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
+        f.debug_list().entries(self.keyring().keys.iter().map(|(name, _)| name)).finish()
     }
 }
 
@@ -200,5 +265,34 @@ mod tests {
             add_sealing_key(&key_file, "a").unwrap_err(),
             "two keys are named \"a\"; names must be unique"
         );
+    }
+
+    #[test]
+    fn keys_follow_each_phase_of_a_replacement() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("sealing.toml");
+        let old = add_sealing_key("", "first").unwrap();
+        let new = add_sealing_key("", "key-2").unwrap();
+        let by_old = keys(&old).seal("session", "a").unwrap();
+        let by_new = keys(&new).seal("session", "b").unwrap();
+        std::fs::write(&file, &old).unwrap();
+        let followed = SealingKeys::read("keys", &file).unwrap();
+
+        for (text, sealer, accepts_old) in [
+            (format!("{old}{new}"), "first.", true),
+            (format!("{new}{old}"), "key-2.", true),
+            (format!("{new}{old}# retired: first\n"), "key-2.", false),
+        ] {
+            std::fs::write(&file, &text).unwrap();
+            let started = std::time::Instant::now();
+            while followed.fingerprint() != keys(&text).fingerprint() {
+                assert!(started.elapsed().as_secs() < 30, "the file was not read again");
+                std::thread::yield_now();
+            }
+            assert!(followed.seal("session", "c").unwrap().starts_with(sealer));
+            assert_eq!(followed.open_presented("session", &by_old).is_ok(), accepts_old);
+            followed.open_presented("session", &by_new).unwrap();
+            followed.open("session", &by_old).unwrap();
+        }
     }
 }

@@ -2,13 +2,15 @@
 
 use std::{fs, io, path::Path};
 
+pub(crate) const NOT_UTF8: &str = "it is not UTF-8; save it as UTF-8";
+
 /// Reads a UTF-8 file, with a helpful error if an editor saved it in another encoding.
 ///
 /// # Errors
 /// If the file cannot be read or is not UTF-8.
 pub fn read_text(path: &Path) -> io::Result<String> {
     fs::read_to_string(path).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => io::Error::new(error.kind(), "it is not UTF-8; save it as UTF-8"),
+        io::ErrorKind::InvalidData => io::Error::new(error.kind(), NOT_UTF8),
         _ => error,
     })
 }

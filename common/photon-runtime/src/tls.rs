@@ -7,24 +7,27 @@
 //! if present. Only ports for third-party protocols may also accept TLS 1.2 ([`TlsVersion`]), for older
 //! clients.
 
+mod authorities;
 mod renewal;
 
 use std::{fmt, fs, path::Path, sync::Arc};
 
-use photon_dial::{Certificate, CredentialsError, Handshake};
+use photon_dial::{
+    Certificate, CredentialsError, FollowedFile, Handshake, follow_ca_file, follow_certificate_file,
+};
 use rustls::{
-    CertificateError, RootCertStore, ServerConfig, SupportedProtocolVersion,
+    CertificateError, ServerConfig, SupportedProtocolVersion,
     client::verify_server_name,
     crypto::{CryptoProvider, ring},
     server::{
-        ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
+        NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
         danger::ClientCertVerifier,
     },
-    sign::CertifiedKey,
     version::{TLS12, TLS13},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _};
 
+use self::authorities::{Authorities, CaFile, ChainWithCa, ClientVerifier};
 pub(crate) use self::renewal::wait_for_renewal;
 use crate::{
     client::ClientTls,
@@ -32,31 +35,19 @@ use crate::{
     identity::Identity,
     open_port::TlsVersion,
     pki::Certified,
+    reload::follow_error,
 };
 
 /// The certificate, key and CA of this process.
 pub struct Tls {
     identity: Identity,
-    /// The PEM files as loaded at startup. Clients built from them present the latest renewed certificate.
+    /// The PEM files as loaded at startup. Clients built from them use the current CA and certificate.
     initial: ClientTls,
     certificate: Arc<Certificate>,
     handshake: Handshake,
     server: Arc<ServerConfig>,
-    /// A verifier that requires a client certificate, for open ports with mutual TLS.
-    mutual_verifier: Arc<dyn ClientCertVerifier>,
+    ca: CaFile,
     renews_by_itself: bool,
-}
-
-/// Resolves to the process's certificate chain with the CA certificate appended.
-#[derive(Debug)]
-struct ChainWithCa(Arc<Certificate>, Vec<CertificateDer<'static>>);
-
-impl ResolvesServerCert for ChainWithCa {
-    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let mut certificate = CertifiedKey::clone(&self.0.current());
-        certificate.cert.extend(self.1.iter().cloned());
-        Some(Arc::new(certificate))
-    }
 }
 
 /// The contents of a PEM file, with its configuration key and path for error messages.
@@ -69,49 +60,37 @@ struct PemFile<'a> {
 static TLS13_ONLY: [&SupportedProtocolVersion; 1] = [&TLS13];
 static TLS12_AND_TLS13: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
 
-/// Whether a client must present a certificate.
-#[derive(Clone, Copy)]
-enum ClientAuth {
-    Optional,
-    Required,
-}
-
 impl Tls {
     /// Loads and validates the files in `[tls]`. Returns `None` if TLS is not configured.
     ///
     /// # Errors
     /// If a file is unreadable or invalid. The error names the file and the problem.
     pub fn load(tls: &TlsConfig, auth: &AuthConfig, service: &str) -> Result<Option<Self>, ConfigError> {
-        let (Some(cert), Some(key), Some(ca)) = (&tls.cert, &tls.key, &tls.ca) else {
+        let (Some(cert), Some(key), Some(ca_path)) = (&tls.cert, &tls.key, &tls.ca) else {
             return Ok(None);
         };
-        let ca = PemFile::read("tls.ca", ca)?;
+        let ca_error = |error| follow_error("tls.ca", ca_path, error);
+        let ca = FollowedFile::open(ca_path, Authorities::parse).map_err(ca_error)?;
+        follow_ca_file(ca_path).map_err(ca_error)?;
         let cert = PemFile::read("tls.cert", cert)?;
         let key = PemFile::read("tls.key", key)?;
         let chain = cert.certificates()?;
         let identity = cert.identity(&chain, &auth.cluster, service)?;
-        let verifier = ca.verifier()?;
-        cert.check_signature(&chain, verifier.as_ref())?;
-        let mutual_verifier = ca.verifier_for(ClientAuth::Required)?;
+        let authorities = ca.latest();
+        cert.check_signature(&chain, authorities.verifier.as_ref())?;
+        follow_certificate_file(cert.path).map_err(|error| follow_error(cert.key, cert.path, error))?;
+        let verifier = Arc::new(ClientVerifier { ca: Arc::clone(&ca), requires_certificate: false });
         key.private_key()?;
         let certificate =
             Certificate::renewable(&cert.bytes, &key.bytes).map_err(|error| key.key_error(&error))?;
         let server = server_config(verifier, Arc::clone(&certificate) as _, TlsVersion::V1_3);
         let server = server.map_err(|error| key.key_error(&error.into()))?;
         let identity_pem = Some((cert.bytes, key.bytes.clone()));
-        let initial = ClientTls { ca_pem: Some(ca.bytes), identity_pem, token: None };
+        let initial = ClientTls { ca_pem: Some(authorities.pem.clone()), identity_pem, token: None };
         let handshake =
             Handshake::new(&initial.to_dial_tls(), None).map_err(|error| key.key_error(&error))?;
         let renews_by_itself = auth.machines_file.is_some();
-        Ok(Some(Self {
-            identity,
-            initial,
-            certificate,
-            handshake,
-            server,
-            mutual_verifier,
-            renews_by_itself,
-        }))
+        Ok(Some(Self { identity, initial, certificate, handshake, server, ca, renews_by_itself }))
     }
 
     /// The identity in the process's certificate.
@@ -139,7 +118,7 @@ impl Tls {
         self.renews_by_itself
     }
 
-    /// The CA's certificate.
+    /// The CA file as loaded at startup. Clients that are built from it trust the current file.
     pub fn ca_pem(&self) -> &[u8] {
         self.initial.ca_pem().unwrap_or_default()
     }
@@ -179,14 +158,14 @@ impl Tls {
 
     /// Returns a server configuration that requires a client certificate.
     pub(crate) fn mutual_config(&self, min_version: TlsVersion) -> Result<Arc<ServerConfig>, rustls::Error> {
-        self.open_port_config(Arc::clone(&self.mutual_verifier), min_version)
+        let verifier = ClientVerifier { ca: Arc::clone(&self.ca), requires_certificate: true };
+        self.open_port_config(Arc::new(verifier), min_version)
     }
 
     /// Returns a server configuration that sends the CA certificate in its chain and does not request client
     /// certificates.
     pub(crate) fn config_with_ca(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
-        let ca_certificates = CertificateDer::pem_slice_iter(self.ca_pem()).flatten().collect();
-        let resolver = Arc::new(ChainWithCa(Arc::clone(&self.certificate), ca_certificates));
+        let resolver = Arc::new(ChainWithCa(Arc::clone(&self.certificate), Arc::clone(&self.ca)));
         server_config(WebPkiClientVerifier::no_client_auth(), resolver, TlsVersion::V1_3)
     }
 
@@ -214,11 +193,7 @@ impl<'a> PemFile<'a> {
     }
 
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-        let certificates = CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>();
-        match certificates {
-            Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-            _ => Err(self.error("found no certificate, expected PEM with BEGIN CERTIFICATE")),
-        }
+        parse_certificates(&self.bytes).map_err(|problem| self.error(problem))
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, ConfigError> {
@@ -256,25 +231,6 @@ impl<'a> PemFile<'a> {
         }
     }
 
-    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, ConfigError> {
-        self.verifier_for(ClientAuth::Optional)
-    }
-
-    fn verifier_for(&self, client_auth: ClientAuth) -> Result<Arc<dyn ClientCertVerifier>, ConfigError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in self.certificates()? {
-            roots
-                .add(certificate)
-                .map_err(|error| self.error(format!("it cannot be used as a CA: {error}")))?;
-        }
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = match client_auth {
-            ClientAuth::Optional => verifier.allow_unauthenticated(),
-            ClientAuth::Required => verifier,
-        };
-        verifier.build().map_err(|error| self.error(format!("it cannot be used as a CA: {error}")))
-    }
-
     fn check_signature(
         &self,
         chain: &[CertificateDer<'_>],
@@ -283,6 +239,13 @@ impl<'a> PemFile<'a> {
         let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
         let result = verifier.verify_client_cert(leaf, intermediates, UnixTime::now());
         result.map(drop).map_err(|error| self.error(signature_problem(&error)))
+    }
+}
+
+fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err("found no certificate, expected PEM with BEGIN CERTIFICATE"),
     }
 }
 
@@ -334,7 +297,7 @@ impl fmt::Debug for Tls {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{ClientConfig, ClientConnection, ServerConnection};
+    use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
 
     use super::*;
     use crate::pki::{self, Leaf, Validity};
@@ -417,5 +380,19 @@ mod tests {
         client.alpn_protocols = vec![b"http/1.1".to_vec()];
         let client = handshake(client, tls.control_port_config()).unwrap();
         assert_eq!(client.alpn_protocol(), Some(&b"http/1.1"[..]));
+    }
+
+    #[test]
+    fn chain_includes_the_current_bundle() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = load_test_tls(dir.path());
+        let server = tls.config_with_ca().unwrap();
+        let next = pki::create_next_ca("photon", Validity::days(1).unwrap()).unwrap();
+        let bundle = [next.cert_pem.as_bytes(), tls.ca_pem()].concat();
+
+        fs::write(dir.path().join("ca.crt"), &bundle).unwrap();
+
+        let client = handshake(client(&tls, &TLS13), server).unwrap();
+        assert_eq!(client.peer_certificates().unwrap()[1..], parse_certificates(&bundle).unwrap());
     }
 }

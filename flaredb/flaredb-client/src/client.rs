@@ -3,12 +3,8 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use flaredb_proto::CLIENT_HEADER;
-use photon_dial::{Attempt, Pool, Retries, Route, Safety, until_answered};
-use tonic::{
-    Request, Response, Status,
-    metadata::{Ascii, MetadataValue},
-    transport::Channel,
-};
+use photon_dial::{Attempt, Bearer, Pool, Retries, Route, Safety, until_answered};
+use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
     ClientConfig, Cluster, Error, Maintenance, Moves, Namespaces, clock::Clock, config, outcome,
@@ -42,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) origin: u64,
     pub(crate) sessions: Sessions,
     pub(crate) request_timeout: Duration,
-    authorization: Option<MetadataValue<Ascii>>,
+    authorization: Option<Bearer>,
 }
 
 /// Routing, retry and timeout policy of a call.
@@ -189,7 +185,7 @@ impl RdbClient {
         // This header makes followers redirect, so later writes take one hop and can share a stream.
         request.metadata_mut().insert(CLIENT_HEADER, MetadataValue::from_static("1"));
         if let Some(authorization) = &self.shared.authorization {
-            request.metadata_mut().insert("authorization", authorization.clone());
+            request.metadata_mut().insert("authorization", authorization.header());
         }
         if let Some(timeout) = timeout {
             request.set_timeout(timeout);

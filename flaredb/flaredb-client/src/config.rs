@@ -2,8 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use photon_dial::{Dialer, Tls};
-use tonic::metadata::{Ascii, MetadataValue};
+use photon_dial::{Bearer, Dialer, Tls};
 
 use crate::Error;
 
@@ -60,13 +59,10 @@ impl ClientConfig {
 }
 
 /// Builds the `authorization` header value for a bearer token.
-pub(crate) fn authorization(token: &str) -> Result<MetadataValue<Ascii>, Error> {
-    let value = MetadataValue::try_from(format!("Bearer {token}"));
-    let mut value = value.map_err(|_malformed| {
+pub(crate) fn authorization(token: &str) -> Result<Bearer, Error> {
+    Bearer::new(token).map_err(|_malformed| {
         Error::invalid("token", "bytes that are not a valid header value", "visible ASCII characters")
-    })?;
-    value.set_sensitive(true);
-    Ok(value)
+    })
 }
 
 #[cfg(test)]

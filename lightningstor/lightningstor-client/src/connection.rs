@@ -7,7 +7,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use photon_runtime::https;
-use rustls::RootCertStore;
+use rustls::ClientConfig;
 
 use crate::payload::RequestBody;
 
@@ -20,7 +20,7 @@ pub(crate) type Http = Client<https::Connector, RequestBody>;
 /// The certificate authorities to trust.
 #[derive(Clone, Debug)]
 pub enum Trusted {
-    /// Only the CAs in this PEM file.
+    /// Only the CAs in this PEM file. Changes apply if it is [followed](photon_runtime::follow_ca_file).
     Ca(PathBuf),
     /// Only the CAs in this PEM text.
     Pem(String),
@@ -49,8 +49,7 @@ pub enum OpenError {
 
 /// Builds the HTTP client. Fails if the CA file is unusable.
 pub(crate) fn open(trusted: &Trusted) -> Result<Http, OpenError> {
-    let roots = Arc::new(roots(trusted)?);
-    let tls = https::client_config(roots).map_err(|error| OpenError::Tls(error.to_string()))?;
+    let tls = tls_config(trusted)?;
     let mut client = Client::builder(TokioExecutor::new());
     client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
     Ok(client.build(https::connector(tls, Some(CONNECT_TIMEOUT))))
@@ -62,14 +61,23 @@ pub(crate) fn add_certificate_hint(message: &str, hint: &str) -> String {
     if needs_hint { format!("{message}; {hint}") } else { message.to_owned() }
 }
 
-fn roots(trusted: &Trusted) -> Result<RootCertStore, OpenError> {
+fn tls_config(trusted: &Trusted) -> Result<ClientConfig, OpenError> {
+    let fixed =
+        |roots| https::client_config(Arc::new(roots)).map_err(|error| OpenError::Tls(error.to_string()));
     let (file, pem) = match trusted {
         Trusted::Ca(file) => (file.clone(), fs::read(file)),
         Trusted::Pem(text) => ("the PEM text".into(), Ok(text.clone().into_bytes())),
-        Trusted::System => return Ok(https::system_roots()),
+        Trusted::System => return fixed(https::system_roots()),
     };
     let ca_error = |reason: &dyn Display| OpenError::Ca { file: file.clone(), why: reason.to_string() };
     let pem = pem.map_err(|error| ca_error(&error))?;
     let roots = https::parse_roots(&pem).map_err(|error| ca_error(&error))?;
-    if roots.is_empty() { Err(ca_error(&"it has no certificate")) } else { Ok(roots) }
+    if roots.is_empty() {
+        return Err(ca_error(&"it has no certificate"));
+    }
+    if matches!(trusted, Trusted::Pem(_)) {
+        return fixed(roots);
+    }
+    let builder = https::client_builder(&pem).map_err(|error| ca_error(&error))?;
+    Ok(builder.with_no_client_auth())
 }

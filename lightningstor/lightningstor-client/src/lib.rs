@@ -96,10 +96,18 @@ impl fmt::Debug for Account {
     }
 }
 
+/// Returns the account that signs the next request.
+type AccountSource = Arc<dyn Fn() -> Arc<Account> + Send + Sync>;
+
+fn fixed_account(account: Account) -> AccountSource {
+    let account = Arc::new(account);
+    Arc::new(move || Arc::clone(&account))
+}
+
 /// An S3 client.
 pub struct S3 {
     http: Http,
-    account: Mutex<Arc<Account>>,
+    account: Mutex<AccountSource>,
     default_endpoint: BucketEndpoint,
     /// Endpoints learned from redirects, by bucket. The entry for the empty name overrides the default
     /// endpoint.
@@ -137,7 +145,7 @@ impl S3 {
             default_endpoint.ok_or_else(|| OpenError::Address(account.endpoint.clone()))?;
         Ok(Self {
             http: connection::open(trusted)?,
-            account: Mutex::new(Arc::new(account)),
+            account: Mutex::new(fixed_account(account)),
             default_endpoint,
             redirects: Mutex::default(),
             has_responded: AtomicBool::new(false),
@@ -158,7 +166,7 @@ impl S3 {
     pub fn with_headers(&self, headers: HeaderMap) -> Self {
         Self {
             http: self.http.clone(),
-            account: Mutex::new(self.account()),
+            account: Mutex::new(Arc::clone(&self.account.lock())),
             default_endpoint: self.default_endpoint.clone(),
             redirects: Mutex::new(self.redirects.lock().clone()),
             has_responded: AtomicBool::new(self.has_responded.load(Ordering::Relaxed)),
@@ -171,11 +179,17 @@ impl S3 {
     /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is
     /// unchanged.
     pub fn set_credentials(&self, account: Account) {
-        *self.account.lock() = Arc::new(account);
+        *self.account.lock() = fixed_account(account);
+    }
+
+    /// Signs each later request with the keys that `source` returns at that time. The endpoint is unchanged.
+    pub fn follow_credentials(&self, source: impl Fn() -> Account + Send + Sync + 'static) {
+        *self.account.lock() = Arc::new(move || Arc::new(source()));
     }
 
     fn account(&self) -> Arc<Account> {
-        Arc::clone(&self.account.lock())
+        let source = Arc::clone(&self.account.lock());
+        source()
     }
 
     /// Sends a small request with retries, and buffers the response.

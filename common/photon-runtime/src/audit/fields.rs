@@ -13,8 +13,8 @@ use super::call::VALUE_BYTES_MAX;
 const REQUEST_FIELDS: &str = "address address_group alias backup bucket cascade certificate domain dry_run \
     floating_ip force group id ids image instance interface is_trial issuer key_pair listener load_balancer \
     load_balancer_id machine member name namespace network new_name node node_id policy pool port project \
-    project_id role router rule schedule scheme security_group snapshot subnet target template type user \
-    user_id volume zone ID";
+    project_id role router rule schedule scheme secret_kind security_group snapshot subnet target template \
+    type user user_id volume zone ID";
 /// The fields of a response that are recorded, mainly to identify a new resource.
 const RESPONSE_FIELDS: &str = "access_key id project_id";
 /// The message fields that are searched, and the fields that are recorded within them.

@@ -18,10 +18,10 @@ use crate::{
 const KEY: &str = "auth.tokens_file";
 
 /// The valid tokens from the file.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Tokens(Vec<HashedToken>);
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct HashedToken {
     digest: [u8; 32],
     principal: Arc<Principal>,
@@ -53,6 +53,13 @@ impl Tokens {
             Principal::Operator { name, .. } => name.eq_ignore_ascii_case(token_name),
             Principal::Service { .. } | Principal::Member { .. } => false,
         })
+    }
+
+    pub(super) fn role(&self, token: &str) -> Option<Role> {
+        match self.find(token)?.as_ref() {
+            Principal::Operator { role, .. } => Some(*role),
+            Principal::Service { .. } | Principal::Member { .. } => None,
+        }
     }
 
     /// Returns the token's principal.

@@ -20,7 +20,7 @@ pub(super) struct CallBody {
     protocol: Protocol,
     cutoff: Cutoff,
     /// Completes when the caller loses its rights.
-    revocation: Option<BoxFuture<'static, ()>>,
+    revocation: Option<BoxFuture<'static, Status>>,
     _permit: Option<Permit>,
 }
 
@@ -41,16 +41,18 @@ impl CallBody {
         Self { inner, protocol, cutoff, revocation: None, _permit: permit }
     }
 
-    /// Ends the response with `UNAUTHENTICATED` when `revocation` completes.
-    pub(super) fn until(mut self, revocation: Option<impl Future<Output = ()> + Send + 'static>) -> Self {
-        self.revocation = revocation.map(futures::FutureExt::boxed);
+    /// Ends the response with the status of `revocation` when that completes.
+    pub(super) fn until(mut self, revocation: Option<BoxFuture<'static, Status>>) -> Self {
+        self.revocation = revocation;
         self
     }
 
     /// Checks the revocation first, so that a busy stream cannot outlast it.
     fn poll_revocation(&mut self, cx: &mut Context<'_>) -> Option<Status> {
-        let is_revoked = self.revocation.as_mut()?.as_mut().poll(cx).is_ready();
-        is_revoked.then(|| Status::unauthenticated("the token or session has ended, or its role has changed"))
+        match self.revocation.as_mut()?.as_mut().poll(cx) {
+            Poll::Ready(status) => Some(status),
+            Poll::Pending => None,
+        }
     }
 }
 

@@ -122,7 +122,8 @@ impl Dispatcher {
         let timeout = self.timeout(rpc, deadline::from_headers(request.headers())?);
         let deadline = timeout.and_then(|timeout| started_at.checked_add(timeout));
         let authenticator = self.authenticator.as_ref().filter(|_| rpc.is_long_lived);
-        let revocation = authenticator.and_then(|authenticator| authenticator.revocation(request.headers()));
+        let revocation = authenticator
+            .and_then(|authenticator| authenticator.revocation(request.headers(), rpc.server_streaming));
         let charge = project.map(|project| Charge::new(&self.concurrency.request_memory, project));
         let request = request.map(|body| match &charge {
             Some(charge) => charge.meter(Body::new(body), rpc.protocol == Protocol::Grpc),

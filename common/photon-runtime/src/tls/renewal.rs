@@ -1,6 +1,6 @@
 //! Reloads a renewed certificate without restarting or dropping connections.
 //!
-//! The new certificate is validated like the first, against the CA loaded at startup, and must have the same
+//! The new certificate is validated like the first, against the current CA file, and must have the same
 //! identity. The old one stays in use until both files are valid.
 
 use std::{path::Path, sync::Arc, time::Duration};
@@ -23,13 +23,20 @@ const STARTUP_MARGIN: Duration = Duration::from_secs(2);
 impl Tls {
     /// Reloads the certificate and key whenever their files change, and never returns.
     pub(crate) async fn reload_on_change(self: Arc<Self>, config: TlsConfig) {
-        let (Some(cert), Some(key)) = (config.cert, config.key) else { return };
-        watch_files(&[&cert, &key], || match self.reload(&cert, &key) {
+        let (Some(cert), Some(key), Some(ca)) = (config.cert, config.key, config.ca) else { return };
+        // A new CA file can make a certificate valid that was refused before.
+        watch_files(&[&cert, &key, &ca], || match self.reload(&cert, &key) {
             Ok(true) => tracing::info!(expires_s = self.expires_s(), "loaded a new certificate"),
             Ok(false) => {}
             Err(error) => tracing::warn!(error = %chain(&error), "keeping the previous certificate"),
         })
         .await;
+    }
+
+    /// Whether the process presents the chain that the file holds now.
+    pub(crate) fn has_loaded(&self, cert: &Path) -> bool {
+        let chain = PemFile::read("tls.cert", cert).and_then(|file| file.certificates());
+        chain.is_ok_and(|chain| chain == self.certificate.current().cert)
     }
 
     /// Installs the certificate from the files, and returns whether it changed.
@@ -44,7 +51,7 @@ impl Tls {
         if identity != self.identity {
             return Err(cert.error(format!("it is {identity}, and this process is {}", self.identity)));
         }
-        cert.check_signature(&certificates, self.mutual_verifier.as_ref())?;
+        cert.check_signature(&certificates, self.ca.latest().verifier.as_ref())?;
         self.certificate.replace(&cert.bytes, &key.bytes).map_err(|error| key.key_error(&error))?;
         Ok(true)
     }

@@ -15,4 +15,5 @@ mod feature_levels;
 mod http;
 mod probe;
 mod projects;
+mod rotation;
 mod start;
