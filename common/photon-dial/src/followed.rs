@@ -60,6 +60,11 @@ impl<T: Send + Sync + 'static> FollowedFile<T> {
         Ok(file)
     }
 
+    /// Returns the file's path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Returns the contents as of at most 100 ms ago. The pointer changes only when the contents do.
     pub fn current(&self) -> Arc<T> {
         let mut state = lock(&self.state);

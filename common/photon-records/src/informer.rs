@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use metadata_store::{Follow, LazyStore, Lost, Page, Update, Version};
 use photon_runtime::{Condition, Preparation, StartError, Takeover, errors::chain};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{Notify, mpsc, watch},
     task::{JoinSet, block_in_place},
     time::{Instant, sleep_until},
 };
@@ -48,6 +48,7 @@ pub struct Informer<W, P> {
     takeover: Takeover,
     /// Requests to write a checkpoint before a takeover. The new process waits for it and starts from it.
     preparations: mpsc::Receiver<Preparation>,
+    replan: Arc<Notify>,
 }
 
 impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
@@ -79,6 +80,7 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
             saving: JoinSet::new(),
             takeover: Takeover::default(),
             preparations: Takeover::default().preparations(),
+            replan: Arc::default(),
         };
         Ok((informer, receiver))
     }
@@ -93,6 +95,12 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
             self.restore_at = Some(Instant::now());
         }
         self
+    }
+
+    /// Returns a function that requests a new plan, for inputs other than the records.
+    pub fn replanner(&self) -> impl Fn() + Send + Sync + use<W, P> {
+        let replan = Arc::clone(&self.replan);
+        move || replan.notify_one()
     }
 
     /// Runs until `shutdown` is cancelled, then writes a final checkpoint.
@@ -116,6 +124,7 @@ impl<W: DesiredState, P: Plan<W>> Informer<W, P> {
             update = next_update(&self.store, &mut self.follow) => self.apply_update(update),
             () = sleep_until(restore_at.unwrap_or(self.save_at)), if restore_at.is_some() => self.restore(),
             () = sleep_until(self.save_at), if should_save => self.save_in_background(),
+            () = self.replan.notified() => self.is_plan_stale |= self.desired.version() != Version::ABSENT,
             Some(_saved) = self.saving.join_next() => {}
             Some(preparation) = self.preparations.recv() => self.prepare_takeover(preparation).await,
         }

@@ -385,11 +385,7 @@ impl Context {
     }
 
     /// Runs a background task, such as a file watcher, until the process stops.
-    pub(crate) fn spawn_watcher(
-        &self,
-        name: &'static str,
-        watcher: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub fn spawn_watcher(&self, name: &'static str, watcher: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.shutdown.stopping();
         self.tasks.spawn(name, async move {
             stopping.run_until_cancelled(watcher).await;

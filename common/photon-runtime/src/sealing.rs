@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     config::{ConfigError, toml_problem},
-    reload::follow_error,
+    reload::{follow_error, watch_files},
     secret::Secret,
     text::NOT_UTF8,
 };
@@ -150,6 +150,19 @@ impl SealingKeys {
     /// Returns a value that differs after a key was added, removed or moved, for callers that cache results.
     pub fn fingerprint(&self) -> u64 {
         self.keyring().fingerprint
+    }
+
+    /// Calls `changed` once, and then whenever the key file changes. Never returns.
+    pub async fn watch(self, mut changed: impl FnMut()) {
+        let Source::File(file) = self.0 else {
+            changed();
+            return std::future::pending().await;
+        };
+        let reload = || {
+            file.latest();
+            changed();
+        };
+        watch_files(&[file.path()], reload).await;
     }
 
     /// Derives a key for data that is not stored (HKDF, RFC 5869). All processes with the same key file get

@@ -181,6 +181,10 @@ fn start_data_plane(
     let scoreboard =
         workers::start(node, &queue, plans.clone(), reports.clone(), (closing, drain_timeout), context)?;
     kernel::start(&name, kernel_plans, &reports, &scoreboard, context);
+    if let Some(keys) = vault.keys() {
+        // A node that was off may read a certificate before it has the key that sealed it.
+        context.spawn_watcher("sealing keys", keys.watch(informer.replanner()));
+    }
     let informer = informer.with_takeover(&context.takeover);
     context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
     node_access::start(&name, plans.clone(), &reports, cloud, context);

@@ -18,7 +18,10 @@ use std::{
 use futures::future::OptionFuture;
 use metadata_store::{Follow, Lost, Page, Revision, Update, Version};
 use photon_runtime::errors::chain;
-use tokio::task::{JoinError, JoinSet, block_in_place};
+use tokio::{
+    sync::Notify,
+    task::{JoinError, JoinSet, block_in_place},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -51,6 +54,8 @@ pub(crate) struct Informer {
     save_due: Instant,
     /// A zone was signed since the last save began.
     has_new_signatures: bool,
+    /// A node that was off may read a DNSSEC key before it has the key that sealed it.
+    pub(crate) sealing_keys_changed: Arc<Notify>,
 }
 
 /// An event for the informer's main loop.
@@ -59,6 +64,7 @@ enum InformerEvent {
     Merged(Result<Merged, JoinError>),
     Saved(Result<Result<Version, CheckpointError>, JoinError>),
     SaveDue,
+    SealingKeysChanged,
     Signed(Box<SigningResult>),
 }
 
@@ -84,6 +90,7 @@ impl Informer {
             saved_revision: Version(0),
             save_due: Instant::now(),
             has_new_signatures: false,
+            sealing_keys_changed: Arc::default(),
         }
     }
 
@@ -121,6 +128,7 @@ impl Informer {
             Some(merged) = self.merges.join_next() => InformerEvent::Merged(merged),
             Some(save_result) = self.saving.join_next() => InformerEvent::Saved(save_result),
             Some(signed) = self.publisher.next_signed() => InformerEvent::Signed(Box::new(signed)),
+            () = self.sealing_keys_changed.notified() => InformerEvent::SealingKeysChanged,
             Some(()) = save_due => InformerEvent::SaveDue,
         }
     }
@@ -136,6 +144,11 @@ impl Informer {
             }
             InformerEvent::Saved(save_result) => self.on_save_finished(save_result),
             InformerEvent::SaveDue => self.begin_save(),
+            InformerEvent::SealingKeysChanged => {
+                if let Some(state) = &self.state {
+                    self.publisher.sign_again(state);
+                }
+            }
             InformerEvent::Signed(signed) => {
                 self.publisher.finish(*signed);
                 self.has_new_signatures = true;

@@ -19,7 +19,7 @@ pub(crate) struct Responder(Arc<Shared>);
 struct Shared {
     catalog: ArcSwap<Catalog>,
     identity: Option<Arc<Identity>>,
-    cookies: CookieSecret,
+    cookies: ArcSwap<CookieSecret>,
     limiter: Option<RateLimiter>,
     exempt: Vec<IpNet>,
 }
@@ -27,6 +27,7 @@ struct Shared {
 /// A catalog and a timestamp, shared by all queries of a batch.
 pub(crate) struct Snapshot<'a> {
     pub(crate) catalog: Guard<Arc<Catalog>>,
+    cookies: Guard<Arc<CookieSecret>>,
     responder: &'a Responder,
     now_s: u32,
 }
@@ -41,14 +42,19 @@ impl Responder {
         Responder(Arc::new(Shared {
             catalog,
             identity,
-            cookies,
+            cookies: ArcSwap::from_pointee(cookies),
             limiter,
             exempt: config.rate_limit_exempt.clone(),
         }))
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot { catalog: self.0.catalog.load(), responder: self, now_s: clock::wrapped(clock::unix_s()) }
+        Snapshot {
+            catalog: self.0.catalog.load(),
+            cookies: self.0.cookies.load(),
+            responder: self,
+            now_s: clock::wrapped(clock::unix_s()),
+        }
     }
 
     /// Answers one message outside a batch.
@@ -78,6 +84,10 @@ impl Responder {
         std::iter::successors(name.parent(), Name::parent).find_map(|name| self.zone(&name))
     }
 
+    pub(crate) fn set_cookie_secret(&self, secret: CookieSecret) {
+        self.0.cookies.store(Arc::new(secret));
+    }
+
     pub(crate) fn publish(&self, catalog: Catalog) {
         self.0.catalog.store(Arc::new(catalog.with_identity(self.0.identity.clone())));
     }
@@ -85,9 +95,9 @@ impl Responder {
 
 impl Snapshot<'_> {
     pub(crate) fn client(&self, address: IpAddr, transport: Transport) -> Client<'_> {
-        let Shared { cookies, limiter, .. } = &*self.responder.0;
+        let Shared { limiter, .. } = &*self.responder.0;
         let limiter =
             limiter.as_ref().filter(|_| transport != Transport::Tcp && !self.responder.is_exempt(address));
-        Client { address, transport, now_s: self.now_s, cookies, limiter }
+        Client { address, transport, now_s: self.now_s, cookies: &self.cookies, limiter }
     }
 }

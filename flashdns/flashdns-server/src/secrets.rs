@@ -1,7 +1,7 @@
 //! Seals and opens TSIG secrets and DNSSEC private keys, so that the store, backups and checkpoints hold only
 //! ciphertext.
 
-use std::{path::Path, sync::Arc};
+use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use flashdns_core::{CookieSecret, Name, tsig};
@@ -22,16 +22,16 @@ pub(crate) enum SecretError {
 
 /// The cloud's sealing keys, if this node has them.
 #[derive(Debug, Clone)]
-pub(crate) struct Secrets(Option<Arc<SealingKeys>>);
+pub(crate) struct Secrets(Option<SealingKeys>);
 
 impl Secrets {
     pub(crate) fn read(file: Option<&Path>) -> Result<Secrets, ConfigError> {
         let keys = file.map(|file| SealingKeys::read("sealing_keys_file", file)).transpose()?;
-        Ok(Secrets(keys.map(Arc::new)))
+        Ok(Secrets(keys))
     }
 
-    fn keys(&self) -> Result<&SealingKeys, SecretError> {
-        self.0.as_deref().ok_or(SecretError::NotConfigured)
+    pub(crate) fn keys(&self) -> Result<&SealingKeys, SecretError> {
+        self.0.as_ref().ok_or(SecretError::NotConfigured)
     }
 
     pub(crate) fn seal(&self, key: Id, secret: &[u8]) -> Result<String, SecretError> {

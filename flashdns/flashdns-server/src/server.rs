@@ -91,10 +91,12 @@ impl Service for FlashDns {
         let editor = Editor::new(store.clone()).with_projects(projects.clone());
         let primary = Primary::new(responder.clone(), secrets.clone(), editor);
         let status = &primary.status;
-        let publisher = Publisher::new(responder, primary.directory.clone(), status.clone(), secrets);
+        let publisher =
+            Publisher::new(responder.clone(), primary.directory.clone(), status.clone(), secrets.clone());
         let checkpoint_interval = Duration::from_secs(config.dns.checkpoint_interval_s);
         let mut informer =
             Informer::new(store.clone(), publisher, status.clone(), checkpoints.clone(), checkpoint_interval);
+        follow_sealing_keys(secrets, responder, &informer, &context);
         restore(&mut informer, &checkpoints);
         serve_dns(listeners, &primary, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
@@ -122,6 +124,17 @@ impl Service for FlashDns {
         )?;
         Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
     }
+}
+
+/// Updates what was computed from the sealing keys whenever they change.
+fn follow_sealing_keys(secrets: Secrets, responder: Responder, informer: &Informer, context: &Context) {
+    let Ok(keys) = secrets.keys().cloned() else { return };
+    let keys_changed = Arc::clone(&informer.sealing_keys_changed);
+    let update = move || {
+        responder.set_cookie_secret(secrets.cookie_secret());
+        keys_changed.notify_one();
+    };
+    context.spawn_watcher("sealing keys", keys.watch(update));
 }
 
 /// Serves the last checkpoint. An unusable one is ignored, since the store has all the data.

@@ -30,6 +30,11 @@ pub fn imported_key(id: &str) -> String {
     format!("{IMPORTED_KEYS}{id}")
 }
 
+/// The mark of a replaced key of the system project.
+pub fn retired_key(id: &str) -> String {
+    format!("{RETIRED_KEYS}{id}")
+}
+
 pub fn bucket(name: &str) -> String {
     [BUCKETS, name].concat()
 }

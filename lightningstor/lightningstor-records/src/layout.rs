@@ -17,6 +17,8 @@ metadata_store::declare_records! {
     ACCESS_KEYS = "access-keys/", Edit, Restore;
     /// `<id>`: the project for which an imported key's ID is reserved. A reservation outlives its key.
     IMPORTED_KEYS = "imported-keys/", Union, Restore;
+    /// `<id>`: a replaced key of the system project, which must not exist again.
+    RETIRED_KEYS = "retired-keys/", Union, Restore;
     /// `<name>`: a bucket. Names are unique in the cloud.
     BUCKETS = "buckets/", RollBack, Restore;
     /// `<id>`: a project's counts and limits of access keys and buckets. Revoked keys do not count.

@@ -17,6 +17,7 @@ mod replication;
 mod sessions;
 mod signing_keys;
 mod system;
+mod system_keys;
 mod visibility;
 mod webhooks;
 

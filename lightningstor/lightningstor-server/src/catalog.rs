@@ -325,4 +325,27 @@ mod tests {
         assert!(!authenticates(&catalog, "secret").await);
         assert!(catalog.access_key("PK4").await.unwrap().is_some());
     }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn session_of_a_retired_sealing_key_is_refused() {
+        let dir = TempDir::new().unwrap();
+        let store = open(&dir, CacheLimits::default()).await.0.store.clone();
+        let catalog = |keys: &str| Catalog::new(store.clone(), keys.parse().unwrap());
+        let old = add_sealing_key("", "first").unwrap();
+        let both = add_sealing_key(&old, "key-2").unwrap();
+        let claims = SessionClaims {
+            project: "shop".to_owned(),
+            account: Default::default(),
+            secret: "secret".to_owned(),
+            is_read_only: false,
+            is_operator: true,
+            expires_unix_ms: u64::MAX,
+            user_session: None,
+        };
+
+        let token = catalog(&old).seal_session("PS1", &claims).unwrap();
+
+        assert!(catalog(&both).open_session("PS1", &token).is_some());
+        assert!(catalog(&format!("{both}# retired: first\n")).open_session("PS1", &token).is_none());
+    }
 }

@@ -18,7 +18,8 @@ use lightningstor_proto::{
         peers_server::PeersServer, placement_server::PlacementServer, projects_server::ProjectsServer,
         protection_server::ProtectionServer, recovery_server::RecoveryServer,
         replications_server::ReplicationsServer, sessions_server::SessionsServer,
-        system_storage_server::SystemStorageServer, webhooks_server::WebhooksServer,
+        system_keys_server::SystemKeysServer, system_storage_server::SystemStorageServer,
+        webhooks_server::WebhooksServer,
     },
 };
 use metadata_store::StoreGuard;
@@ -417,6 +418,7 @@ fn grpc_server(
         .service(SessionsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(KeyImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(ProtectionServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .internal(SystemKeysServer::from_arc(Arc::clone(&api)))
         .service(ProjectsServer::from_arc(api).max_decoding_message_size(message_bytes_max))
         .service(
             BucketsServer::from_arc(Arc::clone(&system.buckets)).max_decoding_message_size(message_bytes_max),

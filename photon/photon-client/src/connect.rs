@@ -91,7 +91,7 @@ pub fn if_supported<T>(result: Result<tonic::Response<T>, Status>) -> Result<Opt
 }
 
 impl Credentials {
-    /// Reads the CA, client certificate and token files of a context.
+    /// Reads the CA, client certificate and token files of a context. Clients follow their replacement.
     pub fn read(context: &Context) -> Result<Self> {
         let files = CredentialFiles {
             ca: Some(context.ca.clone()),
@@ -99,6 +99,15 @@ impl Credentials {
             token: Some(context.token_file.clone()),
         };
         let credentials = ClientTls::read(&files).map_err(context_error)?;
+        // A file that cannot be followed is invalid, which connecting reports in more detail.
+        photon_runtime::follow_ca_file(&context.ca).ok();
+        if let Some(cert) = &context.cert {
+            photon_runtime::follow_certificate_file(cert).ok();
+        }
+        // Another token file may change with a login, and a running command must keep its user.
+        if context.token_file.ends_with("admin.token") {
+            photon_runtime::follow_token_file(&context.token_file).ok();
+        }
         Ok(Self(crate::session::with_selected_project(credentials)))
     }
 

@@ -8,6 +8,7 @@ pub mod context;
 pub mod dns;
 pub mod duration;
 pub mod failure;
+pub mod images_key;
 pub mod operations;
 pub mod outcome;
 pub mod pages;

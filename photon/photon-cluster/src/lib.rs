@@ -19,6 +19,7 @@ pub mod backups;
 mod client;
 pub mod credentials;
 mod deprecated;
+pub mod loaded;
 pub mod maintenance;
 pub mod problems;
 pub mod removals;

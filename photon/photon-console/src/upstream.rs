@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
     time::Duration,
 };
 
@@ -28,7 +27,6 @@ use photon_runtime::{
     https,
     roster::{Roster, RosterNode},
 };
-use rustls::{ClientConfig, crypto::ring::default_provider};
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout},
@@ -93,10 +91,7 @@ impl Upstream {
         roster: Option<PathBuf>,
         node_tls: &Tls,
     ) -> std::result::Result<Self, StartError> {
-        let roots = https::usable_roots(node_tls.ca_pem());
-        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
+        let tls = https::client_builder(node_tls.ca_pem())?
             .with_client_cert_resolver(node_tls.client_certificate());
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);

@@ -68,6 +68,11 @@ impl Service for PhotonJoin {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let credential_store = CredentialStore::new(&config.join.credentials);
+        let admin_token = config.join.credentials.join("admin.token");
+        if admin_token.exists() {
+            photon_runtime::follow_token_file(&admin_token)
+                .map_err(|error| ConfigError::unreadable("join.credentials", &admin_token, error))?;
+        }
         let guard = StoreGuard::new(config.metadata.clone(), NAMESPACE, &config.join.state_dir());
         supervise_guard(&guard, &context);
         let projects = Arc::new(Projects::follow(&config.metadata, &context));

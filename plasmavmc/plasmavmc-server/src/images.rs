@@ -9,6 +9,7 @@
 //! - Formats that can reference other files are opened only by QEMU's tools, as an unprivileged user, and
 //!   only after their header has been checked.
 
+mod account;
 mod archive;
 mod cache;
 mod conversion;
@@ -40,6 +41,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
+pub(crate) use self::{account::ImagesAccount, invalid::InvalidImage, volumes::DiskUpload};
 use self::{
     cache::ImageCache,
     conversion::{ConvertedImage, convert_upload},
@@ -48,9 +50,7 @@ use self::{
     tools::ToolError,
     upload::{DeclaredImage, Uploaded, receive},
 };
-pub(crate) use self::{invalid::InvalidImage, volumes::DiskUpload};
 use crate::{
-    ImagesConfig,
     metadata::records::{Format, ImageRecord, PartRecord, Stamp},
     volumes::backing_image_ids,
 };
@@ -154,19 +154,23 @@ impl ImageError {
 impl Images {
     /// Validates the storage configuration and creates the cache directory, without contacting object
     /// storage.
-    pub(crate) fn new(config: Option<&ImagesConfig>, data_dir: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn new(account: Option<ImagesAccount>, data_dir: &Path) -> Result<Self, ConfigError> {
         let cache_dir = data_dir.join("images");
-        let storage = match config {
-            Some(config) => {
+        let storage = match account {
+            Some(account) => {
                 files::create_private_dir(&cache_dir).map_err(|error| {
                     let found = format!("{}: {error}", data_dir.display());
                     ConfigError::invalid("data_dir", found, "a writable directory")
                 })?;
-                Some(Arc::new(Storage::new(config)?))
+                Some(Arc::new(Storage::new(account)?))
             }
             None => None,
         };
         Ok(Self { data_dir: data_dir.to_owned(), storage, cache: Arc::new(ImageCache::new(cache_dir)) })
+    }
+
+    pub(crate) fn account(&self) -> Option<ImagesAccount> {
+        self.storage.as_ref().map(|storage| storage.account.clone())
     }
 
     /// Receives, validates and stores an image, and returns its record without a stamp. `bytes_max` limits

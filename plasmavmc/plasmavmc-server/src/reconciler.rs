@@ -162,7 +162,7 @@ impl Reconciler {
             hypervisor,
             volumes,
             copies,
-            backups: Targets::new(editor.store().clone(), config),
+            backups: Targets::new(editor.store().clone(), config, images.account()),
             claims: Claims::default(),
             transfers: TransferSlots::new(),
             usage,

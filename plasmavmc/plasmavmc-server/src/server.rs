@@ -31,7 +31,7 @@ use crate::{
     desired_state::DesiredState,
     editor::Editor,
     hosts::Hosts,
-    images::Images,
+    images::{Images, ImagesAccount},
     metadata::{NAMESPACE, ServiceStore, backends},
     networks::Networks,
     reconciler::{Reconciler, ReconcilerDeps},
@@ -141,7 +141,8 @@ pub(crate) async fn start(
     let editor = Editor::new(store.clone(), hosts.clone())
         .with_gate(isolation.clone())
         .with_features(context.feature_gate(INSTANCE_PROTECTION));
-    let images = Images::new(config.images.as_ref(), &config.data_dir)?;
+    let account = config.images.as_ref().map(|images| ImagesAccount::new(images, config.tls.ca.as_deref()));
+    let images = Images::new(account.clone(), &config.data_dir)?;
     if config.images.is_some() {
         let cleanup = api::run_image_gc(images.clone(), store.clone());
         let shutdown = context.tasks.shutdown();
@@ -150,7 +151,7 @@ pub(crate) async fn start(
             let _stopped = shutdown.run_until_cancelled(cleanup).await;
         });
     }
-    system_storage::start(config, context)?;
+    system_storage::start(config, account.clone(), context)?;
     let networks = Networks::new(&config.networks, context)?;
     let reconciler = match &config.node {
         Some(node) => {
@@ -177,7 +178,7 @@ pub(crate) async fn start(
         peers,
         detached: detached_tasks,
         location,
-        backups: Targets::new(store.clone(), config),
+        backups: Targets::new(store.clone(), config, account),
         concurrency: Concurrency::default(),
         isolation,
     })

@@ -1,10 +1,11 @@
 //! Keeps the bucket of images and backups, and its access key, in LightningSTOR's system project.
 //!
 //! LightningSTOR creates or migrates both. The request is repeated because a restore can undo either
-//! at any time. The bucket's name and the key never change, so S3 clients are unaffected.
+//! at any time. That changes neither the bucket's name nor the key, so S3 clients are unaffected.
 
 use std::{net::IpAddr, time::Duration};
 
+use lightningstor_client::Account;
 use lightningstor_proto::v1::{
     EnsureSystemStorageRequest, EnsureSystemStorageResponse, SystemStorageState,
     system_storage_client::SystemStorageClient,
@@ -16,7 +17,7 @@ use tonic::{
     transport::{Channel, Uri},
 };
 
-use crate::{Config, ImagesConfig};
+use crate::{Config, ImagesConfig, images::ImagesAccount};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,9 +30,13 @@ const ACCESS_KEY_PREFIX: &str = "PK";
 const ACCESS_KEY_CHARS: usize = 20;
 
 /// Starts the reconciler, unless images are in an external store. Readiness waits for its first attempt.
-pub(crate) fn start(config: &Config, context: &Context) -> Result<(), StartError> {
+pub(crate) fn start(
+    config: &Config,
+    account: Option<ImagesAccount>,
+    context: &Context,
+) -> Result<(), StartError> {
     let api = config.ec2.as_ref().map(|ec2| ec2.storage_api.as_str());
-    let Some(images) = config.images.as_ref().filter(|images| is_own_storage(images, api)) else {
+    let Some(account) = account.filter(|account| is_own_storage(&account.config, api)) else {
         return Ok(());
     };
     let condition = context.health.condition(CONDITION);
@@ -44,26 +49,20 @@ pub(crate) fn start(config: &Config, context: &Context) -> Result<(), StartError
     };
     let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
     let client = SystemStorageClient::new(tls.endpoint(api)?.connect_lazy());
-    let request = EnsureSystemStorageRequest {
-        bucket: images.bucket.clone(),
-        access_key: images.access_key.clone(),
-        secret_key: images.secret_key.expose().to_owned(),
-    };
     let shutdown = context.tasks.shutdown();
     context.tasks.spawn(CONDITION, async move {
-        shutdown.run_until_cancelled(reconcile(client, request, condition)).await;
+        shutdown.run_until_cancelled(reconcile(client, account, condition)).await;
     });
     Ok(())
 }
 
-async fn reconcile(
-    mut client: SystemStorageClient<Channel>,
-    request: EnsureSystemStorageRequest,
-    condition: Condition,
-) {
+async fn reconcile(mut client: SystemStorageClient<Channel>, account: ImagesAccount, condition: Condition) {
     let mut last_response = Instant::now();
     loop {
-        let call = timeout(CALL_TIMEOUT, client.ensure_system_storage(request.clone())).await;
+        let Account { access_key, secret_key, .. } = account.current();
+        let request =
+            EnsureSystemStorageRequest { bucket: account.config.bucket.clone(), access_key, secret_key };
+        let call = timeout(CALL_TIMEOUT, client.ensure_system_storage(request)).await;
         let mut interval = RETRY_INTERVAL;
         match call.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no response"))) {
             Ok(response) => {

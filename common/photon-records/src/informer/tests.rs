@@ -148,3 +148,20 @@ fn only_non_empty_checkpoint_has_records() {
     write_checkpoint(&dir, &[("a", "a")]);
     assert!(checkpoint.has_records::<Items>());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replanner_publishes_without_a_changed_record() {
+    let dir = TempDir::new().unwrap();
+    write_checkpoint(&dir, &[("a", "a")]);
+    let (mut informer, mut plans) = new_informer(&LazyStore::default(), &dir);
+    informer.restore_at = Some(Instant::now());
+    let replan = informer.replanner();
+    let shutdown = CancellationToken::new();
+    let check = async {
+        wait_for_plan(&mut plans, &["a"]).await;
+        replan();
+        timeout(TIMEOUT, plans.changed()).await.unwrap().unwrap();
+        shutdown.cancel();
+    };
+    tokio::join!(informer.run(shutdown.clone()), check);
+}

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use photon_runtime::{ConfigError, SealingError, SealingKeys};
-use ring::hkdf::Prk;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -74,9 +73,8 @@ impl Vault {
         Ok(Key(der))
     }
 
-    /// Derives a key for `purpose`. It is not stored: every node derives the same one.
-    pub(crate) fn derive(&self, purpose: &str) -> Option<Prk> {
-        self.0.as_ref().map(|keys| keys.derive(purpose))
+    pub(crate) fn keys(&self) -> Option<SealingKeys> {
+        self.0.clone()
     }
 }
 

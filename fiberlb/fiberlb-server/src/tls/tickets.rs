@@ -26,7 +26,9 @@ mod session;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use photon_records::unix_ms;
+use photon_runtime::SealingKeys;
 use rustls::{crypto::ring::Ticketer, server::ProducesTickets};
 use uuid::Uuid;
 
@@ -43,7 +45,11 @@ const PURPOSE: &str = "sessions of TLS 1.3 by rustls 0.23";
 /// Encrypts and decrypts the session tickets of one listener.
 #[derive(Debug)]
 pub(super) struct Tickets {
-    shared: Keys,
+    sealing: SealingKeys,
+    /// The other inputs of the key derivation.
+    context: [Vec<u8>; 4],
+    /// The derived keys, with the fingerprint of the sealing keys that they came from.
+    shared: Mutex<Option<(u64, Arc<Keys>)>>,
     /// Per-process keys, for TLS 1.2 sessions.
     local: Arc<dyn ProducesTickets>,
 }
@@ -65,12 +71,23 @@ impl Tickets {
         };
         let [ca, crl] = trust_store.pems().map(|text| text.unwrap_or_default().as_bytes());
         let context: [&[u8]; 4] = [listener.as_bytes(), authentication.as_bytes(), ca, crl];
-        let shared = Keys::new(vault.derive(PURPOSE)?, &context)?;
-        Some(Self { shared, local: Ticketer::new().ok()? })
+        let context = context.map(<[u8]>::to_vec);
+        Some(Self { sealing: vault.keys()?, context, shared: Mutex::default(), local: Ticketer::new().ok()? })
+    }
+
+    /// Returns the keys that all nodes derive from the current first sealing key.
+    fn shared(&self) -> Option<Arc<Keys>> {
+        let fingerprint = self.sealing.fingerprint();
+        let mut shared = self.shared.lock();
+        if shared.as_ref().is_none_or(|(source, _)| *source != fingerprint) {
+            let keys = Keys::new(self.sealing.derive(PURPOSE), &self.context.each_ref().map(Vec::as_slice))?;
+            *shared = Some((fingerprint, Arc::new(keys)));
+        }
+        shared.as_ref().map(|(_, keys)| Arc::clone(keys))
     }
 
     fn open(&self, now_s: u64, ticket: &[u8]) -> Option<Vec<u8>> {
-        let plaintext = self.shared.open(now_s, ticket).or_else(|| self.local.decrypt(ticket))?;
+        let plaintext = self.shared()?.open(now_s, ticket).or_else(|| self.local.decrypt(ticket))?;
         let is_valid = Session::read(&plaintext)?.is_valid_at(now_s);
         is_valid.then_some(plaintext)
     }
@@ -87,7 +104,7 @@ impl ProducesTickets for Tickets {
 
     fn encrypt(&self, plaintext: &[u8]) -> Option<Vec<u8>> {
         if Session::read(plaintext)?.is_tls13 {
-            self.shared.seal(unix_ms() / 1_000, rand::random(), plaintext)
+            self.shared()?.seal(unix_ms() / 1_000, rand::random(), plaintext)
         } else {
             self.local.encrypt(plaintext)
         }

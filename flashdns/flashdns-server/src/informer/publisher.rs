@@ -156,6 +156,13 @@ impl Publisher {
         self.start_jobs();
     }
 
+    /// Queues the zones whose signing has failed or may still fail.
+    pub(super) fn sign_again(&mut self, state: &State) {
+        let unsigned = self.entries.iter().filter(|(_, entry)| entry.error.is_some() || entry.job.is_some());
+        let touched = unsigned.map(|(key, entry)| (key.clone(), Some(entry.status.clone()))).collect();
+        self.update(state, touched);
+    }
+
     fn accept(&mut self, key: &str, status: ZoneStatus, version: Option<ZoneVersion>) {
         let entry = self.entries.entry(key.to_owned()).or_default();
         entry.status = status;

@@ -9,6 +9,7 @@ mod files;
 mod lifecycle;
 mod node;
 mod restart;
+mod sealing_keys;
 mod settings;
 mod transport;
 mod updates;

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     accounting::resource_counts::Kind,
+    background::system::retired_keys,
     commits::{Change, CommitError},
     metadata::{keys, records::AccessKeyRecord},
     objects::Objects,
@@ -46,5 +47,5 @@ async fn delete_expired(objects: &Objects) -> Result<(), CommitError> {
             delete(objects, entry).await?;
         }
     }
-    Ok(())
+    retired_keys::delete_all(objects).await
 }

@@ -10,10 +10,12 @@
 
 mod layout;
 mod migration;
+pub(crate) mod retired_keys;
 
 use lightningstor_proto::v1::EnsureSystemStorageRequest;
 use metadata_store::{Compare, MetadataStore as _, StoreError, Version, Write};
 use photon_projects::{DEFAULT_PROJECT, SYSTEM_ACCOUNT, SYSTEM_PROJECT};
+use photon_runtime::SealingError;
 use uuid::Uuid;
 
 pub(crate) use self::layout::is_system_object;
@@ -46,6 +48,20 @@ pub(crate) enum State {
 
 pub(crate) fn owner() -> Owner {
     Owner { project: SYSTEM_PROJECT.to_owned(), account: Account(SYSTEM_ACCOUNT.to_owned()) }
+}
+
+pub(crate) fn key_record(catalog: &Catalog, id: &str, secret: &str) -> Result<AccessKeyRecord, SealingError> {
+    let Owner { project, account } = owner();
+    Ok(AccessKeyRecord {
+        project,
+        account,
+        sealed_secret: catalog.seal(id, None, secret)?,
+        comment: KEY_COMMENT.to_owned(),
+        created_unix_ms: clock::unix_ms(),
+        reader: None,
+        is_viewers: false,
+        scope: None,
+    })
 }
 
 pub(crate) fn substitute_name(name: &str) -> String {
@@ -93,11 +109,18 @@ pub(crate) async fn reconcile(
         }
     }
     if !transfer.change.writes.is_empty() {
+        if retired_keys::contains(objects, &request.access_key).await? {
+            return Ok(State::Blocked(
+                "the image key was replaced, and this node does not have the new one yet".to_owned(),
+            ));
+        }
         match objects.quota_usage.release(&transfer.owner.project, &transfer.released, &transfer.change).await
         {
             Err(CommitError::Conflict(_)) => return Ok(State::Migrating),
             result => objects.catalog.wait_for_change(&transfer.change, result?).await,
         }
+        // The restore that removed this key may have brought its predecessors back.
+        retired_keys::delete_all(objects).await?;
         tracing::info!(bucket = name, key = request.access_key, "the system project owns the image storage");
     }
     if let Some(bucket) = find_bucket(&objects.catalog, name).await?
@@ -144,17 +167,8 @@ impl Transfer {
             }
             version = stored.version;
         }
-        let Owner { project, account } = owner();
-        let record = AccessKeyRecord {
-            project,
-            account,
-            sealed_secret: objects.catalog.seal(id, None, &request.secret_key)?,
-            comment: KEY_COMMENT.to_owned(),
-            created_unix_ms: clock::unix_ms(),
-            reader: None,
-            is_viewers: false,
-            scope: None,
-        };
+        let record = key_record(&objects.catalog, id, &request.secret_key)?;
+        transfer.change.compares.push(Compare { key: keys::retired_key(id), version: Version::ABSENT });
         transfer.put(key, version, metadata_store::encode(&record)?);
         Ok(Some(transfer))
     }

@@ -48,7 +48,7 @@ impl Catalog {
 
     /// Returns the claims of an authentic token. The caller checks whether they still hold.
     pub(crate) fn open_session(&self, id: &str, token: &str) -> Option<SessionClaims> {
-        let json = self.sealing().open(&purpose(id), token).ok()?;
+        let json = self.sealing().open_presented(&purpose(id), token).ok()?;
         serde_json::from_str(json.expose()).ok()
     }
 }

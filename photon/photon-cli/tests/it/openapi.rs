@@ -22,11 +22,12 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 11] = [
+const INTERNAL_SERVICES: [&str; 12] = [
     "photon.cloud.v1.AuditPeers",
     "photon.join.v1.Joining",
     "photon.lightningstor.v1.PeerInventories",
     "photon.lightningstor.v1.PeerReports",
+    "photon.lightningstor.v1.SystemKeys",
     "photon.lightningstor.v1.Peers",
     "photon.plasmavmc.v1.Copies",
     "photon.plasmavmc.v1.DiskArchives",

@@ -9,9 +9,9 @@ use tonic::{Code, Status};
 
 use super::Repository;
 use crate::{
-    Config, ImagesConfig,
+    Config,
     editor::EditError,
-    images::ImageError,
+    images::{ImageError, ImagesAccount},
     metadata::{ServiceStore, backups::TargetRecord, keys},
     spec::{self, quoted},
 };
@@ -24,26 +24,20 @@ const TARGETS_MAX: usize = 100;
 pub(crate) struct Targets {
     store: ServiceStore,
     config: Arc<Config>,
+    local: Option<Arc<ImagesAccount>>,
 }
 
 impl Targets {
-    pub(crate) fn new(store: ServiceStore, config: &Config) -> Self {
-        Self { store, config: Arc::new(config.clone()) }
+    pub(crate) fn new(store: ServiceStore, config: &Config, local: Option<ImagesAccount>) -> Self {
+        Self { store, config: Arc::new(config.clone()), local: local.map(Arc::new) }
     }
 
     pub(crate) async fn open(&self, name: &str) -> Result<Repository, Status> {
         if name.is_empty() || name == LOCAL {
-            let ImagesConfig { endpoint, region, bucket, access_key, secret_key } =
-                self.config.images.clone().ok_or(ImageError::NoStorage)?;
-            let record = TargetRecord {
-                endpoint,
-                region,
-                bucket,
-                access_key,
-                prefix: "backups".to_owned(),
-                ..TargetRecord::default()
-            };
-            let repository = connect(record, secret_key.expose())?;
+            let account = self.local.as_ref().ok_or(ImageError::NoStorage)?;
+            let s3 = account.client().map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let repository =
+                Repository { s3, bucket: account.config.bucket.clone(), prefix: "backups/".to_owned() };
             return match repository.list("locks/", keys::id_of).await {
                 Err(status) if status.code() == Code::NotFound => {
                     repository.create_bucket().await.map(|()| repository)
@@ -60,7 +54,7 @@ impl Targets {
     }
 
     pub(crate) fn has_local(&self) -> bool {
-        self.config.images.is_some()
+        self.local.is_some()
     }
 
     /// Returns all targets except [`LOCAL`], by name.

@@ -4,18 +4,16 @@ use std::{collections::HashMap, fs::File, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lightningstor_client::{
-    Account, Data, ObjectRef, OpenError, Part, S3, S3Error, Trusted, Upload, with_retries,
-};
+use lightningstor_client::{Data, ObjectRef, OpenError, Part, S3, S3Error, Upload, with_retries};
 use parking_lot::Mutex;
 use photon_runtime::ConfigError;
 use uuid::Uuid;
 
 use super::{
+    ImagesAccount,
     files::{read_range, run_blocking},
     writer::WrittenFile,
 };
-use crate::ImagesConfig;
 
 /// The objects that an image can consist of.
 const OBJECT_NAMES: [&str; 3] = ["disk", "kernel", "initrd"];
@@ -27,6 +25,7 @@ const READ_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Storage {
+    pub(super) account: ImagesAccount,
     s3: S3,
     bucket: String,
     /// The unfinished multipart upload of each image.
@@ -35,22 +34,15 @@ pub(super) struct Storage {
 
 impl Storage {
     /// Creates the client without contacting the server.
-    pub(super) fn new(config: &ImagesConfig) -> Result<Self, ConfigError> {
-        let account = Account {
-            endpoint: config.endpoint.clone(),
-            region: config.region.clone(),
-            access_key: config.access_key.clone(),
-            secret_key: config.secret_key.expose().to_owned(),
-            session_token: None,
-        };
-        let s3 = S3::new(account, &Trusted::System).map_err(|error| {
+    pub(super) fn new(account: ImagesAccount) -> Result<Self, ConfigError> {
+        let s3 = account.client().map_err(|error| {
             let object = match &error {
                 OpenError::Address(address) => format!("{address:?}"),
                 error => error.to_string(),
             };
             ConfigError::invalid("images.endpoint", object, "an S3 endpoint, such as http://127.0.0.1:9000")
         })?;
-        Ok(Self { s3, bucket: config.bucket.clone(), pending_uploads: Mutex::default() })
+        Ok(Self { s3, bucket: account.config.bucket.clone(), account, pending_uploads: Mutex::default() })
     }
 
     /// Uploads one of an image's files. After a failure, [`Self::delete`] aborts the unfinished upload.

@@ -27,7 +27,7 @@ impl Fixture {
     fn new() -> Self {
         let (config, s3_state) = s3::serve();
         let dir = tempfile::tempdir().unwrap();
-        let images = Images::new(Some(&config), &dir.path().join("data")).unwrap();
+        let images = Images::new(Some(ImagesAccount::new(&config, None)), &dir.path().join("data")).unwrap();
         Self { dir, images, s3_state }
     }
 

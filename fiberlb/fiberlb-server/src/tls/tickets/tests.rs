@@ -57,7 +57,25 @@ fn session_expires_with_client_certificate() {
     let ticketer = tickets(&vault(), Uuid::now_v7(), Authentication::Mandatory, ["a", ""]);
     let (plaintext, _) = session(&TLS13);
     for (now_s, is_valid) in [(1_800_000_000, true), (5_000_000_000, false)] {
-        let ticket = ticketer.shared.seal(now_s, [0; 12], &plaintext).unwrap();
+        let ticket = ticketer.shared().unwrap().seal(now_s, [0; 12], &plaintext).unwrap();
         assert_eq!(ticketer.open(now_s, &ticket).is_some(), is_valid, "{now_s}");
     }
+}
+
+#[test]
+fn running_listener_follows_the_first_sealing_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("sealing.toml");
+    let old = photon_runtime::add_sealing_key("", "first").unwrap();
+    std::fs::write(&file, &old).unwrap();
+    let start = || tickets(&Vault::read(Some(&file)).unwrap(), Uuid::nil(), Authentication::None, ["", ""]);
+    let running = start();
+    let (plaintext, _) = session(&TLS13);
+    let old_ticket = running.encrypt(&plaintext).unwrap();
+
+    std::fs::write(&file, photon_runtime::add_sealing_key(&old, "key-2").unwrap()).unwrap();
+
+    assert!(!photon_runtime::unloadable_files().contains(&file));
+    assert_eq!(running.decrypt(&old_ticket), None);
+    assert_eq!(running.decrypt(&start().encrypt(&plaintext).unwrap()), Some(plaintext));
 }

@@ -2,8 +2,9 @@
 
 use lightningstor_client::{Account, S3, Trusted};
 use lightningstor_proto::v1::{
-    CreateSessionRequest, EnsureSystemStorageRequest, Session, SystemStorageState,
-    sessions_client::SessionsClient, system_storage_client::SystemStorageClient,
+    CreateSessionRequest, EnsureSystemStorageRequest, Session, SystemKeyRequest, SystemStorageState,
+    sessions_client::SessionsClient, system_keys_client::SystemKeysClient,
+    system_storage_client::SystemStorageClient,
 };
 use tokio::time::sleep;
 
@@ -81,5 +82,43 @@ async fn only_the_image_key_moves_to_the_system_project() {
         .list_buckets(with_token(&node.admin, Default::default()))
         .await;
     assert!(buckets.unwrap().into_inner().buckets.is_empty());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retired_system_key_is_not_recreated() {
+    let node = Node::start().await;
+    let ensure = async |access_key: &str| {
+        let request = EnsureSystemStorageRequest {
+            bucket: "plasmavmc".to_owned(),
+            access_key: access_key.to_owned(),
+            secret_key: new_secret(),
+        };
+        let mut client = SystemStorageClient::new(node.channel.clone());
+        client.ensure_system_storage(with_token(&PLASMAVMC.0, request)).await.unwrap().get_ref().state()
+    };
+    let request = |id: &str| with_token(&node.admin, SystemKeyRequest { id: id.to_owned() });
+    let mut client = SystemKeysClient::new(node.channel.clone());
+    let old_id = new_key_id("PK");
+    let tenant_id = node.create(&node.admin, "").await.unwrap().id;
+    for status in [
+        client.create_next_system_key(request(&old_id)).await.unwrap_err(),
+        client.create_next_system_key(request(&tenant_id)).await.unwrap_err(),
+        client.retire_system_key(request(&tenant_id)).await.unwrap_err(),
+    ] {
+        assert_eq!(status.code(), Code::FailedPrecondition);
+    }
+    assert_eq!(ensure(&old_id).await, SystemStorageState::Ready);
+
+    let created = client.create_next_system_key(request(&old_id)).await.unwrap().into_inner();
+    client.retire_system_key(request(&old_id)).await.unwrap();
+    client.retire_system_key(request(&old_id)).await.unwrap();
+
+    assert_eq!(ensure(&old_id).await, SystemStorageState::Waiting);
+    let delete = with_token(&node.admin, DeleteAccessKeyRequest { id: old_id });
+    assert_eq!(node.keys().delete_access_key(delete).await.unwrap_err().code(), Code::NotFound);
+    let CreateAccessKeyResponse { key, secret_key, endpoint, region } = created;
+    let account = Account { endpoint, region, access_key: key.unwrap().id, secret_key, session_token: None };
+    assert_eq!(S3::new(account, &Trusted::System).unwrap().buckets().await.unwrap().len(), 1);
     node.stop().await;
 }

@@ -213,7 +213,7 @@ impl Identity {
     }
 
     fn open_ticket(&self, provider: &Provider, request: &LogInWithOidcRequest) -> Result<Ticket, Status> {
-        let text = self.sealing_keys()?.open(&ticket_purpose(provider), &request.ticket).ok();
+        let text = self.sealing_keys()?.open_presented(&ticket_purpose(provider), &request.ticket).ok();
         let ticket: Option<Ticket> = text.and_then(|text| serde_json::from_str(text.expose()).ok());
         let ticket = ticket.filter(|ticket| unix_ms().abs_diff(ticket.created_unix_ms) < TICKET_LIFETIME_MS);
         let ticket =
