@@ -22,7 +22,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig, aligned_interval};
+use photon_runtime::{BoxError, Budget, BudgetPermit, StartError, Tasks, TlsConfig};
 use rustls::{
     ServerConfig,
     crypto::ring::default_provider,
@@ -42,7 +42,6 @@ const CONNECTIONS_MAX: usize = 512;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
 /// The first byte of a TLS connection (RFC 8446 §5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
@@ -50,7 +49,7 @@ const TLS_HANDSHAKE: u8 = 22;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClientAddress(pub(crate) IpAddr);
 
-/// Paths of the certificate and key, which are reloaded periodically to pick up renewals.
+/// Paths of the certificate and key, which are read for each connection to pick up renewals.
 pub(crate) struct Identity {
     cert: PathBuf,
     key: PathBuf,
@@ -100,25 +99,26 @@ pub(crate) async fn start(
     let shutdown = tasks.shutdown();
     tasks.spawn("console", async move {
         let mut connections = JoinSet::new();
-        let mut reload = aligned_interval(RELOAD_INTERVAL);
         let mut loaded_files = None;
+let mut current_tls = || {
+let identity = identity.as_ref()?;
+let files = identity.read_files();
+// Keep the previous certificate if loading fails, e.g. while the files are being replaced.
+if files != loaded_files && let Ok(acceptor) = identity.load() {
+tls = Some(acceptor);
+loaded_files = files;
+}
+tls.clone()
+};
         let clients = Budget::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
-                _ = reload.tick(), if identity.is_some() => {
-                    let files = identity.as_ref().and_then(Identity::read_files);
-                    // Keep the previous certificate if loading fails, e.g. while the files are being replaced.
-                    if files != loaded_files && let Some(Ok(acceptor)) = identity.as_ref().map(Identity::load) {
-                        tls = Some(acceptor);
-                        loaded_files = files;
-                    }
-                }
                 Some(ended) = connections.join_next() => tracing::debug!(?ended, "console connection ended"),
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                     Ok((stream, peer)) => match clients.try_acquire_share(peer.ip(), CONNECTIONS_MAX) {
                         Some(permit) => {
-                            connections.spawn(handle_connection(stream, tls.clone(), router.clone(), permit));
+                            connections.spawn(handle_connection(stream, current_tls(), router.clone(), permit));
                         }
                         None => tracing::debug!(%peer, "too many console connections from one address"),
                     },
