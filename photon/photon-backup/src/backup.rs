@@ -14,6 +14,7 @@ mod job;
 pub(crate) mod location;
 mod mounts;
 pub(crate) mod objects;
+pub(crate) mod ownership;
 pub(crate) mod pace;
 mod pack;
 pub(crate) mod repository;
@@ -25,6 +26,7 @@ pub(crate) mod source;
 pub(crate) mod stores;
 mod target;
 mod verify;
+mod writer_records;
 
 use std::{
     fs,

@@ -39,6 +39,8 @@ const FORMAT: u64 = 1;
 /// The format version used when some records are in another backend. Releases that restore only FlareDB
 /// reject it.
 const FORMAT_ANY_BACKEND: u64 = 2;
+/// The file in `pki` that has the cloud's ID once the CA certificate has changed.
+const CLOUD_ID_FILE: &str = "cloud-id";
 const MANIFEST: &str = "manifest.json";
 const FLAREDB: &str = "flaredb.snapshot";
 const CHAINFIRE: &str = "chainfire.snapshot";
@@ -68,9 +70,25 @@ pub(crate) struct Archive {
     pub(crate) chainfire: PathBuf,
 }
 
-/// Identifies a cloud by a hash of its CA, so that several clouds can share a destination.
+/// Returns the ID that tells the clouds in one destination apart. It never changes.
 pub(super) fn cloud_id(layout: &Layout) -> Result<String> {
-    let ca_digest = digest(&SHA256, &fs::read(layout.ca())?);
+    // The certificate is read first, because it changes only after the ID was stored.
+    let ca = fs::read(layout.ca())?;
+    let file = layout.pki().join(CLOUD_ID_FILE);
+    let stored = file.try_exists()?.then(|| fs::read_to_string(&file)).transpose()?;
+    resolve_cloud_id(stored.as_deref(), &ca)
+}
+
+fn resolve_cloud_id(stored: Option<&str>, ca: &[u8]) -> Result<String> {
+    if let Some(id) = stored.map(str::trim) {
+        let is_valid = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        ensure!(
+            is_valid,
+            "pki/{CLOUD_ID_FILE} must contain the 8 hex digits in the names of the cloud's backups"
+        );
+        return Ok(id.to_owned());
+    }
+    let ca_digest = digest(&SHA256, ca);
     let cloud = ca_digest.as_ref().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
     Ok(format!("{cloud:08x}"))
 }
@@ -99,6 +117,18 @@ pub(super) async fn list(dir: &Location, prefix: &str) -> Result<Vec<String>> {
 }
 
 impl Manifest {
+    /// Whether this is a backup of the node's cloud, whichever secrets were replaced since.
+    pub(crate) fn is_of_cloud(&self, layout: &Layout) -> Result<bool> {
+        let stored = self.keys.get(CLOUD_ID_FILE).map(String::as_str);
+        let ca = self.keys.get("ca.crt").context("the backup has no CA certificate")?;
+        if resolve_cloud_id(stored, ca.as_bytes())? == cloud_id(layout)? {
+            return Ok(true);
+        }
+        // In earlier releases, a renewal of the CA certificate changed the ID but kept the key.
+        let key = fs::read_to_string(CredentialStore::new(layout.pki()).authority_key())?;
+        Ok(self.keys.get("ca.key") == Some(&key))
+    }
+
     pub(super) fn new(layout: &Layout, kind: &str, stores: StoreMap) -> Result<Self> {
         let keys = CredentialStore::new(layout.pki()).cloud_keys()?.into_iter();
         let now = unix_ms();
@@ -297,6 +327,15 @@ fn run_pipeline(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_cloud_id_overrides_the_certificate() {
+        assert_eq!(resolve_cloud_id(None, b"abc").unwrap(), "ba7816bf");
+        assert_eq!(resolve_cloud_id(Some("ba7816bf\n"), b"renewed").unwrap(), "ba7816bf");
+        for damaged in ["", "ba7816b", "../../ab"] {
+            assert!(resolve_cloud_id(Some(damaged), b"abc").is_err());
+        }
+    }
 
     #[test]
     fn time_is_parsed_from_a_name() {

@@ -4,15 +4,21 @@
 //! backup before its snapshot is written. It knows nothing about the files in a backup.
 
 mod backend;
+mod check;
+mod cipher;
 mod files;
+mod index;
+mod keys;
 mod lock;
+mod pack;
 mod reader;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 mod writer;
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -20,19 +26,20 @@ use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use photon_runtime::output::remark;
 use rustic_core::{
-    ConfigOptions, Credentials, FileType, Id, IndexedFullStatus, KeyOptions, LimitOption, OpenStatus,
-    PruneOptions, RepairIndexOptions, RusticResult,
-    jiff::Span,
-    repofile::{IndexFile, MasterKey, SnapshotFile},
+    ConfigOptions, Credentials, FileType, Id, IndexedFullStatus, KeyOptions, OpenStatus, RusticResult,
+    repofile::{MasterKey, SnapshotFile},
 };
 
 use self::{
     backend::{Backend, path_of},
+    cipher::Cipher,
     files::Files,
-    lock::{Lock, Purpose},
+    index::Index,
+    lock::{InUse, Lock, Purpose},
     reader::{Depth, Intact},
 };
 pub(crate) use self::{
+    check::Share,
     reader::{Damage, Entry, Reader},
     snapshot::{Label, Snapshot},
     writer::Writer,
@@ -56,6 +63,7 @@ const PACK_BYTES: u32 = 8 << 20;
 pub(crate) struct Repository {
     files: Files,
     key: Arc<MasterKey>,
+    cipher: Arc<Cipher>,
     id: Id,
 }
 
@@ -83,8 +91,8 @@ impl Repository {
     }
 
     fn initialize(files: Files, credentials: &Credentials) -> Result<Self> {
-        files.create_dirs(&[lock::DIR, FileType::Key.dirname()])?;
-        let backend = Backend::writable(&files, Lock::acquire(&files, Purpose::Write)?);
+        files.create_dirs(&[lock::DIR, lock::restic::DIR, FileType::Key.dirname()])?;
+        let backend = Backend::writable(&files, Lock::acquire(&files, None, Purpose::Write)?);
         ensure!(!files.exists(files::CONFIG)?, "another process has just created it; try again");
         for kind in [FileType::Snapshot, FileType::Index, FileType::Pack] {
             ensure!(backend.ids(kind)?.is_empty(), "it has backups, but its file `config` is missing");
@@ -101,7 +109,7 @@ impl Repository {
         options.set_datapack_size_limit = size(PACK_BYTES);
         options.set_treepack_size_limit = size(PACK_BYTES);
         let unlocked = backend.repository()?.init(credentials, &KeyOptions::default(), &options).brief()?;
-        Ok(Self::new(files, &unlocked))
+        Self::new(files, &unlocked)
     }
 
     pub(crate) async fn open(location: &Location, passphrase: &[u8]) -> Result<Self> {
@@ -116,13 +124,15 @@ impl Repository {
             ensure!(!is_refused, "wrong passphrase for {files}");
             let unlocked =
                 result.brief().with_context(|| format!("cannot read `keys` and `config` of {files}"))?;
-            Ok(Self::new(files, &unlocked))
+            Self::new(files, &unlocked)
         })
         .await
     }
 
-    fn new(files: Files, unlocked: &Unlocked) -> Self {
-        Self { files, key: Arc::new(unlocked.key()), id: *unlocked.config().id }
+    fn new(files: Files, unlocked: &Unlocked) -> Result<Self> {
+        let key = Arc::new(unlocked.key());
+        let cipher = Arc::new(Cipher::from_master_key(&key, unlocked.config().version)?);
+        Ok(Self { files, key, cipher, id: *unlocked.config().id })
     }
 
     pub(crate) fn id(&self) -> String {
@@ -136,6 +146,11 @@ impl Repository {
             remark(&format!("Warning: a backup in {} cannot be listed: {reason}", self.files));
         }
         Ok(snapshots)
+    }
+
+    /// Counts the snapshots of all programs.
+    pub(crate) async fn snapshot_count(&self) -> Result<usize> {
+        self.run(|this| Ok(Backend::read_only(&this.files, None).ids(FileType::Snapshot)?.len())).await
     }
 
     fn list_snapshots(&self) -> Result<(Vec<Snapshot>, Vec<Damage>)> {
@@ -159,7 +174,7 @@ impl Repository {
         Ok((snapshots, damage))
     }
 
-    /// Starts a backup. No other process can write to the repository until it ends.
+    /// Starts a backup. Until it ends, only restic's backups can also write to the repository.
     pub(crate) async fn begin(&self, label: Label) -> Result<Writer> {
         let backend = self.run(|this| this.lock(Purpose::Write)).await?;
         self.files.create_reserve()?;
@@ -167,9 +182,10 @@ impl Repository {
         let snapshots = self.snapshots().await?;
         let sequence = snapshots.last().map_or(1, |last| last.sequence + 1);
         let own = snapshots.into_iter().filter(|snapshot| snapshot.label.cloud == label.cloud);
+        let similarity = |other: &Label| (other.writer == label.writer, other.schedule == label.schedule);
         let mut parent = None;
-        if let Some(snapshot) = own.max_by_key(|snapshot| snapshot.label.schedule == label.schedule) {
-            let reader = Reader::new(&backend, &indexed, snapshot);
+        if let Some(snapshot) = own.max_by_key(|snapshot| similarity(&snapshot.label)) {
+            let reader = Reader::new(self, &backend, &indexed, snapshot);
             // rustic_core would refer to the parent's unchanged directories even if they are lost.
             if reader.check("", Depth::Directories, &mut Intact::default()).await?.is_empty() {
                 parent = Some(reader);
@@ -180,70 +196,35 @@ impl Repository {
 
     /// Opens a backup. The repository is not pruned while the reader lives.
     pub(crate) async fn read(&self, snapshot: &Snapshot) -> Result<Reader> {
-        let backend = self.reading_backend().await?;
+        let backend = self.reading_backend(Purpose::Read).await?;
         let indexed = self.load_index(&backend).await?;
-        Ok(Reader::new(&backend, &indexed, snapshot.clone()))
+        Ok(Reader::new(self, &backend, &indexed, snapshot.clone()))
     }
 
     /// Reads all data of the backups. Also reports backups that are too damaged to be listed.
     pub(crate) async fn verify(&self, snapshots: &[Snapshot]) -> Result<Vec<Damage>> {
-        let backend = self.reading_backend().await?;
+        let backend = self.reading_backend(Purpose::Verify).await?;
         let indexed = self.load_index(&backend).await?;
         let (_, mut damage) = self.run(Self::list_snapshots).await?;
         let mut intact = Intact::default();
         for snapshot in snapshots {
-            let reader = Reader::new(&backend, &indexed, snapshot.clone());
+            let reader = Reader::new(self, &backend, &indexed, snapshot.clone());
             damage.extend(reader.check("", Depth::Data, &mut intact).await?);
         }
         Ok(damage)
     }
 
-    /// Moves damaged files aside, so that the next backup stores their data again. Returns their number.
-    pub(crate) async fn repair(&self) -> Result<usize> {
-        self.run(|this| {
-            let backend = this.lock(Purpose::Prune)?;
-            let mut count = 0;
-            for kind in [FileType::Snapshot, FileType::Index, FileType::Pack] {
-                count += backend.set_damaged_aside(kind)?;
-            }
-            this.unlock_and_reindex(&backend)?;
-            Ok(count)
-        })
-        .await
-    }
-
     /// Deletes backups. Their data stays until [`Self::prune`].
     pub(crate) async fn delete(&self, snapshots: &[Snapshot]) -> Result<()> {
+        if snapshots.is_empty() {
+            return Ok(());
+        }
         let ids = snapshots.iter().map(|snapshot| snapshot.id.parse::<Id>().brief());
         let ids = ids.collect::<Result<Vec<_>>>()?;
         self.run(move |this| {
             this.files.with_reserve(|| {
-                let backend = this.lock(Purpose::Write)?;
+                let backend = this.lock(Purpose::Delete)?;
                 ids.iter().try_for_each(|id| backend.delete(FileType::Snapshot, id))
-            })
-        })
-        .await
-    }
-
-    /// Frees the data that no backup refers to.
-    pub(crate) async fn prune(&self) -> Result<()> {
-        self.run(|this| {
-            this.files.with_reserve(|| {
-                let backend = this.lock(Purpose::Prune)?;
-                let unlocked = this.unlock_and_reindex(&backend)?;
-                let mut options = PruneOptions::default();
-                // The lock protects running backups. rustic_core's grace periods would depend on clocks.
-                options.instant_delete = true;
-                options.keep_pack = Span::new().years(-100);
-                if this.files.is_short_of_space() {
-                    options.max_repack = LimitOption::Percentage(0);
-                }
-                let plan = unlocked.prune_plan(&options).brief();
-                backend.ensure_working()?;
-                let plan =
-                    plan.context("no space is freed while a backup is damaged; see `photon backup verify`")?;
-                let result = unlocked.prune(&options, plan).brief();
-                backend.ensure_working().and(result)
             })
         })
         .await
@@ -251,14 +232,14 @@ impl Repository {
 
     fn lock(&self, purpose: Purpose) -> Result<Arc<Backend>> {
         self.files.ensure_present()?;
-        Ok(Backend::writable(&self.files, Lock::acquire(&self.files, purpose)?))
+        Ok(Backend::writable(&self.files, Lock::acquire(&self.files, Some(&self.cipher), purpose)?))
     }
 
-    async fn reading_backend(&self) -> Result<Arc<Backend>> {
-        self.run(|this| {
+    async fn reading_backend(&self, purpose: Purpose) -> Result<Arc<Backend>> {
+        self.run(move |this| match Lock::acquire(&this.files, Some(&this.cipher), purpose) {
+            Err(error) if error.is::<InUse>() => Err(error),
             // A read-only or full target takes no lock, but must be readable.
-            let lock = Lock::acquire(&this.files, Purpose::Read).ok();
-            Ok(Backend::read_only(&this.files, lock))
+            lock => Ok(Backend::read_only(&this.files, lock.ok())),
         })
         .await
     }
@@ -268,24 +249,26 @@ impl Repository {
         backend.repository()?.open(&Credentials::Masterkey(self.key.as_ref().clone())).brief()
     }
 
-    /// Makes the index match the packs: it forgets lost ones, and adopts those of an interrupted backup.
-    fn unlock_and_reindex(&self, backend: &Arc<Backend>) -> Result<Unlocked> {
-        let unlocked = self.unlock(backend)?;
-        let expected = indexed_packs(&unlocked).or_else(|_unreadable| {
-            backend.ensure_working()?;
-            backend.set_damaged_aside(FileType::Index)?;
-            indexed_packs(&unlocked)
-        })?;
-        if !backend.compare_packs(&expected)? {
-            let result = unlocked.repair_index(&RepairIndexOptions::default(), false).brief();
-            backend.ensure_working().and(result)?;
-        }
-        Ok(unlocked)
+    fn index<'a>(&'a self, backend: &'a Backend) -> Index<'a> {
+        Index { backend, cipher: &self.cipher }
     }
 
     async fn load_index(&self, backend: &Arc<Backend>) -> Result<Arc<Indexed>> {
+        self.run_on(backend, |this, backend| {
+            let unlocked = this.unlock(backend)?;
+            this.index(backend).reconcile()?;
+            unlocked.to_indexed().brief().map(Arc::new)
+        })
+        .await
+    }
+
+    async fn run_on<T: Send + 'static>(
+        &self,
+        backend: &Arc<Backend>,
+        work: impl FnOnce(&Self, &Arc<Backend>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let backend = Arc::clone(backend);
-        self.run(move |this| this.unlock_and_reindex(&backend)?.to_indexed().brief().map(Arc::new)).await
+        self.run(move |this| work(this, &backend)).await
     }
 
     async fn run<T: Send + 'static>(
@@ -314,25 +297,20 @@ pub(crate) fn unescape(component: &str) -> String {
     }
 }
 
-/// Returns the size of each pack according to the index.
-fn indexed_packs(unlocked: &Unlocked) -> Result<HashMap<Id, u32>> {
-    let mut sizes = HashMap::new();
-    for result in unlocked.stream_files::<IndexFile>().brief()? {
-        let (_, index) = result.brief()?;
-        sizes.extend(index.packs.iter().map(|pack| (*pack.id, pack.pack_size())));
-    }
-    Ok(sizes)
-}
-
 fn credentials(passphrase: &[u8]) -> Result<Credentials> {
     let text = str::from_utf8(passphrase).context("the passphrase is not UTF-8 text")?;
     // restic trims its password file too.
     Ok(Credentials::Password(text.trim().to_owned()))
 }
 
+fn id_of(data: &[u8]) -> Id {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, data).as_ref());
+    Id::new(bytes)
+}
+
 fn has_id(data: &[u8], id: &Id) -> bool {
-    let digest = ring::digest::digest(&ring::digest::SHA256, data);
-    digest.as_ref().try_into().is_ok_and(|bytes| Id::new(bytes) == *id)
+    id_of(data) == *id
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use photon_cluster::cloud::BackupRetention;
 use time::OffsetDateTime;
 
+use super::{ownership::Ownership, repository::Snapshot};
+
 const DAY_MS: u64 = 86_400_000;
 
 /// A backup, as far as retention is concerned.
@@ -15,6 +17,24 @@ const DAY_MS: u64 = 86_400_000;
 pub(super) struct Candidate {
     pub(super) created_unix_ms: u64,
     pub(super) is_complete: bool,
+}
+
+/// Returns the backups of a repository that a schedule deletes. Those of other owners do not count.
+pub(super) fn expired_snapshots(
+    mut snapshots: Vec<Snapshot>,
+    ownership: &Ownership,
+    schedule: &str,
+    policy: BackupRetention,
+) -> Vec<Snapshot> {
+    snapshots.retain(|Snapshot { label, .. }| {
+        ownership.includes(label) && label.schedule.as_deref() == Some(schedule)
+    });
+    let to_candidate = |Snapshot { label, .. }: &Snapshot| Candidate {
+        created_unix_ms: label.created_unix_ms,
+        is_complete: label.complete,
+    };
+    let candidates: Vec<_> = snapshots.iter().map(to_candidate).collect();
+    expired(&candidates, policy).into_iter().map(|index| snapshots[index].clone()).collect()
 }
 
 /// Returns the indices of the backups to delete. `backups` are in the order of writing.
@@ -90,6 +110,28 @@ mod tests {
     fn tiers_keep_the_last_backup_of_each_period() {
         // 28 February, 31 March, the Sundays 19 and 26 April, and 27 to 30 April.
         assert_eq!(days(&history(120)), [58, 89, 108, 115, 116, 117, 118, 119].map(|day| FIRST_DAY + day));
+    }
+
+    #[test]
+    fn backups_of_another_writer_count_only_if_adopted() {
+        let mut snapshots = Vec::new();
+        for name in ["old-1", "old-2", "copy-1", "copy-2", "copy-3", "old-3"] {
+            let mut snapshot = Snapshot::default();
+            name.clone_into(&mut snapshot.label.name);
+            snapshot.label.schedule = Some("nightly".to_owned());
+            snapshot.label.writer = name.starts_with("copy").then(|| "copy".to_owned());
+            snapshots.push(snapshot);
+        }
+        let expired_names = |ownership: &Ownership| {
+            let expired = expired_snapshots(snapshots.clone(), ownership, "nightly", POLICY);
+            Vec::from_iter(expired.into_iter().map(|snapshot| snapshot.label.name))
+        };
+        let mut copy = Ownership { writer: Some("copy".to_owned()), ..Ownership::default() };
+
+        assert_eq!(expired_names(&Ownership::default()), ["old-1"]);
+        assert_eq!(expired_names(&copy), ["copy-1"]);
+        copy.adopted.insert("old-1".to_owned());
+        assert_eq!(expired_names(&copy), ["old-1", "copy-1"]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! `photon backup target`: the named places that store the cloud's backups.
 
+mod passphrase;
+
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
@@ -32,6 +34,8 @@ pub(super) enum TargetCommand {
     },
     /// List targets.
     List,
+    /// Replace the passphrase of a target's repository.
+    Passphrase(passphrase::Passphrase),
     /// Remove a target without deleting its backups.
     Remove {
         /// Target name.
@@ -131,6 +135,7 @@ pub(super) async fn run(cloud: &Cloud<'_>, command: TargetCommand, output: Outpu
             rows.extend(instance_targets(cloud).await);
             Ok(output.rows(&rows)?)
         }
+        TargetCommand::Passphrase(arguments) => Box::pin(passphrase::run(cloud, arguments)).await,
         TargetCommand::Remove { name } => {
             remove(cloud, &name).await?;
             Ok(report(&format!("removed {name}; its backups are kept"))?)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use photon_runtime::output::remark;
 use photon_up::admin::Workspace;
@@ -12,7 +12,7 @@ use super::{
     AccessOptions,
     cloud::Cloud,
     format_time, instances, objects,
-    repository::{Damage, Reader, Repository, Snapshot},
+    repository::{Damage, Reader, Repository, Share, Snapshot},
     scope::Gap,
     source::{Source, Summary, no_backup, unusable},
 };
@@ -26,7 +26,7 @@ pub(super) struct Verify {
     /// Verify only this backup. Default: all backups of a repository.
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
-    /// Mark damaged data as absent, so that the next backup stores it again.
+    /// Save the intact data of damaged files, and let the next backup store the rest again.
     #[arg(long)]
     repair: bool,
     #[command(flatten)]
@@ -49,7 +49,10 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
         snapshots.retain(|snapshot| snapshot.label.name == *name);
         ensure!(!snapshots.is_empty(), no_backup(name));
     }
-    let mut damages = repository.verify(&snapshots).await?;
+    let mut damages = match backup {
+        Some(_) => repository.verify(&snapshots).await?,
+        None => repository.check(Share::ALL).await?,
+    };
     let is_intact = damages.is_empty();
     for snapshot in &snapshots {
         let own: Vec<_> = damages.extract_if(.., |damage| damage.backup == snapshot.label.name).collect();
@@ -69,9 +72,18 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
         }
         None => repository.repair().await?,
     };
-    bail!(
-        "{location} is damaged; the next backup replaces the data of {files} files if the cloud still has it"
-    )
+    remark(&format!("damaged files that were moved aside after their intact data was saved: {files}"));
+    ensure!(
+        repository.check(Share::NONE).await?.is_empty(),
+        "{location} is damaged; the next backup replaces the lost data if the cloud still has it"
+    );
+    Ok(report(&format!("repaired {location}"))?)
+}
+
+/// Checks that all snapshots, directories and packs are present, and reads `percent` of the packs. Successive
+/// rounds cover all packs. Returns the damage, and fails only if the check could not be made.
+pub(super) async fn check_share(repository: &Repository, percent: u32, round: u64) -> Result<Vec<Damage>> {
+    repository.check(Share { percent, round }).await
 }
 
 fn report_intact(name: &str, created_unix_ms: u64) -> Result<()> {

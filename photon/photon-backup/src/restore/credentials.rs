@@ -2,6 +2,8 @@
 //!
 //! A revocation deletes the record, so a credential that only the backup has counts as revoked. The exception
 //! is one that an earlier restore rolled back. These are noted, so that the restore can be undone.
+//!
+//! The image key is never rolled back, because it must match the nodes' `pki` directories, which stay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +18,20 @@ use lightningstor_records::{
 };
 use metadata_store::Entity;
 use photon_projects::{
-    Editor, NAMESPACE, SYSTEM_PROJECT,
+    DEFAULT_PROJECT, Editor, NAMESPACE, SYSTEM_PROJECT,
     layout::{NODE_COUNTER, PROJECT_COUNT, TOKEN_COUNT, TOKENS, control::ROLLED_BACK},
 };
 use serde::{Deserialize, Serialize};
 
-use super::records::{self, Stored, last_segment};
+use super::records::{self, Records, Stored, last_segment};
 use crate::backup::stores::{Stores, describe};
+
+/// Identifies an image key that has not moved to the system project yet.
+const IMAGE_KEY_COMMENT: &str = "images of virtual machines";
+
+/// The records of the access keys with which PlasmaVMC reaches its images.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ImageKeys(Records);
 
 /// The record keys of the credentials that were not revoked.
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,7 +92,7 @@ impl Unrevoked {
     pub(super) async fn revoked(&self, backup: &Stores<'_>) -> Result<Vec<Credential>> {
         let mut revoked = Vec::new();
         for (key, record) in backup.read::<AccessKeyRecord>(ACCESS_KEYS).await? {
-            if !self.0.contains(&key) && record.project != SYSTEM_PROJECT {
+            if !self.0.contains(&key) && !is_image_key(&record) {
                 let id = last_segment(&key).to_owned();
                 let kind = if record.is_viewers { Kind::ViewersKey } else { Kind::AccessKey };
                 revoked.push(Credential::AccessKey { id, project: record.project, kind });
@@ -104,6 +113,55 @@ impl Unrevoked {
         let notes = self.0.difference(&existing).map(|key| note.to_write(key.replacen('/', ROLLED_BACK, 1)));
         records::delete(restored, ROLLED_BACK, |_| true).await?;
         records::commit(restored, ROLLED_BACK, notes).await
+    }
+}
+
+fn is_image_key(record: &AccessKeyRecord) -> bool {
+    let is_unmoved =
+        record.project == DEFAULT_PROJECT && record.comment == IMAGE_KEY_COMMENT && record.reader.is_none();
+    record.project == SYSTEM_PROJECT || is_unmoved
+}
+
+impl ImageKeys {
+    pub(super) async fn read(stores: &Stores<'_>) -> Result<Self> {
+        let keys = stores.scan(ACCESS_KEYS, |record| {
+            is_image_key(&record.decode()?).then(|| Stored::parse(&record.value)).transpose()
+        });
+        Ok(Self(keys.await?))
+    }
+
+    /// Follows a replacement after an interruption, unless the live records are gone.
+    pub(super) async fn refresh(&mut self, live: &Stores<'_>) -> Result<()> {
+        if describe(&live.flaredb, NAMESPACE).await?.is_some() {
+            let current = Self::read(live).await?;
+            if !current.0.is_empty() {
+                *self = current;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the replaced keys from the restored records, and adds their successors.
+    pub(super) async fn apply(&self, restored: &Stores<'_>) -> Result<()> {
+        let Self(earlier) = Self::read(restored).await?;
+        let mut replaced = Vec::new();
+        for (key, stored) in earlier.iter().filter(|(key, _)| !self.0.contains_key(*key)) {
+            let project = stored.decode::<AccessKeyRecord>(key)?.project;
+            replaced.push(Credential::AccessKey {
+                id: last_segment(key).to_owned(),
+                project,
+                kind: Kind::AccessKey,
+            });
+        }
+        revoke(restored, &replaced).await?;
+        let mut writes = Vec::new();
+        for (key, stored) in self.0.iter().filter(|(key, _)| !earlier.contains_key(*key)) {
+            // Any other key would need quota. PlasmaVMC recreates it in the system project.
+            if stored.decode::<AccessKeyRecord>(key)?.project == SYSTEM_PROJECT {
+                writes.push(stored.to_write(key.clone()));
+            }
+        }
+        records::commit(restored, ACCESS_KEYS, writes).await
     }
 }
 

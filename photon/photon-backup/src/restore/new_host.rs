@@ -30,6 +30,10 @@ const UNCHECKED_OBJECTS: &str =
     " The objects on its old disks are not checked; once it runs: photon storage doctor";
 const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup. Users, their roles \
                                 and their passwords are as in the backup, and all their sessions have ended.";
+const SECRETS_HINT: &str = "The CA and the other shared secrets are as in the backup; replace again any that were \
+                            replaced after it. If a target's passphrase has changed, add the target again.";
+const ADOPTION_HINT: &str = "This cloud never expires the backups that were taken before this restore. If the \
+                             original cloud is gone for good: photon backup adopt TARGET";
 
 pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restore) -> Result<()> {
     let Archive { manifest, flaredb, chainfire } = &backup.archive;
@@ -70,6 +74,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let recovery = Recovery::rebuild(workspace, &inputs)?;
     let stores = backends::rebuild(&recovery.admin, &backup.archive).await?;
     identity::mark_restored(&stores).await?;
+    backup::ownership::become_new_writer(&stores).await?;
     let cloud = Cloud { stores: &stores, is_new_host: true };
     policies::discard_on_new_host(&stores).await?;
     nodes::replace_voters(&stores, Some(manifest.address), &lost_nodes).await?;
@@ -79,7 +84,8 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     in_place::remove_journal(workspace)?;
     recovery.finish()?;
 
-    let mut hints = [START_HINT, REVOCATIONS_HINT, ORPHANS_HINT].map(str::to_owned).to_vec();
+    let mut hints =
+        [START_HINT, REVOCATIONS_HINT, SECRETS_HINT, ADOPTION_HINT, ORPHANS_HINT].map(str::to_owned).to_vec();
     hints.extend(replication::hint(&paused));
     let mut success = format!("This node has the cloud as it was at {time}.");
     if !source.has_dir("objects").await? {

@@ -2,10 +2,25 @@
 
 use anyhow::Result;
 
-use super::{Run, scripts::script};
+use super::{
+    Run,
+    scripts::{run_script, script},
+};
 
 pub(super) async fn killed_backups_harm_no_earlier_one(run: Run) -> Result<()> {
     script(run, "backups/kills.sh").await
+}
+
+pub(super) async fn backup_upkeep_in_random_order_loses_nothing(run: Run) -> Result<()> {
+    run_script(run.dir.clone(), "backups/upkeep.sh", vec![("SEED", run.seed.to_string())]).await
+}
+
+pub(super) async fn restored_copies_expire_only_their_own_backups(run: Run) -> Result<()> {
+    script(run, "backups/copies.sh").await
+}
+
+pub(super) async fn backups_outlive_replaced_secrets(run: Run) -> Result<()> {
+    script(run, "backups/secrets.sh").await
 }
 
 pub(super) async fn backup_target_names_damage_and_gaps(run: Run) -> Result<()> {

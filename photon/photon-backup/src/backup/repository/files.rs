@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -153,16 +153,32 @@ impl Files {
         result.with_context(|| format!("cannot write {self}/{path}"))
     }
 
-    fn write_local(&self, path: &Path, pieces: &[Bytes]) -> Result<()> {
+    fn create_parent(&self, path: &Path) -> Result<()> {
         if let Some(dir) = path.parent().filter(|dir| !dir.exists()) {
             // If the disk was unmounted, nothing may go to the one beneath it.
             self.ensure_present()?;
             create_dir(dir)?;
         }
+        Ok(())
+    }
+
+    fn write_local(&self, path: &Path, pieces: &[Bytes]) -> Result<()> {
+        self.create_parent(path)?;
         let atomic_file = WholeFile::create(path)?;
         let mut file = atomic_file.file()?;
         pieces.iter().try_for_each(|piece| file.write_all(piece))?;
         Ok(atomic_file.finish()?)
+    }
+
+    /// Moves a local file, which needs no space for a copy.
+    pub(super) fn rename(&self, from: &str, to: &str) -> Result<()> {
+        let Self::Local(root) = self else { bail!("S3 cannot rename {self}/{from}") };
+        let source = root.join(from);
+        let destination = root.join(to);
+        self.create_parent(&destination)?;
+        fs::rename(&source, &destination).with_context(|| format!("cannot move {self}/{from}"))?;
+        sync_parent(&destination)?;
+        Ok(sync_parent(&source)?)
     }
 
     /// Deletes a file if it exists.

@@ -3,20 +3,30 @@
 //! A process writes its lock and then looks for others, so at least one of two rivals sees the other. The
 //! holder keeps rewriting a heartbeat file, and a rival deletes a lock whose heartbeat it has seen stand still.
 //! The lock itself is never rewritten, so a holder that was only slow finds out before it does harm.
+//!
+//! Each lock is accompanied by one in [`restic`]'s format.
+
+pub(super) mod restic;
 
 use std::{
-    fs,
-    sync::mpsc::{self, RecvTimeoutError, SyncSender},
+    fmt, fs,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError, SyncSender},
+    },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 use anyhow::{Result, ensure};
+use parking_lot::Mutex;
 use photon_runtime::output::remark;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::files::Files;
+use self::restic::ResticLock;
+use super::{cipher::Cipher, files::Files};
+use crate::backup::pace;
 
 pub(super) const DIR: &str = "photon-locks";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 10_000 });
@@ -24,12 +34,36 @@ const STALE_AFTER: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 60 
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Never waits.
+    /// Never waits, so that no lock delays a restore.
     Read,
-    /// Excludes other writers.
+    /// Reads, but not during a prune, whose deletions would look like damage.
+    Verify,
+    /// Excludes other writers, except for restic's backups.
     Write,
-    /// Excludes writers and readers.
+    /// Excludes other writers and restic.
+    Delete,
+    /// Excludes writers, readers and restic.
     Prune,
+}
+
+impl Purpose {
+    pub(super) fn is_writing(self) -> bool {
+        !matches!(self, Self::Read | Self::Verify)
+    }
+
+    fn excludes_restic(self) -> bool {
+        matches!(self, Self::Delete | Self::Prune)
+    }
+}
+
+/// The error if another process holds a conflicting lock.
+#[derive(Debug)]
+pub(super) struct InUse(String);
+
+impl fmt::Display for InUse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 /// The content of a lock file.
@@ -55,6 +89,10 @@ impl Holder {
         }
     }
 
+    fn read(files: &Files, path: &str) -> Result<Option<Self>> {
+        Ok(files.read(path, None)?.map(|content| serde_json::from_slice(&content).unwrap_or_default()))
+    }
+
     fn is_known_dead(&self) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(rustix::process::Pid::from_raw);
         self.pid_space.is_some()
@@ -63,37 +101,64 @@ impl Holder {
     }
 }
 
+type Companion = Arc<Mutex<Option<ResticLock>>>;
+
 /// A lock, released when it is dropped.
 pub(super) struct Lock {
     files: Files,
     path: String,
+    pub(super) purpose: Purpose,
+    companion: Companion,
     heartbeat: Option<(SyncSender<()>, JoinHandle<()>)>,
 }
 
 impl Lock {
-    pub(super) fn acquire(files: &Files, purpose: Purpose) -> Result<Self> {
-        let extension = if purpose == Purpose::Read { "read" } else { "write" };
-        let path = format!("{DIR}/{}.{extension}", Uuid::new_v4());
+    /// `cipher` is `None` only while the repository is created.
+    pub(super) fn acquire(files: &Files, cipher: Option<&Cipher>, purpose: Purpose) -> Result<Self> {
+        let extension = if purpose.is_writing() { "write" } else { "read" };
+        let own_name = format!("{}.{extension}", Uuid::new_v4());
+        let path = format!("{DIR}/{own_name}");
         files.write(&path, &[serde_json::to_vec(&Holder::current())?.into()])?;
-        let heartbeat = Some(start_heartbeat(files.clone(), path.clone())?);
-        let lock = Self { files: files.clone(), path, heartbeat };
-        for (name, _) in files.list(DIR)? {
+        let companion = Companion::default();
+        let heartbeat = Some(start_heartbeat(files.clone(), path.clone(), Arc::clone(&companion))?);
+        let lock = Self { files: files.clone(), path, purpose, companion, heartbeat };
+        for (name, _) in files.list(DIR)?.into_iter().filter(|(name, _)| *name != own_name) {
             let other = format!("{DIR}/{name}");
             let conflicts = match name.rsplit('.').next() {
-                Some("write") => purpose != Purpose::Read,
+                Some("write") => purpose.is_writing(),
                 Some("read") => purpose == Purpose::Prune,
-                _ => false,
+                _ => continue,
             };
-            if conflicts && other != lock.path {
+            if conflicts {
                 break_if_stale(files, &other)?;
+            } else if Holder::read(files, &other).ok().flatten().is_some_and(|holder| holder.is_known_dead())
+            {
+                // Its companion would block restic.
+                remove(files, &other)?;
             }
         }
+        if let Some(cipher) = cipher {
+            let companion = ResticLock::acquire(files, cipher, purpose, &own_name)?;
+            *lock.companion.lock() = Some(companion);
+        }
+        pace::record_progress();
         Ok(lock)
     }
 
     pub(super) fn ensure_held(&self) -> Result<()> {
-        ensure!(self.files.exists(&self.path)?, "the lock on {} was lost; try again", self.files);
+        let has_companion = self.companion.lock().as_ref().map_or(Ok(true), ResticLock::is_held)?;
+        let is_held = has_companion && self.files.exists(&self.path)?;
+        ensure!(is_held, "the lock on {} was lost; try again", self.files);
         Ok(())
+    }
+
+    /// Acts as if `age` had passed.
+    #[cfg(test)]
+    pub(super) fn advance(&self, age: Duration) {
+        let mut companion = self.companion.lock();
+        let companion = companion.as_mut().unwrap();
+        companion.backdate(age);
+        companion.refresh_if_due().unwrap();
     }
 }
 
@@ -107,13 +172,21 @@ impl Drop for Lock {
 }
 
 /// Starts the thread that refreshes a lock, and releases it when the sender is dropped.
-fn start_heartbeat(files: Files, path: String) -> Result<(SyncSender<()>, JoinHandle<()>)> {
+fn start_heartbeat(
+    files: Files,
+    path: String,
+    companion: Companion,
+) -> Result<(SyncSender<()>, JoinHandle<()>)> {
     let (stop, stopped) = mpsc::sync_channel(0);
     let thread = thread::Builder::new().name("backup-lock".to_owned()).spawn(move || {
         // After a failure here, the lock merely becomes stale.
         while stopped.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             files.write(&heartbeat_path(&path), &[Uuid::new_v4().to_string().into()]).ok();
+            if let Some(companion) = companion.lock().as_mut() {
+                companion.refresh_if_due().ok();
+            }
         }
+        companion.lock().take();
         remove(&files, &path).ok();
     })?;
     Ok((stop, thread))
@@ -121,10 +194,9 @@ fn start_heartbeat(files: Files, path: String) -> Result<(SyncSender<()>, JoinHa
 
 /// Removes another process's lock, or fails if that process is alive.
 fn break_if_stale(files: &Files, path: &str) -> Result<()> {
-    let Some(content) = files.read(path, None)? else {
+    let Some(holder) = Holder::read(files, path)? else {
         return Ok(());
     };
-    let holder: Holder = serde_json::from_slice(&content).unwrap_or_default();
     if holder.is_known_dead() {
         return remove(files, path);
     }
@@ -135,7 +207,11 @@ fn break_if_stale(files: &Files, path: &str) -> Result<()> {
     while started.elapsed() < STALE_AFTER && !holder.is_known_dead() && files.exists(path)? {
         thread::sleep(HEARTBEAT_INTERVAL / 10);
         let beat = files.read(&heartbeat_path(path), None)?;
-        ensure!(beat.is_none() || beat == first_beat, "{files} is in use by {description}; try again later");
+        ensure!(
+            beat.is_none() || beat == first_beat,
+            InUse(format!("{files} is in use by {description}; try again later"))
+        );
+        pace::record_progress();
     }
     remove(files, path)
 }

@@ -19,9 +19,11 @@ use rustic_core::{
 };
 
 use super::{
-    Content, Indexed, Snapshot, VERSION_ATTRIBUTE,
+    Content, Indexed, Repository, Snapshot, VERSION_ATTRIBUTE,
     backend::{Backend, path_of},
     blocking, has_id,
+    index::Duplicates,
+    pack,
 };
 
 const PARALLEL_READS: usize = 8;
@@ -43,6 +45,7 @@ pub(crate) struct Entry {
 /// A file or directory that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Damage {
+    /// Empty if `path` is an index file or pack of the repository.
     pub(crate) backup: String,
     pub(crate) path: String,
     pub(crate) reason: String,
@@ -50,11 +53,23 @@ pub(crate) struct Damage {
 
 /// How much a check reads. Each depth includes the previous ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Depth {
+pub(super) enum Depth<'a> {
     Directories,
     /// Every chunk must be in an existing pack.
     Index,
+    /// These chunks are read.
+    Chunks(&'a HashSet<BlobId>),
     Data,
+}
+
+impl Depth<'_> {
+    fn reads(self, id: DataId) -> bool {
+        match self {
+            Self::Directories | Self::Index => false,
+            Self::Chunks(ids) => ids.contains(&id.into()),
+            Self::Data => true,
+        }
+    }
 }
 
 /// The chunks that a check has read, so that backups which share them do not read them again.
@@ -63,10 +78,13 @@ pub(super) type Intact = HashSet<DataId>;
 /// An open backup.
 #[derive(Clone)]
 pub(crate) struct Reader {
+    repository: Arc<Repository>,
     backend: Arc<Backend>,
     indexed: Arc<Indexed>,
     pub(super) snapshot: Arc<Snapshot>,
     cache: Arc<Mutex<DirCache>>,
+    /// Loaded when the first chunk proves to be damaged.
+    duplicates: Arc<Mutex<Option<Duplicates>>>,
 }
 
 /// Parsed directories, the most recently used first.
@@ -112,12 +130,19 @@ impl From<&Node> for Entry {
 }
 
 impl Reader {
-    pub(super) fn new(backend: &Arc<Backend>, indexed: &Arc<Indexed>, snapshot: Snapshot) -> Self {
+    pub(super) fn new(
+        repository: &Repository,
+        backend: &Arc<Backend>,
+        indexed: &Arc<Indexed>,
+        snapshot: Snapshot,
+    ) -> Self {
         Self {
+            repository: Arc::new(repository.clone()),
             backend: Arc::clone(backend),
             indexed: Arc::clone(indexed),
             snapshot: Arc::new(snapshot),
             cache: Arc::default(),
+            duplicates: Arc::default(),
         }
     }
 
@@ -171,7 +196,12 @@ impl Reader {
         self.check(dir, Depth::Index, &mut Intact::default()).await
     }
 
-    pub(super) async fn check(&self, dir: &str, depth: Depth, intact: &mut Intact) -> Result<Vec<Damage>> {
+    pub(super) async fn check(
+        &self,
+        dir: &str,
+        depth: Depth<'_>,
+        intact: &mut Intact,
+    ) -> Result<Vec<Damage>> {
         let mut damage = Vec::new();
         let mut report = |path, reason| {
             damage.push(Damage { backup: self.snapshot.label.name.clone(), path, reason });
@@ -205,7 +235,7 @@ impl Reader {
     async fn check_chunks(
         &self,
         tree: &Tree,
-        depth: Depth,
+        depth: Depth<'_>,
         intact: &mut Intact,
     ) -> Result<HashMap<DataId, String>> {
         let mut failures = HashMap::new();
@@ -213,7 +243,7 @@ impl Reader {
         for id in tree.nodes.iter().flat_map(|node| node.content.iter().flatten()) {
             if depth != Depth::Directories && self.indexed.get_index_entry(id).is_err() {
                 failures.insert(*id, LOST.to_owned());
-            } else if depth == Depth::Data && intact.insert(*id) {
+            } else if depth.reads(*id) && intact.insert(*id) {
                 unread.push(*id);
             }
         }
@@ -273,8 +303,25 @@ impl Reader {
         let data = self.indexed.get_blob_cached(&id, T::TYPE);
         self.backend.ensure_working()?;
         // The MAC alone would accept another blob of this repository.
-        let data = data.ok().filter(|data| has_id(data, &id));
+        let data = match data {
+            Ok(data) if has_id(&data, &id) => Some(data),
+            _ => self.any_intact_copy(id)?,
+        };
         data.with_context(|| format!("{} is damaged or unreadable", path_of(FileType::Pack, &pack)))
+    }
+
+    fn any_intact_copy(&self, id: BlobId) -> Result<Option<Bytes>> {
+        let mut cached = self.duplicates.lock();
+        let duplicates = match &mut *cached {
+            Some(duplicates) => duplicates,
+            empty => empty.insert(self.repository.index(&self.backend).duplicates(&self.indexed)?),
+        };
+        let data = duplicates.get(&id).into_iter().flatten().find_map(|(pack_id, blob)| {
+            let ciphertext = self.backend.read(FileType::Pack, pack_id, Some(pack::range_of(blob))).ok()?;
+            pack::decode(&self.repository.cipher, blob, &ciphertext)
+        });
+        self.backend.ensure_working()?;
+        Ok(data)
     }
 
     fn failure(&self, path: &str) -> String {

@@ -21,6 +21,8 @@ pub(crate) struct Label {
     pub(crate) created_unix_ms: u64,
     /// Distinguishes clouds that share a repository.
     pub(crate) cloud: String,
+    /// Distinguishes the restored copies of a cloud. `None` for the original.
+    pub(crate) writer: Option<String>,
     pub(crate) schedule: Option<String>,
     /// What the backup covers, for display.
     pub(crate) scope: String,
@@ -41,9 +43,15 @@ pub(crate) struct Snapshot {
     pub(super) tree: TreeId,
 }
 
+/// Earlier releases ignore the writer, and would expire a copy's backups if these had the tag `schedule`.
+fn schedule_tag(has_writer: bool) -> &'static str {
+    if has_writer { "writer-schedule" } else { "schedule" }
+}
+
 impl Label {
     pub(super) fn apply(&self, file: &mut SnapshotFile, sequence: u64) -> Result<()> {
         file.time = Timestamp::from_millisecond(self.created_unix_ms.try_into()?)?.to_zoned(TimeZone::UTC);
+        file.hostname.clone_from(&self.cloud);
         file.program_version = concat!("photon ", env!("CARGO_PKG_VERSION")).to_owned();
         let mut tag = |key: &str, value: &str| file.tags.add(format!("{key}={}", escape(value)));
         tag(FORMAT_TAG, FORMAT);
@@ -52,8 +60,11 @@ impl Label {
         tag("scope", &self.scope);
         tag("sequence", &sequence.to_string());
         tag("complete", &self.complete.to_string());
+        if let Some(writer) = &self.writer {
+            tag("writer", writer);
+        }
         if let Some(schedule) = &self.schedule {
-            tag("schedule", schedule);
+            tag(schedule_tag(self.writer.is_some()), schedule);
         }
         Ok(())
     }
@@ -75,7 +86,8 @@ impl Snapshot {
             name: tag("name")?,
             created_unix_ms: file.time.timestamp().as_millisecond().try_into()?,
             cloud: tag("cloud")?,
-            schedule: tag("schedule").ok(),
+            writer: tag("writer").ok(),
+            schedule: tag(schedule_tag(tags.contains_key("writer"))).ok(),
             scope: tag("scope")?,
             complete: tag("complete")?.parse()?,
         };

@@ -1,5 +1,10 @@
 //! Tests of repositories in a directory.
 
+pub(super) mod faults;
+mod locks;
+mod restic;
+mod upkeep;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -7,6 +12,8 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
+use rustic_core::repofile::KeyFile;
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
@@ -60,10 +67,36 @@ fn stored(dir: &TempDir, kind: FileType) -> Vec<PathBuf> {
     files.iter().map(|(name, _)| dir.path().join(path_of(kind, &name.parse().unwrap()))).collect()
 }
 
-fn flip_bit(path: &Path) {
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut data = fs::read(path).unwrap();
-    data[40] ^= 1;
+    change(&mut data);
     fs::write(path, data).unwrap();
+}
+
+fn flip_bit(path: &Path) {
+    edit(path, |data| data[40] ^= 1);
+}
+
+/// Adds a key that opens without the usual cost of scrypt.
+fn add_cheap_key(repository: &Repository, passphrase: &str) -> Id {
+    let mut file = KeyFile {
+        hostname: None,
+        username: None,
+        created: None,
+        kdf: "scrypt".to_owned(),
+        n: 16,
+        r: 1,
+        p: 1,
+        data: Vec::new(),
+        salt: vec![7; 64],
+    };
+    let parts: [Vec<u8>; 3] = file.kdf_key(&passphrase).unwrap().to_keys().into();
+    let cipher = Cipher::new(parts.concat().try_into().unwrap(), false);
+    file.data = cipher.encrypt_json(repository.key.as_ref()).unwrap().to_vec();
+    let data = serde_json::to_vec(&file).unwrap();
+    let id = id_of(&data);
+    repository.files.write(&path_of(FileType::Key, &id), &[data.into()]).unwrap();
+    id
 }
 
 async fn damaged_paths(repository: &Repository) -> Vec<String> {
@@ -210,6 +243,33 @@ async fn repository_that_lost_its_config_is_not_replaced() {
     let error = Repository::create(&Location::Local(dir.path().to_owned()), b"passphrase").await.unwrap_err();
 
     assert!(format!("{error:#}").contains("`config` is missing"), "{error:#}");
+}
+
+#[tokio::test]
+async fn key_change_removes_only_the_old_key_after_the_new_one_exists() {
+    let (dir, repository) = repository();
+    add_cheap_key(&repository, "old");
+    let other = add_cheap_key(&repository, "other");
+    let change = repository.plan_key_change("old", "new").await.unwrap();
+    assert!(repository.remove_keys(change.old.clone(), change.new).await.is_err());
+
+    repository.add_key(&change).await.unwrap();
+    repository.remove_keys(change.old, change.new).await.unwrap();
+
+    let expected = [other, change.new].map(|id| dir.path().join(path_of(FileType::Key, &id)));
+    assert_eq!(stored(&dir, FileType::Key), expected);
+}
+
+#[test]
+fn schedule_of_a_copy_is_hidden_from_earlier_releases() {
+    for writer in [None, Some("copy".to_owned())] {
+        let label = Label { writer, schedule: Some("nightly".to_owned()), ..label("backup") };
+        let mut file = SnapshotFile::default();
+        label.apply(&mut file, 1).unwrap();
+
+        assert_eq!(file.tags.iter().any(|tag| tag == "schedule=nightly"), label.writer.is_none());
+        assert_eq!(Snapshot::parse(Id::default(), &file).unwrap().unwrap().label, label);
+    }
 }
 
 #[test]

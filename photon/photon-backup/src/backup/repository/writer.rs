@@ -34,6 +34,7 @@ use super::{
     Brief as _, Content, Indexed, Label, Reader, Repository, Snapshot, VERSION_ATTRIBUTE, backend::Backend,
     blocking,
 };
+use crate::backup::pace;
 
 const QUEUED_FILES_MAX: u32 = 8;
 const STOPPED: &str = "the archiver has stopped";
@@ -160,6 +161,8 @@ impl Writer {
         self.last_path = next;
         self.file_count += 1;
         let slot = Arc::clone(&self.slots).acquire_owned().await?;
+        // Unchanged files and known chunks cause no traffic to the target.
+        pace::record_progress();
         let input = Input {
             path: path.to_owned(),
             content: content.fuse().boxed(),
@@ -209,7 +212,7 @@ impl Writer {
         self.label.apply(&mut file, self.sequence)?;
         let snapshot = Snapshot::parse(Id::default(), &file)?.context("the snapshot has no label")?;
         let indexed = self.repository.load_index(&self.backend).await?;
-        let reader = Reader::new(&self.backend, &indexed, snapshot.clone());
+        let reader = Reader::new(&self.repository, &self.backend, &indexed, snapshot.clone());
         if let Some(damage) = reader.missing("").await?.first() {
             bail!("/{}: {}; run `photon backup verify --repair`", damage.path, damage.reason);
         }
@@ -273,6 +276,7 @@ impl Input {
                 piece = self.content.try_next() => piece,
             }
         })?;
+        pace::record_progress();
         match &piece {
             Some(piece) => {
                 let remaining_bytes = self.remaining_bytes.checked_sub(piece.len() as u64);

@@ -17,7 +17,7 @@ kill_restore_when() {
 }
 has_some_data() { (($(du -sm new/lightningstor | cut -f1) > 3)); }
 has_lost_records() { [[ -e new/unfinished-restore.json ]] && ! prints flashdns new/bin/flaredb namespace list; }
-checksums() { find repository -type f ! -path '*/photon-locks/*' -exec sha256sum {} + | sort; }
+checksums() { find repository -type f ! -path '*locks/*' -exec sha256sum {} + | sort; }
 
 start cloud "$PHOTON" up --data old
 photon token create leaked --project default --role viewer > /dev/null
