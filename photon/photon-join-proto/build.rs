@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "photon/cloud/v1/backups.proto",
         "photon/cloud/v1/notifications.proto",
         "photon/cloud/v1/operations.proto",
+        "photon/cloud/v1/secrets.proto",
         "photon/cloud/v1/problems.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;

@@ -107,6 +107,8 @@ impl Gossip {
         let keys = Keys::new(file, handle.clone());
         let gossip =
             Arc::new(Self { name, metadata, handle, keys, transitions: RwLock::default(), started_ms });
+        let follower = Arc::clone(&gossip);
+        context.spawn_watcher("gossip keys", async move { follower.keys.follow().await });
         let (event_tx, event_rx) = mpsc::channel(EVENTS_MAX);
         let condition = context.health.condition("gossip");
         condition.ok_with("no other nodes discovered yet");

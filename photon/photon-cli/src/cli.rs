@@ -9,7 +9,7 @@ use photon_up::{Options, Servers, UnitEvent};
 
 use crate::{
     audit, cluster, console, context, dns, doctor, image, lb, login, migrate, net, node, notify,
-    outcome::report, output::Output, pki, project, status, storage, token, user, vm,
+    outcome::report, output::Output, pki, project, secret, status, storage, token, user, vm,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -232,6 +232,9 @@ enum Command {
     /// Send a webhook or mail when a problem begins and ends.
     #[command(subcommand, after_help = notify::EXAMPLES)]
     Notify(notify::Command),
+    /// Replace the operator token, the CA and the other secrets that the nodes share.
+    #[command(subcommand, after_help = secret::EXAMPLES)]
+    Secret(secret::Command),
     /// Show or export the log of changes and refused changes.
     #[command(after_help = audit::EXAMPLES)]
     Audit(Box<audit::Audit>),
@@ -280,27 +283,34 @@ enum Command {
     Unit(UnitEvent),
 }
 
+impl Command {
+    fn needs_node_list(&self) -> bool {
+        matches!(
+            self,
+            Command::Status { .. }
+                | Command::Doctor
+                | Command::Console
+                | Command::Dns(_)
+                | Command::Storage(_)
+                | Command::Lb(_)
+                | Command::Net(_)
+                | Command::Vm(_)
+                | Command::Image(_)
+                | Command::Node(_)
+                | Command::Notify(_)
+                | Command::Secret(_)
+                | Command::Audit(_)
+                | Command::User(_)
+                | Command::Role(_)
+                | Command::Session(_)
+                | Command::Oidc(_)
+        )
+    }
+}
+
 /// Runs the parsed command. [`crate::failure`] turns an error into a message and an exit code.
 pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
-    if matches!(
-        cli.command,
-        Command::Status { .. }
-            | Command::Doctor
-            | Command::Console
-            | Command::Dns(_)
-            | Command::Storage(_)
-            | Command::Lb(_)
-            | Command::Net(_)
-            | Command::Vm(_)
-            | Command::Image(_)
-            | Command::Node(_)
-            | Command::Notify(_)
-            | Command::Audit(_)
-            | Command::User(_)
-            | Command::Role(_)
-            | Command::Session(_)
-            | Command::Oidc(_)
-    ) {
+    if cli.command.needs_node_list() {
         // Best effort: if the refresh fails, the cached node list is used.
         block_on(login::refresh(cli.context.as_deref())).ok();
     }
@@ -367,6 +377,9 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
             block_on(migrate::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
         }
         Command::Context(command) => context::run(command, cli.context.as_deref(), cli.output),
+        Command::Secret(command) => {
+            block_on(secret::run(command, cli.context.as_deref(), cli.output, cli.timeout_s))
+        }
         Command::Pki(command) => pki::run(command),
         Command::Completions { shell } => Ok(completions(shell, Cli::command())?),
         Command::Man { folder: dir } => Ok(manual(&dir, Cli::command())?),

@@ -27,6 +27,7 @@ mod project;
 #[cfg(test)]
 mod reference;
 mod route;
+mod secret;
 mod service;
 mod status;
 mod storage;

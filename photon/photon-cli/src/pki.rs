@@ -21,6 +21,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand, ValueEnum};
+use photon_cluster::{CredentialStore, secrets::LockedLedger};
 use photon_runtime::{
     Identity, Token, add_sealing_key,
     auth::{add_token, remove_token},
@@ -43,7 +44,7 @@ pub(crate) enum PkiCommand {
     Token(NewToken),
     /// Create the key that services use to encrypt stored secrets from now on. Older keys still decrypt.
     SealingKey(NewSealingKey),
-    /// Revoke a user token. Takes effect on each node that receives the new tokens.toml.
+    /// Revoke a user token. A voter of `photon up` tells the other nodes; otherwise copy tokens.toml to them.
     Revoke(RevokeToken),
 }
 
@@ -248,8 +249,15 @@ fn read_or_empty(path: &Path) -> Result<String> {
     }
 }
 
+/// Returns the ledger through which a change reaches the other nodes, if the directory is a voter's.
+fn lock_ledger(store: &CredentialStore) -> Result<Option<LockedLedger<'_>>> {
+    Ok(store.distributes_secrets().then(|| store.lock_ledger()).transpose()?)
+}
+
 impl NewToken {
     fn run(self) -> Result<()> {
+        let store = CredentialStore::new(&self.dir);
+        let mut ledger = lock_ledger(&store)?;
         let tokens_path = self.dir.join(TOKENS_FILE);
         let to_misuse = |error| Misuse(format!("{}: {error}", tokens_path.display()));
         let file = self.dir.join(format!("{}.token", self.name));
@@ -264,6 +272,9 @@ impl NewToken {
         }
         let token = Token::generate();
         let new_text = add_token(&text, &self.name, &token, self.role.into()).map_err(to_misuse)?;
+        if let Some(ledger) = &mut ledger {
+            ledger.record_token(&self.name, Some((&token, self.role.into())))?;
+        }
         // Write the token first. If only the hash were written, the token would be lost and a retry would be
         // rejected as a duplicate.
         write_private(&file, &format!("{}\n", token.expose()))?;
@@ -273,18 +284,28 @@ impl NewToken {
 
 impl NewSealingKey {
     fn run(self) -> Result<()> {
+        let store = CredentialStore::new(&self.dir);
+        let mut ledger = lock_ledger(&store)?;
         let file = self.dir.join("sealing.toml");
         let new_text = add_sealing_key(&read_or_empty(&file)?, &self.name);
         let new_text = new_text.map_err(|error| Misuse(format!("{}: {error}", file.display())))?;
+        if let Some(ledger) = &mut ledger {
+            ledger.record_sealing_file(&new_text)?;
+        }
         write_private(&file, &new_text)
     }
 }
 
 impl RevokeToken {
     fn run(self) -> Result<()> {
+        let store = CredentialStore::new(&self.dir);
+        let mut ledger = lock_ledger(&store)?;
         let tokens_path = self.dir.join(TOKENS_FILE);
         let to_misuse = |error| Misuse(format!("{}: {error}", tokens_path.display()));
         let new_text = remove_token(&read_tokens_file(&self.dir)?, &self.name).map_err(to_misuse)?;
+        if let Some(ledger) = &mut ledger {
+            ledger.record_token(&self.name, None)?;
+        }
         write_private(&tokens_path, &new_text)?;
         // The owner may have moved the token file elsewhere.
         let _result = fs::remove_file(self.dir.join(format!("{}.token", self.name)));

@@ -4,6 +4,7 @@
 //! or absent. Results are the API's messages, so the CLI prints both cases alike.
 
 pub mod domains;
+pub mod exposure;
 pub mod nodes;
 pub mod projects;
 pub mod tokens;

@@ -1,5 +1,6 @@
 //! A node's credential directory.
 
+mod authority;
 mod issue;
 mod parse_cache;
 #[cfg(test)]
@@ -9,7 +10,7 @@ use std::{
     fs::{self, Permissions},
     io::{self, Write as _},
     net::IpAddr,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -22,19 +23,30 @@ use photon_runtime::{
     roster::{REMOVED_FILE, Roster, RosterNode},
 };
 
-pub use self::issue::{is_host_name, is_renewal_due};
 use self::parse_cache::ParseCache;
+pub(crate) use self::{
+    authority::CA_DAYS,
+    issue::{VOTER_FILES, is_managed},
+};
+pub use self::{
+    authority::CA_RENEWED_FILE,
+    issue::{is_host_name, is_renewal_due},
+};
+use crate::secrets::PEERS_FILE;
 
 /// Maximum size of a join or refresh response.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// File name of the roster, which lists the nodes and the keys that processes accept from them.
 pub const ROSTER: &str = "machines.toml";
 /// The CA's private key. A node that has this file is a voter.
-const CA_KEY_FILE: &str = "ca.key";
+pub(crate) const CA_KEY_FILE: &str = "ca.key";
 /// The CA's certificate.
 pub const CA_CERT_FILE: &str = "ca.crt";
 /// Name of the key that identifies a node to the cloud.
 pub const NODE_KEY: &str = "photon-join-1";
+
+/// The secret files that services read, apart from their own keys and the gossip keys.
+const SERVICE_SECRETS: [&str; 2] = ["sealing.toml", "tokens.toml"];
 
 /// An error from reading, writing or issuing credentials.
 #[derive(Debug, thiserror::Error)]
@@ -91,6 +103,17 @@ impl CredentialStore {
         self.dir.join(CA_KEY_FILE)
     }
 
+    /// Whether this node has the CA key.
+    pub fn is_voter(&self) -> bool {
+        self.authority_key().exists()
+    }
+
+    /// Keeps other processes from changing several files at the same time, until the result is dropped.
+    pub(crate) fn lock(&self) -> Result<fs::File, CredentialError> {
+        let lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
+        lock.map_err(|source| CredentialError::Unwritable { file: self.dir.clone(), source })
+    }
+
     /// Writes files received from the cloud, each one atomically.
     ///
     /// # Errors
@@ -104,7 +127,9 @@ impl CredentialStore {
     /// # Errors
     /// If this node is not a voter, or a file cannot be read.
     pub fn cloud_keys(&self) -> Result<Vec<File>, CredentialError> {
+        let _lock = self.lock();
         let mut files = [self.shared_files()?, self.voter_files()?].concat();
+        files.extend(self.ledger().unwrap_or_default().to_file());
         files.extend(self.notices_for_backup()?);
         Ok(files)
     }
@@ -175,13 +200,8 @@ impl CredentialStore {
         self.read_text(CA_CERT_FILE)
     }
 
-    /// Whether the CA certificate is valid at this time. OpenSSL checks that, although rustls does not.
-    pub(crate) fn is_authority_valid(&self, now_s: u64) -> Result<bool, CredentialError> {
-        let certificate = self.certificates.parse(CA_CERT_FILE, self.authority_pem()?, Certified::of_pem)?;
-        Ok(certificate.is_valid_at(now_s))
-    }
-
-    pub(crate) fn node_private_key(&self) -> Result<String, CredentialError> {
+    /// Returns the private key that identifies this node.
+    pub fn node_private_key(&self) -> Result<String, CredentialError> {
         self.read_text(&format!("{NODE_KEY}.key"))
     }
 
@@ -190,7 +210,22 @@ impl CredentialStore {
         read(&self.dir.join(name))
     }
 
-    /// Atomically writes a file, unless it already has these contents.
+    /// Reads a file that the operator may have saved in another encoding.
+    pub(crate) fn read_edited(&self, name: &str) -> Result<String, CredentialError> {
+        let file = self.dir.join(name);
+        photon_runtime::read_text(&file).map_err(|source| CredentialError::Unreadable { file, source })
+    }
+
+    pub(crate) fn read_optional(&self, name: &str) -> Result<Option<String>, CredentialError> {
+        match self.read_text(name) {
+            Err(CredentialError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Atomically writes a file, unless it already has these contents. A secret file keeps its owner.
     pub fn write(&self, name: &str, contents: &[u8]) -> Result<(), CredentialError> {
         if Path::new(name).file_name().is_none_or(|base_name| base_name != name) {
             return Err(CredentialError::Name(name.to_owned()));
@@ -203,13 +238,34 @@ impl CredentialStore {
             let mut handle = atomic_file.file()?;
             handle.write_all(contents)?;
             // These files are not secret, and processes running as another user read them.
-            if [ROSTER, REMOVED_FILE].contains(&name) || name.strip_suffix(".crt").is_some() {
+            if [ROSTER, REMOVED_FILE, PEERS_FILE, authority::CLOUD_ID_FILE].contains(&name)
+                || name.strip_suffix(".crt").is_some()
+            {
                 handle.set_permissions(Permissions::from_mode(0o644))?;
+            } else if SERVICE_SECRETS.contains(&name) || file.extension().is_some_and(|end| end == "keys") {
+                keep_owner(&handle, &file)?;
+            } else {
+                // Root may run a command in another user's cloud. No service reads these files.
+                keep_owner(&handle, &self.dir).ok();
             }
             atomic_file.finish()
         });
         result.map_err(|source| CredentialError::Unwritable { file, source })
     }
+}
+
+/// Gives a new file the owner of `model`, if that exists.
+fn keep_owner(handle: &fs::File, model: &Path) -> io::Result<()> {
+    let Ok(model) = fs::metadata(model) else { return Ok(()) };
+    if model.uid() == handle.metadata()?.uid() {
+        return Ok(());
+    }
+    fchown(handle, Some(model.uid()), Some(model.gid())).map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("its owner cannot be kept ({error}); update the units: photon install"),
+        )
+    })
 }
 
 fn read(file: &Path) -> Result<String, CredentialError> {

@@ -23,6 +23,7 @@ pub mod loaded;
 pub mod maintenance;
 pub mod problems;
 pub mod removals;
+pub mod secrets;
 mod token;
 pub mod worker;
 

@@ -13,14 +13,14 @@ use photon_runtime::{
     client::ClientError,
     errors::chain,
     next_tick,
-    pki::{prove, sha256_hex},
+    pki::{is_signed_by, prove, sha256_hex},
 };
 use tokio::time::{sleep, timeout};
 use tonic::{Request, transport::Channel};
 
 use crate::{
     SERVICES,
-    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, RESPONSE_BYTES_MAX, ROSTER},
+    credentials::{CA_CERT_FILE, CredentialError, CredentialStore, RESPONSE_BYTES_MAX, ROSTER, VOTER_FILES},
     join_service_address,
 };
 
@@ -118,6 +118,7 @@ impl Worker {
     /// successful response.
     async fn refresh(&mut self) -> Result<(), RefreshError> {
         let last = self.voter.take();
+        self.tls.ca_pem = Some(self.credential_store.authority_pem()?.into_bytes());
         let mut voters: Vec<IpAddr> = self.credential_store.roster()?.voters().collect();
         voters.sort_by_key(|voter| last.as_ref().is_none_or(|(last, _)| last != voter));
         let mut last_error = RefreshError::NoVoters;
@@ -129,12 +130,9 @@ impl Worker {
                 }
             };
             match self.send_refresh(channel.clone(), self.request()?).await {
-                Ok(mut files) => {
-                    if self.credential_store.is_authority_valid(unix_ms() / 1_000)? {
-                        files.retain(|file| file.name != CA_CERT_FILE);
-                    }
+                Ok(files) => {
                     self.voter = Some((voter, channel));
-                    return Ok(self.credential_store.write_files(&files)?);
+                    return Ok(self.store(files)?);
                 }
                 Err(message) => last_error = RefreshError::Voter { voter, message },
             }
@@ -142,11 +140,27 @@ impl Worker {
         Err(last_error)
     }
 
+    fn store(&self, files: Vec<File>) -> Result<(), CredentialError> {
+        let store = &self.credential_store;
+        for File { name, contents } in files {
+            if name == CA_CERT_FILE {
+                store.accept_renewed_authority(&String::from_utf8_lossy(&contents), unix_ms() / 1_000)?;
+            } else if VOTER_FILES.contains(&name.as_str()) && store.is_voter() {
+                // From now on these files follow the ledger, which may be ahead of the sender's.
+            } else {
+                store.write(&name, &contents)?;
+            }
+        }
+        Ok(())
+    }
+
     async fn send_refresh(&self, channel: Channel, request: RefreshRequest) -> Result<Vec<File>, String> {
         let mut client = JoiningClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let mut request = Request::new(request);
         let roster = self.credential_store.read_text(ROSTER).unwrap_or_default();
-        if let Ok(hash) = sha256_hex(roster.as_bytes()).parse() {
+        // The list of peers comes with the roster.
+        let has_peers = !self.credential_store.peers().nodes.is_empty();
+        if has_peers && let Ok(hash) = sha256_hex(roster.as_bytes()).parse() {
             request.metadata_mut().insert(ROSTER_HASH_HEADER, hash);
         }
         let response = timeout(REFRESH_TIMEOUT, client.refresh(request)).await;
@@ -162,11 +176,18 @@ impl Worker {
     }
 
     /// Returns the public keys that this node joined with, and when their certificates expire. One that is
-    /// not valid yet counts as missing.
+    /// not valid yet, or is from a CA that is being replaced, counts as missing.
     fn keys(&self) -> Result<Vec<Key>, CredentialError> {
+        let new_authority = self.credential_store.ledger().unwrap_or_default().pending_authority();
+        let is_current = |name: &str| {
+            new_authority.as_ref().is_none_or(|authority| {
+                let text = self.credential_store.read_text(&format!("{name}.crt"));
+                text.is_ok_and(|text| is_signed_by(&text, authority))
+            })
+        };
         let keys = self.credential_store.certificates()?.into_iter().filter_map(|(name, certificate)| {
             let service = name.strip_suffix("-1").filter(|service| SERVICES.contains(service))?.to_owned();
-            let is_valid = certificate.is_valid_at(unix_ms() / 1_000);
+            let is_valid = certificate.is_valid_at(unix_ms() / 1_000) && is_current(&name);
             Some(Key {
                 service,
                 public_key: certificate.public_key.into(),

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
+use photon_cluster::secrets::Peers;
 use photon_join_proto::v1::{
     File, JoinRequest, JoinResponse, Key, RefreshRequest, RefreshResponse, joining_server::Joining,
 };
@@ -58,6 +59,9 @@ impl Joining for Admission {
             .map_err(|_detail| Status::invalid_argument("the address is not an IP address"))?;
         let new_node = JoiningNode { name, address, keys: hash_keys(&keys)? };
         self.wait_for_shared_files().await;
+        // The ledger is read before the files, so it never claims a change that they lack.
+        let ledger = self.credential_store.ledger().unwrap_or_default().for_worker();
+        let peers_version = self.records.peers().version;
         // Prepare the credentials first, so that a node is never admitted without them.
         let prepare_files = || {
             let certificates =
@@ -95,6 +99,8 @@ impl Joining for Admission {
         tracing::info!(machine = node.name, %address, voter = node.voter, "node joined");
         let new_roster = build_roster(other_nodes.iter().chain([&node]));
         files.push(file(ROSTER, new_roster.text()));
+        files.push(Peers::new(peers_version, other_nodes.iter().chain([&node])).to_file());
+        files.extend(ledger.to_file());
         files.extend(self.credential_store.notices_file());
         if node.voter {
             files.extend(voter_files);
@@ -132,6 +138,7 @@ impl Joining for Admission {
         let roster = self.records.roster_file(&nodes);
         let mut files = Vec::new();
         if stored_roster_hash.is_none_or(|hash| hash != roster.sha256) {
+            files.push(self.records.peers().to_file());
             files.push(file(ROSTER, roster.text.clone()));
         }
         files.extend(self.credential_store.authority_pem().map(|pem| file(CA_CERT_FILE, pem)));

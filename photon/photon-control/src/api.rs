@@ -12,6 +12,7 @@ mod operations;
 mod problems;
 mod projects;
 mod roles;
+mod secrets;
 mod sessions;
 mod single_sign_on;
 mod tokens;
@@ -27,8 +28,9 @@ use photon_join_proto::{
         node_operations_server::NodeOperationsServer, nodes_server::NodesServer,
         notifications_server::NotificationsServer, problems_server::ProblemsServer,
         project_deletions_server::ProjectDeletionsServer, projects_server::ProjectsServer,
-        single_sign_on_server::SingleSignOnServer, token_lifetimes_server::TokenLifetimesServer,
-        tokens_server::TokensServer, user_sessions_server::UserSessionsServer, users_server::UsersServer,
+        secrets_server::SecretsServer, single_sign_on_server::SingleSignOnServer,
+        token_lifetimes_server::TokenLifetimesServer, tokens_server::TokensServer,
+        user_sessions_server::UserSessionsServer, users_server::UsersServer,
     },
 };
 use photon_projects::{EditError, Editor, Projects};
@@ -60,6 +62,8 @@ const LONG_CALLS: &[&str] = &[
     "/photon.cloud.v1.Problems/ListProblems",
     "/photon.cloud.v1.ProjectDeletions/CheckProjectDeletion",
     "/photon.cloud.v1.Projects/DeleteProject",
+    "/photon.cloud.v1.Secrets/ListExposedSecrets",
+    "/photon.cloud.v1.Secrets/ReplaceSecret",
 ];
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -125,6 +129,7 @@ impl Api {
             .service(JoinTokensServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(NodeOperationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(ProjectDeletionsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(SecretsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(self.logins())
             .service(NodesServer::new(self).max_decoding_message_size(request_bytes_max))
     }

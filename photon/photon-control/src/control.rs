@@ -15,7 +15,7 @@ use photon_projects::{Editor, credentials};
 use photon_runtime::{Context, StartError, errors::chain};
 use tokio::time::sleep;
 
-use crate::{CONTROL_NAMESPACE, Config, CredentialStore, STANDALONE_NODE};
+use crate::{CONTROL_NAMESPACE, Config, CredentialStore, STANDALONE_NODE, secrets::Secrets};
 
 const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const DATABASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,13 +27,19 @@ pub(crate) struct Control {
     pub(crate) identity: identity::Identity,
     pub(crate) notifications: notifications::Notifications,
     pub(crate) problems: problems::Monitor,
+    pub(crate) secrets: Arc<Secrets>,
     /// The control namespace.
     pub(crate) store: Arc<dyn MetadataStore>,
 }
 
 impl Control {
     /// Starts the background tasks, without waiting for the store.
-    pub(crate) fn start(editor: Editor, config: &Config, context: &Context) -> Result<Self, StartError> {
+    pub(crate) fn start(
+        editor: Editor,
+        secrets: Arc<Secrets>,
+        config: &Config,
+        context: &Context,
+    ) -> Result<Self, StartError> {
         let store = open_store(CONTROL_NAMESPACE, editor.clone(), config, context)?;
         let identity = identity::Identity::start(editor, Arc::clone(&store), config, context)?;
         let state_dir = config.join.state_dir();
@@ -47,7 +53,7 @@ impl Control {
             problems.rounds(),
             context,
         );
-        Ok(Self { backups, identity, notifications, problems, store })
+        Ok(Self { backups, identity, notifications, problems, secrets, store })
     }
 }
 

@@ -25,6 +25,7 @@ mod log_filter;
 mod migrations;
 mod promotion;
 mod records;
+mod secrets;
 mod server;
 mod voter;
 

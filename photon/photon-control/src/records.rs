@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use metadata_store::Version;
 use parking_lot::Mutex;
-use photon_cluster::build_roster;
+use photon_cluster::{build_roster, secrets::Peers};
 use photon_projects::{EditError, Editor, Machine, Projects};
 use photon_runtime::pki::sha256_hex;
 use tokio::time::Instant;
@@ -64,6 +64,12 @@ impl Records {
         let is_recent =
             cached.read_at.elapsed() < age_max && self.projects.machines_version() == cached.version;
         is_recent.then_some(cached.nodes)
+    }
+
+    /// Returns the nodes of the latest read, for the exchange of secrets.
+    pub(crate) fn peers(&self) -> Peers {
+        let cached = self.cache.lock().clone();
+        cached.map(|cached| Peers::new(cached.version.0, cached.nodes.iter())).unwrap_or_default()
     }
 
     /// Returns the roster file for these nodes. Every worker asks for it once a second.

@@ -20,6 +20,7 @@ use crate::{
     migrations::MigrationWatcher,
     records::Records,
     removals::Publisher,
+    secrets::{Exchange, Secrets},
     voter,
     worker::Worker,
 };
@@ -58,10 +59,16 @@ impl Service for PhotonJoin {
     /// process needs one too.
     async fn prepare(Config { join, .. }: &Config) -> Result<(), StartError> {
         let credential_store = CredentialStore::new(&join.credentials);
+        // The secrets may have been replaced while this node was off. A failure is reported after the start.
+        let mut exchange = Exchange::new(join)?;
+        exchange.catch_up().await.ok();
         match credential_store.authority_key().exists() {
             true if join.name.is_empty() => {}
             true => voter::renew(&credential_store, join.lifetime())?,
-            false => Worker::new(credential_store)?.wait_for_valid_certificates().await?,
+            false => tokio::select! {
+                result = Worker::new(credential_store)?.wait_for_valid_certificates() => result?,
+                () = exchange.follow() => {}
+            },
         }
         Ok(())
     }
@@ -86,24 +93,32 @@ impl Service for PhotonJoin {
         let watched_projects = Projects::clone(&projects);
         let serve = |records, control| {
             let api = Api::new(records, control, &config.join, Projects::clone(&projects), console, &context);
-            let logins = api.logins();
-            (Started::new(audit.add_services(api.server(REQUEST_BYTES_MAX))).tokens(projects), logins)
+            let server = audit.add_services(api.clone().server(REQUEST_BYTES_MAX));
+            (Started::new(server).tokens(projects), api)
         };
         let removals = Publisher::service(credential_store.clone());
-        let join_server = GrpcServer::new().descriptors(FILE_DESCRIPTOR_SET).internal(removals);
+        let exchange = Exchange::new(&config.join)?;
+        let join_server = GrpcServer::new()
+            .descriptors(FILE_DESCRIPTOR_SET)
+            .internal(removals)
+            .internal(exchange.local.service());
         if !credential_store.authority_key().exists() {
             let refresh_loop =
                 Worker::new(credential_store)?.refresh_periodically(context.health.condition("roster"));
             spawn_until_shutdown(&context, "roster", refresh_loop);
+            spawn_until_shutdown(&context, "secrets", exchange.follow());
             let port =
                 OpenPort::bind_with_ca_certificate("join.listen", config.join.listen, &context).await?;
-            let (started, _logins) = serve(None, None);
+            let (started, _api) = serve(None, None);
             return Ok(started.open(port, join_server));
         }
         let store = LazyStore::declared(&photon_projects::layout::LAYOUT);
         let records = Records::new(Editor::new(Arc::new(store.clone())), watched_projects);
-        let control = Control::start(records.editor.clone(), &config, &context)?;
-        let (started, logins) = serve(Some(records.clone()), Some(control));
+        let secrets = Secrets::new(exchange, &config.join, &context);
+        let control = Control::start(records.editor.clone(), Arc::clone(&secrets), &config, &context)?;
+        let (started, api) = serve(Some(records.clone()), Some(control));
+        let logins = api.logins();
+        spawn_until_shutdown(&context, "secrets", secrets.run(api, context.health.notice("secrets")));
         let join = config.join.clone();
         voter::start(config.join, guard, store, records.clone(), &context)?;
         if join.name.is_empty() {

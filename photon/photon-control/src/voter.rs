@@ -9,12 +9,14 @@ use std::{
 
 use futures::FutureExt as _;
 use metadata_store::{Credentials, LazyStore, OpenError, StoreGuard};
+use photon_cluster::secrets::SecretError;
 use photon_projects::{EditError, JoiningNode, Machine, NAMESPACE, credentials};
+use photon_records::unix_ms;
 use photon_runtime::{Condition, Context, StartError, errors::chain, next_tick};
 
 use crate::{
     config::JoinConfig,
-    credentials::{CredentialError, CredentialStore, NODE_KEY, ROSTER},
+    credentials::{CA_RENEWED_FILE, CredentialError, CredentialStore, NODE_KEY, ROSTER},
     promotion::obtain_votes,
     records::Records,
     removals,
@@ -36,6 +38,8 @@ enum SyncError {
     Credential(#[from] CredentialError),
     #[error(transparent)]
     Records(#[from] EditError),
+    #[error(transparent)]
+    Peers(#[from] SecretError),
     #[error("{NODE_REMOVED}")]
     Removed,
 }
@@ -64,7 +68,8 @@ pub(crate) fn start(
     let is_standalone = join.name.is_empty();
     let lifetime = (!is_standalone).then(|| join.lifetime());
     let condition = context.health.condition("certificates");
-    let renewal_loop = renew_periodically(credential_store.clone(), lifetime, condition);
+    let notice = context.health.notice("ca-renewed");
+    let renewal_loop = renew_periodically(credential_store.clone(), lifetime, condition, notice);
     spawn_until_shutdown(context, "certificates", renewal_loop);
     if !is_standalone {
         let removal_loop = removals::watch(credential_store.clone(), context.health.condition("membership"));
@@ -97,11 +102,12 @@ pub(crate) fn start(
     Ok(())
 }
 
-/// Without a `lifetime`, replaces only invalid certificates.
+/// A cloud without an address has no `lifetime`.
 async fn renew_periodically(
     credential_store: CredentialStore,
     lifetime: Option<Duration>,
     condition: Condition,
+    notice: Condition,
 ) {
     // Check ten times in the last third of the lifetime.
     let interval = lifetime.map_or(Duration::MAX, |lifetime| lifetime / 30).min(RENEWAL_INTERVAL_MAX);
@@ -109,18 +115,32 @@ async fn renew_periodically(
         let checked_at = SystemTime::now();
         let result = match lifetime {
             Some(lifetime) => renew(&credential_store, lifetime),
-            None => credential_store.reissue_invalid().map(|renewed| log_renewal(&renewed)),
+            None => credential_store.renew_standalone().map(|renewed| log_renewal(&renewed)),
         };
         match result {
             Ok(()) => condition.ok(),
             Err(error) => condition.not_ready(chain(&error).to_string()),
         }
+        announce_renewed_authority(&credential_store, &notice);
         // The wait uses the wall clock, so that a step in either direction ends it.
         next_tick(CLOCK_POLL_INTERVAL).await;
         while checked_at.elapsed().is_ok_and(|elapsed| elapsed < interval) {
             next_tick(CLOCK_POLL_INTERVAL).await;
         }
     }
+}
+
+fn announce_renewed_authority(credential_store: &CredentialStore, notice: &Condition) {
+    let Some(left_s) = credential_store.outdated_authority_lifetime_s(unix_ms() / 1_000) else {
+        return notice.ok();
+    };
+    let days = left_s / (24 * 3_600);
+    notice.warn(
+        format!("the CA certificate was renewed, and clients' copies of the old one expire in {days} days"),
+        format!(
+            "give clients the output of `photon secret ca`; then delete pki/{CA_RENEWED_FILE} on the voters"
+        ),
+    );
 }
 
 /// Keeps the roster in sync, and never returns.
@@ -167,6 +187,7 @@ async fn sync_roster(
     let find_own_record = |nodes: &Arc<[Machine]>| {
         nodes.iter().find(|node| node.keys.get(NODE_KEY) == keys.get(NODE_KEY)).cloned()
     };
+    let stored_peers = credential_store.peers();
     let mut nodes = records.nodes().await?;
     // Bootstrap only if the roster lists no other nodes. Otherwise an empty database is a fault, and must not
     // cut them off.
@@ -186,5 +207,9 @@ async fn sync_roster(
         nodes = records.nodes().await?;
     }
     credential_store.write(ROSTER, records.roster_file(&nodes).text.as_bytes())?;
+    let peers = records.peers();
+    if peers != stored_peers {
+        credential_store.update_peers(&peers, Some(&stored_peers))?;
+    }
     Ok(nodes)
 }

@@ -42,8 +42,8 @@ const INSTALL_PATH: &str = "/usr/local/bin/photon";
 const HIDDEN_DIRS: [&str; 5] = ["/home", "/root", "/run", "/tmp", "/var/tmp"];
 /// Credential files that only root may read. The last one is included because a new voter uses it to fetch
 /// the first two.
-const ROOT_ONLY_FILES: [&str; 5] =
-    ["admin.token", "ca.key", "images-key.json", "photon-admin.key", "photon-join-1.key"];
+const ROOT_ONLY_FILES: [&str; 6] =
+    ["admin.token", "ca.key", "images-key.json", "secrets.json", "photon-admin.key", "photon-join-1.key"];
 
 /// Installs and starts the units, waits until the processes are ready, and prints the endpoints. Requires
 /// root and systemd.

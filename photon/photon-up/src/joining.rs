@@ -14,7 +14,6 @@ use photon_cluster::{
     JoinRequest, JoinResponse, JoinToken, Key, PROBED_PORTS, SERVICES, is_removed, request_admission,
 };
 use photon_runtime::{
-    authority_sha256,
     output::remark,
     pki::{create_key, public_key, write_private},
 };
@@ -32,9 +31,8 @@ use crate::{
 /// databases aside.
 pub(crate) fn join(paths: &Paths, token: &JoinToken, options: &Options) -> Result<()> {
     let stored = LocalNode::read(paths)?;
-    let authority = fs::read(paths.pki().join("ca.crt")).ok().and_then(|ca| authority_sha256(&ca));
-    let is_compatible =
-        if stored.is_some() { authority == Some(token.authority().0) } else { !is_initialized(paths) };
+    let is_same_cloud = paths.credential_store().has_had_authority(token.authority().0);
+    let is_compatible = if stored.is_some() { is_same_cloud } else { !is_initialized(paths) };
     ensure!(
         is_compatible,
         "{} belongs to another cloud; choose another directory with --data",

@@ -69,8 +69,9 @@ CapabilityBoundingSet=
 ";
 
 const JOIN: &str = "\
-# Runs as root to read the CA key, and must also read shared secrets owned by the service user.
-CapabilityBoundingSet=CAP_DAC_READ_SEARCH
+# Runs as root to read the CA key, and must also replace shared secrets owned by the service user.
+SystemCallFilter=@chown
+CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
 ";
 
 const FLASHDNS: &str = "\

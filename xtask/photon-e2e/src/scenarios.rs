@@ -56,6 +56,7 @@ mod replicas;
 mod restores;
 mod scale;
 pub(crate) mod scripts;
+mod secrets;
 mod signatures;
 pub(crate) mod suites;
 mod syscalls;

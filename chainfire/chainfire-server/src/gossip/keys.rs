@@ -1,20 +1,23 @@
 //! Keeps the gossip key file and the running node's keyring in sync.
 //!
 //! The file has one base64 key per line, with the primary key first. Changes are written to the file first,
-//! so that a restarted node can still decrypt its peers' packets.
+//! so that a restarted node can still decrypt its peers' packets. The node also follows edits of the file.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chainfire_gossip::{Handle, KEYS_MAX, Key, KeyError, KeyId, Keyring, KeyringError};
-use photon_runtime::{pki::write_private, read_text};
+use photon_runtime::{errors::chain, next_tick, pki::write_private, read_text};
 use tokio::sync::Mutex;
 
 /// Key length in bytes.
 pub(crate) const KEY_BYTES: usize = 32;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 type Bytes = [u8; KEY_BYTES];
 
@@ -132,6 +135,25 @@ impl KeyFile {
         Ok(ring.ids().iter().filter_map(key_for_id).collect())
     }
 
+    /// Returns the steps that turn a keyring with the keys `current` into this file's, within its capacity.
+    fn changes_from(&self, current: &[KeyId]) -> Vec<Change> {
+        let desired = self.keyring().ids();
+        let remove = |id: &KeyId| (!desired.contains(id)).then_some(Change::Remove(*id));
+        let mut changes: Vec<_> = current.iter().skip(1).filter_map(remove).collect();
+        // A full ring that lacks the new primary key must make room for it.
+        if changes.is_empty()
+            && current.len() == KEYS_MAX
+            && desired.first().is_some_and(|id| !current.contains(id))
+        {
+            changes.extend(current.last().copied().map(Change::Remove));
+        }
+        changes.extend(self.keys.first().copied().map(Change::Add));
+        changes.extend(desired.first().copied().map(Change::Use));
+        changes.extend(current.first().and_then(remove));
+        changes.extend(self.keys.iter().skip(1).copied().map(Change::Add));
+        changes
+    }
+
     fn write(&mut self, keys: Vec<Bytes>) -> Result<(), KeyFileError> {
         let text: String = keys.iter().map(|key| encode(key) + "\n").collect();
         let unwritable = |source| KeyFileError::Unwritable { file: self.path.clone(), source };
@@ -162,13 +184,43 @@ impl Keys {
         let keys = file.keys_after(&change)?;
         // Blocking is acceptable: the file is tiny and only changes on an operator's request.
         file.write(keys)?;
-        let ids = match change {
-            Change::Add(key) => self.handle.add_key(Key::new(key)).await?,
-            Change::Use(id) => self.handle.use_key(id).await?,
-            Change::Remove(id) => self.handle.remove_key(id).await?,
-        };
+        let ids = self.change_keyring(change).await?;
         tracing::info!(?ids, "the gossip keys were changed");
         Ok(ids)
+    }
+
+    /// Loads the file whenever it changes, and never returns. An invalid file changes nothing.
+    pub(super) async fn follow(&self) {
+        let mut has_failed = false;
+        loop {
+            next_tick(POLL_INTERVAL).await;
+            let result = self.reload().await;
+            if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
+                tracing::warn!(error = %chain(error), "keeping the previous gossip keys");
+            }
+            has_failed = result.is_err();
+        }
+    }
+
+    async fn reload(&self) -> Result<(), KeyFileError> {
+        let mut file = self.file.lock().await;
+        let edited = KeyFile::load(&file.path)?;
+        if edited.keys != file.keys {
+            for change in edited.changes_from(&self.ids().await?) {
+                self.change_keyring(change).await?;
+            }
+            tracing::info!(ids = ?edited.keyring().ids(), "loaded the changed gossip keys");
+            *file = edited;
+        }
+        Ok(())
+    }
+
+    async fn change_keyring(&self, change: Change) -> Result<Vec<KeyId>, KeyError> {
+        match change {
+            Change::Add(key) => self.handle.add_key(Key::new(key)).await,
+            Change::Use(id) => self.handle.use_key(id).await,
+            Change::Remove(id) => self.handle.remove_key(id).await,
+        }
     }
 }
 
@@ -200,6 +252,23 @@ mod tests {
         keys.write(next).unwrap();
         assert_eq!(KeyFile::load(&path).unwrap().keyring().ids(), [id(2)]);
         assert!(matches!(keys.keys_after(&Change::Remove(id(2))), Err(KeyringError::InUse(_))));
+    }
+
+    #[test]
+    fn keyring_follows_any_edit_of_the_file() {
+        let lists: [&[u8]; 7] = [&[1], &[2], &[1, 2], &[2, 1], &[1, 2, 3], &[4, 2, 3], &[4, 5, 6]];
+        let key_file = |bytes: &[u8]| KeyFile {
+            path: PathBuf::new(),
+            keys: bytes.iter().map(|byte| [*byte; KEY_BYTES]).collect(),
+        };
+        for (before, after) in lists.into_iter().flat_map(|before| lists.map(|after| (before, after))) {
+            let mut running = key_file(before);
+            for change in key_file(after).changes_from(&running.keyring().ids()) {
+                running.keys = running.keys_after(&change).unwrap();
+            }
+            running.keys[1..].sort_unstable();
+            assert_eq!(running.keys, key_file(after).keys, "{before:?} to {after:?}");
+        }
     }
 
     #[test]

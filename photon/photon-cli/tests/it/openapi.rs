@@ -22,9 +22,10 @@ const SERVICES: [(&str, &[u8]); 8] = [
     ("prismnet", prismnet_proto::FILE_DESCRIPTOR_SET),
 ];
 /// Server-to-server gRPC services, which the documents omit.
-const INTERNAL_SERVICES: [&str; 12] = [
+const INTERNAL_SERVICES: [&str; 13] = [
     "photon.cloud.v1.AuditPeers",
     "photon.join.v1.Joining",
+    "photon.join.v1.SecretChanges",
     "photon.lightningstor.v1.PeerInventories",
     "photon.lightningstor.v1.PeerReports",
     "photon.lightningstor.v1.SystemKeys",

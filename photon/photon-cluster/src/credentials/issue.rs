@@ -1,7 +1,7 @@
 //! Issues certificates with the CA's key, for this voter and other nodes, and assembles the files for new
 //! nodes.
 
-use std::{collections::BTreeSet, fs, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, fs, net::IpAddr, path::PathBuf, time::Duration};
 
 use photon_join_proto::v1::{File, Key};
 use photon_records::unix_ms;
@@ -10,16 +10,20 @@ use photon_runtime::{
     pki::{self, Certified, Issued, Leaf, Validity},
 };
 
-use super::{CA_CERT_FILE, CA_KEY_FILE, CredentialError, CredentialStore, file, read};
+use super::{
+    CA_CERT_FILE, CA_KEY_FILE, CredentialError, CredentialStore, authority::CLOUD_ID_FILE, file, read,
+};
 use crate::SERVICES;
 
 /// Files that every node has.
 pub(super) const SHARED_FILES: [&str; 5] =
     [CA_CERT_FILE, "cluster", "images-key.json", "sealing.toml", "tokens.toml"];
 /// Additional files of a voter. The CA key is last, because its presence makes the node a voter.
-pub(super) const VOTER_FILES: [&str; 2] = ["admin.token", CA_KEY_FILE];
+pub(crate) const VOTER_FILES: [&str; 2] = ["admin.token", CA_KEY_FILE];
 /// File with a node's initial gossip key.
 pub(super) const GOSSIP_KEY: &str = "gossip.key";
+/// Directory with the current keys of each ChainFire process.
+const GOSSIP_DIR: &str = "gossip";
 /// File with extra subject alternative names (SANs) for all certificates, one per line.
 const TLS_SAN: &str = "tls-san";
 /// Certificates that a voter has in addition to [`SERVICES`]: for its database members and its operator.
@@ -29,7 +33,8 @@ const VOTER_SERVICES: [&str; 3] = ["chainfire", "flaredb", "photon"];
 const CLOCK_SKEW_TOLERANCE: Duration = Duration::from_secs(10 * 60);
 /// As from `photon pki issue`. On a node with an address, the next renewal shortens it.
 const INITIAL_LIFETIME: Duration = Duration::from_secs(825 * 24 * 3_600);
-const CA_DAYS: u32 = 3_650;
+/// Without an address, certificates are renewed this long before they expire, which is before any warning.
+const STANDALONE_MARGIN_S: u64 = 30 * 24 * 3_600;
 
 impl CredentialStore {
     /// Issues a certificate for each key of the node with this name and address.
@@ -62,6 +67,11 @@ impl CredentialStore {
         self.reissue(lifetime, |old, now_s| is_renewal_due(old.expires_unix_s, now_s, lifetime))
     }
 
+    /// Like [`Self::renew_own`], for a cloud without an address, whose certificates last for years.
+    pub fn renew_standalone(&self) -> Result<Vec<String>, CredentialError> {
+        self.reissue(INITIAL_LIFETIME, |old, now_s| old.expires_unix_s < now_s + STANDALONE_MARGIN_S)
+    }
+
     /// Reissues the CA and service certificates that are expired or not valid yet, as after a correction of
     /// the clock, and returns their names. Keys are unchanged. Does nothing on a worker.
     ///
@@ -81,20 +91,16 @@ impl CredentialStore {
         is_due: impl Fn(&Certified, u64) -> bool,
     ) -> Result<Vec<String>, CredentialError> {
         // Under systemd, all units do this at the same time. Each write is atomic even without the lock.
-        let _lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
+        let _lock = self.lock();
         let now_s = unix_ms() / 1_000;
         let mut renewed = Vec::new();
-        if !self.is_authority_valid(now_s)? {
-            let cluster = self.read_text("cluster")?;
-            if let Some(new) = pki::renew_ca(&self.authority()?, cluster.trim(), Validity::days(CA_DAYS)?)? {
-                self.write(CA_CERT_FILE, new.as_bytes())?;
-                renewed.push("ca".to_owned());
-            }
+        if self.renew_authority(now_s)? {
+            renewed.push("ca".to_owned());
         }
         for (name, old) in self.certificates()? {
             let due = !old.is_valid_at(now_s) || is_due(&old, now_s);
             if let Some(leaf) =
-                old.renewal_leaf(Validity::lasting(lifetime)).filter(|leaf| due && is_managed(leaf))
+                old.renewal_leaf(Validity::lasting(lifetime)).filter(|leaf| due && is_managed(&leaf.identity))
             {
                 let new = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
                 self.write(&format!("{name}.crt"), new.as_bytes())?;
@@ -123,7 +129,8 @@ impl CredentialStore {
     pub fn complete_names(&self, node: &str, address: IpAddr) -> Result<(), CredentialError> {
         for (name, old) in self.certificates()?.into_iter().filter(|_| self.authority_key().exists()) {
             let remaining = Duration::from_secs(old.expires_unix_s.saturating_sub(unix_ms() / 1_000));
-            if let Some(mut leaf) = old.renewal_leaf(Validity::lasting(remaining)).filter(is_managed)
+            if let Some(mut leaf) =
+                old.renewal_leaf(Validity::lasting(remaining)).filter(|leaf| is_managed(&leaf.identity))
                 && self.add_missing_sans(&mut leaf, node, address)
             {
                 let cert_pem = pki::certify(&self.authority()?, &leaf, &old.public_key)?;
@@ -157,6 +164,7 @@ impl CredentialStore {
         let mut files = self.files(&SHARED_FILES)?;
         files.push(file(GOSSIP_KEY, self.gossip_keys()?));
         files.extend(self.read_text(TLS_SAN).ok().map(|names| file(TLS_SAN, names)));
+        files.extend(self.read_optional(CLOUD_ID_FILE)?.map(|id| file(CLOUD_ID_FILE, id)));
         Ok(files)
     }
 
@@ -169,25 +177,39 @@ impl CredentialStore {
         names.iter().map(|name| Ok(file(name, self.read_text(name)?))).collect()
     }
 
-    fn authority(&self) -> Result<Issued, CredentialError> {
+    pub(super) fn authority(&self) -> Result<Issued, CredentialError> {
         Ok(Issued { cert_pem: self.authority_pem()?, key_pem: self.read_text(CA_KEY_FILE)? })
     }
 
     /// Returns the current gossip keys of the local ChainFire member, falling back to the initial key.
-    fn gossip_keys(&self) -> Result<String, CredentialError> {
-        let entries = fs::read_dir(self.dir.join("gossip")).into_iter().flatten().flatten();
-        match entries
-            .map(|entry| entry.path())
-            .find(|file| file.extension().is_some_and(|extension| extension == "keys"))
-        {
+    pub(crate) fn gossip_keys(&self) -> Result<String, CredentialError> {
+        match self.gossip_files().next() {
             Some(file) => read(&file),
             None => self.read_text(GOSSIP_KEY),
         }
     }
+
+    /// Replaces the initial gossip key, and the keys of every local ChainFire process.
+    pub(crate) fn write_gossip_keys(&self, keys: &str) -> Result<(), CredentialError> {
+        self.write(GOSSIP_KEY, keys.as_bytes())?;
+        let gossip_dir = Self::new(self.dir.join(GOSSIP_DIR));
+        for file in self.gossip_files().collect::<Vec<_>>() {
+            gossip_dir.write(&file.file_name().unwrap_or_default().to_string_lossy(), keys.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn gossip_files(&self) -> impl Iterator<Item = PathBuf> {
+        let entries = fs::read_dir(self.dir.join(GOSSIP_DIR)).into_iter().flatten().flatten();
+        entries
+            .map(|entry| entry.path())
+            .filter(|file| file.extension().is_some_and(|extension| extension == "keys"))
+    }
 }
 
-fn is_managed(leaf: &Leaf) -> bool {
-    SERVICES.iter().chain(&VOTER_SERVICES).any(|service| *service == leaf.identity.service)
+/// Whether the cloud renews the certificate with this identity.
+pub(crate) fn is_managed(identity: &Identity) -> bool {
+    SERVICES.iter().chain(&VOTER_SERVICES).any(|service| *service == identity.service)
 }
 
 /// Returns true if `text` is valid as a DNS name in a certificate.

@@ -22,7 +22,7 @@ fn voter() -> (TempDir, CredentialStore, Issued) {
     let dir = tempfile::tempdir().unwrap();
     let store = CredentialStore::new(dir.path());
     let write = |name: &str, text: &str| store.write(name, text.as_bytes()).unwrap();
-    let ca = pki::create_ca("photon", Validity::days(1).unwrap()).unwrap();
+    let ca = pki::create_ca("photon", Validity::days(CA_DAYS).unwrap()).unwrap();
     SHARED_FILES.iter().chain(&VOTER_FILES).chain(&[GOSSIP_KEY]).for_each(|name| write(name, name));
     write("ca.crt", &ca.cert_pem);
     write("ca.key", &ca.key_pem);
@@ -86,7 +86,9 @@ fn certificates_from_a_wrong_clock_are_reissued() {
     for wrong in [now + DAY / 2, now + 365 * DAY, now - 365 * DAY, SystemTime::UNIX_EPOCH] {
         let (_dir, store, ca) = voter();
         let validity = Validity::starting(wrong.into(), MONTH).unwrap();
-        let ca_pem = pki::renew_ca(&ca, "photon", validity).unwrap().unwrap();
+        let ca_validity =
+            Validity::starting(wrong.into(), if wrong < now { MONTH } else { CA_DAYS * DAY }).unwrap();
+        let ca_pem = pki::renew_ca(&ca, "photon", ca_validity).unwrap().unwrap();
         store.write("ca.crt", ca_pem.as_bytes()).unwrap();
         let identity = Identity::new("photon", "flaredb", "1").unwrap();
         let leaf = Leaf { identity, dns_names: Vec::new(), addresses: vec![ADDRESS], validity };
@@ -100,6 +102,37 @@ fn certificates_from_a_wrong_clock_are_reissued() {
         assert_eq!(store.reissue_invalid().unwrap(), [""; 0]);
         assert_eq!(store.keys().unwrap(), keys);
     }
+}
+
+#[test]
+fn ca_is_renewed_in_its_last_year_and_keeps_the_cloud_id() {
+    let (_dir, store, ca) = voter();
+    let (_worker_dir, worker, other_ca) = voter();
+    let now_s = photon_records::unix_ms() / 1_000;
+    let old = pki::renew_ca(&ca, "photon", Validity::days(360).unwrap()).unwrap().unwrap();
+    store.write("ca.crt", old.as_bytes()).unwrap();
+    worker.write("ca.crt", old.as_bytes()).unwrap();
+
+    assert_eq!(store.renew_own(MONTH).unwrap(), ["ca"]);
+    let new = store.authority_pem().unwrap();
+    for offered in [&other_ca.cert_pem, &new, &old] {
+        worker.accept_renewed_authority(offered, now_s).unwrap();
+    }
+
+    assert_eq!(worker.authority_pem().unwrap(), new);
+    assert_eq!(store.outdated_authority_lifetime_s(now_s).unwrap() / DAY.as_secs(), 360);
+    let id = file("cloud-id", pki::sha256_hex(old.as_bytes())[..8].to_owned());
+    assert!(store.cloud_keys().unwrap().contains(&id));
+    assert!(worker.shared_files().unwrap().contains(&id));
+}
+
+#[test]
+fn standalone_certificates_are_renewed_before_any_warning() {
+    let (_dir, store, ca) = voter();
+    issue(&store, &ca, "flaredb", 20 * DAY);
+    issue(&store, &ca, "flashdns", 40 * DAY);
+
+    assert_eq!(store.renew_standalone().unwrap(), ["flaredb-1"]);
 }
 
 #[test]

@@ -43,6 +43,7 @@ const DISK_NOTICES: &[&str] = &["disk-failed", "disk-missing"];
 /// The kinds of notices that describe a whole service, and are listed once.
 const SERVICE_NOTICES: &[&str] = &[
     "budgets",
+    "ca-renewed",
     "capacity",
     "dns-delegation",
     "dns-secondary",
@@ -57,6 +58,7 @@ const SERVICE_NOTICES: &[&str] = &[
     "objects-unprotected",
     "replication-failing",
     "replication-paused",
+    "secrets",
     "storage-full",
     "storage-headroom",
     "storage-scheme",

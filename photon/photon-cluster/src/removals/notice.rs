@@ -51,7 +51,8 @@ impl CredentialStore {
         self.read_text(NOTICES_FILE).unwrap_or_default().lines().filter_map(parse).collect()
     }
 
-    pub(super) fn node_public_key(&self) -> Result<Vec<u8>, CredentialError> {
+    /// Returns the public key that identifies this node.
+    pub fn node_public_key(&self) -> Result<Vec<u8>, CredentialError> {
         Ok(public_key(&self.node_private_key()?)?)
     }
 

@@ -120,11 +120,11 @@ async fn renewal_requires_registered_key_of_current_member() {
     let expired = || vec![key("photon-join", &node_key)];
     assert_eq!(
         refresh(&admission, expired(), &node_key).await.unwrap(),
-        [ROSTER, "ca.crt", "photon-join-1.crt"]
+        ["peers.json", ROSTER, "ca.crt", "photon-join-1.crt"]
     );
     let fresh = Key { expires_unix_s: unix_ms() / 1_000 + 3_000, ..key("photon-join", &node_key) };
     let unregistered = vec![fresh, key("flashdns", &other_key)];
-    assert_eq!(refresh(&admission, unregistered, &node_key).await.unwrap(), [ROSTER, "ca.crt"]);
+    assert_eq!(refresh(&admission, unregistered, &node_key).await.unwrap(), ["peers.json", ROSTER, "ca.crt"]);
     assert_eq!(refresh(&admission, expired(), &other_key).await, Err(Code::PermissionDenied));
     assert_eq!(
         refresh(&admission, vec![key("photon-join", &other_key)], &other_key).await,
