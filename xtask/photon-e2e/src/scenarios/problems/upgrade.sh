@@ -39,4 +39,5 @@ tar --extract --sparse --directory /srv --file "$scripts/../../../released/f5168
 ln -s /srv/photon n1
 start n1 "$PHOTON" up --data /srv/photon
 add_channels
+round secrets
 round upgrade
