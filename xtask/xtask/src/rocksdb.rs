@@ -25,6 +25,11 @@ pub(crate) const LIBRARY: &str = "librocksdb.a";
 
 /// Files in one chunk. Larger chunks take more than 1.5 GB of memory each.
 const CHUNK_FILES: usize = 16;
+/// A debug build on a small host has only this many chunks, because each spends ten seconds on the headers.
+/// They take up to 2.5 GB each. Release builds have the same chunks on every host, to be reproducible.
+const DEBUG_CHUNKS_MIN: usize = 8;
+/// GCC otherwise collects garbage from 128 MB on, which takes a sixth of its time. The unit is KiB.
+const LATE_GARBAGE_COLLECTION: &str = "--param=ggc-min-heapsize=1000000";
 
 /// The macros that `librocksdb-sys` defines on Linux with our features.
 const DEFINES: [&str; 11] = [
@@ -136,8 +141,14 @@ impl Sources {
         let mut files: Vec<_> = self.files.iter().map(String::as_str).collect();
         files.retain(|file| *file != CRC32C && !HASH_FILES.contains(file));
         let mut chunks = Vec::new();
-        for (number, files) in files.chunks(CHUNK_FILES).enumerate() {
-            chunks.push(chunk(&format!("chunk-{number}"), files, &[level]));
+        let debug_size = files.len().div_ceil(DEBUG_CHUNKS_MIN.max(4 * cores()));
+        let size = if release { CHUNK_FILES } else { debug_size.max(CHUNK_FILES) };
+        for (number, files) in files.chunks(size).enumerate() {
+            chunks.push(chunk(
+                &format!("chunk-{number}-of-size-{size}"),
+                files,
+                &[level, LATE_GARBAGE_COLLECTION],
+            ));
         }
         chunks.push(chunk("hash", &HASH_FILES, &["-O2"]));
         if cfg!(target_arch = "x86_64") {
@@ -157,10 +168,9 @@ impl Sources {
     fn compile(&self, dir: &Path, chunks: &[Chunk]) -> Result<Vec<PathBuf>> {
         let bar = crate::progress::bar("compiling RocksDB, once for this machine", chunks.len());
         let next = AtomicUsize::new(0);
-        let workers = thread::available_parallelism().map_or(1, NonZero::get);
         let results: Vec<Result<Vec<PathBuf>>> = thread::scope(|scope| {
             let worker = || self.work(dir, chunks, &next, &bar);
-            let handles: Vec<_> = (0..workers).map(|_| scope.spawn(worker)).collect();
+            let handles: Vec<_> = (0..cores()).map(|_| scope.spawn(worker)).collect();
             handles
                 .into_iter()
                 .map(|handle| handle.join().unwrap_or_else(|_| bail!("a compile thread panicked")))
@@ -240,6 +250,10 @@ impl Sources {
         compiler.args(["-Irocksdb/include", "-Irocksdb", "-I."]).arg("-I").arg(&self.lz4);
         compiler
     }
+}
+
+fn cores() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get)
 }
 
 /// Archives the objects into the library, which is created atomically.
