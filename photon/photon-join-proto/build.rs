@@ -5,7 +5,8 @@ use std::{env, error::Error, fs, path::PathBuf};
 use prost::Message as _;
 
 /// Messages that the control component stores as JSON, so their field names are permanent.
-const STORED_MESSAGES: [&str; 6] = [
+const STORED_MESSAGES: [&str; 7] = [
+    "BackupCheck",
     "BackupResult",
     "BackupRetention",
     "BackupSchedule",

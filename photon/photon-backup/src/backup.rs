@@ -6,6 +6,7 @@
 mod age;
 pub(crate) mod archive;
 mod catalog;
+mod checks;
 pub(crate) mod cloud;
 pub(crate) mod dump;
 pub(crate) mod holds;
@@ -20,6 +21,7 @@ mod pack;
 pub(crate) mod repository;
 mod retention;
 mod rotation;
+mod runner;
 mod schedule;
 pub(crate) mod scope;
 pub(crate) mod source;
@@ -27,11 +29,13 @@ pub(crate) mod stores;
 mod target;
 mod verify;
 mod writer_records;
+mod watchdog;
 
 use std::{
     fs,
     io::Write as _,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -50,7 +54,6 @@ use photon_up::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-pub(crate) use self::source::open;
 use self::{
     archive::Manifest,
     cloud::Cloud,
@@ -60,13 +63,14 @@ use self::{
     mounts::Mounts,
     scope::Scope,
     stores::Stores,
+    watchdog::Watchdog,
 };
 use crate::failure::Misuse;
 
 /// The examples in the help of `photon backup`.
 pub const EXAMPLES: &str = "Examples:
   photon backup target add nas /mnt/backups --passphrase-file /root/passphrase
-  photon backup schedule nas --every 1d --keep 7 --keep-weekly 4 --keep-monthly 6
+  photon backup schedule nas --at 02:30 --keep 7 --keep-weekly 4 --keep-monthly 6 --verify-percent 5
   photon backup create nas --exclude bucket:cache
   photon backup list
   photon backup verify nas
@@ -78,6 +82,8 @@ pub struct Backup {
     /// Data directory, as passed to `photon up --data`.
     #[arg(long, value_name = "DIR", global = true)]
     data: Option<PathBuf>,
+    #[command(flatten)]
+    limits: pace::Limits,
     #[command(subcommand)]
     command: BackupCommand,
 }
@@ -95,6 +101,10 @@ enum BackupCommand {
     Schedule(schedule::Settings),
     /// List schedules and their last results.
     Schedules,
+    /// Pause schedules. They then take and expire no backups.
+    Pause(schedule::Selection),
+    /// Resume paused schedules, as after a restore on a new host.
+    Resume(schedule::Selection),
     /// Stop scheduled backups. Existing backups are kept.
     Unschedule {
         /// Schedule name. Default: the schedule of archives that was set on this node.
@@ -118,7 +128,11 @@ enum BackupCommand {
     },
     /// Take the scheduled backup if it is due.
     #[command(hide = true)]
-    RunSchedule,
+    RunSchedule {
+        /// Take it in this process, and send the result to the socket on stdin.
+        #[arg(long)]
+        child: bool,
+    },
 }
 
 /// The passphrase and S3 options for reading or writing a backup.
@@ -150,24 +164,52 @@ struct Create {
 }
 
 /// Runs a `photon backup` subcommand.
-pub async fn run(Backup { data, command }: Backup, servers: Servers, output: Output) -> Result<()> {
+pub async fn run(backup: Backup, servers: Servers, output: Output) -> Result<()> {
+    match backup.command {
+        BackupCommand::RunSchedule { child: false } => runner::run_in_child(),
+        BackupCommand::RunSchedule { child: true } => {
+            runner::run_as_child(execute(backup, servers, output, runner::report_stall).boxed_local()).await
+        }
+        _ => {
+            execute(backup, servers, output, |message| remark(&format!("error: {message}")))
+                .boxed_local()
+                .await
+        }
+    }
+}
+
+async fn execute(backup: Backup, servers: Servers, output: Output, report_stall: fn(&str)) -> Result<()> {
+    let Backup { data, limits, command } = backup;
     let workspace = match command {
         // These need not wait for a backup, which can take hours.
         BackupCommand::Target(_)
         | BackupCommand::Schedules
+        | BackupCommand::Pause(_)
+        | BackupCommand::Resume(_)
         | BackupCommand::List { .. }
         | BackupCommand::Unschedule { name: Some(_) } => Workspace::open_unlocked(data.as_deref(), servers)?,
         _ => Workspace::open(data.as_deref(), servers)?,
+    };
+    let workspace = Arc::new(workspace);
+    limits.apply();
+    let _watchdog = match command {
+        // The cloud is down, so no backup waits for this.
+        BackupCommand::Pack(_) => None,
+        _ => Some(Watchdog::start(Arc::clone(&workspace), report_stall)?),
     };
     let cloud = || Cloud::open(&workspace);
     match command {
         BackupCommand::Target(command) => target::run(&cloud()?, command, output).boxed_local().await,
         BackupCommand::Create(create) => create_manual(&cloud()?, create, output).boxed_local().await,
         BackupCommand::Pack(pack) => pack::run(&workspace, pack, output).boxed_local().await,
-        BackupCommand::Schedule(settings) => schedule::set(&cloud()?, settings, output).boxed_local().await,
+        BackupCommand::Schedule(settings) => {
+            schedule::set(&cloud()?, settings, limits, output).boxed_local().await
+        }
         BackupCommand::Schedules => schedule::list(&cloud()?, output).await,
         BackupCommand::Unschedule { name } => schedule::remove(&cloud()?, name).await,
-        BackupCommand::RunSchedule => schedule::run_due(&cloud()?).boxed_local().await,
+        BackupCommand::Pause(selection) => schedule::set_paused(&cloud()?, selection, true).await,
+        BackupCommand::Resume(selection) => schedule::set_paused(&cloud()?, selection, false).await,
+        BackupCommand::RunSchedule { .. } => schedule::run_due(&cloud()?).boxed_local().await,
         BackupCommand::List { location: None, access } => {
             catalog::list(&cloud()?, &access.s3, output).boxed_local().await
         }
@@ -232,7 +274,9 @@ pub(crate) async fn create(
     let holds = Holds::from_stores(&stores).await?;
     let result = async {
         holds.create(&backup).await?;
+        let wait = pace::BoundedWait::begin();
         let packed_file = Box::pin(archive::pack(workspace, &stores, &manifest, passphrase)).await?;
+        drop(wait);
         mounts.check(dir)?;
         file.upload(&packed_file).await
     };
@@ -260,7 +304,7 @@ fn note_backup(workspace: &Workspace, created_unix_ms: u64) {
 }
 
 /// Returns `None` if the file does not exist.
-fn read_json<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
+pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
     let read = || {
         serde_json::from_slice(&fs::read(file)?)
             .with_context(|| format!("{} is damaged; delete it", file.display()))
@@ -268,7 +312,7 @@ fn read_json<T: DeserializeOwned>(file: &Path) -> Result<Option<T>> {
     file.exists().then(read).transpose()
 }
 
-fn write_json(file: &Path, value: &impl Serialize) -> Result<()> {
+pub(crate) fn write_json(file: &Path, value: &impl Serialize) -> Result<()> {
     let atomic_file = WholeFile::create(file)?;
     atomic_file.file()?.write_all(&serde_json::to_vec_pretty(value)?)?;
     Ok(atomic_file.finish()?)

@@ -6,6 +6,7 @@
 //! restore does to it, and `policies` applies that.
 
 mod backends;
+mod choice;
 mod credentials;
 mod gaps;
 mod identity;
@@ -18,6 +19,7 @@ mod objects;
 mod policies;
 mod records;
 mod replication;
+mod schedules;
 mod single;
 mod transfer;
 mod users;
@@ -33,9 +35,12 @@ use photon_runtime::{
 };
 use photon_up::{Servers, admin::Workspace, recovery::Recovery};
 
-pub(crate) use self::inputs::{Cloud, Mode, Selection, Source};
+pub(crate) use self::{
+    choice::Unsuitable,
+    inputs::{Cloud, Mode, Selection, Source},
+};
 use crate::{
-    backup::{self, AccessOptions, format_time, stores::Stores},
+    backup::{AccessOptions, source::Opened, stores::Stores},
     failure::Misuse,
     outcome::report,
 };
@@ -60,7 +65,8 @@ const ORPHANS_HINT: &str =
 pub struct Restore {
     /// A target's name, or a repository or archive: a path, or s3://BUCKET/KEY.
     backup: String,
-    /// The backup in a repository, as shown by `photon backup list`. Default: the latest.
+    /// The backup in a repository, as shown by `photon backup list`. Default: the newest that has the
+    /// requested data.
     #[arg(long = "backup", value_name = "NAME")]
     backup_name: Option<String>,
     #[command(flatten)]
@@ -117,15 +123,12 @@ pub async fn run(restore: Restore, servers: Servers) -> Result<()> {
         !is_in_place || restore.address.is_none(),
         Misuse("this data directory already holds a cloud; --address needs --rebuild".to_owned())
     );
-    let name = restore.backup_name.as_deref();
-    let backup = Box::pin(backup::open(&workspace, &restore.backup, name, &restore.access)).await?;
-    let manifest = &backup.archive.manifest;
-    remark(&format!("using backup {} of {}", manifest.name, format_time(manifest.created_unix_ms)));
-    match restore.only.name() {
-        Some(name) => Box::pin(single::run(&workspace, &backup, &restore, name)).await,
-        None if is_in_place => Box::pin(in_place::run(&workspace, &backup, &restore)).await,
-        None => Box::pin(new_host::run(&workspace, &backup, &restore)).await,
-    }
+    let attempt = async |backup: &Opened, may_skip: bool| match restore.only.name() {
+        Some(name) => Box::pin(single::run(&workspace, backup, &restore, name, may_skip)).await,
+        None if is_in_place => Box::pin(in_place::run(&workspace, backup, &restore)).await,
+        None => Box::pin(new_host::run(&workspace, backup, &restore)).await,
+    };
+    Box::pin(choice::run(&workspace, &restore, attempt)).await
 }
 
 /// Runs `photon node recover`.

@@ -18,7 +18,6 @@ mod profile;
 mod quota;
 mod replication;
 mod rollback;
-mod size;
 mod usage;
 mod webhook;
 
@@ -32,7 +31,7 @@ use photon_runtime::{operator::Misuse, output::Output, read_text};
 
 use crate::{connect::LightningStor, service::ProjectScope};
 
-pub(crate) use self::size::parse_size;
+pub(crate) use photon_client::size::parse_size;
 
 const BUCKET_EXAMPLES: &str = "Examples:
   photon storage bucket create backups

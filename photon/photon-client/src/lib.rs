@@ -14,6 +14,7 @@ pub mod outcome;
 pub mod pages;
 pub mod reporter;
 pub mod session;
+pub mod size;
 pub mod storage;
 pub mod timestamp;
 pub mod translation;

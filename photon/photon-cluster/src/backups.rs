@@ -2,6 +2,7 @@
 
 pub mod spec;
 pub mod state;
+pub mod time_of_day;
 
 use metadata_store::{MetadataStore, StoreError, Version, encode};
 use photon_records::unix_ms;
@@ -15,6 +16,8 @@ pub const LOCAL_SCHEDULE_FILE: &str = "backup-schedule.json";
 
 /// The key of the [`State`].
 pub const KEY: &str = photon_projects::layout::control::BACKUP_STATE;
+/// Precedes a target's name in the key of its checks.
+pub const CHECKS_PREFIX: &str = "/control/backups/checks/";
 
 /// Prepares the restored control records of a new host. They contain the run that wrote the backup, which is
 /// recorded as a success. Every schedule then waits for one interval.

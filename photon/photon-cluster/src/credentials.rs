@@ -5,6 +5,7 @@ mod issue;
 mod parse_cache;
 #[cfg(test)]
 mod tests;
+mod users;
 
 use std::{
     fs::{self, Permissions},
@@ -176,6 +177,7 @@ impl CredentialStore {
             .certificates()?
             .into_iter()
             .map(|(name, certificate)| (name, certificate.key_sha256))
+            .chain(self.inherited_user_keys()?)
             .collect())
     }
 

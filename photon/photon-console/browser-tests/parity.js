@@ -385,6 +385,11 @@ compare("backups, disks and nodes", async (user, twins) => {
   await user.audit("backup-schedule");
   await twins.act("Edit", { "Latest backups to keep": 3, Only: "", Exclude: "instances" });
   await user.row(/except instances.*complete/).waitFor();
+  await twins.act("Edit", { Every: 1, Unit: "d", "Time of day": "02:30", "Percent to verify": 5, "Rate limit (KiB/s)": 51200 });
+  await user.row(/at 02:30 UTC, verifies 5%, up to 50 MiB.*complete/).waitFor();
+  await twins.act("Pause");
+  await user.row(/nas.*paused/).waitFor();
+  await twins.act("Resume");
   await twins.act("Unschedule");
   await twins.act("Remove");
   await user.go("Storage", "Disks");

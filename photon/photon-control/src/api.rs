@@ -24,7 +24,8 @@ use photon_console::Console;
 use photon_join_proto::{
     FILE_DESCRIPTOR_SET,
     cloud::{
-        backups_server::BackupsServer, domains_server::DomainsServer, join_tokens_server::JoinTokensServer,
+        backup_upkeep_server::BackupUpkeepServer, backups_server::BackupsServer,
+        domains_server::DomainsServer, join_tokens_server::JoinTokensServer,
         node_operations_server::NodeOperationsServer, nodes_server::NodesServer,
         notifications_server::NotificationsServer, problems_server::ProblemsServer,
         project_deletions_server::ProjectDeletionsServer, projects_server::ProjectsServer,
@@ -117,6 +118,7 @@ impl Api {
             .descriptors(FILE_DESCRIPTOR_SET)
             .streams(LONG_CALLS)
             .service(BackupsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
+            .service(BackupUpkeepServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(ProjectsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(ProblemsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))
             .service(NotificationsServer::new(self.clone()).max_decoding_message_size(request_bytes_max))

@@ -40,7 +40,7 @@ pub struct Workspace {
     pub(crate) servers: Servers,
     binaries: Binaries,
     dir: PathBuf,
-    _lock: fs::File,
+    lock: fs::File,
 }
 
 /// Runs commands against a cloud with operator credentials.
@@ -81,7 +81,7 @@ impl Workspace {
         }
         create_private_dir(&dir)?;
         let binaries = Binaries::link(&dir, &env::current_exe()?, servers)?;
-        Ok(Self { paths, servers, binaries, dir, _lock: lock })
+        Ok(Self { paths, servers, binaries, dir, lock })
     }
 
     /// Creates a workspace for a command that may run beside a backup or restore.
@@ -100,6 +100,21 @@ impl Workspace {
             }
         }
         bail!("{SHARED_SLOTS} backup commands are running in {}; wait for one to end", paths.data.display())
+    }
+
+    /// Removes the files and releases the lock. The caller must then end the process, whose lock would otherwise
+    /// last as long as any thread is stuck in the kernel.
+    pub fn abandon(&self) {
+        self.remove_files();
+        if let Err(error) = self.lock.unlock() {
+            remark(&format!("cannot unlock {}: {error}", self.data().display()));
+        }
+    }
+
+    fn remove_files(&self) {
+        if let Err(error) = fs::remove_dir_all(self.path("")) {
+            remark(&format!("{} holds keys, and was not removed: {error}", self.path("").display()));
+        }
     }
 
     /// Returns the cloud's data directory.
@@ -167,9 +182,7 @@ impl Workspace {
 
 impl Drop for Workspace {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(self.path("")) {
-            remark(&format!("{} holds keys, and was not removed: {error}", self.path("").display()));
-        }
+        self.remove_files();
     }
 }
 

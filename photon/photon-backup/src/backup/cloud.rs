@@ -6,9 +6,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use photon_cluster::cloud::{
     BackupResult, BackupStatus, BackupTarget, BeginBackupRunRequest, Empty, GetBackupTargetRequest,
-    UpdateBackupRunRequest, backups_client::BackupsClient,
+    UpdateBackupRunRequest, backup_upkeep_client::BackupUpkeepClient, backups_client::BackupsClient,
 };
 use photon_runtime::output::remark;
 use photon_up::{
@@ -22,7 +23,7 @@ use tokio::{
 use tonic::{Code, Response, Status};
 use uuid::Uuid;
 
-use super::stores::Stores;
+use super::pace;
 use crate::connect::{AuthChannel, Credentials, failover::url};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,6 +34,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 /// A run stops after this long without a renewal. If another voter starts sooner, the repository's own locks
 /// keep both safe.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
+
+/// The run of this process with its recorded result, for the watchdog.
+static ACTIVE_RUN: Mutex<Option<(Control, UpdateBackupRunRequest)>> = Mutex::new(None);
 
 /// The cloud whose voter has this data directory.
 pub(super) struct Cloud<'a> {
@@ -76,15 +80,31 @@ impl Control {
         &self,
         rpc: impl AsyncFn(BackupsClient<AuthChannel>) -> Result<Response<T>, Status>,
     ) -> Result<T, Status> {
+        self.repeat(BackupsClient::new, rpc).await
+    }
+
+    /// Like [`Self::call`], for the `BackupUpkeep` service.
+    pub(super) async fn upkeep<T>(
+        &self,
+        rpc: impl AsyncFn(BackupUpkeepClient<AuthChannel>) -> Result<Response<T>, Status>,
+    ) -> Result<T, Status> {
+        self.repeat(BackupUpkeepClient::new, rpc).await
+    }
+
+    async fn repeat<C, T>(
+        &self,
+        new_client: fn(AuthChannel) -> C,
+        rpc: impl AsyncFn(C) -> Result<Response<T>, Status>,
+    ) -> Result<T, Status> {
         let started = Instant::now();
         loop {
             let channel = self.credentials.channel(&self.endpoint);
-            let client = BackupsClient::new(channel.map_err(|error| Status::internal(error.to_string()))?);
+            let client = new_client(channel.map_err(|error| Status::internal(error.to_string()))?);
             let response = timeout(CALL_TIMEOUT, Box::pin(rpc(client))).await;
             match response.map_err(|_elapsed| Status::unavailable("photon-join does not answer"))? {
                 Err(status) if status.code() == Code::Unavailable && started.elapsed() < RETRY_TIMEOUT => {}
                 Err(status) if status.code() == Code::Unimplemented => {
-                    return Err(Status::unimplemented("backup targets need this release on all nodes"));
+                    return Err(Status::unimplemented("this command needs this release on all nodes"));
                 }
                 response => return response.map(Response::into_inner),
             }
@@ -126,6 +146,8 @@ impl Control {
             Err(status) if status.code() == Code::Aborted => return Ok(None),
             response => response?,
         };
+        let end = UpdateBackupRunRequest { id: request.id.clone(), result: None, finished: true };
+        *ACTIVE_RUN.lock() = Some((self.clone(), end));
         let (mut sender, lost) = oneshot::channel();
         let run = Run { id: request.id.clone(), control: self.clone(), lost };
         let control = self.clone();
@@ -145,6 +167,7 @@ impl Control {
 
     /// Starts a manual run, after that of any other voter.
     pub(super) async fn begin(&self, request: &BeginBackupRunRequest) -> Result<Run, Status> {
+        let _wait = pace::BoundedWait::begin();
         let mut is_waiting = false;
         loop {
             if let Some(run) = self.try_begin(request).await? {
@@ -200,6 +223,9 @@ impl Run {
     }
 
     pub(super) async fn record(&self, result: BackupResult) -> Result<()> {
+        if let Some((_, end)) = ACTIVE_RUN.lock().as_mut() {
+            end.result = Some(result.clone());
+        }
         let request = UpdateBackupRunRequest { id: self.id.clone(), result: Some(result), finished: false };
         self.control
             .update(request)
@@ -210,6 +236,7 @@ impl Run {
 
     /// Ends the run. If that fails, it expires.
     pub(super) async fn finish(self, result: Option<BackupResult>) {
+        *ACTIVE_RUN.lock() = None;
         if let Err(status) =
             self.control.update(UpdateBackupRunRequest { id: self.id, result, finished: true }).await
         {
@@ -218,8 +245,17 @@ impl Run {
     }
 }
 
-/// Resumes the restored schedules on a new host, before `photon-join` starts.
-pub(crate) async fn after_rebuild(stores: &Stores<'_>) -> Result<()> {
-    let store = stores.open(photon_cluster::CONTROL_NAMESPACE.prefix).await?;
-    Ok(photon_cluster::resume_restored_schedules(store.as_ref()).await?)
+/// Ends the run of this process from another thread. A backup that it has written stays a success.
+pub(super) fn end_stalled_run(message: &str, duration_ms: u64) {
+    let Some((control, mut end)) = ACTIVE_RUN.lock().take() else { return };
+    end.result = Some(match end.result {
+        Some(result) => BackupResult { prune_error: message.to_owned(), ..result },
+        None => BackupResult { error: message.to_owned(), duration_ms, ..BackupResult::default() },
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    if let Err(status) =
+        runtime.map_err(Status::from).and_then(|runtime| runtime.block_on(control.update(end)))
+    {
+        remark(&format!("warning: the end of the run was not recorded: {}", status.message()));
+    }
 }

@@ -1,4 +1,4 @@
-//! One backup to a target: writes it, records the result, and only then deletes expired backups.
+//! One backup to a target: writes it, records the result, checks the target, and only then deletes expired backups.
 
 use std::time::Instant;
 
@@ -8,6 +8,7 @@ use photon_runtime::output::{Output, remark};
 
 use super::{
     archive::{self, Archive, Manifest},
+    checks::Findings,
     cloud::{Cloud, Run},
     holds::{BackupRow, Holds},
     instances, objects,
@@ -17,7 +18,7 @@ use super::{
     scope::{Gap, Scope},
     source::{SUMMARY, Summary},
     stores::Stores,
-    target,
+    target, watchdog,
 };
 
 /// The length to which the texts of a result are cut.
@@ -61,7 +62,7 @@ pub(super) fn failure(error: &anyhow::Error) -> BackupResult {
     BackupResult { error: shorten(&format!("{error:#}")), ..BackupResult::default() }
 }
 
-fn shorten(text: &str) -> String {
+pub(super) fn shorten(text: &str) -> String {
     text.chars().take(RESULT_CHARS_MAX).collect()
 }
 
@@ -82,7 +83,13 @@ impl Job<'_> {
             ..BackupResult::default()
         };
         run.record(result.clone()).await?;
-        outcome.pruning = run.guard(Box::pin(self.expire(repository, &outcome.backup))).await;
+        let upkeep = async {
+            if let Some(repository) = &repository {
+                self.check(repository).await?;
+            }
+            self.expire(repository, &outcome.backup).await
+        };
+        outcome.pruning = run.guard(Box::pin(upkeep)).await;
         if let Err(error) = &outcome.pruning {
             result.prune_error = failure(error).error;
         }
@@ -97,7 +104,7 @@ impl Job<'_> {
             return Ok((Outcome { backup, gaps: Vec::new(), pruning: Ok(()) }, None));
         }
         let context = || format!("no backup was written to {}", self.target.name);
-        let repository = target::open(self.target).await.with_context(context)?;
+        let repository = watchdog::opening(target::open(self.target)).await.with_context(context)?;
         let outcome = Box::pin(self.write_under_hold(&repository)).await.with_context(context)?;
         Ok((outcome, Some(repository)))
     }
@@ -159,6 +166,25 @@ impl Job<'_> {
         Ok((writer.finish(summary.gaps.is_empty()).await?, summary.gaps))
     }
 
+    /// Fails for a schedule whose target is damaged, because an expired backup may be the only intact one.
+    async fn check(&self, repository: &Repository) -> Result<()> {
+        let name = &self.target.name;
+        let mut findings = Findings::read(self.cloud, name).await?;
+        findings.list(self.cloud, self.target, repository).await?;
+        findings.write(self.cloud).await?;
+        if !findings.missing().is_empty() {
+            remark(&format!("warning: earlier backups are missing; see: photon backup verify {name}"));
+        }
+        let Some(schedule) = self.schedule else { return Ok(()) };
+        findings
+            .verify_share(repository, schedule.verify_percent)
+            .await
+            .context("cannot verify the backups")?;
+        findings.write(self.cloud).await?;
+        ensure!(!findings.is_damaged(), "the target is damaged; see: photon backup verify {name}");
+        Ok(())
+    }
+
     async fn expire(&self, repository: Option<Repository>, latest: &BackupRow) -> Result<()> {
         let Some(schedule) = self.schedule else { return Ok(()) };
         let policy = schedule.retention.context("the schedule has no retention")?;
@@ -191,6 +217,10 @@ pub(super) async fn delete_and_prune(
     repository: &Repository,
     snapshots: &[Snapshot],
 ) -> Result<()> {
+    let names: Vec<_> = snapshots.iter().map(|snapshot| snapshot.label.name.clone()).collect();
+    let mut findings = Findings::read(cloud, &target.name).await?;
+    findings.forget(&names);
+    findings.write(cloud).await?;
     repository.delete(snapshots).await?;
     let holds = Holds::open(&cloud.admin).await?;
     holds.release_target(&target.name, &repository.snapshots().await?).await?;

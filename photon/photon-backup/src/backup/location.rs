@@ -15,6 +15,7 @@ use lightningstor_client::{Account, ObjectRef, Pages, S3, Trusted};
 use photon_runtime::WholeFile;
 use serde::{Deserialize, Serialize};
 
+use super::pace;
 use crate::{
     failure::Misuse,
     storage::{
@@ -22,6 +23,9 @@ use crate::{
         upload::{PartSource, part_bytes, ranges, upload_multipart},
     },
 };
+
+/// The step in which a local copy records progress.
+const COPY_BYTES: u64 = 1 << 20;
 
 /// S3 connection options.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
@@ -115,9 +119,12 @@ impl Location {
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
         let mut names = Vec::new();
         match self {
-            Self::Local(path) => names.extend(
-                fs::read_dir(path)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()),
-            ),
+            Self::Local(path) => {
+                let mut entries = tokio::fs::read_dir(path).await?;
+                while let Some(entry) = entries.next_entry().await? {
+                    names.extend(entry.file_name().into_string().ok());
+                }
+            }
             Self::Remote { s3, bucket, key } => {
                 let dir = child_key(key, "");
                 let key_prefix = child_key(key, prefix);
@@ -140,13 +147,18 @@ impl Location {
             Self::Local(target) => {
                 target.parent().into_iter().try_for_each(fs::create_dir_all)?;
                 let atomic_file = WholeFile::create(target)?;
-                io::copy(&mut File::open(path)?, &mut atomic_file.file()?)?;
+                let source = File::open(path)?;
+                while io::copy(&mut io::Read::take(&source, COPY_BYTES), &mut atomic_file.file()?)? > 0 {
+                    pace::record_progress();
+                }
                 Ok(atomic_file.finish()?)
             }
             Self::Remote { s3, bucket, key } => {
                 let bytes = fs::metadata(path)?.len();
                 let pieces = stream::iter(
-                    ranges(bytes, part_bytes(bytes)).map(|range| Ok(PartSource::File { path, range })),
+                    ranges(bytes, part_bytes(bytes))
+                        .inspect(|_| pace::record_progress())
+                        .map(|range| Ok(PartSource::File { path, range })),
                 );
                 let progress = Progress::new(Some(bytes));
                 Ok(progress
@@ -171,6 +183,7 @@ impl Location {
                 let mut file = File::create(spool)?;
                 while let Some(piece) = data.try_next().await? {
                     file.write_all(&piece)?;
+                    pace::record_progress();
                 }
                 Ok(File::open(spool)?)
             }

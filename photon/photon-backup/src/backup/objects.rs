@@ -24,7 +24,7 @@ use self::{
 };
 use super::{
     archive::Archive,
-    dump,
+    dump, pace,
     repository::{Writer, escape},
     scope::{Gap, Scope},
     stores::{Store, StoreMap, Stores, connect_chainfire, namespace_of},
@@ -89,6 +89,7 @@ pub(crate) async fn save(
     for bucket in &buckets {
         let mut sorter = Sorter::new(bucket, workspace.path(SORT_FILE));
         let collect = async |items: Vec<records::Item>| {
+            pace::record_progress();
             for item in items {
                 if !item.head()?.summary.is_marker {
                     sorter.push(&item)?;
@@ -103,6 +104,7 @@ pub(crate) async fn save(
         while files.peek().is_some() {
             for file in files.by_ref().take(FLUSH_FILES) {
                 let (path, item) = file?;
+                pace::record_progress();
                 let head = item.head()?;
                 writer
                     .add(&path, records::stored_bytes(&head), Some(&fingerprint(&head)), client.read(&head))
@@ -126,6 +128,7 @@ async fn open_snapshot(
     stores: &Stores<'_>,
     archive: &Archive,
 ) -> Result<(Admin, Arc<dyn MetadataStore>)> {
+    let _wait = pace::BoundedWait::begin();
     let service = namespace_of(PREFIX)?;
     let origin = stores.store_for(service);
     if *origin == Store::Chainfire {
@@ -145,7 +148,7 @@ async fn open_snapshot(
 }
 
 /// A scratch database must start empty, and one workspace can serve several backups.
-fn remove_scratch(workspace: &Workspace) -> Result<()> {
+pub(super) fn remove_scratch(workspace: &Workspace) -> Result<()> {
     let dirs = ["scratch", "scratch-chainfire"].map(|name| workspace.path(name));
     Ok(dirs.iter().filter(|dir| dir.exists()).try_for_each(fs::remove_dir_all)?)
 }

@@ -8,11 +8,48 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Result, ensure};
+use clap::Args;
 use parking_lot::Mutex;
+use photon_client::{duration::parse_duration, size::parse_size};
+use photon_cluster::backups::spec::RATE_BYTES_PER_S_MIN;
+
+use super::watchdog;
 
 static HAS_PROGRESSED: AtomicBool = AtomicBool::new(false);
 static BOUNDED_WAITS: AtomicUsize = AtomicUsize::new(0);
 static LIMITER: Mutex<Option<Limiter>> = Mutex::new(None);
+
+/// The limits of a command, which a schedule stores. 0 selects the default.
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct Limits {
+    /// Bytes per second to and from a target's repository, e.g. 10MiB. Default: unlimited.
+    #[arg(long = "rate-limit", value_name = "SIZE", global = true, value_parser = parse_rate)]
+    #[arg(default_value = "0", hide_default_value = true)]
+    pub(super) rate_limit_bytes_per_s: u64,
+    /// Give up after this long without progress. Default: 5m, or 1m while a backup opens its target.
+    #[arg(long = "stall-timeout", value_name = "TIME", global = true, value_parser = parse_seconds)]
+    #[arg(default_value = "0s", hide_default_value = true)]
+    pub(super) stall_timeout_s: u64,
+}
+
+impl Limits {
+    pub(super) fn apply(self) {
+        let bytes_per_s = self.rate_limit_bytes_per_s;
+        *LIMITER.lock() = (bytes_per_s > 0).then(|| Limiter { bytes_per_s, reserved_until: Instant::now() });
+        watchdog::set_timeout_s(self.stall_timeout_s);
+    }
+}
+
+fn parse_rate(text: &str) -> Result<u64> {
+    let rate = parse_size(text.strip_suffix("/s").unwrap_or(text))?;
+    ensure!(rate == 0 || rate >= RATE_BYTES_PER_S_MIN, "expected at least 1KiB");
+    Ok(rate)
+}
+
+fn parse_seconds(text: &str) -> Result<u64, &'static str> {
+    Ok(parse_duration(text)?.as_secs())
+}
 
 /// Counts as progress while it lives. It covers a step that has its own deadline.
 #[must_use]
@@ -58,11 +95,6 @@ pub(crate) fn record_progress() {
 /// Returns whether there was progress since the last call.
 pub(super) fn take_progress() -> bool {
     HAS_PROGRESSED.swap(false, Ordering::Relaxed) || BOUNDED_WAITS.load(Ordering::Relaxed) > 0
-}
-
-/// Limits the sum of reads from and writes to the target. 0 removes the limit.
-pub(super) fn limit_rate(bytes_per_s: u64) {
-    *LIMITER.lock() = (bytes_per_s > 0).then(|| Limiter { bytes_per_s, reserved_until: Instant::now() });
 }
 
 /// Blocks until the rate limit admits a transfer. Also records progress.

@@ -6,25 +6,46 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, value_parser};
-use photon_cluster::cloud::{
-    BackupRetention, BackupSchedule, BackupStatus, BackupTarget, BeginBackupRunRequest,
-    DeleteBackupScheduleRequest, PutBackupScheduleRequest,
+use photon_cluster::{
+    backups::spec::has_upkeep_settings,
+    cloud::{
+        BackupRetention, BackupSchedule, BackupStatus, BackupTarget, BeginBackupRunRequest,
+        DeleteBackupScheduleRequest, GetBackupTargetRequest, PutBackupScheduleRequest,
+        SetBackupSchedulePausedRequest,
+    },
 };
 use photon_records::unix_ms;
 use photon_runtime::output::{Output, Row, remark};
+use rustic_core::jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::{
     AccessOptions,
     cloud::Cloud,
     format_time,
     job::{self, Job},
+    pace::{self, Limits},
     repository::Repository,
     rotation::Rotation,
     scope::Scope,
     target,
 };
 use crate::{duration::parse_duration, failure::Misuse, outcome};
+
+/// How long a voter waits for a directory to show whether it has the target.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The schedules to pause or resume.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(super) struct Selection {
+    /// Schedule name.
+    name: Option<String>,
+    /// Select all schedules.
+    #[arg(long)]
+    all: bool,
+}
 
 /// When backups are taken, and where they go.
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -34,6 +55,18 @@ pub(super) struct Settings {
     /// Backup interval, e.g. 6h.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     every: Duration,
+    /// Time of day at which backups start. The interval must be whole days.
+    #[arg(long, value_name = "HH:MM")]
+    #[serde(skip)]
+    at: Option<String>,
+    /// Time zone of --at, e.g. Europe/Berlin. Default: this node's.
+    #[arg(long, value_name = "ZONE", requires = "at")]
+    #[serde(skip)]
+    time_zone: Option<String>,
+    /// Share of the target's data to read and verify after each backup, a different part each time.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = value_parser!(u32).range(..=100))]
+    #[serde(skip)]
+    verify_percent: u32,
     /// Number of latest backups to keep.
     #[arg(long, value_name = "NUMBER", default_value_t = 7, value_parser = value_parser!(u16).range(1..=1_000))]
     keep: u16,
@@ -72,6 +105,8 @@ impl Settings {
 
     fn schedule(&self, target: &BackupTarget) -> BackupSchedule {
         let scope = if target::has_repository(target) { self.scope.clone() } else { Scope::metadata() };
+        let local_zone =
+            || self.at.as_ref().map(|_| TimeZone::system().iana_name().unwrap_or("UTC").to_owned());
         BackupSchedule {
             name: self.name.as_ref().unwrap_or(&target.name).clone(),
             target: target.name.clone(),
@@ -79,6 +114,9 @@ impl Settings {
             retention: Some(self.retention()),
             only: scope.only,
             exclude: scope.exclude,
+            at: self.at.clone().unwrap_or_default(),
+            time_zone: self.time_zone.clone().or_else(local_zone).unwrap_or_default(),
+            verify_percent: self.verify_percent,
             ..BackupSchedule::default()
         }
     }
@@ -94,7 +132,7 @@ struct ScheduleRow {
 
 impl Row for ScheduleRow {
     const COLUMNS: &'static [&'static str] =
-        &["SCHEDULE", "TARGET", "EVERY", "KEEP", "CONTENTS", "NEXT", "LAST RESULT"];
+        &["SCHEDULE", "TARGET", "EVERY", "KEEP", "CONTENTS", "NEXT", "LAST RESULT", "VERIFY", "RATE LIMIT"];
 
     fn cells(&self) -> Vec<String> {
         let schedule = &self.schedule;
@@ -107,10 +145,15 @@ impl Row for ScheduleRow {
             tiers.iter().filter(|(count, _)| *count > 0).map(|(count, tier)| format!("{count} {tier}"));
         let last_node =
             schedule.last_result.as_ref().map(|result| &result.node).filter(|node| !node.is_empty());
+        let mut every = format!("{}{unit}", schedule.every_s / unit_s);
+        if !schedule.at.is_empty() {
+            let zone = if schedule.time_zone.is_empty() { "UTC" } else { &schedule.time_zone };
+            every = format!("{every} at {} {zone}", schedule.at);
+        }
         vec![
             schedule.name.clone(),
             schedule.target.clone(),
-            format!("{}{unit}", schedule.every_s / unit_s),
+            every,
             tiers.collect::<Vec<_>>().join(", "),
             scope_of(schedule).to_string(),
             self.running_node
@@ -119,6 +162,11 @@ impl Row for ScheduleRow {
             fault(schedule)
                 .or_else(|| last_node.map(|node| format!("complete on {node}")))
                 .unwrap_or_default(),
+            format!("{}%", schedule.verify_percent),
+            match schedule.rate_limit_bytes_per_s {
+                0 => String::new(),
+                rate => format!("{}/s", indicatif::HumanBytes(rate)),
+            },
         ]
     }
 }
@@ -128,6 +176,9 @@ fn scope_of(schedule: &BackupSchedule) -> Scope {
 }
 
 fn next_time(schedule: &BackupSchedule) -> String {
+    if schedule.paused {
+        return "paused".to_owned();
+    }
     format_time(unix_ms() + schedule.due_in_s * 1_000)
 }
 
@@ -157,20 +208,48 @@ fn first_run_request(schedule: &BackupSchedule, target: Option<BackupTarget>) ->
 }
 
 /// Adds or replaces a schedule, once a first backup has shown that the settings work.
-pub(super) async fn set(cloud: &Cloud<'_>, settings: Settings, output: Output) -> Result<()> {
+pub(super) async fn set(cloud: &Cloud<'_>, settings: Settings, limits: Limits, output: Output) -> Result<()> {
     ensure!(!settings.every.is_zero(), Misuse("--every must be longer than 0".to_owned()));
     super::ensure_not_restoring(cloud.workspace)?;
     let target = cloud.control.find_target(&settings.destination).await?;
+    let Limits { rate_limit_bytes_per_s, stall_timeout_s } = limits;
+    let schedule = settings.schedule(&target.clone().unwrap_or_default());
+    let schedule = BackupSchedule { rate_limit_bytes_per_s, stall_timeout_s, ..schedule };
     if !target.as_ref().is_some_and(target::has_repository) {
         super::announce_archive(
             &settings.destination,
-            settings.scope.is_everything() && settings.name.is_none(),
+            settings.scope.is_everything() && settings.name.is_none() && !has_upkeep_settings(&schedule),
         )?;
     }
     let Some(target) = target else { return Box::pin(archives::set(cloud, settings, output)).await };
-    let schedule = settings.schedule(&target);
+    if has_upkeep_settings(&schedule) {
+        // An earlier release would drop these settings without an error. It lacks this service.
+        let request = GetBackupTargetRequest { name: target.name.clone() };
+        cloud.control.upkeep(async |mut client| client.get_backup_check(request.clone()).await).await?;
+    }
     let run = cloud.control.begin(&first_run_request(&schedule, None)).await?;
     job(cloud, &target, &schedule).run(run).await?.print(output)
+}
+
+pub(super) async fn set_paused(cloud: &Cloud<'_>, selection: Selection, paused: bool) -> Result<()> {
+    let mut names = Vec::from_iter(selection.name);
+    if selection.all {
+        names.extend(cloud.control.status().await?.schedules.into_iter().map(|schedule| schedule.name));
+    }
+    for name in &names {
+        let request = SetBackupSchedulePausedRequest { name: name.clone(), paused };
+        cloud
+            .control
+            .upkeep(async |mut client| client.set_backup_schedule_paused(request.clone()).await)
+            .await?;
+    }
+    let action = if paused { "paused" } else { "resumed" };
+    let message = if names.is_empty() {
+        "there are no schedules".to_owned()
+    } else {
+        format!("{action} {}", names.join(", "))
+    };
+    Ok(outcome::report(&message)?)
 }
 
 /// Removes a schedule. The default is the schedule of archives that was set on this node.
@@ -220,6 +299,8 @@ pub(super) fn report(cloud: &Cloud<'_>, status: &BackupStatus) -> Result<()> {
     for schedule in &status.schedules {
         if let Some(fault) = fault(schedule) {
             faults.push(format!("the last scheduled backup {fault} (schedule {})", schedule.name));
+        } else if schedule.paused {
+            remark(&format!("Schedule {} is paused; see: photon backup resume --help", schedule.name));
         } else if let Some(target) = status.targets.iter().find(|target| target.name == schedule.target) {
             remark(&format!("The next backup goes to {} at {}.", target.location, next_time(schedule)));
         }
@@ -242,6 +323,7 @@ pub(super) async fn run_due(cloud: &Cloud<'_>) -> Result<()> {
         finished_ms.filter(|finished_ms| *finished_ms <= now_ms)
     });
     for schedule in &schedules {
+        pace::record_progress();
         let target = archives::current_target(cloud, &schedule.target).await;
         // A directory may exist on only some voters. Its absence is a failure on the one that used it last.
         let ran_last = schedule.last_result.as_ref().is_none_or(|result| result.node == node);
@@ -260,6 +342,8 @@ pub(super) async fn run_due(cloud: &Cloud<'_>) -> Result<()> {
                 return Err(error);
             }
         };
+        let BackupSchedule { rate_limit_bytes_per_s, stall_timeout_s, .. } = *schedule;
+        Limits { rate_limit_bytes_per_s, stall_timeout_s }.apply();
         let written = job(cloud, &target, schedule).run(run).await?;
         outcome::report(&format!("wrote {}", written.backup.location))?;
         return written.check();
@@ -267,7 +351,8 @@ pub(super) async fn run_due(cloud: &Cloud<'_>) -> Result<()> {
     local_result.map(drop)
 }
 
-/// Returns false if the target is a directory that this node does not have.
+/// Returns false if the target is a directory that this node does not have. One that hangs counts as
+/// available, so that the run reports it.
 async fn is_available(cloud: &Cloud<'_>, target: &BackupTarget) -> bool {
     let probe = async {
         if target::has_repository(target) {
@@ -276,5 +361,5 @@ async fn is_available(cloud: &Cloud<'_>, target: &BackupTarget) -> bool {
             Ok(Rotation::new(cloud, target)?.has_index().await)
         }
     };
-    !target.endpoint.is_empty() || probe.await.unwrap_or(false)
+    !target.endpoint.is_empty() || matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(true)) | Err(_))
 }

@@ -1,9 +1,11 @@
 //! Finds and reports the data that a restore cannot bring back.
 
-use anyhow::{Result, ensure};
+use std::fmt;
+
+use anyhow::{Result, anyhow, ensure};
 use photon_runtime::output::remark;
 
-use super::{Cloud, Mode, Restore, Source, instances, objects};
+use super::{Cloud, Mode, Restore, Source, Unsuitable, instances, objects};
 use crate::{
     backup::{self, scope::Gap},
     outcome::report,
@@ -13,12 +15,24 @@ use crate::{
 const PRINTED_MAX: usize = 200;
 pub(super) const UNSAVED: &str = "This backup could not read:";
 
+/// The backup is intact, but was taken without data that the restore needs.
+#[derive(Debug)]
+pub(super) struct OutOfScope;
+
+impl fmt::Display for OutOfScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("it does not include all data")
+    }
+}
+
 /// Lists the data that neither the backup nor the disks have. Changes nothing.
 pub(super) async fn check(source: &Source<'_>, mode: Mode<'_>, restore: &Restore) -> Result<Vec<Gap>> {
     let mut gaps = Box::pin(objects::missing(source, mode)).await?;
     gaps.extend(Box::pin(instances::missing(source, mode)).await?);
+    let mut is_intact = source.unsaved.is_empty();
     if let Some(reader) = source.reader {
         for damage in reader.missing("").await? {
+            is_intact = false;
             let subject = match backup::objects::describe(&damage.path) {
                 None => backup::instances::describe(reader, &damage.path).await,
                 subject => subject,
@@ -36,12 +50,15 @@ pub(super) async fn check(source: &Source<'_>, mode: Mode<'_>, restore: &Restore
     print("The backup lacks:", &gaps);
     // An archive never has data, and restoring it is the first step of a recovery from replicas.
     let is_allowed = restore.allow_incomplete || (source.reader.is_none() && !restore.dry_run);
-    ensure!(
-        gaps.is_empty() || is_allowed,
+    if gaps.is_empty() || is_allowed {
+        return Ok(gaps);
+    }
+    let cause = if is_intact { anyhow!(OutOfScope) } else { anyhow!("it is incomplete or damaged") };
+    let error = cause.context(
         "the restore would be incomplete, and nothing was changed; attach the old disks, choose another \
-         backup, or add --allow-incomplete"
+         backup, or add --allow-incomplete",
     );
-    Ok(gaps)
+    Err(if source.reader.is_some() { Unsuitable::because(error) } else { error })
 }
 
 /// Writes back the data that the disks lack, and returns the gaps that remain.

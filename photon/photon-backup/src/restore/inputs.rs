@@ -44,6 +44,8 @@ pub(crate) struct Selection {
     pub(crate) new_name: Option<String>,
     pub(crate) dry_run: bool,
     pub(crate) yes: bool,
+    /// Whether an older backup should be tried before a partial restore from this one.
+    pub(crate) may_skip: bool,
 }
 
 impl<'a> Source<'a> {

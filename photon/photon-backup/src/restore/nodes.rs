@@ -104,6 +104,13 @@ pub(super) async fn replace_voters(
         }
     }
     if origin.is_some() && !nodes.is_empty() {
+        for voter in nodes.iter().filter(|node| node.voter) {
+            for name in CredentialStore::new(layout.pki()).inherit_user_keys(voter)? {
+                remark(&format!(
+                    "Warning: this node has too many certificates; issue {name} again on another voter."
+                ));
+            }
+        }
         let secret = Uuid::new_v4().simple().to_string();
         let keys = CredentialStore::new(layout.pki()).keys()?;
         editor

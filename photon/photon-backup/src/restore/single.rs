@@ -2,10 +2,12 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
-use photon_projects::{Editor, NAMESPACE};
+use photon_projects::{EditError, Editor, NAMESPACE};
 use photon_up::admin::Workspace;
 
-use super::{Cloud, DRY_RUN_RESULT, Restore, Selection, Source, gaps, instances, objects, transfer, zones};
+use super::{
+    Cloud, DRY_RUN_RESULT, Restore, Selection, Source, Unsuitable, gaps, instances, objects, transfer, zones,
+};
 use crate::{
     backup::{
         RESTORE_JOURNAL,
@@ -42,7 +44,13 @@ impl ResourceOptions {
     }
 }
 
-pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restore, name: &str) -> Result<()> {
+pub(super) async fn run(
+    workspace: &Workspace,
+    backup: &Opened,
+    restore: &Restore,
+    name: &str,
+    may_skip: bool,
+) -> Result<()> {
     ensure!(
         !workspace.is_rebuilding() && !workspace.data().join(RESTORE_JOURNAL).exists(),
         "a restore of the whole cloud was interrupted; run it again first"
@@ -67,6 +75,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
         new_name: options.new_name.clone(),
         dry_run: restore.dry_run,
         yes: restore.yes,
+        may_skip: may_skip && !restore.allow_incomplete,
     };
     let gaps = if options.bucket.is_some() {
         Box::pin(objects::restore_one(&source, &cloud, &selection)).await?
@@ -87,7 +96,12 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
 /// Returns the project's ID. Its name may belong to another project by now.
 async fn resolve_project(backup: &Stores<'_>, live: &Stores<'_>, name: &str) -> Result<String> {
     let earlier = Editor::new(backup.open(NAMESPACE.prefix).await?);
-    let project = earlier.project(name).await.context("cannot find the project in the backup")?;
+    let project = match earlier.project(name).await.context("cannot find the project in the backup") {
+        Err(error) if matches!(error.downcast_ref(), Some(EditError::Missing { .. })) => {
+            return Err(Unsuitable::because(error));
+        }
+        result => result?,
+    };
     let current = Editor::new(live.open(NAMESPACE.prefix).await?);
     current.project(&project.id).await.context("cannot find the backup's project in this cloud")?;
     Ok(project.id)

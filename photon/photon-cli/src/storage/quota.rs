@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use lightningstor_proto::v1::{Quota, SetBucketQuotaRequest};
 
-use super::size::parse_size;
+use super::parse_size;
 use crate::{connect::LightningStor, outcome::report};
 
 /// Subcommands for quotas.

@@ -1,8 +1,15 @@
 //! Validates backup targets and schedules. The limits keep all of them within one record.
 
-use photon_join_proto::cloud::{BackupResult, BackupSchedule, BackupTarget};
+use photon_join_proto::cloud::{BackupCheck, BackupResult, BackupSchedule, BackupTarget};
 use tonic::Status;
 
+use super::time_of_day::TimeOfDay;
+
+/// The length of each list of names in a target's check.
+pub const CHECKED_BACKUPS_MAX: usize = 4_000;
+/// The lowest rate limit.
+pub const RATE_BYTES_PER_S_MIN: u64 = 1 << 10;
+const DAMAGE_BYTES_MAX: usize = 4 << 10;
 const NAME_BYTES_MAX: usize = 80;
 const TEXT_BYTES_MAX: usize = 1 << 10;
 const PASSPHRASE_BYTES_MAX: usize = 4 << 10;
@@ -55,6 +62,12 @@ pub fn target(target: &BackupTarget) -> Result<(), Status> {
 pub(super) fn schedule(schedule: &BackupSchedule) -> Result<(), Status> {
     validate_backup_name(&schedule.name)?;
     require((1..=INTERVAL_S_MAX).contains(&schedule.every_s), "the interval must be 1 second to 3650 days")?;
+    TimeOfDay::parse(schedule)?;
+    require(schedule.verify_percent <= 100, "the share to verify must be 0 to 100 percent")?;
+    require(
+        !(1..RATE_BYTES_PER_S_MIN).contains(&schedule.rate_limit_bytes_per_s),
+        "the rate limit must be at least 1 KiB per second",
+    )?;
     let retention = schedule.retention.unwrap_or_default();
     let counts = [retention.last, retention.daily, retention.weekly, retention.monthly];
     require(
@@ -63,6 +76,28 @@ pub(super) fn schedule(schedule: &BackupSchedule) -> Result<(), Status> {
     )?;
     let scope_bytes: usize = schedule.only.iter().chain(&schedule.exclude).map(|text| text.len() + 1).sum();
     require(scope_bytes <= SCOPE_BYTES_MAX, format!("the selectors are longer than {SCOPE_BYTES_MAX} bytes"))
+}
+
+/// Whether a schedule has a setting that needs a repository, and that earlier releases ignore.
+pub fn has_upkeep_settings(schedule: &BackupSchedule) -> bool {
+    !schedule.at.is_empty()
+        || schedule.rate_limit_bytes_per_s > 0
+        || schedule.verify_percent > 0
+        || schedule.stall_timeout_s > 0
+}
+
+/// Checks the size of a target's findings.
+pub fn check(check: &BackupCheck) -> Result<(), Status> {
+    for names in [&check.present, &check.missing] {
+        require(
+            names.len() <= CHECKED_BACKUPS_MAX,
+            format!("a list has at most {CHECKED_BACKUPS_MAX} backups"),
+        )?;
+        names.iter().try_for_each(|name| validate_backup_name(name))?;
+    }
+    let is_percent = |key: &String| (0..=100).any(|percent| percent.to_string() == *key);
+    require(check.rounds.keys().all(is_percent), "the keys of rounds must be 0 to 100")?;
+    require(check.damage.len() <= DAMAGE_BYTES_MAX, format!("damage is longer than {DAMAGE_BYTES_MAX} bytes"))
 }
 
 /// Cuts the texts of a result to their limit.

@@ -17,7 +17,7 @@ const ENTRIES_MAX: usize = 16;
 const INTERRUPTED: &str = "the backup process or its node stopped";
 
 /// All targets and schedules. The secrets of the targets are sealed.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct State {
     /// Keyed by name.
@@ -91,7 +91,11 @@ impl State {
         if let Some(target) = &request.target {
             self.put_target(target)?;
         }
-        self.target(&schedule.target)?;
+        if self.target(&schedule.target)?.repository_id.is_empty() && spec::has_upkeep_settings(&schedule) {
+            let message =
+                "a schedule of archives takes no time of day, rate limit, share to verify or stall timeout";
+            return Err(Status::invalid_argument(message));
+        }
         schedule.last_result = schedule.last_result.map(spec::truncate);
         schedule.failures =
             schedule.last_result.as_ref().is_some_and(|result| !result.error.is_empty()).into();
@@ -99,12 +103,18 @@ impl State {
         insert(&mut self.schedules, &schedule.name.clone(), schedule, "schedules")
     }
 
-    /// Also removes a target for archives, which exists only for its schedule.
-    pub fn delete_schedule(&mut self, name: &str) -> Result<(), Status> {
+    /// Returns a schedule, or `NOT_FOUND`.
+    pub fn schedule_mut(&mut self, name: &str) -> Result<&mut BackupSchedule, Status> {
         spec::validate_backup_name(name)?;
         let missing =
             || Status::not_found(format!("there is no schedule {name}; see: photon backup schedules"));
-        let target = self.schedules.remove(name).ok_or_else(missing)?.target;
+        self.schedules.get_mut(name).ok_or_else(missing)
+    }
+
+    /// Also removes a target for archives, which exists only for its schedule.
+    pub fn delete_schedule(&mut self, name: &str) -> Result<(), Status> {
+        let target = self.schedule_mut(name)?.target.clone();
+        self.schedules.remove(name);
         let is_used = self.schedules.values().any(|schedule| schedule.target == target);
         if !is_used && self.target(&target)?.repository_id.is_empty() {
             self.targets.remove(&target);

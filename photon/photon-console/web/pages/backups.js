@@ -2,7 +2,7 @@
 
 import { cloud } from "../lib/api.js";
 import { photon } from "../lib/command.js";
-import { date, words } from "../lib/format.js";
+import { bytes, date, words } from "../lib/format.js";
 import { deletion } from "../ui/dialog.js";
 import { live } from "../ui/live.js";
 import { table } from "../ui/table.js";
@@ -10,6 +10,7 @@ import { amount, badge, card, copyable, mono, time } from "../ui/widgets.js";
 import { html } from "../vendor/preact.js";
 
 const SECONDS = { d: 86_400, h: 3600, m: 60, s: 1 };
+const KIB = 1024;
 const PERIODS = /** @type {const} */ (["daily", "weekly", "monthly"]);
 
 /**
@@ -33,6 +34,8 @@ function scheduleForm(targets, schedule) {
   const retention = schedule?.retention ?? { last: 7, daily: 0, weekly: 0, monthly: 0 };
   /** @param {Values} input */
   const scheduleName = ({ name, target }) => schedule?.name ?? name ?? target;
+  /** @param {Values} input */
+  const timeZone = ({ at, zone }) => (at ? zone || "UTC" : undefined);
   return {
     label: schedule ? "Edit" : "Add schedule",
     subject: schedule?.name,
@@ -47,6 +50,15 @@ function scheduleForm(targets, schedule) {
         label: "Unit",
         value: unit,
         options: Object.entries({ d: "days", h: "hours", m: "minutes", s: "seconds" }),
+      },
+      { name: "at", label: "Time of day", value: schedule?.at, hint: "Such as 02:30.", errors: /time of day/ },
+      { name: "zone", label: "Time zone", value: schedule?.time_zone, hint: "Default: UTC.", errors: /time zone/ },
+      {
+        name: "verify",
+        label: "Percent to verify",
+        type: "number",
+        value: schedule?.verify_percent || undefined,
+        errors: /share to verify/,
       },
       {
         name: "last",
@@ -76,22 +88,46 @@ function scheduleForm(targets, schedule) {
         hint: "Such as bucket:cache or instance:shop/web.",
         advanced: true,
       },
+      {
+        name: "rate",
+        label: "Rate limit (KiB/s)",
+        type: "number",
+        value: Math.round(Number(schedule?.rate_limit_bytes_per_s) / KIB) || undefined,
+        advanced: true,
+      },
+      {
+        name: "stall",
+        label: "Stall timeout (seconds)",
+        type: "number",
+        value: Number(schedule?.stall_timeout_s) || undefined,
+        advanced: true,
+      },
     ],
     command: (input) =>
       photon("backup schedule", [input.target], {
         name: scheduleName(input) === input.target ? undefined : scheduleName(input),
         every: `${input.every}${input.unit}`,
+        at: input.at,
+        "time-zone": timeZone(input),
+        "verify-percent": input.verify,
+        "rate-limit": input.rate ? `${input.rate}KiB` : undefined,
+        "stall-timeout": input.stall ? `${input.stall}s` : undefined,
         keep: input.last,
         ...Object.fromEntries(PERIODS.map((period) => [`keep-${period}`, input[period]])),
         only: words(input.only),
         exclude: words(input.exclude),
       }),
-    run: ({ target, every, unit, last, daily, weekly, monthly, only, exclude, name }) =>
+    run: ({ target, every, unit, last, daily, weekly, monthly, only, exclude, name, at, zone, verify, rate, stall }) =>
       cloud.call("Backups/PutBackupSchedule", {
         schedule: {
           name: scheduleName({ name, target }),
           target,
           every_s: every * SECONDS[/** @type {keyof typeof SECONDS} */ (unit)],
+          at,
+          time_zone: timeZone({ at, zone }),
+          verify_percent: verify,
+          rate_limit_bytes_per_s: rate && rate * KIB,
+          stall_timeout_s: stall,
           retention: { last, daily, weekly, monthly },
           only: words(only),
           exclude: words(exclude),
@@ -99,6 +135,29 @@ function scheduleForm(targets, schedule) {
       }),
   };
 }
+
+/** @type {(schedule: Cloud.BackupSchedule) => Action} */
+const togglePause = ({ name, paused }) => ({
+  label: paused ? "Resume" : "Pause",
+  subject: name,
+  role: "operator",
+  text: "A paused schedule takes and expires no backups.",
+  command: () => photon(paused ? "backup resume" : "backup pause", [name]),
+  run: () => cloud.call("BackupUpkeep/SetBackupSchedulePaused", { name, paused: !paused }),
+});
+
+/** @param {Cloud.BackupSchedule} schedule */
+const optionsText = ({ at, time_zone, verify_percent, rate_limit_bytes_per_s }) =>
+  [
+    at && `at ${at} ${time_zone || "UTC"}`,
+    verify_percent && `verifies ${verify_percent}%`,
+    Number(rate_limit_bytes_per_s) && `up to ${bytes(rate_limit_bytes_per_s)}/s`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+
+/** @param {Cloud.BackupSchedule} schedule */
+const nextRun = ({ paused, due_in_s }) => (paused ? badge("paused", "warn") : time(Date.now() + 1000 * Number(due_in_s)));
 
 /** @param {Cloud.BackupResult} [result] */
 function outcome(result) {
@@ -130,15 +189,16 @@ function scheduleTable({ schedules, targets, running_node, running_schedule }) {
       Name: (row) => row.name,
       Target: (row) => row.target,
       Every: (row) => amount(row.every_s, intervalText),
+      Options: optionsText,
       Keeps: retentionText,
       Contents: contents,
       "Last result": ({ last_result }) =>
         last_result && [outcome(last_result), html`<small>${date(last_result.finished_unix_ms)}</small>`],
-      Next: (row) =>
-        row.name === running_schedule ? badge("running", "warn", running_node) : time(Date.now() + 1000 * Number(row.due_in_s)),
+      Next: (row) => (row.name === running_schedule ? badge("running", "warn", running_node) : nextRun(row)),
     },
     rowActions: (row) => [
       repositories.includes(row.target) && scheduleForm(repositories, row),
+      togglePause(row),
       deletion(
         row.name,
         photon("backup unschedule", [row.name]),

@@ -1,6 +1,6 @@
-//! The `Backups` service.
+//! The `Backups` and `BackupUpkeep` services.
 
-use photon_join_proto::cloud::{self, Empty, backups_server::Backups};
+use photon_join_proto::cloud::{self, Empty, backup_upkeep_server::BackupUpkeep, backups_server::Backups};
 use photon_runtime::Action;
 use tonic::{Request, Response};
 
@@ -57,6 +57,32 @@ impl Backups for Api {
     async fn update_backup_run(&self, request: Request<cloud::UpdateBackupRunRequest>) -> Reply<Empty> {
         let request = self.authorize_operator(request, Action::Admin)?;
         self.control()?.backups.update_run(request).await?;
+        Ok(Response::new(Empty {}))
+    }
+}
+
+#[tonic::async_trait]
+impl BackupUpkeep for Api {
+    async fn set_backup_schedule_paused(
+        &self,
+        request: Request<cloud::SetBackupSchedulePausedRequest>,
+    ) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.set_paused(&request.name, request.paused).await?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn get_backup_check(
+        &self,
+        request: Request<cloud::GetBackupTargetRequest>,
+    ) -> Reply<cloud::BackupCheck> {
+        let name = self.authorize_operator(request, Action::Read)?.name;
+        Ok(Response::new(self.control()?.backups.check(&name).await?))
+    }
+
+    async fn put_backup_check(&self, request: Request<cloud::BackupCheck>) -> Reply<Empty> {
+        let request = self.authorize_operator(request, Action::Admin)?;
+        self.control()?.backups.put_check(request).await?;
         Ok(Response::new(Empty {}))
     }
 }

@@ -4,6 +4,7 @@
 //! the supervisor or systemd starts `photon backup run-schedule`. That command claims the cloud's only run,
 //! and renews it until it has a result. Every voter watches the run, and records a failure if it expires.
 
+mod checks;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -26,7 +27,7 @@ use photon_records::unix_ms;
 use photon_runtime::{
     Context, SealingKeys,
     errors::chain,
-    feature_level::{DISASTER_RECOVERY, FeatureGate},
+    feature_level::{DISASTER_RECOVERY, FeatureGate, SECRET_ROTATION},
     next_tick,
 };
 use tonic::Status;
@@ -58,12 +59,16 @@ pub(crate) struct Backups {
     node: String,
     pki: PathBuf,
     gate: FeatureGate,
+    /// Guards the settings and records that were added after targets and schedules.
+    upkeep_gate: FeatureGate,
     timers: Arc<Mutex<Timers>>,
     evidence: Arc<Mutex<Option<Evidence>>>,
 }
 
+#[derive(Clone)]
 struct LastRead {
     state: State,
+    check_problems: Vec<Problem>,
     version: Version,
     read_at: Instant,
 }
@@ -77,7 +82,8 @@ impl Backups {
         context: &Context,
     ) -> Self {
         let gate = context.feature_gate(DISASTER_RECOVERY);
-        let backups = Self::new(store, node, &config.credentials, gate);
+        let upkeep_gate = context.feature_gate(SECRET_ROTATION);
+        let backups = Self { upkeep_gate, ..Self::new(store, node, &config.credentials, gate) };
         spawn_until_shutdown(context, "backups", backups.clone().watch(state_dir.to_owned()));
         backups
     }
@@ -88,6 +94,7 @@ impl Backups {
             node: node.to_owned(),
             pki: pki.to_owned(),
             gate,
+            upkeep_gate: FeatureGate::closed(),
             timers: Arc::default(),
             evidence: Arc::default(),
         }
@@ -139,14 +146,34 @@ impl Backups {
     }
 
     pub(crate) async fn delete_target(&self, name: &str) -> Result<(), Status> {
-        self.edit(|state| state.delete_target(name)).await
+        self.edit(|state| state.delete_target(name)).await?;
+        self.delete_check(name).await
     }
 
     pub(crate) async fn put_schedule(&self, mut request: PutBackupScheduleRequest) -> Result<(), Status> {
         if let Some(target) = &mut request.target {
             self.validate_and_seal(target)?;
         }
+        self.admit_settings(&request).await?;
         self.edit(|state| state.put_schedule(&request)).await
+    }
+
+    pub(crate) async fn set_paused(&self, name: &str, paused: bool) -> Result<(), Status> {
+        if paused {
+            self.upkeep_gate.require("a paused backup schedule").await?;
+        }
+        self.edit(|state| state.schedule_mut(name).map(|schedule| schedule.paused = paused)).await
+    }
+
+    async fn admit_settings(&self, request: &PutBackupScheduleRequest) -> Result<(), Status> {
+        if request
+            .schedule
+            .as_ref()
+            .is_some_and(|schedule| schedule.paused || spec::has_upkeep_settings(schedule))
+        {
+            self.upkeep_gate.require("this setting of a backup schedule").await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn delete_schedule(&self, name: &str) -> Result<(), Status> {
@@ -156,6 +183,9 @@ impl Backups {
     pub(crate) async fn begin_run(&self, mut request: BeginBackupRunRequest) -> Result<(), Status> {
         if let Some(target) = request.new_schedule.as_mut().and_then(|new| new.target.as_mut()) {
             self.validate_and_seal(target)?;
+        }
+        if let Some(new_schedule) = &request.new_schedule {
+            self.admit_settings(new_schedule).await?;
         }
         self.edit(|state| {
             if !request.schedule.is_empty() && request.new_schedule.is_none() {
@@ -246,12 +276,12 @@ impl Backups {
         }
     }
 
-    /// Returns the state of `last_read` if it has no run and is recent, and `cache` has the same version.
+    /// Returns `last_read` if it has no run and is recent, and `cache` has the same version.
     async fn read_if_changed(
         &self,
         cache: &Cache,
         last_read: &mut Option<LastRead>,
-    ) -> Result<State, Status> {
+    ) -> Result<LastRead, Status> {
         let watched_version = cache.snapshot().get(KEY).map_or(Version::ABSENT, |record| record.version);
         last_read.take_if(|last| {
             last.version != watched_version
@@ -260,17 +290,18 @@ impl Backups {
                 || cache.staleness().problem.is_some()
         });
         if let Some(last) = last_read {
-            return Ok(last.state.clone());
+            return Ok(last.clone());
         }
         let (state, version) = self.read_versioned().await?;
-        *last_read = Some(LastRead { state: state.clone(), version, read_at: Instant::now() });
-        Ok(state)
+        let check_problems = self.check_problems(&state).await?;
+        Ok(last_read.insert(LastRead { state, check_problems, version, read_at: Instant::now() }).clone())
     }
 
     /// Ends an expired run and updates the evidence. Returns true if this node should start a backup.
-    async fn evaluate(&self, state: State) -> Result<bool, Status> {
+    async fn evaluate(&self, LastRead { state, check_problems, .. }: LastRead) -> Result<bool, Status> {
         let now = Instant::now();
         let mut problems = self.timers.lock().problems(&state, now);
+        problems.extend(check_problems);
         problems.extend(self.local_schedule_problem());
         *self.evidence.lock() = Some(Evidence {
             problems,

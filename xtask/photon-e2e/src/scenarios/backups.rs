@@ -27,6 +27,18 @@ pub(super) async fn backup_target_names_damage_and_gaps(run: Run) -> Result<()> 
     script(run, "backups/target.sh").await
 }
 
+pub(super) async fn stalled_target_blocks_no_backup_or_restore(run: Run) -> Result<()> {
+    script(run, "backups/stalls.sh").await
+}
+
+pub(super) async fn lost_backups_are_problems_until_a_check_passes(run: Run) -> Result<()> {
+    script(run, "backups/checks.sh").await
+}
+
+pub(super) async fn restore_picks_the_newest_suitable_backup(run: Run) -> Result<()> {
+    script(run, "backups/choice.sh").await
+}
+
 pub(super) async fn backup_schedules_outlive_their_voter(run: Run) -> Result<()> {
     script(run, "backups/voters.sh").await
 }

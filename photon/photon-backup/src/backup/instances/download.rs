@@ -19,7 +19,10 @@ use super::{
     inventory::{Client, Resource},
     manifest::{Manifest, SavedDisk},
 };
-use crate::backup::repository::Writer;
+use crate::backup::{
+    pace::{self, BoundedWait},
+    repository::Writer,
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than a node waits for a snapshot.
@@ -42,6 +45,7 @@ impl<'a> Download<'a> {
         request: ReadDisksRequest,
         bases: &'a [SavedDisk],
     ) -> Result<Self> {
+        let _wait = BoundedWait::begin();
         let versions = bases.iter().map(|disk| (disk.volume.clone(), disk.version.clone())).collect();
         let response =
             timeout(CONNECT_TIMEOUT, client.read_disks(ReadDisksRequest { versions, ..request })).await;
@@ -90,6 +94,7 @@ impl<'a> Download<'a> {
                         .await?;
                     disk.chunk_count += 1;
                 }
+                pace::record_progress();
                 old_chunk = old_chunks.try_next().await?;
             }
             let Part::Chunk(DiskChunk { offset, data }) = part else { return Ok(part) };
@@ -108,6 +113,7 @@ impl<'a> Download<'a> {
     }
 
     async fn next_part(&mut self) -> Result<Part, Status> {
+        let _wait = BoundedWait::begin();
         let stalled =
             |_elapsed| Status::deadline_exceeded(format!("no data for {} s", IDLE_TIMEOUT.as_secs()));
         let response = timeout(IDLE_TIMEOUT, self.responses.message()).await.map_err(stalled)??;

@@ -47,6 +47,7 @@ impl Client {
         message: M,
         rpc: impl Fn(RecoveryClient<AuthChannel>, M) -> F,
     ) -> Result<T> {
+        let _wait = crate::backup::pace::BoundedWait::begin();
         let started = Instant::now();
         loop {
             if let Some(outage) = self.outage.get() {

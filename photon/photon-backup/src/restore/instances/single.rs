@@ -1,6 +1,6 @@
 //! Restores one instance or detached volume into a running cloud.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use photon_client::reporter::Reporter;
 use photon_projects::{Editor, NAMESPACE};
 use photon_runtime::{
@@ -23,7 +23,7 @@ use crate::{
     },
     connect::PlasmaVmc,
     failure::Misuse,
-    restore::{Cloud, Selection, Source},
+    restore::{Cloud, Selection, Source, Unsuitable},
     vm,
 };
 
@@ -38,7 +38,9 @@ pub(crate) async fn restore_one(
     let subject = kind.subject(&manifest.name, &id);
     for disk in &manifest.disks {
         if let Some(damage) = reader.missing(&disk.dir).await?.first() {
-            bail!("{subject} is damaged in this backup, and nothing was changed: {}", damage.reason);
+            let error =
+                anyhow!("{subject} is damaged in this backup, and nothing was changed: {}", damage.reason);
+            return Err(Unsuitable::because(error));
         }
     }
     let projects = Editor::new(cloud.stores.open(NAMESPACE.prefix).await?);
@@ -101,9 +103,8 @@ async fn find(reader: &Reader, selection: &Selection) -> Result<(Kind, String, M
         }
         found = Some((kind, id, manifest));
     }
-    Ok(found.ok_or_else(|| {
-        Status::not_found(format!("the backup has no instance or detached volume {name:?}"))
-    })?)
+    let absent = Status::not_found(format!("the backup has no instance or detached volume {name:?}"));
+    found.ok_or_else(|| Unsuitable::because(absent))
 }
 
 /// Has the first node that answers check the restore.

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use lightningstor_proto::v1::{RestoreBucketRequest, RestoreVersionRequest, RestoreVersionResponse};
 use lightningstor_records::keys;
 use metadata_store::MetadataStore;
@@ -20,7 +20,7 @@ use crate::{
         },
         scope::Gap,
     },
-    restore::{Cloud, Selection, Source, replication},
+    restore::{Cloud, Selection, Source, Unsuitable, replication},
 };
 
 struct Restorer<'a> {
@@ -48,8 +48,9 @@ pub(in crate::restore) async fn restore_one(
         bucket.name == selection.name && selection.project.as_ref().is_none_or(|id| *id == bucket.project)
     };
     let bucket = records::buckets(&*store).await?.into_iter().find(is_selected);
-    let bucket =
-        bucket.ok_or_else(|| Status::not_found(format!("the backup has no bucket {:?}", selection.name)))?;
+    let bucket = bucket.ok_or_else(|| {
+        Unsuitable::because(Status::not_found(format!("the backup has no bucket {:?}", selection.name)))
+    })?;
     let name = selection.new_name.as_ref().unwrap_or(&bucket.name);
     let restorer = Restorer {
         source,
@@ -58,6 +59,12 @@ pub(in crate::restore) async fn restore_one(
         totals: RefCell::default(),
     };
     let exists = restorer.create(&*store, &bucket, true).await.context("nothing was changed")?;
+    let width = shard_width(source.reader, &bucket).await?;
+    let gaps = restorer.unavailable(&*store, &bucket, width).await?;
+    // For a few lost objects, an older backup would give up all newer ones.
+    if selection.may_skip && source.reader.is_some() && width.is_none() && !gaps.is_empty() {
+        return Err(Unsuitable::unless_last_resort(anyhow!("it does not include the bucket's data")));
+    }
     let passes = restorer.plan(&*store, &bucket).await?;
     let count = versions(passes.iter().map(|pass| pass.count).sum());
     remark(&match exists {
@@ -66,8 +73,6 @@ pub(in crate::restore) async fn restore_one(
         }
         false => format!("The backup has {count}. Bucket {name} is created with its saved settings."),
     });
-    let width = shard_width(source.reader, &bucket).await?;
-    let gaps = restorer.unavailable(&*store, &bucket, width).await?;
     if selection.dry_run {
         return Ok(gaps);
     }

@@ -22,7 +22,7 @@ use crate::{
     connect::FlashDns,
     dns::{follow, with_timeout},
     failure::Misuse,
-    restore::{Cloud, Selection, Source},
+    restore::{Cloud, Selection, Source, Unsuitable},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,9 +42,10 @@ pub(crate) async fn restore_one(
         })
     };
     let mut zones = read_zones(source.records).await?.into_iter();
-    let (key, mut zone) = zones.find(is_selected).with_context(|| {
-        format!("the backup has no zone {name}{}", owner.map_or("", |_| " in that project"))
-    })?;
+    let (key, mut zone) = zones
+        .find(is_selected)
+        .with_context(|| format!("the backup has no zone {name}{}", owner.map_or("", |_| " in that project")))
+        .map_err(Unsuitable::because)?;
     let current = capture(cloud.stores).await?;
     let live = current.zones.get(&key).map(|live| live.decode(&key)).transpose()?;
     let live = live.as_ref().map(|(_, settings)| settings);

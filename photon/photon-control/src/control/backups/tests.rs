@@ -1,11 +1,12 @@
 //! Tests runs, timers and the secrets of targets.
 
 use metadata_store::EmbeddedStore;
-use photon_join_proto::cloud::{BackupResult, BackupRetention};
+use photon_join_proto::cloud::{BackupCheck, BackupResult, BackupRetention};
 use tonic::Code;
 
 use super::*;
 
+/// 08:00 UTC.
 const NOW_MS: u64 = 1_800_000_000_000;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
@@ -160,13 +161,111 @@ fn first_backup_restores_its_own_schedule() {
     assert_eq!(fixture.due_in_s(), [3_600, 3_600]);
 }
 
+#[test]
+fn time_of_day_follows_the_clock_and_makes_up_a_missed_run() {
+    const HOUR_MS: u64 = 3_600_000;
+    let mut fixture = Fixture::new(NOW_MS);
+    let schedule = fixture.state.schedule_mut("hourly").unwrap();
+    schedule.every_s = 86_400;
+    schedule.at = "08:00".to_owned();
+    for (clock_ms, is_restarted, expected_s) in [
+        (NOW_MS, false, 86_400),
+        (NOW_MS - 30_000, false, 86_430),
+        (NOW_MS + 3 * HOUR_MS, false, 21 * 3_600),
+        (NOW_MS + YEAR_MS, false, 86_400),
+        (NOW_MS - YEAR_MS - 2 * HOUR_MS, false, 2 * 3_600),
+        (NOW_MS + 23 * HOUR_MS, true, 3_600),
+        (NOW_MS + 75 * HOUR_MS, true, 0),
+        (NOW_MS - YEAR_MS, true, 0),
+    ] {
+        if is_restarted {
+            fixture.timers = Timers::default();
+        }
+        fixture.timers.observe(&fixture.state, fixture.now, clock_ms);
+        assert_eq!(fixture.due_in_s(), [expected_s, expected_s + 5], "{clock_ms}");
+        assert!(fixture.problems().is_empty());
+    }
+}
+
+#[test]
+fn paused_schedule_is_reported_and_never_due() {
+    let mut fixture = Fixture::new(NOW_MS - YEAR_MS);
+    fixture.state.schedule_mut("hourly").unwrap().paused = true;
+    fixture.advance(86_400);
+    assert_eq!(fixture.due_in_s(), [3_600, 3_600]);
+    assert_eq!(fixture.problems(), ["backup-paused"]);
+
+    fixture.state.schedule_mut("hourly").unwrap().paused = false;
+    fixture.advance(0);
+    assert_eq!(fixture.due_in_s(), [0, 5]);
+    assert!(fixture.problems().is_empty());
+}
+
+#[test]
+fn stalled_run_leaves_time_for_other_schedules() {
+    let mut fixture = Fixture::new(NOW_MS);
+    fixture.state.begin_run(&run("stalled"), "n1", NOW_MS).unwrap();
+    let mut stall = finish("stalled", "no progress");
+    stall.result.as_mut().unwrap().duration_ms = 60_000;
+    fixture.state.update_run(&stall, NOW_MS).unwrap();
+    fixture.advance(0);
+    assert_eq!(fixture.due_in_s(), [185, 180]);
+}
+
+async fn open_backups(dir: &Path) -> Backups {
+    fs::write(dir.join("sealing.toml"), photon_runtime::add_sealing_key("", "test").unwrap()).unwrap();
+    let path = dir.join("store");
+    let store = EmbeddedStore::open(&path, crate::CONTROL_NAMESPACE, Duration::from_secs(60)).await.unwrap();
+    Backups::new(Arc::new(store), "n1", dir, FeatureGate::closed())
+}
+
+#[tokio::test]
+async fn new_settings_and_checks_wait_for_all_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let backups = open_backups(dir.path()).await;
+    backups.gate.force_open();
+    let mut request = first_run(60).new_schedule.unwrap();
+    backups.put_schedule(request.clone()).await.unwrap();
+    request.schedule.as_mut().unwrap().verify_percent = 5;
+    let trial = BeginBackupRunRequest { new_schedule: Some(request.clone()), ..run("trial") };
+    let check = backups.check("nas").await.unwrap();
+    for expected in [Err(Code::FailedPrecondition), Ok(())] {
+        let results = [
+            backups.put_schedule(request.clone()).await,
+            backups.begin_run(trial.clone()).await,
+            backups.set_paused("hourly", true).await,
+            backups.put_check(check.clone()).await,
+        ];
+        assert_eq!(results.map(|result| result.map_err(|status| status.code())), [expected; 4]);
+        backups.upkeep_gate.force_open();
+    }
+}
+
+#[tokio::test]
+async fn findings_are_problems_of_their_repository() {
+    let dir = tempfile::tempdir().unwrap();
+    let backups = open_backups(dir.path()).await;
+    backups.gate.force_open();
+    backups.upkeep_gate.force_open();
+    backups.put_target(target()).await.unwrap();
+    let empty = backups.check("nas").await.unwrap();
+    let check = BackupCheck { missing: vec!["a".to_owned()], damage: "b".to_owned(), ..empty.clone() };
+    backups.put_check(check).await.unwrap();
+    let problems = backups.check_problems(&backups.read().await.unwrap()).await.unwrap();
+    let kinds: Vec<_> = problems.iter().map(|problem| &problem.kind).collect();
+    assert_eq!(kinds, ["backup-missing", "backup-damaged"]);
+
+    backups.put_target(BackupTarget { repository_id: "5678".to_owned(), ..target() }).await.unwrap();
+    assert_eq!(backups.check("nas").await.unwrap(), empty);
+    backups.delete_target("nas").await.unwrap();
+    backups.put_target(target()).await.unwrap();
+    assert_eq!(backups.check("nas").await.unwrap(), empty);
+}
+
 #[tokio::test]
 async fn targets_are_gated_sealed_and_limited() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("sealing.toml"), photon_runtime::add_sealing_key("", "test").unwrap()).unwrap();
-    let path = dir.path().join("store");
-    let store = EmbeddedStore::open(&path, crate::CONTROL_NAMESPACE, Duration::from_secs(60)).await.unwrap();
-    let backups = Backups::new(Arc::new(store), "n1", dir.path(), FeatureGate::closed());
+    let backups = open_backups(dir.path()).await;
     assert_eq!(backups.put_target(target()).await.unwrap_err().code(), Code::FailedPrecondition);
     backups.gate.force_open();
     backups.put_target(target()).await.unwrap();

@@ -77,8 +77,11 @@ stop n1 TERM
 rm -r n1
 query '.[-1].contents == "everything"' list disk/repository --passphrase-file passphrase
 refused 'wrong passphrase' backup list disk/repository --passphrase-file <(echo 'another horse')
-photon restore disk/repository --passphrase-file passphrase --data n1
+prints 'schedules are paused: nightly' photon restore disk/repository --passphrase-file passphrase --data n1
 start n1 "$PHOTON" up --data n1
+eventually prints backup-paused findings
+backup resume --all
+eventually lacks_finding backup-paused
 query '.[0] | .name == "nightly" and .retention.monthly == 6 and .due_in_s > 80000' schedules
 query '.complete and .added_bytes < 1e6' create nas
 stop n1 TERM

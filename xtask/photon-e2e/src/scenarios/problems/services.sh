@@ -9,6 +9,17 @@ schedule() {
     # The command fails if its first backup is incomplete.
     photon backup schedule "$1" --every 15s --only "$2" --data n1 || [[ $2 != metadata ]]
 }
+# hide_files TARGET DIR
+hide_files() {
+    photon backup target add "$1" "$1" --passphrase-file passphrase --data n1
+    photon backup create "$1" --only metadata --data n1
+    mv "$1/$2" "$1.hidden"
+    fails photon backup verify "$1" --data n1
+}
+return_files() {
+    mv "$1.hidden" "$1/$2"
+    photon backup verify "$1" --data n1
+}
 break_replication() {
     photon storage bucket delete failing-copy --recursive --yes
     photon storage object put passphrase failing/new

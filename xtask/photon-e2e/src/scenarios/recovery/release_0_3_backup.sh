@@ -9,5 +9,6 @@ photon restore /srv/backups --backup "$(cat "${released:?}/backup.name")" --data
 start_cloud
 check_cloud --restored-disks
 prints ' 401' list_networks "$(cat "$released/ada.session")"
+photon --output json backup schedules --data /srv/photon | jq -e '.[0].paused'
 check_new_backup
 stop cloud TERM

@@ -8,6 +8,12 @@ up
 join 2 --voter
 join 3
 eventually disks_are_settled 3
+photon pki issue --dir n1/pki --user ada
+photon pki issue --dir n2/pki --user bob
+cp n?/pki/user-* .
+# is_admitted USER ADDRESS
+is_admitted() { etcdctl --endpoints "https://$2:2379" --cacert n1/pki/ca.crt --cert "user-$1.crt" --key "user-$1.key" get key; }
+eventually is_admitted bob 192.168.1.10
 back_up n1 5000000
 stop n1 TERM
 for node in n2 n3; do
@@ -26,6 +32,12 @@ prints 'worker n3 stays' cat plan
 "${restore[@]}"
 start n1 "$PHOTON" up --data n1
 is_restored 192.168.1.30
+is_admitted ada 192.168.1.30
+is_admitted bob 192.168.1.30
+test ! -e n1/pki/user-ada.key
+rm n1/pki/user-ada.crt n1/pki/user-bob@n2.sha256
+eventually fails is_admitted ada 192.168.1.30
+eventually fails is_admitted bob 192.168.1.30
 prints "['replacement']" field '[row["name"] for row in it]' node list
 eventually disks_are_settled 1
 photon storage doctor --data

@@ -6,15 +6,17 @@ const UNIT_PREFIXES: [char; 6] = ['K', 'M', 'G', 'T', 'P', 'E'];
 
 /// An error from parsing a size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SizeError {
+pub enum SizeError {
+    /// Not a number with a known unit.
     #[error("expected a number of bytes or a size such as 500GB, 100GiB or 1.5TiB")]
     Malformed,
+    /// 8 EiB or more.
     #[error("expected less than 8EiB")]
     TooLarge,
 }
 
 /// Parses a size into bytes, rounding down. The size must be less than 8 EiB.
-pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
+pub fn parse_size(text: &str) -> Result<u64, SizeError> {
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
     let unit = unit_bytes(unit.trim_start()).ok_or(SizeError::Malformed)?;
