@@ -28,8 +28,8 @@ pub(crate) mod source;
 pub(crate) mod stores;
 mod target;
 mod verify;
-mod writer_records;
 mod watchdog;
+mod writer_records;
 
 use std::{
     fs,

@@ -130,7 +130,8 @@ impl Manifest {
     }
 
     pub(super) fn new(layout: &Layout, kind: &str, stores: StoreMap) -> Result<Self> {
-        let keys = CredentialStore::new(layout.pki()).cloud_keys()?.into_iter();
+        let credentials = CredentialStore::new(layout.pki());
+        let keys = credentials.cloud_keys()?.into_iter().chain(credentials.user_files()?);
         let now = unix_ms();
         let time = format_time(now).replace(['-', ':', 'Z'], "");
         let is_flaredb_only = stores.values().all(|store| *store == Store::Flaredb);
@@ -151,6 +152,7 @@ impl Manifest {
 
 /// Takes the snapshots, and returns the names of the members in the workspace.
 async fn collect(workspace: &Workspace, stores: &Stores<'_>, manifest: &Manifest) -> Result<Vec<String>> {
+    let _wait = super::pace::BoundedWait::begin();
     let admin = stores.admin;
     admin.snapshot("flaredb", "save", &workspace.path(FLAREDB))?;
     admin.snapshot("chainfire", "save", &workspace.path(CHAINFIRE))?;

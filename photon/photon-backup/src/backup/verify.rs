@@ -10,6 +10,7 @@ use tonic::Status;
 
 use super::{
     AccessOptions,
+    checks::{ALL_PERCENT, Findings},
     cloud::Cloud,
     format_time, instances, objects,
     repository::{Damage, Reader, Repository, Share, Snapshot},
@@ -29,13 +30,20 @@ pub(super) struct Verify {
     /// Save the intact data of damaged files, and let the next backup store the rest again.
     #[arg(long)]
     repair: bool,
+    /// Accept that backups are gone from a target, and stop reporting them.
+    #[arg(long, conflicts_with = "backup")]
+    forget_missing: bool,
     #[command(flatten)]
     access: AccessOptions,
 }
 
 pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
-    let Verify { location, backup, repair, access } = verify;
+    let Verify { location, backup, repair, forget_missing, access } = verify;
     let source = Source::find(workspace, &location, &access).await?;
+    ensure!(
+        !forget_missing || source.target.is_some(),
+        Misuse("--forget-missing needs a target's name".to_owned())
+    );
     let passphrase = source.passphrase(&access)?;
     if !source.has_repository().await.with_context(|| unusable(&location))? {
         ensure!(!repair, Misuse("--repair needs a repository".to_owned()));
@@ -54,6 +62,11 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
         None => repository.check(Share::ALL).await?,
     };
     let is_intact = damages.is_empty();
+    // One intact backup proves nothing about the others.
+    let recording = match backup {
+        Some(_) if is_intact => Ok(0),
+        _ => record(workspace, &source, &repository, &damages, forget_missing).await,
+    };
     for snapshot in &snapshots {
         let own: Vec<_> = damages.extract_if(.., |damage| damage.backup == snapshot.label.name).collect();
         report_backup(&repository, snapshot, own).await?;
@@ -61,8 +74,14 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
     for Damage { path, reason, .. } in damages {
         report(&format!("the repository is damaged: {}", Gap::new(path, reason)))?;
     }
+    let missing_count = recording?;
+    let loss = format!("{location} has lost backups; put their files back, or add --forget-missing");
     if is_intact {
-        ensure!(!snapshots.is_empty(), Status::not_found(format!("{location} has no backups")));
+        ensure!(missing_count == 0, loss);
+        ensure!(
+            forget_missing || !snapshots.is_empty(),
+            Status::not_found(format!("{location} has no backups"))
+        );
         return Ok(());
     }
     ensure!(repair, "{location} is damaged; repeat this with --repair, then take a backup");
@@ -73,11 +92,40 @@ pub(super) async fn run(workspace: &Workspace, verify: Verify) -> Result<()> {
         None => repository.repair().await?,
     };
     remark(&format!("damaged files that were moved aside after their intact data was saved: {files}"));
+    // The repair has read all data.
+    let remaining = repository.check(Share::NONE).await?;
+    let missing_count = record(workspace, &source, &repository, &remaining, forget_missing).await?;
     ensure!(
-        repository.check(Share::NONE).await?.is_empty(),
+        remaining.is_empty(),
         "{location} is damaged; the next backup replaces the lost data if the cloud still has it"
     );
+    ensure!(missing_count == 0, loss);
     Ok(report(&format!("repaired {location}"))?)
+}
+
+/// Records the result for a target in the cloud. Names the missing backups, and returns how many stay so.
+async fn record(
+    workspace: &Workspace,
+    source: &Source,
+    repository: &Repository,
+    damages: &[Damage],
+    forget_missing: bool,
+) -> Result<usize> {
+    let Some(target) = &source.target else { return Ok(0) };
+    let cloud = Cloud::open(workspace)?;
+    let recording = async {
+        let mut findings = Findings::read(&cloud, &target.name).await?;
+        findings.list(&cloud, target, repository).await?;
+        findings.record_damage(damages, ALL_PERCENT);
+        let missing = findings.missing().to_vec();
+        missing.iter().try_for_each(|name| report(&format!("{name} is missing")))?;
+        if forget_missing {
+            findings.forget(&missing);
+        }
+        findings.write(&cloud).await?;
+        Ok(findings.missing().len())
+    };
+    Box::pin(cloud.control.exclusively(&target.name, Box::pin(recording))).await
 }
 
 /// Checks that all snapshots, directories and packs are present, and reads `percent` of the packs. Successive

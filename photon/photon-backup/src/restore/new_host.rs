@@ -13,7 +13,7 @@ use photon_up::{
 
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, SINGLE_NODE_NAME, START_HINT, Source, backends, gaps,
-    identity, in_place, nodes, objects, policies, records, replication, transfer, users, zones,
+    identity, in_place, nodes, objects, policies, records, replication, schedules, transfer, users, zones,
 };
 use crate::{
     backup::{
@@ -28,8 +28,9 @@ use crate::{
 
 const UNCHECKED_OBJECTS: &str =
     " The objects on its old disks are not checked; once it runs: photon storage doctor";
-const REVOCATIONS_HINT: &str = "Revoke again any token or key that was revoked after the backup. Users, their roles \
-                                and their passwords are as in the backup, and all their sessions have ended.";
+const REVOCATIONS_HINT: &str = "Revoke again any token, key or user certificate that was revoked after the backup. \
+                                Users, their roles and their passwords are as in the backup, and all their \
+                                sessions have ended.";
 const SECRETS_HINT: &str = "The CA and the other shared secrets are as in the backup; replace again any that were \
                             replaced after it. If a target's passphrase has changed, add the target again.";
 const ADOPTION_HINT: &str = "This cloud never expires the backups that were taken before this restore. If the \
@@ -79,6 +80,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     policies::discard_on_new_host(&stores).await?;
     nodes::replace_voters(&stores, Some(manifest.address), &lost_nodes).await?;
     let paused = replication::pause_all(&stores).await?;
+    let schedule_hints = [schedules::pause_all(&stores).await?, schedules::instance_warning(&stores).await?];
     Box::pin(prepare_records(&source, &cloud)).await?;
     let gaps = gaps::fill(&source, &cloud).await.context(super::UNFINISHED)?;
     in_place::remove_journal(workspace)?;
@@ -87,6 +89,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     let mut hints =
         [START_HINT, REVOCATIONS_HINT, SECRETS_HINT, ADOPTION_HINT, ORPHANS_HINT].map(str::to_owned).to_vec();
     hints.extend(replication::hint(&paused));
+    hints.extend(schedule_hints.into_iter().flatten());
     let mut success = format!("This node has the cloud as it was at {time}.");
     if !source.has_dir("objects").await? {
         success.push_str(UNCHECKED_OBJECTS);
@@ -98,7 +101,6 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
 async fn prepare_records(source: &Source<'_>, cloud: &Cloud<'_>) -> Result<()> {
     records::forget_pending_uploads(cloud.stores).await?;
     users::end_sessions(cloud.stores).await?;
-    backup::cloud::after_rebuild(cloud.stores).await?;
     zones::prepare(cloud.stores, None, source.archive.manifest.created_unix_ms).await?;
     objects::prepare(source, cloud).await
 }
