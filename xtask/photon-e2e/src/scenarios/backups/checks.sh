@@ -10,15 +10,15 @@ put_random photos cat.jpg 4M
 add_target nas nas
 first=$(query .name create nas)
 snapshot=$(ls nas/snapshots/*)
-schedule() { backup schedule nas --keep 1 --only metadata "$@"; }
+schedule() { backup schedule nas --keep 1 --only metadata --verify-percent "$1"; }
 
 pack=$(find nas/data -type f -size +3M)
 cp "$pack" intact
 dd if=/dev/zero of="$pack" bs=1K seek=2000 count=1 conv=notrunc
-schedule
-refused 'the target is damaged' schedule --verify-percent 100
+schedule 0
+refused 'the target is damaged' schedule 100
 # A check that reads less proves nothing, and no backup expires.
-refused 'the target is damaged' schedule
+refused 'the target is damaged' schedule 0
 query 'length == 4' list nas
 eventually prints backup-damaged findings
 cp intact "$pack"
@@ -26,14 +26,14 @@ backup verify nas
 eventually lacks_finding backup-damaged
 
 mv "$pack" intact
-refused 'the target is damaged' schedule
+refused 'the target is damaged' schedule 0
 mv intact "$pack"
-schedule
+schedule 0
 query 'length == 2' list nas
 backup verify nas
 
 rm "$snapshot"
-schedule
+schedule 0
 eventually prints "lost 1 of its backups, including $first" findings
 refused "$first is missing" backup verify nas
 backup verify nas --forget-missing
