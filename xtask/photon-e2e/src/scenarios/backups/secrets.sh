@@ -8,7 +8,7 @@
 restic_with() { restic --no-cache --repo repository --password-file "$@"; }
 key_count() { find repository/keys -type f ! -name '*.*' | wc -l; }
 kill_at() { prints killed python3 "$(dirname "$0")/kill_at.py" "$@"; }
-secrets() { (cd n1/pki && sha256sum ca.crt ca.key admin.token tokens.toml gossip.key sealing.toml images-key.json); }
+secrets() { (cd n1/pki && sha256sum ca.crt ca.key admin.token tokens.toml gossip.key sealing.toml images-key.json secrets.json); }
 
 start n1 "$PHOTON" up --data n1
 eventually prints 200 s3_status n1/pki/images-key.json plasmavmc
@@ -45,13 +45,7 @@ restic_with colleague snapshots
 restic_with replacement check
 
 cp n1/pki/images-key.json old-images-key.json
-photon --output json storage key create --comment 'images of virtual machines' > n1/pki/images-key.json
-stop n1 TERM
-cut -d- -f2 <<< "$older" > n1/pki/cloud-id
-echo >> n1/pki/ca.crt
-start n1 "$PHOTON" up --data n1
-eventually prints 200 s3_status n1/pki/images-key.json plasmavmc
-photon storage key delete "$(jq -r .access_key old-images-key.json)"
+photon secret replace all --yes
 secrets > before
 photon restore nas --backup "$older" --with-revoked --data n1 --yes
 secrets | diff before -
