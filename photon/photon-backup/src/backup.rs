@@ -63,6 +63,7 @@ use self::{
     mounts::Mounts,
     scope::Scope,
     stores::Stores,
+    target::TargetCommand,
     watchdog::Watchdog,
 };
 use crate::failure::Misuse;
@@ -92,7 +93,7 @@ pub struct Backup {
 enum BackupCommand {
     /// Manage the places that store backups.
     #[command(subcommand)]
-    Target(target::TargetCommand),
+    Target(TargetCommand),
     /// Take a backup now.
     Create(Create),
     /// Make an archive from database snapshots and this node's keys, while the cloud is down.
@@ -121,6 +122,8 @@ enum BackupCommand {
     Verify(verify::Verify),
     /// Delete a backup and free the data that only it references.
     Delete(catalog::Delete),
+    /// Let the schedules expire the backups from before a restore on a new host.
+    Adopt(ownership::Adopt),
     /// Free the space that interrupted backups use in a target.
     Prune {
         /// Target name.
@@ -182,7 +185,9 @@ async fn execute(backup: Backup, servers: Servers, output: Output, report_stall:
     let Backup { data, limits, command } = backup;
     let workspace = match command {
         // These need not wait for a backup, which can take hours.
-        BackupCommand::Target(_)
+        BackupCommand::Target(
+            TargetCommand::Add { .. } | TargetCommand::List | TargetCommand::Remove { .. },
+        )
         | BackupCommand::Schedules
         | BackupCommand::Pause(_)
         | BackupCommand::Resume(_)
@@ -218,6 +223,7 @@ async fn execute(backup: Backup, servers: Servers, output: Output, report_stall:
         }
         BackupCommand::Verify(verify) => verify::run(&workspace, verify).boxed_local().await,
         BackupCommand::Delete(delete) => catalog::delete(&cloud()?, delete).boxed_local().await,
+        BackupCommand::Adopt(adopt) => ownership::adopt(&cloud()?, adopt).boxed_local().await,
         BackupCommand::Prune { target } => catalog::prune(&cloud()?, &target).boxed_local().await,
     }
 }

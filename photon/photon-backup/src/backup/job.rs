@@ -12,8 +12,9 @@ use super::{
     cloud::{Cloud, Run},
     holds::{BackupRow, Holds},
     instances, objects,
+    ownership::{self, Ownership},
     repository::{Label, Repository, Snapshot},
-    retention::{self, Candidate},
+    retention,
     rotation::Rotation,
     scope::{Gap, Scope},
     source::{SUMMARY, Summary},
@@ -144,6 +145,7 @@ impl Job<'_> {
             name: manifest.name.clone(),
             created_unix_ms: manifest.created_unix_ms,
             cloud: archive::cloud_id(&stores.admin.layout)?,
+            writer: ownership::writer_id(stores).await?,
             schedule: self.schedule.map(|schedule| schedule.name.clone()),
             scope: self.scope.to_string(),
             ..Label::default()
@@ -191,18 +193,9 @@ impl Job<'_> {
         let Some(repository) = repository else {
             return Rotation::new(self.cloud, self.target)?.expire(&latest.name, policy).await;
         };
-        let cloud_id = archive::cloud_id(&self.cloud.admin.layout)?;
-        let mut snapshots = repository.snapshots().await?;
-        snapshots.retain(|Snapshot { label, .. }| {
-            label.cloud == cloud_id && label.schedule.as_ref() == Some(&schedule.name)
-        });
-        let to_candidate = |Snapshot { label, .. }: &Snapshot| Candidate {
-            created_unix_ms: label.created_unix_ms,
-            is_complete: label.complete,
-        };
-        let candidates: Vec<_> = snapshots.iter().map(to_candidate).collect();
-        let expired = retention::expired(&candidates, policy).into_iter();
-        let expired: Vec<_> = expired.map(|index| snapshots[index].clone()).collect();
+        let ownership = Ownership::read(self.cloud, self.target).await?;
+        let snapshots = repository.snapshots().await?;
+        let expired = retention::expired_snapshots(snapshots, &ownership, &schedule.name, policy);
         if expired.is_empty() {
             return Ok(());
         }

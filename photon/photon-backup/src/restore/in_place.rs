@@ -12,7 +12,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use photon_cluster::CredentialStore;
 use photon_runtime::{
     WholeFile,
     operator::{NonInteractive, confirm},
@@ -28,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Cloud, DRY_RUN_RESULT, Mode, ORPHANS_HINT, Restore, Source, UNFINISHED,
-    credentials::{self, Unrevoked},
+    credentials::{self, ImageKeys, Unrevoked},
     gaps, identity, objects,
     policies::{self, Preserved},
     records::{forget_pending_uploads, last_segment},
@@ -65,6 +64,7 @@ struct Journal {
     /// Missing in journals of earlier releases.
     destinations: Option<Destinations>,
     credentials: Option<Unrevoked>,
+    image_keys: Option<ImageKeys>,
     zones: Option<zones::Current>,
 }
 
@@ -113,6 +113,9 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
             // Fenced records cannot be read, but accept no revocation either.
             drop(timeout(REFRESH_TIMEOUT, Box::pin(credentials.refresh(&live))).await);
         }
+        if let Some(image_keys) = &mut journal.image_keys {
+            drop(timeout(REFRESH_TIMEOUT, Box::pin(image_keys.refresh(&live))).await);
+        }
         drop(timeout(REFRESH_TIMEOUT, Box::pin(users::refresh(&mut journal.preserved.records, &live))).await);
         Journal { destinations: Some(destinations.clone()), ..journal }
     } else {
@@ -148,11 +151,9 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     gaps::conclude(&gaps, restore.allow_incomplete || source.reader.is_none(), &success, &hints)
 }
 
-/// Compares the CA's key, because its certificate can be reissued.
 fn ensure_same_cloud(admin: &Admin, backup: &Opened) -> Result<()> {
-    let key = fs::read_to_string(CredentialStore::new(admin.layout.pki()).authority_key())?;
     ensure!(
-        backup.archive.manifest.keys.get("ca.key") == Some(&key),
+        backup.archive.manifest.is_of_cloud(&admin.layout)?,
         "the backup is of another cloud; to replace this one, stop it and add --rebuild"
     );
     Ok(())
@@ -200,12 +201,16 @@ impl Journal {
             volumes: volume_nodes(live).await?,
             destinations: Some(destinations),
             credentials: Some(Unrevoked::read(live).await?),
+            image_keys: Some(ImageKeys::read(live).await?),
             zones: Some(zones::capture(live).await?),
         })
     }
 
     async fn apply(&self, scratch: &Stores<'_>, restore: &Restore) -> Result<()> {
         self.preserved.apply(scratch).await?;
+        if let Some(image_keys) = &self.image_keys {
+            image_keys.apply(scratch).await?;
+        }
         if let Some(unrevoked) = &self.credentials {
             if !restore.with_revoked {
                 credentials::revoke(scratch, &unrevoked.revoked(scratch).await?).await?;
