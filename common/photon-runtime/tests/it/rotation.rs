@@ -143,7 +143,7 @@ async fn followed_token_is_replaced_and_old_streams_end() {
     let fixed = lazy_client(&process, &cloud.operator());
     follow_token_file(&cloud.write("admin.token", cloud.token.expose())).unwrap();
     let following = lazy_client(&process, &cloud.operator());
-    let stranger = lazy_client(&process, &ClientTls { token: Some(Token::generate()), ..cloud.anonymous() });
+    let unrelated = lazy_client(&process, &ClientTls { token: Some(Token::generate()), ..cloud.anonymous() });
     let mut stream = fixed.stream(LAST).await.unwrap();
     stream.message().await.unwrap();
     let new = Token::generate();
@@ -156,7 +156,7 @@ async fn followed_token_is_replaced_and_old_streams_end() {
     assert_eq!(following.call(WHO).await.unwrap(), "admin new");
     assert_eq!(lazy_client(&process, &cloud.operator()).call(WHO).await.unwrap(), "admin new");
     assert_eq!(with_timeout("the end", stream.message()).await.unwrap_err().code(), Code::Unavailable);
-    for refused in [fixed, stranger] {
+    for refused in [fixed, unrelated] {
         assert_eq!(refused.call(WHO).await.unwrap_err().code(), Code::Unauthenticated);
     }
     process.stop().await.unwrap();

@@ -14,10 +14,12 @@ check_new_image first
 key=n1/pki/images-key.json
 cp $key old-key.json
 photon -o json storage key create --comment 'images of virtual machines' > $key
-restart
+# The running PlasmaVMC reads the file, and has the key moved to the system project.
+eventually omits "$(jq -r .access_key $key)" photon storage key list
 photon storage key delete "$(jq -r .access_key old-key.json)"
 check_system_project n1
 eventually prints 403 s3_status old-key.json plasmavmc
+photon image import first.raw --format raw --name with-new-key
 
 tenant shop
 as shop storage bucket create taken
