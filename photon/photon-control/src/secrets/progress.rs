@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_nodes_are_named_but_only_a_majority_goes_on() {
+    fn absent_nodes_are_named_but_only_a_majority_continues() {
         let absent = Some(Presence::Absent);
         let minority_absent = progress([None, None, absent, absent]);
         assert!(minority_absent.waiting_for.is_empty());
