@@ -178,8 +178,8 @@ enum Command {
     Down(photon_up::stop::Down),
     /// Show the logs of this node's services.
     Logs(photon_up::logs::Logs),
-    /// Stop this node and remove the systemd units of `photon up --install`. Keeps data and configuration.
-    Uninstall,
+    /// Stop this node and remove its systemd units and network state. Keeps data by default.
+    Uninstall(photon_up::stop::Uninstall),
     /// Log in to a cloud with a password, its OIDC provider or a token.
     #[command(after_help = login::EXAMPLES)]
     Login(login::Login),
@@ -318,7 +318,7 @@ pub(crate) fn run(cli: Cli, servers: Servers) -> Result<()> {
         Command::Up(options) => photon_up::run(&options, servers),
         Command::Down(down) => Ok(report(down.run()?)?),
         Command::Logs(logs) => logs.run(),
-        Command::Uninstall => Ok(report(photon_up::stop::uninstall()?)?),
+        Command::Uninstall(uninstall) => Ok(report(uninstall.run()?)?),
         Command::Login(args) => block_on(login::run(args, cli.context.as_deref(), cli.timeout_s)),
         Command::Logout => block_on(user::session::log_out(cli.context.as_deref(), cli.timeout_s)),
         Command::Whoami => block_on(user::session::whoami(cli.context.as_deref(), cli.output, cli.timeout_s)),

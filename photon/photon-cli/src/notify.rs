@@ -1,4 +1,4 @@
-//! `photon notify`: the webhooks and mail recipients that are notified of problems.
+//! `photon notify`: the webhooks and mail recipients that are notified of problems, and heartbeats.
 
 use std::{
     path::{Path, PathBuf},
@@ -25,13 +25,14 @@ use crate::{
 pub(crate) const EXAMPLES: &str = "Examples:
   photon notify add chat --webhook https://chat.example.org/hooks/ID
   photon notify add ops --smtp smtp://mail.example.org --from cloud@example.org --to ops@example.org
+  photon notify add monitor --heartbeat-file url.txt
   photon notify test";
 /// How long a voter may take to deliver a notification.
 const DELIVERY_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Add a channel: a webhook, or mail recipients.
+    /// Add a channel: a webhook, mail recipients or a heartbeat.
     Add(Box<NewChannel>),
     /// List the channels and their undelivered notifications.
     List,
@@ -59,7 +60,12 @@ pub(crate) struct NewChannel {
     /// File with a key that signs the webhook's requests.
     #[arg(long, value_name = "FILE", conflicts_with = "smtp")]
     secret_file: Option<PathBuf>,
-    /// Mail server: `smtp://HOST[:587]` for STARTTLS, or `smtps://HOST[:465]` for TLS.
+    /// File with the URL of an outside monitor, which is called every 30 seconds while there are no errors.
+    #[arg(long, value_name = "FILE", group = "destination")]
+    #[arg(conflicts_with_all = ["secret_file", "from", "to", "user", "password_file"])]
+    heartbeat_file: Option<PathBuf>,
+    /// Mail server: `smtp://HOST[:587]` for STARTTLS, `smtps://HOST[:465]` for TLS, or `smtp+plain://HOST[:25]`
+    /// without TLS. Append `/NAME` to set the EHLO name.
     #[arg(long, value_name = "URL", group = "destination", requires_all = ["from", "to"])]
     smtp: Option<String>,
     /// Sender address.
@@ -85,9 +91,10 @@ impl NewChannel {
             Some(_) => read_option("--password-file", self.password_file.as_deref())?,
             None => read_option("--secret-file", self.secret_file.as_deref())?,
         };
+        let heartbeat = read_option("--heartbeat-file", self.heartbeat_file.as_deref())?;
         Ok(AddChannelRequest {
             name: self.name,
-            url: self.webhook.or(self.smtp).unwrap_or_default(),
+            url: self.webhook.or(self.smtp).unwrap_or_else(|| format!("heartbeat+{}", heartbeat.trim())),
             secret,
             ca: read_option("--ca", self.ca.as_deref())?,
             from: self.from.unwrap_or_default(),

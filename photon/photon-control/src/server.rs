@@ -15,7 +15,10 @@ use crate::{
     api::Api,
     audit::Audit,
     config::Config,
-    control::{Control, problems::crashes},
+    control::{
+        Control,
+        problems::{crashes, executable},
+    },
     credentials::CredentialStore,
     migrations::MigrationWatcher,
     records::Records,
@@ -90,6 +93,7 @@ impl Service for PhotonJoin {
         spawn_until_shutdown(&context, "migrations", watcher.run());
         let histories = config.join.credentials.with_file_name("ends");
         spawn_until_shutdown(&context, "crashes", crashes::report(histories, context.health.notice("crash")));
+        spawn_until_shutdown(&context, "executable", executable::report(context.health.notice("version")));
         let watched_projects = Projects::clone(&projects);
         let serve = |records, control| {
             let api = Api::new(records, control, &config.join, Projects::clone(&projects), console, &context);

@@ -4,6 +4,7 @@
 //! `photon`, which owns their data directories.
 
 use std::{
+    env,
     fs::{self, Permissions},
     io,
     os::unix::fs::{PermissionsExt as _, chown},
@@ -129,6 +130,17 @@ pub(crate) fn ensure_not_installed(paths: &Paths) -> Result<()> {
 /// Returns true if systemd manages the cloud in this data directory.
 pub(crate) fn is_installed(paths: &Paths) -> bool {
     unit_uses_data_dir(&fs::read_to_string(unit_file("flashdns")).unwrap_or_default(), paths)
+}
+
+/// Returns the data directory of the installed units.
+pub(crate) fn installed_data_dir() -> Option<PathBuf> {
+    unit_data_dir(&fs::read_to_string(unit_file("flashdns")).ok()?)
+}
+
+/// Finds the data directory in the text of a unit, unless that is for a manually configured service.
+fn unit_data_dir(unit: &str) -> Option<PathBuf> {
+    let hook = unit.lines().find_map(|line| line.strip_prefix("ExecStopPost=+-"))?;
+    Some(hook.split_once("/bin/photon unit ended ")?.0.into())
 }
 
 /// The names of all units that `--install` has written.
@@ -280,14 +292,22 @@ fn unit_file(process: &str) -> PathBuf {
 }
 
 pub(crate) fn run_command(program: &str, args: &[&str]) -> Result<()> {
-    let output = Command::new(program).args(args).output();
+    command_output(program, args).map(drop)
+}
+
+/// Runs a system tool and returns its output.
+pub(crate) fn command_output(program: &str, args: &[&str]) -> Result<String> {
+    // After a plain `su`, PATH lacks the system's directories.
+    let mut path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    let output = Command::new(program).args(args).env("PATH", path).output();
     let output = match output {
         Err(error) if error.kind() == io::ErrorKind::NotFound => bail!("{program} is not installed"),
         output => output.with_context(|| format!("{program} cannot be started"))?,
     };
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{program} {} failed: {}", args.join(" "), stderr.trim());
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[cfg(test)]
@@ -306,6 +326,18 @@ mod tests {
         ] {
             assert_eq!(check_data_dir(Path::new(dir)).is_ok(), is_valid, "{dir}");
         }
+    }
+
+    #[test]
+    fn data_dir_is_found_only_in_generated_units() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths::find(Some(dir.path())).unwrap();
+        let layout = crate::plan::layout(&paths, 1, false, false);
+        let binaries = crate::binaries::Binaries::link(dir.path(), dir.path(), Servers::Within).unwrap();
+        let unit = units::process_unit(&layout.processes()[0], &layout, &binaries);
+
+        assert_eq!(unit_data_dir(&unit), Some(paths.data));
+        assert_eq!(unit_data_dir("ExecStart=/usr/bin/flashdns serve\n"), None);
     }
 
     #[test]

@@ -40,6 +40,7 @@ mod startup_wait;
 pub mod stop;
 mod summary;
 mod supervisor;
+mod uninstall;
 mod unit_hooks;
 mod units;
 

@@ -11,13 +11,14 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use nix::{
     sys::signal::{Signal, kill},
-    unistd::{Pid, geteuid},
+    unistd::Pid,
 };
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     process::{Flock, FlockType, fcntl_getlk},
 };
 
+pub use crate::uninstall::Uninstall;
 use crate::{
     deployment, guests, install,
     node::is_initialized,
@@ -52,7 +53,7 @@ pub(crate) fn lock_supervisor_file(paths: &Paths) -> Option<File> {
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| file)
 }
 
-fn supervisor_pid(paths: &Paths) -> Option<Pid> {
+pub(crate) fn supervisor_pid(paths: &Paths) -> Option<Pid> {
     let file = File::open(paths.data.join(SUPERVISOR_LOCK_FILE)).ok()?;
     let holder = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).ok()??.pid?;
     Some(Pid::from_raw(holder.as_raw_nonzero().get()))
@@ -84,45 +85,33 @@ impl Down {
             );
             return Ok("the node was not running");
         };
-        kill(pid, if self.keep_guests { KEEP_GUESTS } else { Signal::SIGTERM })
-            .context("`photon up` cannot be signalled")?;
-        let started = Instant::now();
-        while deployment::lock(&paths.data).is_err()
-            && supervisor_pid(&paths).is_none_or(|holder| holder == pid)
-        {
-            ensure!(
-                started.elapsed() < STOP_TIMEOUT,
-                "`photon up` (pid {pid}) did not exit; see: photon logs"
-            );
-            sleep(POLL_INTERVAL);
-        }
+        stop_supervisor(&paths, pid, self.keep_guests)?;
         Ok("stopped; `photon up` starts the node again")
     }
 }
 
+/// Signals a foreground `photon up`, and waits until it has exited.
+pub(crate) fn stop_supervisor(paths: &Paths, pid: Pid, keeps_guests: bool) -> Result<()> {
+    kill(pid, if keeps_guests { KEEP_GUESTS } else { Signal::SIGTERM })
+        .context("`photon up` cannot be signalled")?;
+    let started = Instant::now();
+    while deployment::lock(&paths.data).is_err() && supervisor_pid(paths).is_none_or(|holder| holder == pid) {
+        ensure!(started.elapsed() < STOP_TIMEOUT, "`photon up` (pid {pid}) did not exit; see: photon logs");
+        sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
 /// Stops the units. Lists each one explicitly, because systemctl waits only for the units on its command
 /// line.
-fn stop_units(keeps_guests: bool) -> Result<()> {
+pub(crate) fn stop_units(keeps_guests: bool) -> Result<()> {
     let units = install::installed_units();
     let units = units.iter().map(String::as_str).filter(|unit| *unit != GUESTS_UNIT || !keeps_guests);
     let args: Vec<_> = ["stop", TARGET].into_iter().chain(units).collect();
     install::run_command("systemctl", &args)
 }
 
-/// Undoes `photon up --install` and returns a message for the user.
-///
-/// # Errors
-/// If not run as root, or if systemctl fails.
+/// Runs [`Uninstall`] without options, and returns a message for the user.
 pub fn uninstall() -> Result<&'static str> {
-    let units = install::installed_units();
-    if units.is_empty() {
-        return Ok("no units of `photon up --install` are installed");
-    }
-    ensure!(geteuid().is_root(), "this needs root: sudo photon uninstall");
-    stop_units(false)?;
-    units.iter().try_for_each(|unit| install::remove_unit(unit))?;
-    install::run_command("systemctl", &["daemon-reload"])?;
-    Ok(
-        "stopped the node and removed its units; data and configuration stay until you delete their directories",
-    )
+    Uninstall::default().run()
 }

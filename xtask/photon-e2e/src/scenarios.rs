@@ -63,6 +63,7 @@ mod syscalls;
 mod systems;
 mod test_vm;
 mod total_loss;
+mod uninstall;
 mod up;
 mod usage;
 mod users;

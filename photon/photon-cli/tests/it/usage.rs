@@ -248,8 +248,7 @@ fn help_shows_examples() {
           up           Start and supervise all cloud services on this host
           down         Shut down this node's instances and stop its services
           logs         Show the logs of this node's services
-          uninstall    Stop this node and remove the systemd units of `photon up --install`. Keeps data and
-                       configuration
+          uninstall    Stop this node and remove its systemd units and network state. Keeps data by default
           login        Log in to a cloud with a password, its OIDC provider or a token
           logout       End the session of the current context
           whoami       Show the current context's user, roles and project

@@ -1,9 +1,10 @@
-//! Notifies channels when a problem begins and ends.
+//! Notifies channels when a problem begins and ends, and calls heartbeats while there is no error.
 //!
 //! The channels and the [ledger](ledger::Ledger) of deliveries are records, so that any voter can continue with
 //! the same IDs. Each voter also has them in memory and in a file, from which it works without quorum.
 
 mod channel;
+mod heartbeat;
 mod ledger;
 mod mail;
 mod webhook;
@@ -22,7 +23,11 @@ use metadata_store::{Entity, MetadataStore, StoreError, Version, encode};
 use parking_lot::Mutex;
 use photon_join_proto::cloud::{AddChannelRequest, NotificationChannel};
 use photon_records::unix_ms;
-use photon_runtime::{Condition, Context, WholeFile, errors::chain};
+use photon_runtime::{
+    Condition, Context, WholeFile,
+    errors::chain,
+    feature_level::{FeatureGate, SECRET_ROTATION},
+};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
@@ -33,6 +38,7 @@ use tonic::Status;
 
 use self::{
     channel::Channel,
+    heartbeat::{ACTIVATION_KEY, Activation},
     ledger::{Event, Ledger},
 };
 use super::problems::Round;
@@ -75,6 +81,8 @@ pub(crate) struct Notifications {
     store: Arc<dyn MetadataStore>,
     state: Arc<Mutex<State>>,
     node: String,
+    rounds: watch::Receiver<Option<Arc<Round>>>,
+    gate: FeatureGate,
 }
 
 impl Notifications {
@@ -87,16 +95,28 @@ impl Notifications {
     ) -> Self {
         let path = state_dir.join(STATE_FILE);
         let saved: State = serde_json::from_slice(&fs::read(&path).unwrap_or_default()).unwrap_or_default();
-        let this = Self { store, state: Arc::new(Mutex::new(saved.clone())), node: node.to_owned() };
+        let this = Self {
+            store,
+            state: Arc::new(Mutex::new(saved.clone())),
+            node: node.to_owned(),
+            rounds,
+            gate: context.feature_gate(SECRET_ROTATION),
+        };
         let file = StateFile { path, saved, writing: None };
         let notice = context.health.notice("notification-failed");
-        spawn_until_shutdown(context, "notifications", this.clone().run(rounds, file, notice));
+        spawn_until_shutdown(context, "notifications", this.clone().run(file, notice));
         this
     }
 
     pub(crate) async fn add(&self, request: AddChannelRequest) -> Result<NotificationChannel, Status> {
         let name = request.name.clone();
-        let channel = Channel::new(request).map_err(Status::invalid_argument)?;
+        let mut channel = Channel::new(request).map_err(Status::invalid_argument)?;
+        if channel.is_heartbeat() {
+            self.gate.require("a heartbeat").await?;
+            channel.activation = Some(self.activate_heartbeats().await.map_err(unavailable)?);
+        } else if channel.is_plain_mail() {
+            self.gate.require("mail without TLS").await?;
+        }
         self.edit_channels(|channels| match channels.insert(name.clone(), channel.clone()) {
             Some(_) => Err(Status::already_exists(format!("channel {name:?} exists; remove it first"))),
             None if channels.len() > CHANNELS_MAX => {
@@ -118,17 +138,44 @@ impl Notifications {
 
     pub(crate) async fn test(&self, name: &str) -> Result<(), Status> {
         let channel = self.channels().await.remove(name).ok_or_else(|| not_found(name))?;
+        if channel.is_heartbeat() {
+            self.check_activation(&channel).await.map_err(Status::failed_precondition)?;
+            self.check_health().map_err(Status::failed_precondition)?;
+        }
         channel.send(&Event::test(&self.node, unix_ms())).await.map_err(Status::failed_precondition)
     }
 
+    /// Returns the ID of the cloud's [`Activation`], which the first heartbeat creates.
+    async fn activate_heartbeats(&self) -> Result<String, StoreError> {
+        let new = Activation { id: format!("{:032x}", rand::random::<u128>()) };
+        match self.store.compare_and_set(ACTIVATION_KEY, Version::ABSENT, encode(&new)?).await {
+            Err(StoreError::Conflict { .. }) => Ok(self.read::<Activation>(ACTIVATION_KEY).await?.0.id),
+            result => result.map(|_| new.id),
+        }
+    }
+
+    /// Reads the record each time, because a voter's files may outlive a restore.
+    async fn check_activation(&self, channel: &Channel) -> Result<(), String> {
+        match timeout(STORAGE_TIMEOUT, self.read::<Activation>(ACTIVATION_KEY)).await {
+            Ok(Ok((active, _))) if channel.activation.as_ref() == Some(&active.id) => Ok(()),
+            Ok(Ok(_)) => Err(heartbeat::PAUSED.to_owned()),
+            _ => Err("not called, because FlareDB does not answer".to_owned()),
+        }
+    }
+
+    fn check_health(&self) -> Result<(), String> {
+        heartbeat::check_health(self.rounds.borrow().as_deref())
+    }
+
     fn describe(&self, name: &str, channel: &Channel) -> NotificationChannel {
+        let withheld = self.check_health().err().filter(|_| channel.is_heartbeat());
         let state = self.state.lock();
         NotificationChannel {
             name: name.to_owned(),
             server: channel.server(),
             to: channel.to.clone(),
             pending: state.ledger.pending(name).len().try_into().unwrap_or(u32::MAX),
-            error: state.ledger.failures.get(name).cloned().unwrap_or_default(),
+            error: state.ledger.failures.get(name).cloned().or(withheld).unwrap_or_default(),
         }
     }
 
@@ -136,7 +183,6 @@ impl Notifications {
         &self,
         edit: impl Fn(&mut BTreeMap<String, Channel>) -> Result<(), Status>,
     ) -> Result<(), Status> {
-        let unavailable = |error: StoreError| Status::unavailable(chain(&error).to_string());
         loop {
             let (mut channels, version) = self.read::<Channels>(CHANNELS_KEY).await.map_err(unavailable)?;
             edit(&mut channels.by_name)?;
@@ -167,15 +213,11 @@ impl Notifications {
         }
     }
 
-    async fn run(
-        self,
-        mut rounds: watch::Receiver<Option<Arc<Round>>>,
-        mut file: StateFile,
-        notice: Condition,
-    ) {
+    async fn run(self, mut file: StateFile, notice: Condition) {
         let started = Instant::now();
         let mut seen = BTreeSet::new();
-        let mut retries = BTreeMap::new();
+        let mut rounds = self.rounds.clone();
+        let mut pauses = BTreeMap::new();
         while rounds.changed().await.is_ok() {
             let (channels, _) = tokio::join!(self.channels(), timeout(STORAGE_TIMEOUT, self.synchronize()));
             let Some(round) = rounds.borrow_and_update().clone() else { continue };
@@ -187,16 +229,16 @@ impl Notifications {
                 {
                     let ledger = &mut self.state.lock().ledger;
                     ledger.observe(&round.problems, |id| is_warm || seen.contains(id), &self.node, unix_ms());
-                    ledger.address(&channels.keys().cloned().collect());
+                    ledger.failures.retain(|name, _| channels.contains_key(name));
+                    let receivers = channels.iter().filter(|(_, channel)| !channel.is_heartbeat());
+                    ledger.address(&receivers.map(|(name, _)| name.clone()).collect());
                 }
                 // An ID is stored before it is sent, so that a repetition has the same one.
                 self.persist(&mut file).await;
-                retries.retain(|name, due| channels.contains_key(name) && *due > Instant::now());
-                let due = channels.iter().filter(|(name, _)| !retries.contains_key(*name));
-                let deliveries: Vec<_> = due.map(|(name, channel)| self.deliver(name, channel)).collect();
-                for name in join_all(deliveries).await.into_iter().flatten() {
-                    retries.insert(name, Instant::now() + RETRY_INTERVAL);
-                }
+                pauses.retain(|name, due| channels.contains_key(name) && *due > Instant::now());
+                let due = channels.iter().filter(|(name, _)| !pauses.contains_key(*name));
+                let deliveries: Vec<_> = due.map(|(name, channel)| self.serve(name, channel)).collect();
+                pauses.extend(join_all(deliveries).await);
             }
             self.persist(&mut file).await;
             self.report_failures(&notice);
@@ -214,24 +256,44 @@ impl Notifications {
         }
     }
 
-    /// Sends a channel's notifications in order. Returns the channel's name if one fails.
-    async fn deliver(&self, name: &str, channel: &Channel) -> Option<String> {
+    /// Contacts a channel if necessary, and records the outcome. Returns its name and when it is due again.
+    async fn serve(&self, name: &str, channel: &Channel) -> (String, Instant) {
+        let outcome = if !channel.is_heartbeat() {
+            self.deliver(name, channel).await.map(|()| Duration::ZERO)
+        } else if self.check_health().is_ok() {
+            self.call_heartbeat(channel).await.map(|()| heartbeat::INTERVAL)
+        } else {
+            return (name.to_owned(), Instant::now());
+        };
+        let failures = &mut self.state.lock().ledger.failures;
+        let has_failed_before = failures.remove(name).is_some();
+        let pause = outcome.unwrap_or_else(|error| {
+            if !has_failed_before {
+                tracing::warn!(channel = name, error, "a notification was not delivered");
+            }
+            failures.insert(name.to_owned(), error);
+            RETRY_INTERVAL
+        });
+        (name.to_owned(), Instant::now() + pause)
+    }
+
+    async fn call_heartbeat(&self, channel: &Channel) -> Result<(), String> {
+        self.check_activation(channel).await?;
+        channel.send(&Event::default()).await
+    }
+
+    /// Sends a channel's notifications in order, until one fails.
+    async fn deliver(&self, name: &str, channel: &Channel) -> Result<(), String> {
         let started = Instant::now();
         let events = self.state.lock().ledger.pending(name);
         for event in events {
-            if let Err(error) = channel.send(&event).await {
-                if self.state.lock().ledger.failures.insert(name.to_owned(), error.clone()).is_none() {
-                    tracing::warn!(channel = name, error, "a notification was not delivered");
-                }
-                return Some(name.to_owned());
-            }
+            channel.send(&event).await?;
             self.state.lock().ledger.confirm(name, &event);
             if started.elapsed() > DELIVERY_WINDOW {
                 break;
             }
         }
-        self.state.lock().ledger.failures.remove(name);
-        None
+        Ok(())
     }
 
     /// Saves changes as far as possible. What fails is tried again in the next round.
@@ -287,6 +349,10 @@ impl StateFile {
             self.writing = None;
         }
     }
+}
+
+fn unavailable(error: StoreError) -> Status {
+    Status::unavailable(chain(&error).to_string())
 }
 
 fn not_found(name: &str) -> Status {

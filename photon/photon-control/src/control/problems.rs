@@ -9,12 +9,14 @@
 //! - Delays use the monotonic clock.
 
 pub(crate) mod crashes;
+pub(crate) mod executable;
 mod metrics;
 mod monitor;
 mod tracker;
 
 use photon_cluster::problems::{findings, is_error, prober, processes, quorum, rules, sort};
 use photon_join_proto::cloud::Problem;
+use tokio::time::Instant;
 
 pub(crate) use self::monitor::Monitor;
 
@@ -25,6 +27,9 @@ const PROBLEMS_MAX: usize = 1_000;
 pub(crate) struct Round {
     /// The problems that have lasted long enough to be announced, and have not ended.
     pub(crate) problems: Vec<Problem>,
+    /// The problems that are listed now, however new.
+    pub(crate) current: Vec<Problem>,
+    pub(crate) started_at: Instant,
     /// True on the first voter by name of those whose control component answers and has finished starting.
     pub(crate) is_sender: bool,
 }

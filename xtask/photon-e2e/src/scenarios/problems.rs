@@ -28,3 +28,11 @@ pub(super) async fn problems_of_an_upgrade_are_reported(run: Run) -> Result<()> 
 pub(super) async fn notifications_outlive_their_sender_and_the_quorum(run: Run) -> Result<()> {
     script(run, "problems/delivery.sh").await
 }
+
+pub(super) async fn mail_passes_strict_and_local_relays(run: Run) -> Result<()> {
+    script(run, "problems/relays.sh").await
+}
+
+pub(super) async fn heartbeat_stops_with_errors_and_on_a_restored_copy(run: Run) -> Result<()> {
+    script(run, "problems/heartbeat.sh").await
+}

@@ -26,16 +26,24 @@ if [ \"$1\" = configure ]; then
         profile=/etc/apparmor.d/usr.bin.swtpm
         [ ! -f $profile ] || apparmor_parser --replace --skip-read-cache $profile || true
     fi
+    if find /proc/[0-9]*/exe -maxdepth 0 -lname '/usr/bin/photon* (deleted)' 2> /dev/null | grep -q .; then
+        echo 'PhotonCloud still runs the old program. Restart one node at a time: photon up --install'
+        echo 'For other setups, see /usr/share/doc/photon/docs/operations/upgrading.md.'
+    fi
 fi
 ";
 
-/// Stops the services. Data and configuration are kept.
+/// Stops the services and removes their kernel objects. Data and configuration are kept.
 const PRERM: &str = "\
 #!/bin/sh
 set -e
-if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
-    /usr/bin/photon uninstall || true
-    systemctl disable --quiet --now chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
+if [ \"$1\" = remove ]; then
+    # Units of `photon up --install` have the same names, and must first shut down their instances.
+    if [ -d /run/systemd/system ]; then
+        [ ! -e /etc/systemd/system/photon-guests.service ] || systemctl stop photon-guests.service || true
+        systemctl disable --quiet --now chainfire fiberlb flaredb flashdns lightningstor plasmavmc prismnet || true
+    fi
+    /usr/bin/photon uninstall --yes || echo 'Network state of PhotonCloud may remain until the next boot.' >&2
 fi
 ";
 

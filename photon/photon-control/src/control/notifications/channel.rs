@@ -20,6 +20,9 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 const FIELD_BYTES_MAX: usize = 2_048;
 const CA_BYTES_MAX: usize = 16 << 10;
 const RECIPIENTS_MAX: usize = 20;
+const HEARTBEAT_PREFIX: &str = "heartbeat+";
+const SCHEMES: [&str; 7] =
+    ["http", "https", "smtp", "smtps", "smtp+plain", "heartbeat+http", "heartbeat+https"];
 
 /// The fields have the meaning of those of [`AddChannelRequest`].
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -30,6 +33,9 @@ pub(super) struct Channel {
     pub(super) from: String,
     pub(super) to: Vec<String>,
     pub(super) user: String,
+    /// For a heartbeat, the ID of the cloud's activation record when it was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) activation: Option<String>,
 }
 
 impl fmt::Debug for Channel {
@@ -56,8 +62,15 @@ impl Channel {
         }
         require(ca.len() <= CA_BYTES_MAX, &format!("ca: expected at most {CA_BYTES_MAX} bytes"))?;
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
-        let channel =
-            Self { url: format!("{}://{rest}", scheme.to_ascii_lowercase()), secret, ca, from, to, user };
+        let channel = Self {
+            url: format!("{}://{rest}", scheme.to_ascii_lowercase()),
+            secret,
+            ca,
+            from,
+            to,
+            user,
+            activation: None,
+        };
         channel.validate()?;
         Ok(channel)
     }
@@ -65,15 +78,16 @@ impl Channel {
     fn validate(&self) -> Result<(), String> {
         let uri = self.uri();
         let host = uri.host().unwrap_or_default();
-        let has_scheme = matches!(uri.scheme_str(), Some("http" | "https" | "smtp" | "smtps"));
+        let has_scheme = SCHEMES.contains(&self.scheme());
         require(
             has_scheme && !host.is_empty(),
-            "url: expected http://, https://, smtp:// or smtps:// and a host",
+            &format!("url: expected {}:// and a host", SCHEMES.join("://, ")),
         )?;
         let authority = uri.authority().map_or("", |authority| authority.as_str());
         require(!authority.contains('@'), "url: it must not contain a user or password")?;
         require(authority == host || uri.port_u16().is_some(), "url: expected a port of at most 65535")?;
         require(self.ca.is_empty() || !self.trusted().is_empty(), "ca: expected certificates in PEM")?;
+        require(!self.is_heartbeat() || self.secret.is_empty(), "secret: a heartbeat is not signed")?;
         if !self.is_mail() {
             let is_unset = self.from.is_empty() && self.to.is_empty() && self.user.is_empty();
             return require(is_unset, "from, to and user need an smtp:// or smtps:// URL");
@@ -81,6 +95,8 @@ impl Channel {
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
         require(has_recipients, &format!("to: expected 1 to {RECIPIENTS_MAX} addresses"))?;
         require(self.user.is_empty() == self.secret.is_empty(), "user and password must be given together")?;
+        let needs_tls = !self.user.is_empty() || !self.ca.is_empty();
+        require(!(needs_tls && self.is_plain_mail()), "user and ca need TLS: use smtp:// or smtps://")?;
         mail::compose(self, &Event::default()).map(drop).map_err(|error| error.to_string())
     }
 
@@ -88,15 +104,27 @@ impl Channel {
         self.url.starts_with("smtp")
     }
 
+    pub(super) fn is_plain_mail(&self) -> bool {
+        self.scheme() == "smtp+plain"
+    }
+
+    pub(super) fn is_heartbeat(&self) -> bool {
+        self.url.starts_with(HEARTBEAT_PREFIX)
+    }
+
+    fn scheme(&self) -> &str {
+        self.url.split_once("://").unwrap_or_default().0
+    }
+
     pub(super) fn uri(&self) -> Uri {
-        self.url.parse().unwrap_or_default()
+        self.url.trim_start_matches(HEARTBEAT_PREFIX).parse().unwrap_or_default()
     }
 
     /// Returns the URL without its path, which for many webhooks is the secret.
     pub(super) fn server(&self) -> String {
         let uri = self.uri();
         let authority = uri.authority().map_or("", |authority| authority.as_str());
-        format!("{}://{authority}", uri.scheme_str().unwrap_or_default())
+        format!("{}://{authority}", self.scheme())
     }
 
     /// Returns the channel's own CA certificates.
@@ -104,9 +132,16 @@ impl Channel {
         CertificateDer::pem_slice_iter(self.ca.as_bytes()).map_while(Result::ok).collect()
     }
 
+    /// Delivers an event. A heartbeat is called without it.
     pub(super) async fn send(&self, event: &Event) -> Result<(), String> {
         let attempt = Box::pin(async {
-            if self.is_mail() { mail::send(self, event).await } else { webhook::send(self, event).await }
+            if self.is_mail() {
+                mail::send(self, event).await
+            } else if self.is_heartbeat() {
+                webhook::ping(self).await
+            } else {
+                webhook::send(self, event).await
+            }
         });
         let reason = match timeout(SEND_TIMEOUT, attempt).await {
             Ok(Ok(())) => return Ok(()),
@@ -143,6 +178,20 @@ mod tests {
             (webhook("file:///etc/passwd"), "url"),
             (webhook("https://user:password@example.org"), "url"),
             (webhook("https://example.org:70000"), "url"),
+            (webhook("heartbeat+smtp://example.org"), "url"),
+            (
+                AddChannelRequest { secret: "key".to_owned(), ..webhook("heartbeat+https://example.org") },
+                "secret",
+            ),
+            (
+                AddChannelRequest {
+                    url: "smtp+plain://example.org".to_owned(),
+                    user: "cloud".to_owned(),
+                    secret: "password".to_owned(),
+                    ..mail_to("a@example.org")
+                },
+                "user",
+            ),
             (webhook("smtp://example.org"), "to"),
             (mail_to("a@example.org\r\nBcc: b@example.org"), "to"),
             (AddChannelRequest { ca: "text".to_owned(), ..webhook("https://example.org") }, "ca"),

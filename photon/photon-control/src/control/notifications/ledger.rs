@@ -141,7 +141,6 @@ impl Ledger {
 
     /// Addresses the lasting incidents to all channels, and forgets removed channels and finished incidents.
     pub(super) fn address(&mut self, channels: &BTreeSet<String>) {
-        self.failures.retain(|name, _| channels.contains(name));
         for incident in &mut self.incidents {
             incident.delivered.retain(|name, _| channels.contains(name));
             for name in channels.iter().filter(|_| incident.end_time.is_none()) {

@@ -1,8 +1,8 @@
-//! Delivers a notification as an HTTP request.
+//! Delivers a notification or a heartbeat as an HTTP request.
 
 use std::sync::Arc;
 
-use http::{Request, header};
+use http::{Request, header, request::Builder};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use photon_runtime::https;
 use ring::hmac;
@@ -17,14 +17,22 @@ pub(super) async fn send(channel: &Channel, event: &Event) -> Result<(), BoxErro
     let mut document = serde_json::to_value(event)?;
     document["text"] = chat_text(event).into();
     let body = document.to_string();
-    let mut request = Request::post(channel.uri())
-        .header(header::CONTENT_TYPE, "application/json")
-        .header(header::USER_AGENT, concat!("PhotonCloud/", env!("CARGO_PKG_VERSION")));
+    let mut request = Request::post(channel.uri()).header(header::CONTENT_TYPE, "application/json");
     if !channel.secret.is_empty() {
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, channel.secret.as_bytes()), body.as_bytes());
         let hex: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         request = request.header("x-photon-signature", format!("sha256={hex}"));
     }
+    call(channel, request, body).await
+}
+
+/// Calls a heartbeat. GET is the method that all monitors accept.
+pub(super) async fn ping(channel: &Channel) -> Result<(), BoxError> {
+    call(channel, Request::get(channel.uri()), String::new()).await
+}
+
+async fn call(channel: &Channel, request: Builder, body: String) -> Result<(), BoxError> {
+    let request = request.header(header::USER_AGENT, concat!("PhotonCloud/", env!("CARGO_PKG_VERSION")));
     let client = Client::builder(TokioExecutor::new()).build(connector(channel)?);
     let status = client.request(request.body(body)?).await?.status();
     if status.is_success() { Ok(()) } else { Err(format!("it answered {status}").into()) }

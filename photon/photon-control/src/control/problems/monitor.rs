@@ -208,8 +208,14 @@ impl Evaluator {
             processes,
             started_at,
         };
+        let round = Round {
+            problems: self.tracker.announced(),
+            current: report.problems.clone(),
+            started_at,
+            is_sender,
+        };
+        self.rounds.send_replace(Some(Arc::new(round)));
         self.reports.send_replace(Some(Ok(Arc::new(report))));
-        self.rounds.send_replace(Some(Arc::new(Round { problems: self.tracker.announced(), is_sender })));
     }
 
     async fn is_first_voter(&self, prober: &Prober) -> bool {

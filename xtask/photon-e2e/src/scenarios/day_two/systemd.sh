@@ -41,7 +41,9 @@ ls pool/second@*/*.qcow2
 
 # An upgrade keeps the guest; a reboot shuts it down and starts it again.
 first=$(inside 'curl -fsS 127.0.0.1/cgi-bin/who')
-inside 'dpkg -i photon.deb; photon up --install'
+prints 'still runs the old program' inside 'dpkg -i photon.deb'
+eventually prints 'still runs the old program' inside 'photon doctor'
+inside 'photon up --install'
 eventually prints "$first" inside 'curl -fsS -m5 127.0.0.1/cgi-bin/who'
 stop container TERM
 boot
@@ -51,5 +53,6 @@ prints 'switched off' inside 'photon vm log web'
 inside 'apt-get purge -y photon'
 refused '' inside "pgrep -af '^[^ ]*(qemu-system|/photon/bin/)'"
 refused '' inside 'find /etc/systemd/system | grep -E "photon|flaredb|plasmavmc"'
+refused '' inside '{ ip link; nft list tables; ls /sys/fs/bpf; } | grep -E "prismnet|fiberlb|: pn"'
 inside 'test -e /var/lib/photon/pki/sealing.toml'
 stop container TERM

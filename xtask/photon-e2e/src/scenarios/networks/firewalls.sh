@@ -92,3 +92,8 @@ sh unit.sh
 cmp {expected,/etc/firewalld}/policies/prismnet.xml
 cmp {expected,/etc/firewalld}/zones/trusted.xml
 eventually ask b 198.51.100.7:80
+
+photon uninstall --data n1
+fails grep -E 'prismnet|pnh2' <(nft list ruleset) /etc/firewalld/zones/trusted.xml
+[[ ! -e /etc/firewalld/policies/prismnet.xml ]]
+fails ask pc 192.168.1.10:8000
