@@ -59,7 +59,8 @@ impl ResticLock {
         let mut content = LockFile {
             time: String::new(),
             exclusive: purpose.excludes_restic(),
-            hostname: host,
+            // `restic unlock` probes the holders on its own host with SIGHUP, which would end this process.
+            hostname: format!("{host} (PhotonCloud)"),
             username: "photon".to_owned(),
             pid,
             photon_lock: Some(photon_lock.to_owned()),
