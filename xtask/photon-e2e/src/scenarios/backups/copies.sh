@@ -26,8 +26,7 @@ back_up_and_expect 1
 prints 'no backups to adopt' backup adopt nas
 park original
 
-photon restore ./repository --data n1 2> restore.log
-prints 'photon backup adopt' cat restore.log
+prints 'photon backup adopt' photon restore ./repository --data n1
 boot
 of_original=$latest
 back_up_and_expect 2
