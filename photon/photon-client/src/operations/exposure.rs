@@ -117,7 +117,9 @@ impl SecretList<'_> {
         let compute = PlasmaVmc::from_context(&self.access.context, self.access.timeout_s)?;
         let response =
             compute.backups().list_backup_targets(compute.request(ListBackupTargetsRequest {})).await?;
-        for target in response.into_inner().targets {
+        // The built-in target has no key of its own.
+        for target in response.into_inner().targets.into_iter().filter(|target| !target.access_key.is_empty())
+        {
             self.add("", "key of a vm backup target", target.name);
         }
         Ok(())
