@@ -66,7 +66,7 @@ eventually ask app 198.51.100.7:80
 photon vm stop web --now
 stop n1 TERM
 # An attachment as on kernels before 6.6.
-hook=$(echo /sys/fs/bpf/prismnet/n1/hooks/outside-*)
+hook=/sys/fs/bpf/prismnet/n1/hooks/outside-$(ip -json link show eth0 | jq ".[0].ifindex")
 rm "$hook"
 mkdir "$hook"
 tc qdisc add dev eth0 clsact
