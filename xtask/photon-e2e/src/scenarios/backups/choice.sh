@@ -14,21 +14,25 @@ for bucket in photos drafts; do
     put_random $bucket $bucket.bin 100K
 done
 photon dns zone create old.test
-photon vm volume create data --size 1G
+head -c 1M /dev/urandom > disk.raw
+photon image import disk.raw --name blank
+photon vm launch blank web --memory 64M --no-network
+photon vm stop web --now
 add_target nas nas
 oldest=$(query .name create nas)
 photon storage bucket delete drafts --recursive --yes
 photon dns zone delete old.test --yes
-photon vm volume delete data --yes
+photon vm delete web --yes
 full=$(query .name create nas)
 partial=$(query .name create nas --only metadata)
 
-for resource in --bucket=drafts --zone=old.test --volume=data; do
+for resource in --bucket=drafts --zone=old.test --instance=web; do
     restore --data n1 $resource
     used "$oldest"
     skipped "$full: the backup has no"
 done
 has drafts/drafts.bin drafts.bin
+photon vm delete web --yes
 refused 'none of the 3 backups' restore --data n1 --bucket absent
 refused 'has no bucket' restore --data n1 --bucket drafts --backup "$full"
 # The disks have what the latest backup lacks.
