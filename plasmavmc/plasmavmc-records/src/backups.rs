@@ -12,6 +12,9 @@ pub struct BackupSchedule {
     pub last_attempt_unix_ms: u64,
     /// The error of the last attempt, if it failed.
     pub error: String,
+    /// A restore on a new host has stopped the schedule until it is set again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
 }
 
 /// One disk of a backup.

@@ -3,8 +3,8 @@
 metadata_store::declare_records! {
     namespace "plasmavmc";
 
-    /// `<project>/<id>`: a virtual machine.
-    INSTANCES = "instances/", RollBack, Restore;
+    /// `<project>/<id>`: a virtual machine. A new host pauses its backups to outside targets.
+    INSTANCES = "instances/", RollBack, Edit;
     /// `<project>/<id>`: a disk.
     VOLUMES = "volumes/", RollBack, Restore;
     /// `<project>/<id>`: a point-in-time copy of disks.

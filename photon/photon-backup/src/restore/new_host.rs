@@ -80,7 +80,7 @@ pub(super) async fn run(workspace: &Workspace, backup: &Opened, restore: &Restor
     policies::discard_on_new_host(&stores).await?;
     nodes::replace_voters(&stores, Some(manifest.address), &lost_nodes).await?;
     let paused = replication::pause_all(&stores).await?;
-    let schedule_hints = [schedules::pause_all(&stores).await?, schedules::instance_warning(&stores).await?];
+    let schedule_hints = [schedules::pause_all(&stores).await?, schedules::pause_instances(&stores).await?];
     Box::pin(prepare_records(&source, &cloud)).await?;
     let gaps = gaps::fill(&source, &cloud).await.context(super::UNFINISHED)?;
     in_place::remove_journal(workspace)?;

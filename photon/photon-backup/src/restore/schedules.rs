@@ -1,6 +1,6 @@
 //! Pauses the backup schedules on a new host, because the original cloud may still use their targets.
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::cell::RefCell;
 
 use anyhow::Result;
 use photon_cluster::backups::{CHECKS_PREFIX, KEY, state::State};
@@ -29,17 +29,24 @@ pub(super) async fn pause_all(stores: &Stores<'_>) -> Result<Option<String>> {
     }))
 }
 
-/// Warns of the instances' own schedules, which cannot be paused, if they write to targets outside the cloud.
-pub(super) async fn instance_warning(stores: &Stores<'_>) -> Result<Option<String>> {
-    let schedules =
-        stores.scan(INSTANCES, |record| Ok(record.decode::<InstanceRecord>()?.backup_schedule)).await?;
-    let mut targets: BTreeSet<_> = schedules.into_values().map(|schedule| schedule.target).collect();
-    targets.retain(|target| !["", "local"].contains(&target.as_str()));
-    let names = Vec::from_iter(targets).join(", ");
+/// Pauses the instances' own schedules that write to targets outside the cloud. Their error makes that a problem.
+pub(super) async fn pause_instances(stores: &Stores<'_>) -> Result<Option<String>> {
+    let paused = RefCell::new(Vec::new());
+    let pause = |_: &str, instance: &mut InstanceRecord| {
+        let schedule = instance.backup_schedule.as_mut();
+        if let Some(schedule) = schedule.filter(|schedule| !["", "local"].contains(&schedule.target.as_str()))
+        {
+            schedule.is_paused = true;
+            schedule.error = format!(
+                "paused by a restore; resume it: photon vm backup schedule {} --target {} --every {}s --keep {}",
+                instance.name, schedule.target, schedule.interval_s, schedule.keep
+            );
+            paused.borrow_mut().push(instance.name.clone());
+        }
+    };
+    edit(stores, INSTANCES, pause).await?;
+    let names = paused.into_inner().join(", ");
     Ok((!names.is_empty()).then(|| {
-        format!(
-            "Warning: the schedules of `photon vm backup` keep expiring backups in {names}. In a trial, block \
-             this host's access to those targets before you start it."
-        )
+        format!("The backups of these instances are paused: {names}. Unless this is a trial, repeat their `photon vm backup schedule`.")
     }))
 }

@@ -87,7 +87,7 @@ fn hardware(hardware: Hardware) -> v1::Hardware {
 }
 
 fn schedule(
-    BackupSchedule { target, interval_s, keep, last_attempt_unix_ms, error }: BackupSchedule,
+    BackupSchedule { target, interval_s, keep, last_attempt_unix_ms, error, .. }: BackupSchedule,
 ) -> v1::BackupSchedule {
     v1::BackupSchedule { target, interval_s, keep, last_attempt_unix_ms: to_i64(last_attempt_unix_ms), error }
 }

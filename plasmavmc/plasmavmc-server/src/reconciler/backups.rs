@@ -146,7 +146,7 @@ fn next_backup(instance: &Instance) -> Option<(u64, &BackupSchedule)> {
     let record = instance.record();
     let schedule =
         record.backup_schedule.as_ref().filter(|_| record.destination.is_none() && !record.is_going)?;
-    Some((due_unix_ms(schedule, unix_ms()), schedule))
+    (!schedule.is_paused).then(|| (due_unix_ms(schedule, unix_ms()), schedule))
 }
 
 fn due_unix_ms(schedule: &BackupSchedule, now_unix_ms: u64) -> u64 {

@@ -34,11 +34,18 @@ fn edited_records_have_a_step() {
     let both = [dns::ZONES, dns::SETTINGS, dns::LOG, storage::GARBAGE, storage::REPLICATIONS];
     let credentials =
         [shared::TOKENS, shared::TOKEN_NAMES, shared::TOKEN_COUNT, storage::ACCESS_KEYS, storage::PROJECTS];
-    let rebuild = [storage::DISKS, shared::NODES, shared::NODE_COUNTER, shared::USERS, control::BACKUP_STATE];
+    let rebuild = [
+        storage::DISKS,
+        shared::NODES,
+        shared::NODE_COUNTER,
+        shared::USERS,
+        control::BACKUP_STATE,
+        plasmavmc_records::layout::INSTANCES,
+    ];
 
-    let with_both = |paths: [&'static str; 5]| BTreeSet::from_iter(both.into_iter().chain(paths));
-    assert_eq!(BTreeSet::from_iter(in_place(InPlace::Edit)), with_both(credentials));
-    assert_eq!(BTreeSet::from_iter(on_new_host(NewHost::Edit)), with_both(rebuild));
+    let with_both = |paths: &[&'static str]| BTreeSet::from_iter(both.iter().chain(paths).copied());
+    assert_eq!(BTreeSet::from_iter(in_place(InPlace::Edit)), with_both(&credentials));
+    assert_eq!(BTreeSet::from_iter(on_new_host(NewHost::Edit)), with_both(&rebuild));
 }
 
 /// Replacing any other path would delete the backup's records, because the journal has none to put there.

@@ -49,7 +49,7 @@ pub(super) async fn run(target: &TargetNode<'_>) -> Result<()> {
             );
         }
         reporter.remark(
-            "it had the operator's token; if you do not trust it, see \"A stolen node\" in install.md",
+            "it had the operator's token; if you do not trust it, see \"A stolen voter\" in secrets.md",
         );
     }
     promotion

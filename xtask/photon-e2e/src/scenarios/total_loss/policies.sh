@@ -30,6 +30,15 @@ put_target leaked
 put $deletion Deletion '{}'
 put $orphans Orphans '{"volumes": {}}'
 put /flashdns/later/record Later '{}'
+truncate -s 1M blank.raw
+photon image import blank.raw --name blank
+photon vm launch blank web --no-network --off
+photon storage bucket create outside
+photon -o json storage key create > outside.json
+jq -j .secret_key outside.json > outside.secret
+photon vm backup target add outside s3://outside --endpoint http://127.0.0.1:9000 \
+    --access-key "$(jq -r .access_key outside.json)" --secret-key-file outside.secret
+photon vm backup schedule web --every 10s --keep 1 --target outside
 back_up data 100000
 
 put_target rotated
@@ -59,4 +68,10 @@ is_restored 127.0.0.1
 prints leaked flaredb get $target
 is_absent $deletion
 is_absent $orphans
+# The schedule is overdue, so an attempt would have replaced this error.
+problems() { photon doctor || true; }
+eventually prints 'the last scheduled backup has failed' problems
+prints 'paused by a restore' photon -o json vm show web
+photon vm backup schedule web --every 1d --target outside
+[[ $(photon -o json vm show web) != *'paused by a restore'* ]]
 stop cloud TERM
