@@ -50,7 +50,7 @@ pub mod control {
 
         /// The records of backups.
         BACKUPS = "backups/", Keep, Restore;
-        /// Targets, schedules and the current run. A new host restarts the schedules.
+        /// Targets, schedules and the current run. A new host pauses the schedules.
         BACKUP_STATE = "backups/state", Keep, Edit;
         /// The secrets of logins.
         IDENTITY = "identity/", Keep, Restore;

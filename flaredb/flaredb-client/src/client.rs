@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) origin: u64,
     pub(crate) sessions: Sessions,
     pub(crate) request_timeout: Duration,
-    authorization: Option<Bearer>,
+    pub(crate) authorization: Option<Bearer>,
 }
 
 /// Routing, retry and timeout policy of a call.
@@ -181,15 +181,24 @@ impl RdbClient {
 
     /// Builds a request with the client's credentials.
     pub(crate) fn request<T>(&self, message: T, timeout: Option<Duration>) -> Request<T> {
-        let mut request = Request::new(message);
-        // This header makes followers redirect, so later writes take one hop and can share a stream.
-        request.metadata_mut().insert(CLIENT_HEADER, MetadataValue::from_static("1"));
-        if let Some(authorization) = &self.shared.authorization {
-            request.metadata_mut().insert("authorization", authorization.header());
-        }
-        if let Some(timeout) = timeout {
-            request.set_timeout(timeout);
-        }
-        request
+        build_request(message, self.shared.authorization.as_ref(), timeout)
     }
+}
+
+/// Builds a request with the present value of the token.
+pub(crate) fn build_request<T>(
+    message: T,
+    authorization: Option<&Bearer>,
+    timeout: Option<Duration>,
+) -> Request<T> {
+    let mut request = Request::new(message);
+    // This header makes followers redirect, so later writes take one hop and can share a stream.
+    request.metadata_mut().insert(CLIENT_HEADER, MetadataValue::from_static("1"));
+    if let Some(authorization) = authorization {
+        request.metadata_mut().insert("authorization", authorization.header());
+    }
+    if let Some(timeout) = timeout {
+        request.set_timeout(timeout);
+    }
+    request
 }

@@ -25,17 +25,17 @@ use flaredb_proto::{
     v1::{GetManyRequest, GetRequest, GetResponse},
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use photon_dial::is_local;
+use photon_dial::{Bearer, is_local};
 use tokio::{
     sync::{mpsc, oneshot},
     task::{AbortHandle, JoinSet, yield_now},
     time::{sleep, timeout},
 };
-use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::Channel};
+use tonic::{Code, Request, Response, Status, transport::Channel};
 
 use crate::{
     RdbClient,
-    client::Node,
+    client::{Node, build_request},
     pipeline::{InFlight, lock},
     read_streams::ReadStreams,
     strong::cas_client,
@@ -101,7 +101,7 @@ struct QueuedRead {
 struct BatchReader {
     channel: Channel,
     /// The caller's credentials.
-    metadata: MetadataMap,
+    authorization: Option<Bearer>,
     namespace: String,
     streams: Arc<ReadStreams>,
 }
@@ -154,10 +154,10 @@ impl RdbClient {
             return None;
         }
         let (sender, reads) = mpsc::channel(QUEUE_CAPACITY);
-        let (metadata, ..) = self.request((), None).into_parts();
+        let authorization = self.shared.authorization.clone();
         let streams = Arc::clone(&node.own.reads.streams);
         let reader =
-            BatchReader { channel: node.channel(), metadata, namespace: namespace.to_owned(), streams };
+            BatchReader { channel: node.channel(), authorization, namespace: namespace.to_owned(), streams };
         let task = open.tasks.spawn(run_queue(Arc::new(reader), reads));
         open.queues.push(ReadQueue { namespace: namespace.to_owned(), sender: sender.clone(), task });
         Some(sender)
@@ -269,12 +269,7 @@ impl BatchReader {
     }
 
     fn request<T>(&self, message: T, rpc_timeout: Option<Duration>) -> Request<T> {
-        let mut request = Request::new(message);
-        *request.metadata_mut() = self.metadata.clone();
-        if let Some(rpc_timeout) = rpc_timeout {
-            request.set_timeout(rpc_timeout);
-        }
-        request
+        build_request(message, self.authorization.as_ref(), rpc_timeout)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of read batching: the RPCs that the node receives and the result that each caller gets.
 
 use bytes::Bytes;
-use flaredb_client::{Error, RdbClient, Read};
+use flaredb_client::{ClientConfig, Error, RdbClient, Read};
 use flaredb_proto::v1::{GetManyResponse, GetResponse};
 use futures::{
     FutureExt as _,
@@ -46,6 +46,29 @@ async fn concurrent_reads_share_one_get_many() {
     assert_eq!(versions(&client(&[&node]), &["a", "b", "c", "d"]).await, [1, 2, 0, 4]);
     assert_eq!(batched_keys(&node), [["b", "c", "d"]]);
     assert_eq!(node.deadline_count(), 2);
+}
+
+#[tokio::test]
+async fn batched_reads_send_a_replaced_token() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "pct_before").unwrap();
+    photon_dial::follow_token_file(file.path()).unwrap();
+    let steps = || [Step::Get(get_response(1)), get_many_step(&[2, 3])];
+    let node = Node::start(steps().into_iter().chain(steps())).await;
+    let config = ClientConfig {
+        endpoints: vec![node.address.clone()],
+        token: Some("pct_before".to_owned()),
+        ..ClientConfig::default()
+    };
+    let client = RdbClient::connect(config).await.unwrap();
+    versions(&client, &["a", "b", "c"]).await;
+
+    std::fs::write(&file, "pct_after").unwrap();
+    assert!(photon_dial::unloadable_files().is_empty());
+    versions(&client, &["a", "b", "c"]).await;
+
+    assert_eq!(batched_keys(&node).len(), 2);
+    assert_eq!(node.authorization().unwrap(), "Bearer pct_after");
 }
 
 #[tokio::test]

@@ -171,7 +171,7 @@ impl Exchange {
             if lagging.is_empty() {
                 self.local.report.lock().loaded = applied;
             } else {
-                obstacle.get_or_insert(format!("{} has not loaded its new files", lagging.join(", ")));
+                obstacle.get_or_insert(format!("the new files are not loaded by {}", lagging.join(", ")));
             }
         }
         self.local.report.lock().obstacle = obstacle;
