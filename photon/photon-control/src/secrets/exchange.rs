@@ -109,7 +109,7 @@ impl Contact {
     async fn ask(&mut self, store: &CredentialStore, query: &Query) -> Option<(Peer, Answer)> {
         let mut link = self.link.take().or_else(|| Link::new(store, &self.peer).ok())?;
         let Some(answer) = link.ask(query).await else {
-            self.silence.get_or_insert((Instant::now(), 0)).1 += 1;
+            self.silence.get_or_insert_with(|| (Instant::now(), 0)).1 += 1;
             return None;
         };
         self.link = Some(link);
@@ -171,7 +171,8 @@ impl Exchange {
             if lagging.is_empty() {
                 self.local.report.lock().loaded = applied;
             } else {
-                obstacle.get_or_insert(format!("the new files are not loaded by {}", lagging.join(", ")));
+                obstacle
+                    .get_or_insert_with(|| format!("the new files are not loaded by {}", lagging.join(", ")));
             }
         }
         self.local.report.lock().obstacle = obstacle;
