@@ -266,6 +266,7 @@ fn help_shows_examples() {
           project      Manage projects, each with its own buckets, load balancers, networks and instances
           node         List, drain, remove and promote nodes
           notify       Send a webhook or mail when a problem begins and ends
+          secret       Replace the operator token, the CA and the other secrets that the nodes share
           audit        Show or export the log of changes and refused changes
           backup       Back up the cloud, now or on a schedule
           restore      Restore the cloud from a backup, or rebuild it on a new host
@@ -332,7 +333,8 @@ fn help_of_a_command_group_shows_examples() {
           token        Create a user token, e.g. `photon pki token --dir pki --name ada --role viewer`
           sealing-key  Create the key that services use to encrypt stored secrets from now on. Older keys
                        still decrypt
-          revoke       Revoke a user token. Takes effect on each node that receives the new tokens.toml
+          revoke       Revoke a user token. A voter of `photon up` tells the other nodes; otherwise copy
+                       tokens.toml to them
           help         Print this message or the help of the given subcommand(s)
 
         Options:
