@@ -27,8 +27,9 @@ const MISSING_ITEM_LINTS: [&str; 6] = [
 /// Compares two rustdoc JSON files of `library`. The files of its sources are beside `current`.
 pub(super) fn collect(library: &str, baseline: &Path, current: &Path) -> Result<Vec<Finding>> {
     let reexported = reexported_names(&read(current)?);
+    let release = read(baseline)?;
     let mut breaks = findings::collect(baseline, current)?;
-    breaks.retain(|finding| missing_name(finding).is_none_or(|name| !reexported.contains(name)));
+    breaks.retain(|finding| missing_name(finding).is_none_or(|name| !is_kept(name, &release, &reexported)));
     for (_, source) in SOURCES.iter().filter(|(facade, _)| *facade == library) {
         let dir = TempDir::new()?;
         let renamed = dir.path().join(format!("{library}.json"));
@@ -51,12 +52,25 @@ fn rename_crate(document: &mut Value, name: &str) -> Result<()> {
     Ok(())
 }
 
+/// Whether an item is still re-exported. A finding has the name of its definition, which the release may have
+/// exported only under other names.
+fn is_kept(name: &str, release: &Value, reexported: &BTreeSet<String>) -> bool {
+    let imports_item = |import: &&Value| release["index"][import["id"].to_string()]["name"] == name;
+    let imports = public_imports(release).filter(imports_item);
+    let released_names: Vec<_> = imports.filter_map(|import| import["name"].as_str()).collect();
+    reexported.contains(name)
+        || (!released_names.is_empty() && released_names.iter().all(|name| reexported.contains(*name)))
+}
+
+fn public_imports(document: &Value) -> impl Iterator<Item = &Value> {
+    let items = document["index"].as_object().into_iter().flat_map(|items| items.values());
+    items.filter(|item| item["visibility"] == "public").map(|item| &item["inner"]["use"])
+}
+
 /// Returns the names under which a crate publicly re-exports items of other crates.
 fn reexported_names(document: &Value) -> BTreeSet<String> {
     let index = &document["index"];
-    let items = index.as_object().into_iter().flat_map(|items| items.values());
-    let imports = items.filter(|item| item["visibility"] == "public").map(|item| &item["inner"]["use"]);
-    let foreign = imports.filter(|import| index[import["id"].to_string()]["crate_id"] != 0);
+    let foreign = public_imports(document).filter(|import| index[import["id"].to_string()]["crate_id"] != 0);
     foreign.filter_map(|import| import["name"].as_str()).map(str::to_owned).collect()
 }
 
@@ -71,6 +85,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn renamed_export_is_kept_under_its_released_name() {
+        let release = json!({ "index": {
+            "1": { "visibility": "public", "name": "PORT", "inner": { "constant": {} } },
+            "2": { "visibility": "public", "inner": { "use": { "id": 1, "name": "JOIN_PORT" } } },
+        } });
+        let reexported = |name: &str| BTreeSet::from([name.to_owned()]);
+
+        assert!(is_kept("PORT", &release, &reexported("JOIN_PORT")));
+        assert!(!is_kept("PORT", &release, &reexported("OTHER")));
+        assert!(!is_kept("HOST", &release, &reexported("JOIN_PORT")));
+    }
 
     #[test]
     fn only_lost_paths_have_a_missing_name() {
