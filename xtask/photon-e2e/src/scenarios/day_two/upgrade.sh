@@ -15,7 +15,11 @@ at far busybox httpd -p 80 -h .
 photon lb create site --listen 8080 --member 198.51.100.7:80
 photon image import guest/disk.qcow2 --name small
 photon net create shop --subnet 10.1.0.0/24
-for n in 1 2 3; do photon vm launch small g$n --memory 128M --machine n$n --network shop,address=10.1.0.1$n --recovers; done
+# An emulated guest takes a core while it boots, so they boot one at a time.
+for n in 1 2 3; do
+    photon vm launch small g$n --memory 128M --machine n$n --network shop,address=10.1.0.1$n --recovers
+    eventually inside g$n true
+done
 boots() { for n in 1 2 3; do photon vm exec g$n -- cat /proc/sys/kernel/random/boot_id || return; done; }
 eventually boots
 before=$(boots)
@@ -31,7 +35,7 @@ load() {
     for ((serial = 0; ; serial++)); do
         [[ ! -e enough ]] || return 0
         if "$1" $((serial % 3 + 1)) $serial &> /dev/null; then echo "$EPOCHREALTIME $serial"; fi
-        sleep 0.3
+        sleep 1
     done > "$1.done"
 }
 kinds=(objects records queries requests) clients=()
