@@ -190,6 +190,9 @@ pub struct RestoreRecord {
     /// The request's sequence number.
     pub count: u64,
     pub snapshot: Uuid,
+    /// The instance's generation that made the request, or 0 if that is unknown or the request has failed.
+    #[serde(default)]
+    pub generation: u64,
 }
 
 impl Entity for InstanceRecord {

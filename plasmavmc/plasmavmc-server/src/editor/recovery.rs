@@ -11,7 +11,10 @@ use crate::{
     metadata::{
         keys::{self, Kind},
         leases::LeaseRecord,
-        records::{GroupRecord, InstanceRecord, ReservedRecord, SnapshotRecord, SnapshotState, VolumeRecord},
+        records::{
+            GroupRecord, InstanceRecord, ReservedRecord, RestoreRecord, SnapshotRecord, SnapshotState,
+            VolumeRecord,
+        },
     },
     quota::gib,
 };
@@ -72,7 +75,14 @@ impl Change for RecoverInstance<'_> {
         transaction.fail_snapshots(id, &reason, |_| true).await?;
         let epoch = record.epoch + 1;
         let destination = None;
-        let record = InstanceRecord { machine: node.clone(), destination, epoch, ..record };
+        let mut record = InstanceRecord { machine: node.clone(), destination, epoch, ..record };
+        if let Some(restore) = record.restore
+            && restore.generation > transaction.applied_generation(id, lost_node).await?
+        {
+            let reason = format!("the snapshot was not restored, because it was lost with node {lost_node}");
+            record.rollback = Some((record.generation + 1, reason));
+            record.restore = Some(RestoreRecord { generation: 0, ..restore });
+        }
         transaction.bump_generation(id, version, record, "recover")?;
         Ok(Recovery::MovedTo(node))
     }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
+        records::{GuestRecord, InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
     },
     quota::{Quota, gib},
     spec::{self, InvalidField},
@@ -58,6 +58,12 @@ impl Change for CreateTemporarySnapshot {
 }
 
 impl Transaction<'_, '_> {
+    /// Returns the latest generation of an instance that a node has reported as applied, or 0.
+    pub(super) async fn applied_generation(&self, instance: Uuid, node: &str) -> Result<u64, EditError> {
+        let report = self.records.peek::<GuestRecord>(&keys::guest(node, instance)).await?;
+        Ok(report.map_or(0, |(_, guest)| guest.generation))
+    }
+
     async fn add_snapshot(
         &mut self,
         id: Uuid,
@@ -182,6 +188,12 @@ impl Change for RestoreSnapshot {
         let Self { id, snapshot } = *self;
         let (version, record) = transaction.instance(id).await?;
         ensure_not_moving(&record)?;
+        // A node takes the request that an instance arrives with for completed.
+        if record.epoch > 1 && transaction.applied_generation(id, &record.machine).await? == 0 {
+            return Err(EditError::Precondition(
+                "the instance is still arriving on its node; restore it afterwards",
+            ));
+        }
         let (snapshot_version, snapshot_record): (_, SnapshotRecord) =
             transaction.object(Kind::Snapshot, snapshot).await?;
         if snapshot_record.instance != id {
@@ -199,7 +211,7 @@ impl Change for RestoreSnapshot {
             .records
             .require_unchanged(keys::object(Kind::Snapshot, transaction.project, snapshot), snapshot_version);
         let count = record.restore.map_or(0, |restore| restore.count) + 1;
-        let restore = Some(RestoreRecord { count, snapshot });
+        let restore = Some(RestoreRecord { count, snapshot, generation: record.generation + 1 });
         transaction.bump_generation(id, version, InstanceRecord { restore, ..record }, "restore")
     }
 }

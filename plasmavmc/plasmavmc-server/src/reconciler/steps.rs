@@ -153,15 +153,17 @@ pub(super) fn next(instance: Option<&Instance>, observed: &ObservedState, now: I
     if let Some(volume) = record.detaching.iter().find(is_released) {
         return single(Step::ReleaseVolume(*volume));
     }
+    // A restore comes before a move, because the destination takes it for completed.
+    let is_moving = record.destination.is_some() && pending_restore(instance, observed).is_none();
     match &observed.run {
         Some(run) if record.is_going || run.epoch != record.epoch => single(Step::SwitchOff),
         None if record.is_going => plan_deletion(instance, observed),
         Some(run) if run.is_departing => single(Step::SettleMigration),
         Some(run) if run.awaited_migration.is_some() => moves::plan_activation(record, observed, run),
-        Some(run) if record.destination.is_some() => {
+        Some(run) if is_moving => {
             limit_io_first(instance, observed, run, moves::plan_running_move(instance, observed, run, now))
         }
-        None if record.destination.is_some() => moves::plan_stopped_move(instance, observed),
+        None if is_moving => moves::plan_stopped_move(instance, observed),
         Some(run) => limit_io_first(instance, observed, run, plan_running(instance, observed, run, now)),
         None => plan_stopped(instance, observed, now),
     }

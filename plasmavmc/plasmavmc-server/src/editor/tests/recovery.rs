@@ -1,6 +1,6 @@
 //! Tests of failover, leases, replicas and move completion.
 
-use plasmavmc_proto::v1::{CreateVolumeRequest, Firmware, Hardware, MoveMode};
+use plasmavmc_proto::v1::{CreateSnapshotRequest, CreateVolumeRequest, Firmware, Hardware, MoveMode};
 
 use super::*;
 use crate::{
@@ -308,4 +308,55 @@ async fn replica_placement_and_failover_respect_hardware() {
     assert!(error.starts_with("node host-3 cannot run the instance"), "{error}");
     cloud.set_replicas(&editor, &record, &["host-2", "host-3"]).await;
     assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::MovedTo("host-2".to_owned()));
+}
+
+/// Launches an instance on `host-1` that has a replica on `host-2`, and returns the change that restores its snapshot.
+async fn launch_with_snapshot(cloud: &Cloud, editor: &Editor) -> RestoreSnapshot {
+    create_debian_image(editor, "shop").await;
+    let (id, record) = launch_ok(editor, "shop", &recoverable()).await;
+    cloud.set_replicas(editor, &record, &["host-2"]).await;
+    RestoreSnapshot { id, snapshot: take_snapshot(editor, id).await }
+}
+
+async fn take_snapshot(editor: &Editor, instance: Uuid) -> Uuid {
+    let request = CreateSnapshotRequest::default();
+    let (id, _) = edit(editor, "shop", &CreateSnapshot { instance, request: &request }).await.unwrap();
+    edit(editor, "shop", &FinishSnapshot { id, outcome: Ok(()) }).await.unwrap();
+    id
+}
+
+async fn fail_over(cloud: &Cloud, editor: &Editor, id: Uuid) -> InstanceRecord {
+    cloud.set_lease_owner("host-1", "host-2").await;
+    let recover = RecoverInstance { id, lost_node: "host-1", owner: "host-2" };
+    assert_eq!(edit(editor, "shop", &recover).await.unwrap(), Recovery::MovedTo("host-2".to_owned()));
+    editor.get(Kind::Instance, "shop", id).await.unwrap().record
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failover_reports_only_a_restore_that_was_not_applied() {
+    let reason = "the snapshot was not restored, because it was lost with node host-1";
+    for (applied_generation, expected) in [(1, Some((3, reason.to_owned()))), (2, None)] {
+        let cloud = Cloud::new(&["host-1", "host-2"]).await;
+        let editor = cloud.editor();
+        let restore = launch_with_snapshot(&cloud, &editor).await;
+        edit(&editor, "shop", &restore).await.unwrap();
+        cloud.report_guest("host-1", restore.id, (applied_generation, GuestState::Running)).await;
+
+        let record = fail_over(&cloud, &editor, restore.id).await;
+
+        assert_eq!((record.generation, record.rollback), (3, expected));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_is_refused_until_the_new_node_has_reported() {
+    let cloud = Cloud::new(&["host-1", "host-2"]).await;
+    let editor = cloud.editor();
+    let id = launch_with_snapshot(&cloud, &editor).await.id;
+    let record = fail_over(&cloud, &editor, id).await;
+    let restore = RestoreSnapshot { id, snapshot: take_snapshot(&editor, id).await };
+
+    assert!(edit_error(&editor, "shop", &restore).await.contains("still arriving"));
+    cloud.report_guest("host-2", id, (record.generation, GuestState::Running)).await;
+    edit(&editor, "shop", &restore).await.unwrap();
 }

@@ -29,7 +29,7 @@ async fn snapshot_is_restorable_once_ready() {
     }
     for count in [1, 2] {
         let restored = edit(&editor, "shop", &restore).await.unwrap();
-        assert_eq!(restored.restore, Some(RestoreRecord { count, snapshot: id }));
+        assert_eq!(restored.restore, Some(RestoreRecord { count, snapshot: id, generation: 1 + count }));
         assert_eq!((restored.generation, restored.change.as_str()), (1 + count, "restore"));
     }
     let request = CreateVolumeRequest { size_bytes: GIB, ..CreateVolumeRequest::default() };

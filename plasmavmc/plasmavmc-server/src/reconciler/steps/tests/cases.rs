@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     hypervisor::{GuestExit, MirrorState},
-    metadata::records::{Format, RestoreRecord},
+    metadata::records::{Format, LiveMove, RestoreRecord},
     reconciler::run::Crash,
 };
 
@@ -140,7 +140,7 @@ fn crashed_guest_restarts_with_backoff_up_to_limit() {
 fn restore_runs_once_with_guest_powered_off() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[]);
-    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT });
+    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
     // The snapshot is also being deleted, which must wait for the restore.
     let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
     let mut observed = running(now);
@@ -279,7 +279,7 @@ fn instance_moves_once_replicas_are_in_sync() {
 fn restore_of_missing_snapshot_is_rejected_without_stopping_guest() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[PORT]);
-    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT });
+    record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
     let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
     let mut observed = running(now);
     observed.apply_step(
@@ -293,4 +293,30 @@ fn restore_of_missing_snapshot_is_rejected_without_stopping_guest() {
         [Step::DropSnapshot(SNAPSHOT), Step::ForgetSnapshot(SNAPSHOT)]
     );
     assert_eq!(observed.rejection, Some((record.generation, "lacking".to_owned())));
+}
+
+#[test]
+fn restore_runs_before_a_move_that_was_requested_later() {
+    let now = Instant::now();
+    for (power, live_move) in
+        [(Power::Running, Some(LiveMove::Running)), (Power::Running, None), (Power::Off, None)]
+    {
+        let mut record = examples::instance(&[DISK], &[PORT]);
+        record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT, generation: 1 });
+        record.destination = Some("host-2".to_owned());
+        record.live_move = live_move;
+        record.power = power;
+        let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Ready)]);
+        let (mut observed, second_step) = match power {
+            Power::Off => (ObservedState::default(), Step::Disk(DISK)),
+            _ => (running(now), Step::SwitchOff),
+        };
+
+        for step in [Step::CheckRestore(SNAPSHOT), second_step, Step::Restore(SNAPSHOT)] {
+            assert_eq!(next(Some(&instance), &observed, now), single(step), "{power:?}, {live_move:?}");
+            simulate_step(&mut observed, step, Some(&instance), now);
+        }
+
+        assert_eq!(next(Some(&instance), &observed, now), moves::plan_stopped_move(&instance, &observed));
+    }
 }

@@ -42,7 +42,8 @@ fn random_instance(rng: &mut StdRng, [volumes, ports, snapshots]: [&[Uuid]; 3]) 
     let snapshots: Vec<_> =
         random_subset(rng, snapshots).into_iter().map(|id| (id, random_snapshot_state(rng))).collect();
     let restore_source = snapshots.first().filter(|_| rng.random_bool(0.5));
-    record.restore = restore_source.map(|(snapshot, _)| RestoreRecord { count: 1, snapshot: *snapshot });
+    record.restore =
+        restore_source.map(|(snapshot, _)| RestoreRecord { count: 1, snapshot: *snapshot, generation: 1 });
     planned_instance(&record, volumes, &snapshots)
 }
 
