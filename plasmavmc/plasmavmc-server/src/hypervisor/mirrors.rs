@@ -6,7 +6,7 @@
 //! changed only while the guest is paused, by way of a barrier node that fails all I/O, so no write is lost
 //! if this process crashes midway.
 
-use std::{collections::BTreeMap, net::TcpStream, time::Duration};
+use std::{collections::BTreeMap, net::TcpStream, ops::Range, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -27,6 +27,10 @@ use super::{
 
 /// How long a mirror job may take to finish after it is cancelled or completed.
 const JOB_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a new mirror job may take to zero the replica and to scan which blocks of the disk are allocated.
+const JOB_START_TIMEOUT: Duration = Duration::from_secs(600);
+/// These versions of QEMU can miss a write that completes during that scan. Commit 167ef239fbdc fixed it.
+const VERSIONS_WITH_UNSAFE_SCAN: Range<(u32, u32)> = (8, 1)..(11, 0);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The replica's child name in the quorum node.
 const REPLICA_CHILD: &str = "children.1";
@@ -79,17 +83,7 @@ impl Guest {
     ) -> Result<(), HypervisorError> {
         let _guard = self.lock_devices().await;
         self.open_replica(disk, target).await?;
-        let mirror_job = BlockdevMirror {
-            job_id: qemu_json::job_name(disk),
-            device: qemu_json::node_name(disk),
-            target: BlockRole::Replica.name(disk),
-            sync: "full",
-            copy_mode: "write-blocking",
-            on_target_error: "report",
-            auto_dismiss: false,
-        };
-        self.monitor().execute(mirror_job).await?;
-        Ok(())
+        self.monitor().start_mirror_job(disk).await
     }
 
     /// Starts sending the blocks that a replica with this sync ID lacks, while the guest runs.
@@ -343,6 +337,49 @@ impl Monitor {
         Ok(())
     }
 
+    /// Starts a full copy that misses none of the guest's writes.
+    pub(super) async fn start_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        if !VERSIONS_WITH_UNSAFE_SCAN.contains(&self.qemu_version().await?) {
+            return self.execute(mirror_job(disk)).await.map(drop);
+        }
+        // A job zeroes the replica before it scans, which is slow the first time. Do that while the guest runs.
+        self.start_and_scan(disk).await?;
+        self.cancel_mirror_job(disk).await?;
+        let was_running = self.pause_if_running().await?;
+        let result = self.start_and_scan(disk).await;
+        self.resume_if(was_running).await?;
+        result
+    }
+
+    /// Starts a mirror job, and cancels it unless its scan finishes.
+    async fn start_and_scan(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        self.execute(mirror_job(disk)).await?;
+        let result = self.wait_for_scan(disk).await;
+        if result.is_err() {
+            self.cancel_mirror_job(disk).await?;
+        }
+        result
+    }
+
+    /// Waits until a new mirror job has scanned the disk. Only then does it report an amount of work.
+    async fn wait_for_scan(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        let id = qemu_json::job_name(disk);
+        let is_scanning = |job: &JobInfo| {
+            job.id == id
+                && job.total_progress == 0
+                && matches!(job_state(job, false), MirrorState::Syncing(_))
+        };
+        let start = Instant::now();
+        while self.execute(QueryJobs {}).await?.iter().any(is_scanning) {
+            if start.elapsed() >= JOB_START_TIMEOUT {
+                let reason = format!("scanning the disk took more than {} s", JOB_START_TIMEOUT.as_secs());
+                return Err(HypervisorError::Mirror(reason));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Completes a synchronized mirror job while the guest is paused. On return, all data is durable on the
     /// replica's node.
     async fn complete_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
@@ -401,6 +438,18 @@ impl Monitor {
             Ok(_) | Err(HypervisorError::CommandFailed(..)) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+}
+
+fn mirror_job(disk: Uuid) -> BlockdevMirror {
+    BlockdevMirror {
+        job_id: qemu_json::job_name(disk),
+        device: qemu_json::node_name(disk),
+        target: BlockRole::Replica.name(disk),
+        sync: "full",
+        copy_mode: "write-blocking",
+        on_target_error: "report",
+        auto_dismiss: false,
     }
 }
 

@@ -3,8 +3,10 @@
 use nix::sys::socket::{Backlog, listen};
 use serde_json::json;
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use super::*;
+use crate::hypervisor::qemu_json;
 
 #[tokio::test(start_paused = true)]
 async fn unresponsive_qemu_is_not_treated_as_exited() {
@@ -50,4 +52,42 @@ fn failure_events_use_bounded_memory() {
         events.publish(Event { event: "QUORUM_REPORT_BAD".to_owned(), data });
     }
     assert_eq!(events.failed_nodes.borrow().len(), FAILED_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn guest_stays_paused_until_a_mirror_job_has_scanned_its_disk() {
+    let disk = Uuid::now_v7();
+    let jobs = |total: u64| {
+        let id = qemu_json::job_name(disk);
+        json!([{ "id": id, "status": "running", "current-progress": 0, "total-progress": total }])
+    };
+    let script = [
+        ("query-version", json!({ "qemu": { "major": 8, "minor": 2 } })),
+        ("blockdev-mirror", json!({})),
+        ("query-jobs", jobs(65_536)),
+        ("query-jobs", jobs(65_536)),
+        ("block-job-cancel", json!({})),
+        ("query-jobs", json!([])),
+        ("query-status", json!({ "running": true, "status": "running" })),
+        ("stop", json!({})),
+        ("blockdev-mirror", json!({})),
+        ("query-jobs", jobs(0)),
+        ("query-jobs", jobs(0)),
+        ("query-jobs", jobs(65_536)),
+        ("cont", json!({})),
+    ];
+    let (commands, mut requests) = mpsc::channel(1);
+    let monitor = Monitor { commands, ..Monitor::closed() };
+    let qemu = async {
+        for (expected, reply) in script {
+            let request = timeout(COMMAND_TIMEOUT, requests.recv()).await.unwrap().unwrap();
+            let command: Value = serde_json::from_slice(&request.line).unwrap();
+            assert_eq!(command["execute"], expected);
+            request.reply_sender.send(json!({ "return": reply }).to_string().into_bytes()).unwrap();
+        }
+    };
+
+    let (result, ()) = tokio::join!(monitor.start_mirror_job(disk), qemu);
+
+    result.unwrap();
 }
