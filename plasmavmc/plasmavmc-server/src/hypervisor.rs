@@ -131,6 +131,7 @@ struct HypervisorInner {
     qemu: PathBuf,
     machine_types: MachineTypes,
     capabilities: Capabilities,
+    offers_sata_trim: bool,
     ovmf_dir: PathBuf,
     accelerator: Accelerator,
     guard: Guard,
@@ -164,9 +165,11 @@ impl Hypervisor {
         let guests_dir = data_dir.join("guests");
         fs::create_dir_all(data_dir)?;
         guest_dir::create_private_dir(&guests_dir)?;
+        let (capabilities, qemu_micro) = capabilities::probe(node, &accelerator).await?;
         Ok(Self(Arc::new(HypervisorInner {
             qemu: node.qemu.clone(),
-            capabilities: capabilities::probe(node, &accelerator).await?,
+            offers_sata_trim: peripherals::is_sata_trim_safe(capabilities.qemu_version, qemu_micro),
+            capabilities,
             ovmf_dir: node.ovmf_dir.clone(),
             machine_types,
             accelerator,
@@ -302,6 +305,7 @@ impl HypervisorInner {
         let (mut descriptors, mut files) = OpenFiles::for_guest(dir, spec)?;
         files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
         files.uses_io_thread = qemu_json::is_io_thread_safe(self.capabilities.qemu_version);
+        files.offers_sata_trim = self.offers_sata_trim;
         if let Some((code, _)) = spec.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
             files.firmware = Some(descriptors.add(files::disk(&self.ovmf_dir.join(code), true)?));
         }

@@ -60,6 +60,7 @@ pub(super) struct Files {
     /// Whether this QEMU version can exit with a failure when the guest panics.
     pub(super) exits_on_panic: bool,
     pub(super) uses_io_thread: bool,
+    pub(super) offers_sata_trim: bool,
 }
 
 #[derive(Debug, Default)]
@@ -197,7 +198,9 @@ impl CommandLine {
             // A directly booted kernel takes the boot index before the first disk.
             let devices = match &spec.hardware {
                 _ if spec.is_firmware(disk.id) => continue,
-                Some(hardware) if hardware.has_sata_disks => vec![peripherals::sata_disk(disk.id, index)],
+                Some(hardware) if hardware.has_sata_disks => {
+                    vec![peripherals::sata_disk(disk.id, index, files.offers_sata_trim)]
+                }
                 Some(_) => qemu_json::disk_devices(
                     disk,
                     slot,
@@ -268,6 +271,7 @@ mod tests {
             has_direct_io: false,
             exits_on_panic: false,
             uses_io_thread: false,
+            offers_sata_trim: false,
             monitor: 10,
             console: 11,
             agent: 12,

@@ -22,8 +22,8 @@ const PROBE_COMMANDS: &str = r#"{"execute": "qmp_capabilities"}
 {"execute": "quit"}
 "#;
 
-/// Queries a QEMU process that runs no guest.
-pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::Result<Capabilities> {
+/// Queries a QEMU process that runs no guest. Also returns the third part of its version.
+pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::Result<(Capabilities, u64)> {
     let mut qemu = Command::new(&node.qemu);
     qemu.args([
         "-machine",
@@ -53,7 +53,7 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
     let models =
         models.filter(|model| model["unavailable-features"] == json!([]) && model["migration-safe"] == true);
     let exists = |(code, variables)| [code, variables].iter().all(|name| node.ovmf_dir.join(name).exists());
-    Ok(Capabilities {
+    let capabilities = Capabilities {
         qemu_version: serde_json::from_value(json!([version["major"], version["minor"]]))?,
         cpu_vendor: features["vendor"].as_str().filter(|_| accelerator.name == "kvm").map(str::to_owned),
         cpu_models: models.filter_map(|model| model["name"].as_str().map(str::to_owned)).collect(),
@@ -64,7 +64,8 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
             .collect(),
         has_uefi: Firmware::Uefi.files().is_some_and(exists),
         has_tpm: template::resolve_program(Path::new(tpm::PROGRAM)).is_absolute(),
-    })
+    };
+    Ok((capabilities, version["micro"].as_u64().unwrap_or_default()))
 }
 
 impl Monitor {

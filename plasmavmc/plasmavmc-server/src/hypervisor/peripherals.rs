@@ -40,11 +40,21 @@ pub(super) fn cpu(spec: &GuestSpec, accelerator: &Accelerator) -> String {
     format!("{model}{features}{}", if spec.migration.is_some() { ",enforce=on" } else { "" })
 }
 
-pub(super) fn sata_disk(id: Uuid, port: usize) -> Value {
-    json!({
+/// Whether SATA disks can offer TRIM. QEMU 7.2 deadlocks if it drains a disk during a TRIM of several ranges, as
+/// every pause does. The versions in between may lack the fix that 10.0.13 has.
+pub(super) fn is_sata_trim_safe((major, minor): (u32, u32), micro: u64) -> bool {
+    (major, minor) >= (11, 1) || ((major, minor) == (10, 0) && micro >= 13)
+}
+
+pub(super) fn sata_disk(id: Uuid, port: usize, offers_trim: bool) -> Value {
+    let mut device = json!({
         "driver": "ide-hd", "id": qemu_json::disk_name(id), "bus": format!("ide.{port}"), "drive": qemu_json::node_name(id),
         "serial": qemu_json::serial(id), "werror": "stop", "bootindex": FIRST_DISK + port,
-    })
+    });
+    if !offers_trim {
+        device["discard_granularity"] = 0.into();
+    }
+    device
 }
 
 pub(super) fn e1000(nic: &Nic, index: usize) -> Value {
@@ -95,6 +105,25 @@ impl CommandLine {
             self.add("-chardev", format!("socket,id=tpm,fd={socket}"));
             self.add("-tpmdev", "emulator,id=tpm,chardev=tpm");
             self.device(&json!({ "driver": "tpm-tis", "tpmdev": "tpm" }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sata_disks_offer_trim_only_on_a_fixed_qemu() {
+        for (version, micro, expected) in [
+            ((7, 2), 22, json!(0)),
+            ((10, 0), 2, json!(0)),
+            ((10, 0), 13, Value::Null),
+            ((10, 1), 0, json!(0)),
+            ((11, 1), 0, Value::Null),
+        ] {
+            let device = sata_disk(Uuid::nil(), 0, is_sata_trim_safe(version, micro));
+            assert_eq!(device["discard_granularity"], expected, "{version:?}, {micro}");
         }
     }
 }

@@ -49,6 +49,7 @@ impl Fixture {
             [format!("{IS_GUARD}=1").into(), test_binary.into_os_string()].into_iter().chain(test).collect();
         let hypervisor = Hypervisor(Arc::new(HypervisorInner {
             capabilities: Capabilities::default(),
+            offers_sata_trim: false,
             ovmf_dir: PathBuf::new(),
             qemu,
             machine_types,

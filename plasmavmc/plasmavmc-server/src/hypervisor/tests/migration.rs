@@ -11,7 +11,8 @@ async fn neither_guest_resumes_before_commit_or_cancel() {
     let spec =
         GuestSpec { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::guest_spec() };
     let source = from.hypervisor.start(&spec).await.unwrap();
-    let node = capabilities::probe(&NodeConfig::default(), &from.hypervisor.0.accelerator).await.unwrap();
+    let (node, _) =
+        capabilities::probe(&NodeConfig::default(), &from.hypervisor.0.accelerator).await.unwrap();
     let expected = Platform::new(spec.hardware.as_ref(), "tcg", node.qemu_version);
     assert_eq!(source.platform().await.unwrap(), expected);
     for is_committed in [false, true] {
