@@ -539,6 +539,9 @@ pub struct GuestRecord {
     #[serde(default)]
     pub percent: u8,
     pub since_unix_ms: u64,
+    /// Whether QEMU does not answer, so that `state` is only the last known one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unresponsive: bool,
 }
 
 /// The observed state of a guest.

@@ -38,6 +38,7 @@ mod launch;
 mod lease;
 mod leased;
 mod limits;
+mod liveness;
 mod machine_types;
 mod memory;
 mod migration;
@@ -103,6 +104,7 @@ pub(crate) use self::{
     guest_spec::{Boot, Disk, Format, GuestSpec, Nic},
     lease::since_boot,
     leased::LeaseFile,
+    liveness::StorageActivity,
     migration::{Layout, MigrationProgress},
     mirrors::{MirrorState, MirrorTarget},
     protocol::GuestExit,

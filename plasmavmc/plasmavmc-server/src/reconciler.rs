@@ -27,6 +27,7 @@ mod power_off;
 mod protection;
 mod replication;
 mod run;
+mod silence;
 mod steps;
 mod sweep;
 mod templates;
@@ -64,6 +65,7 @@ use self::{
     lease::Lease,
     metrics::InstanceMetrics,
     protection::ProtectionChecks,
+    silence::HungGuests,
     sweep::Sweeper,
     templates::{TemplateBuilder, Templates},
     transfer_slots::TransferSlots,
@@ -175,6 +177,7 @@ impl Reconciler {
             metrics: metrics.register(&context.metrics),
             journal: Journal::open(data_dir)?,
             guests: Guests::default(),
+            hung_guests: HungGuests::default(),
             templates,
             lease: Lease::new(fencing_time),
             protection: ProtectionChecks::register(context),
@@ -280,7 +283,11 @@ async fn run_reconciler(
     tasks.spawn(record_usage(Arc::clone(&services), context.clone()));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
     tasks.spawn(async move {
-        let work = futures::future::join(reconciler.run_schedules(), reconciler.run_protection_checks());
+        let work = futures::future::join3(
+            reconciler.run_schedules(),
+            reconciler.run_protection_checks(),
+            reconciler.run_silence_checks(),
+        );
         reconciler.services.shutdown.run_until_cancelled(Box::pin(work)).await;
     });
     loop {

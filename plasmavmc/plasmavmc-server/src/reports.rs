@@ -46,6 +46,8 @@ pub(crate) struct Reports(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     latest: Mutex<LatestStatuses>,
+    /// The instances whose QEMU does not answer, with the message that replaces their own.
+    unresponsive: Mutex<BTreeMap<Uuid, &'static str>>,
     /// Notified of an update that can be batched.
     changed: Notify,
     /// Notified of an update that must be written immediately.
@@ -73,6 +75,31 @@ impl Reports {
         if let Some(previous) = previous.filter(|previous| previous.state != GuestState::Failed) {
             self.set_status(instance, GuestRecord { reason: reason.to_owned(), percent, ..previous });
         }
+    }
+
+    /// Sets the instances whose QEMU does not answer. Their workers may be blocked, and cannot report that.
+    pub(crate) fn set_unresponsive(&self, reasons: BTreeMap<Uuid, &'static str>) {
+        let mut unresponsive = self.0.unresponsive.lock();
+        if *unresponsive != reasons {
+            *unresponsive = reasons;
+            self.0.changed.notify_one();
+        }
+    }
+
+    pub(crate) fn is_unresponsive(&self, instance: Uuid) -> bool {
+        self.0.unresponsive.lock().contains_key(&instance)
+    }
+
+    /// Returns the statuses to store.
+    fn current(&self) -> LatestStatuses {
+        let mut statuses = self.0.latest.lock().clone();
+        for (id, reason) in self.0.unresponsive.lock().iter() {
+            if let Some(Some(guest)) = statuses.get_mut(id) {
+                guest.is_unresponsive = true;
+                (*reason).clone_into(&mut guest.reason);
+            }
+        }
+        statuses
     }
 
     /// Returns the reason if an instance has failed.
@@ -115,7 +142,7 @@ impl Reports {
         let mut stored = read_stored(node, store).await?;
         let resync_at = Instant::now() + RESYNC_INTERVAL;
         loop {
-            let batch = next_batch(&self.0.latest.lock(), &stored, unix_ms());
+            let batch = next_batch(&self.current(), &stored, unix_ms());
             if !batch.is_empty() {
                 commit_batch(node, &batch, store).await?;
                 mark_stored(&mut stored, batch);

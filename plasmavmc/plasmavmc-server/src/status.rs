@@ -35,7 +35,16 @@ impl InstanceStatus {
     /// Derives the status from the node's report, if there is one, and from whether the node is up.
     pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_node_up: bool) -> Self {
         let node = &record.machine;
-        let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms, .. }) = guest
+        let Some(GuestRecord {
+            refusal,
+            generation,
+            state,
+            reason,
+            percent,
+            since_unix_ms,
+            is_unresponsive,
+            ..
+        }) = guest
         else {
             let reason = match (is_node_up, record.is_going) {
                 (true, _) => format!("waiting for node {node} to begin"),
@@ -49,7 +58,7 @@ impl InstanceStatus {
             return Self { state, reason, since_unix_ms, generation: 0, has_failed: false, percent: 0 };
         };
         let has_failed = state == GuestState::Failed || refusal.is_some();
-        let reason = refusal.unwrap_or(reason);
+        let reason = refusal.filter(|_| !is_unresponsive).unwrap_or(reason);
         let reported =
             Self { state: api_state(state), reason, since_unix_ms, generation, has_failed, percent };
         match (record.is_going, is_node_up) {
@@ -57,6 +66,7 @@ impl InstanceStatus {
             (true, false) => {
                 Self { state: State::Deleting, reason: blocked_deletion_reason(node), ..reported }
             }
+            (false, true) if is_unresponsive => Self { state: State::Unknown, since_unix_ms: 0, ..reported },
             (false, true) => reported,
             (false, false) => {
                 let reason = format!("node {node} is down; {}", describe_last_state(state));

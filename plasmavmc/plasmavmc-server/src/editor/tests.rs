@@ -70,6 +70,7 @@ impl Cloud {
             reason: String::new(),
             percent: 0,
             since_unix_ms: 0,
+            is_unresponsive: false,
         };
         let writes = vec![Write::Put { key: keys::guest(node, id), value: encode(&guest).unwrap() }];
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();

@@ -1,6 +1,9 @@
 //! A handle to a running or exited guest. Dropping the handle does not stop the guest.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use photon_runtime::errors::chain;
 use serde_json::json;
@@ -202,6 +205,11 @@ impl Guest {
             .as_str()
             .filter(|output| !output.is_empty())
             .map(|output| output.contains("No bootable device"))
+    }
+
+    /// Returns when QEMU was sent the command that it has not answered yet.
+    pub(crate) fn pending_since(&self) -> Option<Instant> {
+        self.0.monitor.pending_since()
     }
 
     pub(crate) fn has_exited(&self) -> bool {

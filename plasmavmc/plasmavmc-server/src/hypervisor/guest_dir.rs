@@ -279,6 +279,15 @@ impl GuestDir {
         self.kill_processes().await
     }
 
+    /// Kills the guard, which also kills the guest. It does not wait, so it cannot hit a restarted guest.
+    pub(super) fn signal_kill(&self) -> io::Result<()> {
+        let Some(process) = self.pidfd()? else { return Ok(()) };
+        match pidfd_send_signal(process.get_ref(), Signal::KILL) {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Kills the guard, which also kills the guest, and waits for both to exit.
     pub(super) async fn kill_processes(&self) -> io::Result<()> {
         while let Some(process) = self.pidfd()? {

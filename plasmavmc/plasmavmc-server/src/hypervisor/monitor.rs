@@ -5,7 +5,7 @@ use std::{
     io::{self, ErrorKind},
     os::fd::OwnedFd,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use qapi_spec::Command;
@@ -50,13 +50,15 @@ pub(super) struct Monitor {
     replica_sockets: ReplicaSockets,
 }
 
-/// The channels that publish relevant QMP events.
+/// The channels that publish relevant QMP events, and the state of the connection.
 #[derive(Debug, Clone)]
 struct EventChannels {
     /// The IDs of devices that the guest has released.
     deleted_devices: broadcast::Sender<String>,
     /// The block nodes of mirrored disks that have reported an I/O error.
     failed_nodes: watch::Sender<BTreeSet<String>>,
+    /// When the unanswered command was sent. It stays set after its caller has timed out.
+    pending_since: watch::Sender<Option<Instant>>,
 }
 
 #[derive(Debug)]
@@ -152,6 +154,10 @@ impl Monitor {
         self.commands.closed().await;
     }
 
+    pub(super) fn pending_since(&self) -> Option<Instant> {
+        *self.events.pending_since.borrow()
+    }
+
     /// Subscribes to the IDs of devices that the guest releases.
     pub(super) fn deleted_devices(&self) -> broadcast::Receiver<String> {
         self.events.deleted_devices.subscribe()
@@ -182,6 +188,7 @@ impl Default for EventChannels {
         Self {
             deleted_devices: broadcast::channel(DELETED_EVENTS_MAX).0,
             failed_nodes: watch::Sender::default(),
+            pending_since: watch::Sender::default(),
         }
     }
 }
@@ -275,6 +282,7 @@ async fn run_commands(
     events: &EventChannels,
 ) -> io::Result<()> {
     loop {
+        events.pending_since.send_replace(None);
         let Request { line, file, reply_sender } = tokio::select! {
             request = commands.recv() => match request {
                 Some(request) => request,
@@ -291,6 +299,7 @@ async fn run_commands(
             // Skip cancelled commands, which the caller may have superseded.
             continue;
         }
+        events.pending_since.send_replace(Some(Instant::now()));
         wire.send(&line, file.as_ref()).await?;
         let reply = loop {
             let line = wire.read_line().await?;

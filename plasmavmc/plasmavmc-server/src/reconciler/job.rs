@@ -27,6 +27,7 @@ use super::{
     metrics::EventMetrics,
     observed::{ObservedState, StepOutput},
     protection::ProtectionChecks,
+    silence::HungGuests,
     steps::Step,
     templates::Templates,
     transfer_slots::TransferSlots,
@@ -66,6 +67,7 @@ pub(super) struct NodeServices {
     pub(super) metrics: EventMetrics,
     pub(super) journal: Journal,
     pub(super) guests: Guests,
+    pub(super) hung_guests: HungGuests,
     pub(super) templates: Templates,
     pub(super) lease: Lease,
     pub(super) protection: ProtectionChecks,
@@ -171,7 +173,11 @@ impl<'a> Job<'a> {
 
     /// Adopts the guest that an earlier process started, if there is one.
     async fn adopt_guest(self) -> Result<StepOutput, Failure> {
+        self.services.hung_guests.begin_adoption(self.id);
         let adoption = self.services.hypervisor.adopt(self.id).await;
+        if !matches!(adoption, Err(HypervisorError::MonitorTimeout(_))) {
+            self.services.hung_guests.end_adoption(self.id);
+        }
         let should_kill = |record: &InstanceRecord| {
             record.is_going || (record.power == Power::Off && record.patience_s == 0)
         };
@@ -180,6 +186,7 @@ impl<'a> Job<'a> {
             && self.instance.is_some_and(|instance| should_kill(instance.record()))
         {
             self.services.hypervisor.kill(self.id).await?;
+            self.services.hung_guests.end_adoption(self.id);
             return Ok(StepOutput::Done);
         }
         if let Ok(Some(guest)) = &adoption

@@ -100,7 +100,16 @@ pub(super) fn failed(
 
 fn guest_record(observed: &ObservedState, generation: u64, state: GuestState, reason: String) -> GuestRecord {
     let platform = observed.run.as_ref().and_then(|run| run.platform.clone());
-    GuestRecord { platform, refusal: None, generation, state, reason, percent: 0, since_unix_ms: 0 }
+    GuestRecord {
+        platform,
+        refusal: None,
+        generation,
+        state,
+        reason,
+        percent: 0,
+        since_unix_ms: 0,
+        is_unresponsive: false,
+    }
 }
 
 /// Derives the state to report while the guest may not have reached the desired state.

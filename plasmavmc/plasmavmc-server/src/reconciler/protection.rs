@@ -76,7 +76,9 @@ impl Reconciler {
             if is_running && let Some(obstacle) = failover_obstacle(instance, &is_alive) {
                 unprotected.push(format!("{name} ({obstacle})"));
             }
-            if !record.is_going && self.services.reports.failure(instance.id).is_some() {
+            if self.services.reports.is_unresponsive(instance.id) {
+                failed.push(format!("{name} ({}, whose QEMU does not answer)", instance.id));
+            } else if !record.is_going && self.services.reports.failure(instance.id).is_some() {
                 failed.push(format!("{name} ({})", instance.id));
             }
             if record.backup_schedule.as_ref().is_some_and(|schedule| !schedule.error.is_empty()) {
@@ -84,7 +86,7 @@ impl Reconciler {
             }
         }
         let checks = &self.services.protection;
-        let fix = "read the reason in: photon vm show ID; then start, restore or delete the instance";
+        let fix = "read the reason in: photon vm show ID; then restart, restore or delete the instance";
         warn_of(&checks.failed, &failed, "instances have failed", fix);
         let metrics = &self.services.metrics;
         let fix = "photon vm show NAME; wait for its replica, start or add a node, or restart the instance";

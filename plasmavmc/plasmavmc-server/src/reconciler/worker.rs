@@ -138,6 +138,7 @@ impl Worker {
     async fn detect_exit(&mut self) {
         let (Some(run), Some(guest)) = (&self.observed.run, &self.guest) else { return };
         let Some(exit) = guest.wait_for_exit().now_or_never() else { return };
+        let exit = self.services.hung_guests.explain(self.id, exit);
         self.observed.history.is_clean =
             guest.exited_in_sync().await && self.observed.replication.is_fully_mirrored();
         tracing::info!(instance = %self.id, ending = ?exit, "a guest has exited");

@@ -18,6 +18,7 @@ fn guest(generation: u64, state: GuestState) -> GuestRecord {
         reason: String::new(),
         percent: 0,
         since_unix_ms: 0,
+        is_unresponsive: false,
     }
 }
 
@@ -64,6 +65,12 @@ async fn status_is_stored_until_forgotten() {
         reports.set_status(id, guest(1, GuestState::Running));
         wait_for_status(&store, id, |guest| guest.is_some_and(|guest| guest.state == GuestState::Running))
             .await;
+        reports.set_unresponsive([(id, "silent")].into());
+        let is_silent = |guest: GuestRecord| guest.is_unresponsive && guest.reason == "silent";
+        wait_for_status(&store, id, |guest| guest.is_some_and(is_silent)).await;
+        reports.set_unresponsive(BTreeMap::new());
+        let has_recovered = |guest: GuestRecord| !guest.is_unresponsive && guest.reason.is_empty();
+        wait_for_status(&store, id, |guest| guest.is_some_and(has_recovered)).await;
         reports.forget(id);
         wait_for_status(&store, id, |guest| guest.is_none()).await;
         shutdown.cancel();

@@ -27,6 +27,7 @@ fn guest(generation: u64, state: GuestState) -> Option<GuestRecord> {
         reason: "so".to_owned(),
         percent: 7,
         since_unix_ms: 5,
+        is_unresponsive: false,
     })
 }
 
@@ -54,6 +55,16 @@ fn status_reflects_node_availability_and_deletion() {
         let status = InstanceStatus::new(&deleting, guest, false);
         assert!(status.reason.ends_with(": photon vm node remove host-1"), "{}", status.reason);
     }
+}
+
+#[test]
+fn unresponsive_guest_is_not_running() {
+    let record = instance(Power::Running, 1, "create");
+    let report = guest(1, GuestState::Running).map(|guest| GuestRecord { is_unresponsive: true, ..guest });
+
+    let status = InstanceStatus::new(&record, report, true);
+
+    assert_eq!((status.state, status.reason.as_str()), (State::Unknown, "so"));
 }
 
 /// Returns the outcome of an operation that requested `change` at generation 5.

@@ -43,6 +43,10 @@ pub(super) async fn restore_is_applied_before_a_later_move(run: Run) -> Result<(
     script(run, "systems/restore_then_move.sh").await
 }
 
+pub(super) async fn hung_qemu_is_reported_stopped_and_recovered(run: Run) -> Result<()> {
+    script(run, "systems/hung_qemu.sh").await
+}
+
 pub(super) async fn guest_migrates_ten_times_and_survives_failed_moves(run: Run) -> Result<()> {
     with_small_guest(run, "systems/moves.sh").await
 }

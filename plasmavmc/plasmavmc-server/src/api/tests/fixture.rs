@@ -155,6 +155,7 @@ impl TestServer {
             reason,
             percent,
             since_unix_ms: 5,
+            is_unresponsive: false,
         };
         self.put(keys::guest(NODE_NAME, instance.parse().unwrap()), &guest).await;
     }

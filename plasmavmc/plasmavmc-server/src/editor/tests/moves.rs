@@ -125,6 +125,7 @@ async fn move_mode_follows_cpu_of_running_guest() {
         reason: String::new(),
         percent: 0,
         since_unix_ms: 0,
+        is_unresponsive: false,
     };
     put(keys::guest("host-1", id), encode(&report).unwrap()).await;
     let live = MoveInstance { mode: MoveMode::Live, ..move_to(id, "host-2") };

@@ -14,6 +14,7 @@ pub(super) const SCENARIOS: &[Scenario] = scenarios! {
     Full Flaredb   265 systems::lost_disks_come_back_in_place_and_on_a_new_host "root ip jq nft curl qemu-system-x86_64 qemu-img busybox syslinux mcopy swtpm /usr/share/OVMF",
     Full Flaredb   195 systems::fencing_time_outlasts_a_short_partition "root ip jq nft curl qemu-system-x86_64 qemu-img" exclusive,
     Full Flaredb    45 systems::restore_is_applied_before_a_later_move "root ip jq nft qemu-system-x86_64 qemu-img",
+    Full Flaredb   220 systems::hung_qemu_is_reported_stopped_and_recovered "root ip jq nft qemu-system-x86_64 qemu-img",
     Full Flaredb   468 systems::guest_migrates_ten_times_and_survives_failed_moves "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat" exclusive,
     Full Flaredb   125 systems::guest_installs_itself_from_an_iso_and_shows_its_screen "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy xorriso gvnccapture /usr/lib/ISOLINUX",
     Full Flaredb    65 systems::networks_attach_to_and_detach_from_instances "root ip jq nft qemu-system-x86_64 qemu-img busybox syslinux mcopy socat",
