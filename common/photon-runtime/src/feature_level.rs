@@ -12,6 +12,7 @@
 //! | 3 | [`INSTANCE_PROTECTION`] |
 
 mod gate;
+mod prober;
 
 use std::{
     net::SocketAddr,
@@ -26,8 +27,8 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 pub use self::gate::FeatureGate;
 pub use crate::levels::{
-    APPLICATIONS, CURRENT, DISASTER_RECOVERY, INSTANCE_PROTECTION, OBJECT_PLACEMENT, PROJECT_ISOLATION,
-    SECRET_ROTATION, USERS,
+    APPLICATIONS, CURRENT, DISASTER_RECOVERY, FAILOVER_CAPACITY, INSTANCE_PROTECTION, OBJECT_PLACEMENT,
+    PROJECT_ISOLATION, SECRET_ROTATION, USERS,
 };
 use crate::{BoxError, ClientTls, errors::chain, health::PROCESS_METADATA, read_text, roster::Roster};
 
@@ -139,13 +140,17 @@ async fn require_at(
     endpoint: String,
     credentials: &ClientTls,
 ) -> Result<(), FeatureLevelError> {
-    let reason = match timeout(PROBE_TIMEOUT, probe(&endpoint, credentials)).await {
-        Ok(Ok(actual)) if actual >= required => return Ok(()),
-        Ok(Ok(actual)) => return Err(FeatureLevelError::Outdated { endpoint, actual, required }),
+    let actual = level_at(&endpoint, credentials).await?;
+    if actual >= required { Ok(()) } else { Err(FeatureLevelError::Outdated { endpoint, actual, required }) }
+}
+
+async fn level_at(endpoint: &str, credentials: &ClientTls) -> Result<u32, FeatureLevelError> {
+    let reason = match timeout(PROBE_TIMEOUT, probe(endpoint, credentials)).await {
+        Ok(Ok(level)) => return Ok(level),
         Ok(Err(error)) => chain(error.as_ref()).to_string(),
         Err(_elapsed) => format!("no answer in {} s", PROBE_TIMEOUT.as_secs()),
     };
-    Err(FeatureLevelError::Unavailable { endpoint, reason })
+    Err(FeatureLevelError::Unavailable { endpoint: endpoint.to_owned(), reason })
 }
 
 async fn probe(endpoint: &str, credentials: &ClientTls) -> Result<u32, BoxError> {

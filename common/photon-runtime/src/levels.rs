@@ -1,7 +1,7 @@
 //! The numbers of the [feature levels](crate::feature_level).
 
 /// The feature level of this build. Raise it with each change that must wait for all nodes.
-pub const CURRENT: u32 = SECRET_ROTATION;
+pub const CURRENT: u32 = FAILOVER_CAPACITY;
 
 /// The level that adds the system project, name ownership, shared ports, closed nodes, project budgets and
 /// tunnel encryption.
@@ -26,3 +26,7 @@ pub const OBJECT_PLACEMENT: u32 = 7;
 
 /// The level that adds the replacement of shared secrets, more settings of backup schedules, and heartbeats.
 pub const SECRET_ROTATION: u32 = 8;
+
+/// The level that adds capacity reserved for failover, changes to the image catalog, and an instance's start
+/// order, shutdown timeout, deletion protection and memory balloon.
+pub const FAILOVER_CAPACITY: u32 = 9;

@@ -381,6 +381,7 @@ impl Context {
             authenticator,
             takeover,
             ca_file: None,
+            first_gate: Arc::default(),
         }
     }
 

@@ -5,7 +5,7 @@ mod bind;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -15,6 +15,7 @@ use crate::{
     auth::{Authenticator, TokenSource},
     config::{ConfigError, HasCommon},
     connections::Connections,
+    feature_level::FeatureGate,
     grpc::GrpcServer,
     health::Health,
     metrics::Metrics,
@@ -102,6 +103,8 @@ pub struct Context {
     pub audit: AuditLog,
     /// The path in `tls.ca`. The node roster is in the same directory.
     pub(crate) ca_file: Option<PathBuf>,
+    /// Later gates share the probes of this one.
+    pub(crate) first_gate: Arc<OnceLock<FeatureGate>>,
 }
 
 /// The servers that [`Service::start`] returns for the runtime to run.

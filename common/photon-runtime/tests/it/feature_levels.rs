@@ -1,6 +1,12 @@
 //! A feature level is confirmed only if every listed process reports it.
 
-use std::net::TcpListener;
+use std::{
+    net::TcpListener,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use photon_runtime::feature_level::{self, CURRENT, ENDPOINTS_FILE, FeatureLevelError};
 
@@ -79,5 +85,37 @@ async fn gate_opens_when_every_node_has_the_level() {
 
     let error = context.feature_gate(CURRENT + 1).require("a zone").await.unwrap_err();
     assert!(error.message().contains("upgrade its node"), "{error}");
+    process.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn closed_gates_probe_only_the_blocking_node() {
+    let cloud = Cloud::new();
+    let process = cloud.start("gate-probes").await;
+    let context = probe::gate("gate-probes").context.get().unwrap().clone();
+    let stopped_node = tokio::net::TcpSocket::new_v4().unwrap();
+    stopped_node.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+    // This process closes every connection, and counts them.
+    let other_node = tokio::net::TcpListener::bind("127.0.0.3:0").await.unwrap();
+    let blocker = format!("https://{}", stopped_node.local_addr().unwrap());
+    cloud.write(ENDPOINTS_FILE, &blocker);
+    let gates = [2, 3, CURRENT].map(|level| context.feature_gate(level));
+    gates[0].require("a zone").await.unwrap_err();
+
+    cloud.write(ENDPOINTS_FILE, &format!("{blocker} https://{}", other_node.local_addr().unwrap()));
+    let connections = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&connections);
+    let mut accepting = tokio::task::JoinSet::new();
+    accepting.spawn(async move {
+        while other_node.accept().await.is_ok() {
+            counter.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    for gate in &gates {
+        let error = gate.require("a zone").await.unwrap_err();
+        assert!(error.message().contains(&blocker), "{error}");
+    }
+
+    assert_eq!(connections.load(Ordering::Relaxed), 0);
     process.stop().await.unwrap();
 }
