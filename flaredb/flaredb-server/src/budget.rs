@@ -27,6 +27,8 @@ const HEADROOM_BYTES_MAX: u64 = 512 << 20;
 const BOOKKEEPING_BYTES: usize = 2 << 10;
 /// Bytes that an update of an existing record may add to a namespace whose growth is blocked.
 const UPDATE_BYTES: usize = 256;
+/// A commit that deletes a key with this suffix declares that its updates lead to deletions.
+const FREES_SPACE_SUFFIX: &[u8] = b"/frees-space";
 /// With this much spare space, no namespace is near its headroom.
 const AMPLE_BYTES: u64 = 4 * HEADROOM_BYTES_MAX;
 /// How long writes rely on a finding of ample space, instead of each querying the file system.
@@ -145,13 +147,19 @@ impl Budget {
     }
 }
 
-/// Whether a write deletes records and adds little, so that it may use the disk's reserve.
+/// Whether a write deletes records, or declares that it leads to that, and adds little. It may then use the
+/// disk's reserve.
 pub(crate) fn is_deletion(state: &Region, command: &Command) -> bool {
     match command {
         Command::CasDelete(_) | Command::KvDelete(_) => true,
         Command::CasCommit(commit) => {
-            let has_delete = commit.writes.iter().any(|write| matches!(write.op, Some(Op::Delete(_))));
-            has_delete && Effect::estimate(state, NamespaceId(commit.namespace_id), command).is_cleanup()
+            let deletes = || commit.writes.iter().filter(|write| matches!(write.op, Some(Op::Delete(_))));
+            if deletes().next().is_none() {
+                return false;
+            }
+            let effect = Effect::estimate(state, NamespaceId(commit.namespace_id), command);
+            let is_declared = deletes().any(|write| write.key.ends_with(FREES_SPACE_SUFFIX));
+            effect.is_cleanup() || (is_declared && effect.is_small_update())
         }
         _ => false,
     }

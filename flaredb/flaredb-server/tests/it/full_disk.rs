@@ -134,6 +134,15 @@ async fn full_cluster_accepts_only_deletions_at_every_node() {
         };
         let status = cas.commit(request(Op::Put("larger".into()))).await.unwrap_err();
         assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+        for (marker, value, is_accepted) in [
+            ("other", vec![7; 100], false),
+            ("a/frees-space", vec![7; 1_000], false),
+            ("a/frees-space", vec![7; 100], true),
+        ] {
+            let mut update = request(Op::Put(value.into()));
+            update.writes.push(Write { key: marker.into(), op: Some(Op::Delete(true)) });
+            assert_eq!(cas.commit(update).await.is_ok(), is_accepted, "{marker}");
+        }
         cas.commit(request(Op::Delete(true))).await.unwrap();
         assert_eq!(client.get("notes", &node.endpoint).await.unwrap().record, None);
     }
