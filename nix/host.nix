@@ -21,6 +21,7 @@ in
   tools = {
     plasmavmc = [
       pkgs.bzip2
+      pkgs.curl
       pkgs.gzip
       pkgs.qemu
       pkgs.swtpm

@@ -72,7 +72,7 @@ in
         LimitNOFILE = 1048576;
         Restart = "on-failure";
         RestartSec = 2;
-        TimeoutStopSec = 180;
+        TimeoutStopSec = "30min";
       };
     };
   };

@@ -6,8 +6,8 @@ use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let files =
-        ["plasmavmc.proto", "archives.proto", "copies.proto", "guests.proto", "imports.proto", "usage.proto"]
-            .map(|name| format!("photon/plasmavmc/v1/{name}"));
+        ["plasmavmc", "archives", "catalog", "clones", "copies", "failover", "guests", "imports", "usage"]
+            .map(|name| format!("photon/plasmavmc/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
     fs::write(out, descriptors.encode_to_vec())?;

@@ -1,5 +1,6 @@
 //! `photon image`: the images that instances are launched from.
 
+pub(crate) mod catalog;
 pub(crate) mod import;
 mod row;
 pub(crate) mod source;
@@ -54,6 +55,9 @@ enum Command {
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         description: String,
     },
+    /// List and change the images that the cloud downloads by name, such as debian:13.
+    #[command(subcommand, after_help = catalog::EXAMPLES)]
+    Catalog(catalog::CatalogCommand),
     /// List images, including public ones.
     List,
     /// Show an image.
@@ -79,6 +83,7 @@ pub(crate) async fn run(image: Image, context: Option<&str>, output: Output, tim
     let session = Session { client, project: image.owner.project, output };
     match image.command {
         Command::Import(args) => import::run(args, &session).await,
+        Command::Catalog(command) => catalog::run(command, &session).await,
         Command::List => {
             let images = list_images(&session.project, &session).await?.into_iter();
             Ok(output.rows(&images.map(ImageRow::from).collect::<Vec<_>>())?)

@@ -4,6 +4,7 @@
 //! the node's reason if an instance is not running. Images are managed by `photon image`.
 
 mod backup;
+mod clone;
 mod console;
 pub(crate) mod details;
 mod exec;
@@ -13,6 +14,7 @@ mod import;
 mod instance;
 mod key;
 mod launch;
+mod lifecycle;
 mod migration;
 mod network;
 mod node;
@@ -24,7 +26,7 @@ mod screen;
 mod snapshot;
 mod ssh;
 mod template;
-mod text_file;
+pub(crate) mod text_file;
 pub(crate) mod transfer;
 pub(crate) mod usage;
 mod volume;
@@ -49,7 +51,7 @@ use crate::{
 };
 
 const LAUNCH_EXAMPLES: &str = "Examples:
-  photon vm launch debian
+  photon vm launch debian:13 web
   photon vm launch debian web --cpus 2 --memory 2G --disk 20G --key ada
   photon vm launch debian web --network shop,address=10.0.0.5,group=web --network backup
   photon vm launch debian web --user-data cloud-config.yaml --volume data
@@ -143,6 +145,9 @@ enum VmCommand {
     /// Create an instance from an OVA or a Proxmox backup, with all its disks.
     #[command(after_help = import::EXAMPLES)]
     Import(Box<import::Import>),
+    /// Create an instance as a copy of another, with all its disks.
+    #[command(after_help = clone::EXAMPLES)]
+    Clone(Box<clone::CloneArgs>),
     /// List instances.
     List {
         /// Filter by node.
@@ -172,7 +177,7 @@ enum VmCommand {
     Move(migration::Move),
     /// Change an instance's vCPUs or memory, or grow its disk.
     Resize(instance::Resize),
-    /// Change the name, description, tags, hardware, CDs or disk I/O limits of an instance.
+    /// Change the name, description, tags, hardware, CDs, disk I/O limits, start order or protection of an instance.
     Update(instance::Update),
     /// Delete an instance, its snapshots, and the disks and ports created for it. Asks for confirmation on a
     /// terminal.
@@ -259,6 +264,9 @@ pub(crate) async fn run(vm: Vm, context: Option<&str>, output: Output, timeout_s
             Box::pin(launch::run(*args, &session, PrismNet::connect(context, timeout_s).ok())).await
         }
         VmCommand::Import(args) => Box::pin(import::run(*args, &session)).await,
+        VmCommand::Clone(args) => {
+            Box::pin(clone::run(*args, &session, PrismNet::connect(context, timeout_s).ok())).await
+        }
         VmCommand::Ssh(args) => {
             ssh::run(args, &session, &PrismNet::connect(context, timeout_s)?, context).await
         }

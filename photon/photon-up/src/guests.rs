@@ -2,6 +2,7 @@
 //! them when it next starts.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     path::{Path, PathBuf},
     thread::sleep,
@@ -9,10 +10,10 @@ use std::{
 };
 
 use photon_runtime::output::remark;
+use plasmavmc_records::lifecycle::Lifecycle;
 use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
+use serde::Deserialize;
 
-/// How long guests may take to shut down.
-pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long PlasmaVMC may take to notice the request.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -21,26 +22,82 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_FILE: &str = "stop-guests";
 const ACK_FILE: &str = "stopping-guests";
 
-/// Requests a graceful shutdown of all guests. Kills those still running after the timeout, or once
-/// `is_forced` returns true.
+/// The part of PlasmaVMC's journal of an instance that concerns its shutdown.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Journal {
+    lifecycle: Lifecycle,
+}
+
+/// Requests a graceful shutdown of all guests. PlasmaVMC asks them in reverse start order. Each is killed once its
+/// own timeout has passed, and all are once `is_forced` returns true.
 pub(crate) fn shut_down(data_dir: &Path, mut is_forced: impl FnMut() -> bool) {
     let request = data_dir.join(REQUEST_FILE);
     let started = Instant::now();
-    let is_requested = File::create(&request).is_ok();
-    // Guests without an instance record are only booting to become templates.
-    let is_instance = |id: &Path| data_dir.join("instances").join(id).with_extension("json").exists();
-    let running = || guards(data_dir).into_iter().filter(|(id, _)| is_instance(id)).count();
-    if is_requested && running() > 0 {
+    let instances = running_instances(data_dir);
+    if File::create(&request).is_ok() && !instances.is_empty() {
         remark(&format!(
-            "shutting down {} instances, for up to {SHUTDOWN_TIMEOUT:?}; Ctrl-C powers them off at once",
-            running()
+            "shutting down {} instances, for up to {:?}; Ctrl-C powers them off at once",
+            instances.len(),
+            shutdown_time(data_dir)
         ));
-    }
-    let timeout = || if request.exists() { NOTICE_TIMEOUT } else { SHUTDOWN_TIMEOUT };
-    while is_requested && running() > 0 && started.elapsed() < timeout() && !is_forced() {
-        sleep(POLL_INTERVAL);
+        let ranks: BTreeSet<u32> = instances.values().map(Lifecycle::rank).collect();
+        let mut is_over = || is_forced() || (request.exists() && started.elapsed() > NOTICE_TIMEOUT);
+        for rank in ranks.into_iter().rev() {
+            let mut group = instances.clone();
+            group.retain(|_, lifecycle| lifecycle.rank() == rank);
+            if !wait_for_group(data_dir, group, &mut is_over) {
+                break;
+            }
+        }
     }
     power_off(data_dir);
+}
+
+/// Waits until each instance has exited or was killed. Returns false if `is_over` ends the wait.
+fn wait_for_group(
+    data_dir: &Path,
+    mut group: BTreeMap<PathBuf, Lifecycle>,
+    is_over: &mut dyn FnMut() -> bool,
+) -> bool {
+    let started = Instant::now();
+    while !is_over() {
+        let guards: BTreeMap<PathBuf, Pid> = guards(data_dir).into_iter().collect();
+        if group.keys().all(|id| !guards.contains_key(id)) {
+            return true;
+        }
+        for (id, _) in group.extract_if(.., |_, lifecycle| started.elapsed() >= timeout(lifecycle)) {
+            if let Some(guard) = guards.get(&id) {
+                kill(&id, *guard);
+            }
+        }
+        sleep(POLL_INTERVAL);
+    }
+    false
+}
+
+fn timeout(lifecycle: &Lifecycle) -> Duration {
+    Duration::from_secs(lifecycle.shutdown_timeout_s.into())
+}
+
+/// Returns the longest time that [`shut_down`] would take now.
+pub(crate) fn shutdown_time(data_dir: &Path) -> Duration {
+    let mut by_rank = BTreeMap::<u32, Duration>::new();
+    for lifecycle in running_instances(data_dir).values() {
+        let longest = by_rank.entry(lifecycle.rank()).or_default();
+        *longest = timeout(lifecycle).max(*longest);
+    }
+    by_rank.values().sum()
+}
+
+/// Guests without a journal are only booting to become templates.
+fn running_instances(data_dir: &Path) -> BTreeMap<PathBuf, Lifecycle> {
+    let read = |(id, _): (PathBuf, Pid)| {
+        let bytes = fs::read(data_dir.join("instances").join(&id).with_extension("json")).ok()?;
+        let journal: Journal = serde_json::from_slice(&bytes).unwrap_or_default();
+        Some((id, journal.lifecycle))
+    };
+    guards(data_dir).into_iter().filter_map(read).collect()
 }
 
 /// Returns the number of running guests.
@@ -51,9 +108,13 @@ pub(crate) fn count(data_dir: &Path) -> usize {
 /// Kills all guests.
 pub(crate) fn power_off(data_dir: &Path) {
     for (id, guard) in guards(data_dir) {
-        if kill_process(guard, Signal::KILL).is_ok() {
-            remark(&format!("instance {} did not shut down, and was powered off", id.display()));
-        }
+        kill(&id, guard);
+    }
+}
+
+fn kill(id: &Path, guard: Pid) {
+    if kill_process(guard, Signal::KILL).is_ok() {
+        remark(&format!("instance {} did not shut down, and was powered off", id.display()));
     }
 }
 

@@ -92,11 +92,13 @@ impl Down {
 
 /// Signals a foreground `photon up`, and waits until it has exited.
 pub(crate) fn stop_supervisor(paths: &Paths, pid: Pid, keeps_guests: bool) -> Result<()> {
+    let guests_time = plan(paths, None).map(|layout| guests::shutdown_time(&layout.data_dirs("plasmavmc").0));
+    let timeout = STOP_TIMEOUT + guests_time.unwrap_or_default();
     kill(pid, if keeps_guests { KEEP_GUESTS } else { Signal::SIGTERM })
         .context("`photon up` cannot be signalled")?;
     let started = Instant::now();
     while deployment::lock(&paths.data).is_err() && supervisor_pid(paths).is_none_or(|holder| holder == pid) {
-        ensure!(started.elapsed() < STOP_TIMEOUT, "`photon up` (pid {pid}) did not exit; see: photon logs");
+        ensure!(started.elapsed() < timeout, "`photon up` (pid {pid}) did not exit; see: photon logs");
         sleep(POLL_INTERVAL);
     }
     Ok(())

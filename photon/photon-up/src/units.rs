@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     backends::Backends,
     binaries::Binaries,
-    exits, guests,
+    exits,
     layout::{self, Layout},
     paths::Paths,
 };
@@ -283,10 +283,9 @@ pub(crate) fn maintenance(
     let plasmavmc_dir = quoted(&layout.data_dirs("plasmavmc").0.display().to_string());
     let guests = format!(
         "[Unit]\nDescription=PhotonCloud, shuts instances down before their host\n{}\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
-         ExecStart={photon} unit resume-guests {plasmavmc_dir}\nExecStop={photon} unit stop-guests {plasmavmc_dir}\nTimeoutStopSec={}\n\n\
+         ExecStart={photon} unit resume-guests {plasmavmc_dir}\nExecStop={photon} unit stop-guests {plasmavmc_dir}\nTimeoutStopSec=infinity\n\n\
          [Install]\nWantedBy={TARGET}\n",
         after_directive(layout.processes().into_iter()),
-        2 * guests::SHUTDOWN_TIMEOUT.as_secs(),
     );
     let header = "[Unit]\nDescription=PhotonCloud, takes a backup when one is due\n";
     let due_file = crate::schedule::due_file(paths).display().to_string();

@@ -147,6 +147,7 @@ impl<'a> Search<'a> {
             pools: self.pools.iter().filter_map(unmet_demand).collect(),
             node: self.request.machine.map(str::to_owned),
             zone: self.request.zone.map(str::to_owned),
+            is_due_to_standby: false,
             reasons: self.candidates().filter_map(reason).collect(),
         }
     }

@@ -40,6 +40,7 @@ pub struct Refusals {
     pub(crate) reasons: BTreeMap<String, Reason>,
     /// The first unmet demand of each node that has one.
     pub(crate) pools: BTreeMap<String, PoolDemand>,
+    pub(crate) is_due_to_standby: bool,
 }
 
 /// Nodes rejected for the same kind of reason.
@@ -56,6 +57,12 @@ impl Refusals {
     /// Returns the reason for each node that matched the request's node and zone restrictions.
     pub fn reasons(&self) -> &BTreeMap<String, Reason> {
         &self.reasons
+    }
+
+    /// Adds to the message that the request would fit into the capacity that is kept for failover.
+    #[must_use]
+    pub fn due_to_standby(self) -> Self {
+        Self { is_due_to_standby: true, ..self }
     }
 
     /// Groups the nodes by reason, most frequent first.
@@ -93,6 +100,9 @@ impl fmt::Display for Refusals {
         }
         for (index, group) in self.grouped().iter().enumerate() {
             write!(f, "{}{group}", if index == 0 { "" } else { "; " })?;
+        }
+        if self.is_due_to_standby {
+            f.write_str("; more is kept free for the failover of other nodes' instances")?;
         }
         Ok(())
     }
@@ -185,7 +195,8 @@ mod tests {
 
     fn render(reasons: &[(&str, Reason)]) -> String {
         let reasons = reasons.iter().map(|(name, reason)| ((*name).to_owned(), *reason)).collect();
-        Refusals { node: None, zone: None, reasons, pools: BTreeMap::new() }.to_string()
+        Refusals { node: None, zone: None, reasons, pools: BTreeMap::new(), is_due_to_standby: false }
+            .to_string()
     }
 
     #[test]
@@ -242,6 +253,7 @@ mod tests {
                 zone: zone.map(str::to_owned),
                 reasons,
                 pools: BTreeMap::new(),
+                is_due_to_standby: false,
             }
             .to_string()
         };

@@ -41,6 +41,8 @@ metadata_store::declare_records! {
     LEASES = "leases/", Keep, Restore;
     /// `<name>`: a destination of instance backups, with its credentials.
     BACKUP_TARGETS = "backup-targets/", Keep, Restore;
+    /// `images`: the operator's changes to the catalog of images.
+    CATALOG = "catalog/", Keep, Restore;
     /// `<name>`: a backup's hold on deleted volumes.
     BACKUP_HOLDS = "backups/", Keep, Restore;
     /// `<node>`: a node's capacity for instances.

@@ -9,10 +9,14 @@
 #[doc(hidden)]
 pub mod backups;
 #[doc(hidden)]
+pub mod catalog;
+#[doc(hidden)]
 pub mod hardware;
 #[doc(hidden)]
 pub mod io_limits;
 pub mod layout;
+#[doc(hidden)]
+pub mod lifecycle;
 #[doc(hidden)]
 pub mod platform;
 #[doc(hidden)]

@@ -16,6 +16,7 @@ use crate::{
     backups::{BackupDisk, BackupSchedule},
     hardware::{Capabilities, Hardware},
     io_limits::IoLimits,
+    lifecycle::Lifecycle,
     platform::Platform,
 };
 
@@ -106,6 +107,8 @@ pub struct InstanceRecord {
     pub detaching_nics: Vec<NicRecord>,
     #[serde(default, skip_serializing_if = "IoLimits::is_unlimited")]
     pub io_limits: IoLimits,
+    #[serde(default, skip_serializing_if = "Lifecycle::is_default")]
+    pub lifecycle: Lifecycle,
 }
 
 impl InstanceRecord {
@@ -232,6 +235,11 @@ pub struct VolumeRecord {
     /// The storage pool on every node that has a copy. Empty for the data directory.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pool: String,
+    /// Nodes that had the replica before `twin`. Their files are kept until the new replica is in sync.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_replicas: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
 }
 
 impl Entity for VolumeRecord {
@@ -484,6 +492,9 @@ pub struct ReservedRecord {
     /// The named pool of each volume that has one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<Uuid, String>,
+    /// The node that keeps capacity free for an instance of `instances`, in case this node fails.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub standby: BTreeMap<Uuid, String>,
 }
 
 impl Entity for ReservedRecord {

@@ -3,11 +3,14 @@
 
 mod archives;
 mod backups;
+mod catalog;
+mod clones;
 mod concurrency;
 mod consoles;
 mod copies;
 mod detached;
 pub(crate) mod ec2;
+mod failover;
 mod failure;
 mod groups;
 mod guests;
@@ -42,6 +45,7 @@ pub(crate) use self::{
 };
 use crate::{
     backups::Targets,
+    catalog::Downloads,
     editor::{EditError, Editor, Stored},
     images::Images,
     metadata::keys::{self, Kind},
@@ -60,6 +64,7 @@ pub(crate) struct Api {
     pub(crate) lists: InstanceLists,
     pub(crate) projects: Projects,
     pub(crate) images: Images,
+    pub(crate) downloads: Downloads,
     pub(crate) networks: Networks,
     /// The local node's reconciler, if this process runs instances.
     pub(crate) reconciler: Option<Reconciler>,

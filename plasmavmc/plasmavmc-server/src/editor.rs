@@ -6,6 +6,7 @@
 
 mod attachments;
 mod capacity;
+mod catalog;
 mod cdroms;
 mod disks;
 mod firmware;
@@ -33,6 +34,7 @@ mod restores;
 mod rollback;
 mod schedules;
 mod snapshots;
+mod standby;
 mod templates;
 mod transaction;
 mod volume_moves;
@@ -51,6 +53,7 @@ pub(crate) use photon_projects::tenancy::Author;
 pub(crate) use self::{
     attachments::{AttachVolume, DetachVolume, ReleaseVolume, SetVolumeNode},
     capacity::ReleaseCpus,
+    catalog::UpdateCatalog,
     groups::{CreateGroup, DeleteGroup},
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
@@ -74,6 +77,7 @@ pub(crate) use self::{
         CreateSnapshot, CreateTemporarySnapshot, DeleteSnapshot, FinishSnapshot, PurgeSnapshot,
         RestoreSnapshot,
     },
+    standby::AssignStandby,
     templates::{CreateTemplate, DeleteTemplate, RecordTemplateCopy},
     volume_moves::{BeginVolumeMove, EndVolumeMove},
     volumes::{CreateVolume, DeleteVolume, UpdateVolume},
@@ -113,6 +117,8 @@ pub(crate) enum EditError {
     NodeInUse { node: String, count: usize },
     #[error("the {} is being deleted", .0.display_name())]
     Deleting(Kind),
+    #[error("{} {name} has deletion protection; turn that off first", kind.display_name())]
+    Protected { kind: Kind, name: String },
     #[error("the instance has not been deleted, so its records must stay")]
     NotDeleted,
     #[error("the instance is off; start it first")]
@@ -155,6 +161,10 @@ pub(crate) enum EditError {
 }
 
 impl EditError {
+    fn protected(kind: Kind, id: Uuid, name: &str) -> Self {
+        Self::Protected { kind, name: if name.is_empty() { id.to_string() } else { name.to_owned() } }
+    }
+
     fn in_use(kind: Kind, by: &'static str, user: impl ToString) -> Self {
         Self::InUse { kind, by, user: user.to_string() }
     }
@@ -223,6 +233,7 @@ pub(crate) struct Editor {
     reserved_names: host_names::ReservedNames,
     metadata: MetadataBudget,
     features: FeatureGate,
+    lifecycle_features: FeatureGate,
 }
 
 impl Editor {
@@ -233,6 +244,7 @@ impl Editor {
             reserved_names: host_names::ReservedNames::default(),
             metadata: MetadataBudget::new(keys::PREFIX, keys::COLLECTIONS),
             features: FeatureGate::open(),
+            lifecycle_features: FeatureGate::open(),
         }
     }
 
@@ -249,6 +261,16 @@ impl Editor {
     /// Returns the gate of feature level `INSTANCE_PROTECTION`.
     pub(crate) fn features(&self) -> &FeatureGate {
         &self.features
+    }
+
+    /// Makes the features of level `FAILOVER_CAPACITY` wait until `lifecycle_features` opens.
+    pub(crate) fn with_lifecycle_features(self, lifecycle_features: FeatureGate) -> Self {
+        Self { lifecycle_features, ..self }
+    }
+
+    /// Returns the gate of feature level `FAILOVER_CAPACITY`.
+    pub(crate) fn lifecycle_features(&self) -> &FeatureGate {
+        &self.lifecycle_features
     }
 
     /// Returns the cache of all nodes.

@@ -7,6 +7,8 @@
 //!
 //! One guard runs per guest, so it is kept small: it uses neither the network nor the metadata store.
 
+#[path = "guard/confinement.rs"]
+mod confinement;
 #[path = "guard/lease.rs"]
 mod lease;
 #[path = "guard/protocol.rs"]

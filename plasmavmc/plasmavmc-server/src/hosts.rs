@@ -5,6 +5,8 @@
 
 mod inventory;
 mod pools;
+mod standby;
+mod suitability;
 
 use std::{collections::BTreeMap, fmt, mem, sync::Arc, time::Duration};
 
@@ -20,6 +22,8 @@ use self::inventory::Inventory;
 pub(crate) use self::{
     inventory::{NodeChoice, total_reserved},
     pools::{pool_demands, reserved_by_pool},
+    standby::{Standby, add_compute, standby_demands},
+    suitability::{check_cpus, check_node},
 };
 use crate::metadata::{
     ServiceStore, keys,
@@ -37,6 +41,7 @@ pub(crate) struct Host {
     pub(crate) record: HostRecord,
     /// The total reserved by instances and volumes.
     pub(crate) reserved: Resources,
+    pub(crate) reservations: Arc<ReservedRecord>,
     pub(crate) instances: usize,
     /// True if the node is closed to new instances.
     pub(crate) is_cordoned: bool,
@@ -87,17 +92,24 @@ impl Hosts {
         request: &PlacementRequest<'_>,
         salt: u64,
     ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
-        self.choose_node_for_volumes(request, &ReservedRecord::default(), salt).await
+        self.choose_node_for_volumes(request, &ReservedRecord::default(), &BTreeMap::new(), salt).await
     }
 
-    /// Chooses a node that also has space for the pooled volumes in `volumes`.
+    /// Chooses a node that also has space for the pooled volumes in `volumes`, and that keeps its `standby` free.
     pub(crate) async fn choose_node_for_volumes(
         &self,
         request: &PlacementRequest<'_>,
         volumes: &ReservedRecord,
+        standby: &BTreeMap<String, Resources>,
         salt: u64,
     ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
-        Ok(self.synced_inventory().await?.choose_node(request, volumes, salt))
+        Ok(self.synced_inventory().await?.choose_node(request, volumes, standby, salt))
+    }
+
+    /// Returns the vCPUs and memory that each node keeps for the failure of any one other. The instance `except`
+    /// does not count.
+    pub(crate) fn standby(&self, except: Option<Uuid>) -> BTreeMap<String, Resources> {
+        self.0.inventory.lock().standby(except)
     }
 
     /// Returns a node's cached reservations in GiB, by named pool.

@@ -7,7 +7,7 @@
 //! # Invariants
 //! - A guest never runs twice on a node, because its guard holds an exclusive lock.
 //! - Each guest process runs as a separate user that owns no files and receives all it needs as open
-//!   descriptors. It cannot change user or start programs.
+//!   descriptors. It cannot change user or start programs, and is [confined](crate::confinement).
 //! - Output from a guest process is untrusted, and is read with size and time limits.
 
 mod accelerator;
@@ -44,6 +44,7 @@ mod memory;
 mod migration;
 mod mirrors;
 mod monitor;
+mod namespaces;
 mod peripherals;
 #[path = "guard/protocol.rs"]
 mod protocol;
@@ -134,6 +135,8 @@ struct HypervisorInner {
     machine_types: MachineTypes,
     capabilities: Capabilities,
     offers_sata_trim: bool,
+    /// Why QEMU does not work in namespaces of its own on this node.
+    confinement_failure: Option<String>,
     ovmf_dir: PathBuf,
     accelerator: Accelerator,
     guard: Guard,
@@ -167,10 +170,13 @@ impl Hypervisor {
         let guests_dir = data_dir.join("guests");
         fs::create_dir_all(data_dir)?;
         guest_dir::create_private_dir(&guests_dir)?;
-        let (capabilities, qemu_micro) = capabilities::probe(node, &accelerator).await?;
+        let (capabilities, confinement) =
+            tokio::join!(capabilities::probe(node, &accelerator), namespaces::probe(&node.qemu));
+        let (capabilities, qemu_micro) = capabilities?;
         Ok(Self(Arc::new(HypervisorInner {
             qemu: node.qemu.clone(),
             offers_sata_trim: peripherals::is_sata_trim_safe(capabilities.qemu_version, qemu_micro),
+            confinement_failure: confinement.err().map(|error| error.to_string()),
             capabilities,
             ovmf_dir: node.ovmf_dir.clone(),
             machine_types,
@@ -199,6 +205,16 @@ impl Hypervisor {
         }
     }
 
+    /// Tells the operator if guests share the node's network and file system.
+    pub(crate) fn warn_of_missing_confinement(&self, health: &Health) {
+        if let Some(failure) = &self.0.confinement_failure {
+            health.notice("confinement").warn(
+                format!("QEMU shares this node's network and file system, as it fails without them: {failure}"),
+                "allow plasmavmc to create mount and network namespaces, keep QEMU's files under one prefix, and restart it",
+            );
+        }
+    }
+
     /// Starts a guest. On return it is running, unless the spec starts it paused.
     pub(crate) async fn start(&self, spec: &GuestSpec) -> Result<Guest, HypervisorError> {
         self.start_with_memory(spec, None).await
@@ -210,7 +226,6 @@ impl Hypervisor {
         spec: &GuestSpec,
         memory: Option<Memory>,
     ) -> Result<Guest, HypervisorError> {
-        let spec = &GuestSpec { has_vhost: self.can_use_vhost(spec), ..spec.clone() };
         let dir = Arc::new(GuestDir::create(self.guest_path(spec.id))?);
         if dir.has_process()? {
             return Err(HypervisorError::AlreadyRunning);
@@ -219,6 +234,13 @@ impl Hypervisor {
         dir.clear_release()?;
         dir.set_quarantined(memory.is_some())?;
         let previous = dir.record()?;
+        // The feature gate is closed for a moment after a reboot, which must not take the device away.
+        let had_balloon = previous.as_ref().is_some_and(|previous| previous.order.has_balloon);
+        // Windows reports no free pages, and discarding a clone's pages would change its template's file.
+        let can_report =
+            spec.hardware.as_ref().is_some_and(|hardware| !hardware.is_windows) && memory.is_none();
+        let has_balloon = (spec.has_balloon || had_balloon) && can_report;
+        let spec = &GuestSpec { has_vhost: self.can_use_vhost(spec), has_balloon, ..spec.clone() };
         let machine_type =
             self.0.machine_types.choose(previous.as_ref().map(|previous| previous.board.as_str()));
         let slots = PciSlots::arrange(&previous.map(|previous| previous.seats).unwrap_or_default(), spec);
@@ -327,6 +349,7 @@ impl HypervisorInner {
             user: self.users.get_or_assign(spec.id)?,
             group: self.accelerator.group,
             lease: spec.is_leased.then(|| self.lease_path.clone()),
+            uses_namespaces: self.confinement_failure.is_none(),
         };
         let apply_limits = |guard| self.limits.set(spec.id, guard, ProcessLimits::for_guest(spec));
         Ok(self.guard.start(dir, spec.id, (&config, descriptors.0), apply_limits)?)

@@ -4,7 +4,7 @@
 //!
 //! The **control plane** turns an API call into one commit: `api` (gRPC handlers, with the EC2 API on top) →
 //! `spec` (pure validation) → `editor` (reads, decides, commits, and retries on conflict).
-//! `plasmavmc-placement` chooses an instance's node.
+//! `plasmavmc-placement` chooses an instance's node, and `standby` the one that it would fail over to.
 //!
 //! The **node agent** turns records into running guests: `desired_state` (the records relevant to the node) →
 //! `plan` (its instances with their dependencies) → `reconciler` (one task per instance, which compares
@@ -22,7 +22,10 @@
 
 mod api;
 mod backups;
+mod catalog;
 mod config;
+#[path = "guard/confinement.rs"]
+mod confinement;
 mod deletions;
 mod desired_state;
 mod editor;
@@ -42,6 +45,7 @@ mod reports;
 mod seed;
 mod server;
 mod spec;
+mod standby;
 mod status;
 mod system_storage;
 mod usage;
@@ -50,7 +54,7 @@ mod volumes;
 pub use config::{Accelerate, Config, Ec2Config, ImagesConfig, NetworksConfig, NodeConfig, PoolConfig};
 pub use hypervisor::guard;
 pub use metadata::backends::{ChainFireMetadataStore, FlareDbMetadataStore};
-use plasmavmc_records::{hardware, io_limits, platform};
+use plasmavmc_records::{hardware, io_limits, lifecycle, platform};
 pub use server::PlasmaVmc;
 
 /// Runs the server's command line. Binaries call this, so that the server is compiled once, in this crate.

@@ -28,6 +28,8 @@ mod protection;
 mod replication;
 mod run;
 mod silence;
+mod standby;
+mod start_order;
 mod steps;
 mod sweep;
 mod templates;
@@ -54,6 +56,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+pub(crate) use self::transfers::TemporarySnapshot;
 use self::{
     backup_views::ViewRequests,
     claims::Claims,
@@ -66,6 +69,7 @@ use self::{
     metrics::InstanceMetrics,
     protection::ProtectionChecks,
     silence::HungGuests,
+    start_order::StartOrder,
     sweep::Sweeper,
     templates::{TemplateBuilder, Templates},
     transfer_slots::TransferSlots,
@@ -135,6 +139,7 @@ impl Reconciler {
             never = Box::pin(renewal) => match never {},
         };
         hypervisor.warn_of_emulation(node.accelerator, &context.health);
+        hypervisor.warn_of_missing_confinement(&context.health);
         let host = host_record((node, config), data_dir, &hypervisor, context)?;
         let store = editor.store().clone();
         let condition = context.health.condition("instances");
@@ -178,6 +183,7 @@ impl Reconciler {
             journal: Journal::open(data_dir)?,
             guests: Guests::default(),
             hung_guests: HungGuests::default(),
+            start_order: StartOrder::default(),
             templates,
             lease: Lease::new(fencing_time),
             protection: ProtectionChecks::register(context),
@@ -283,10 +289,11 @@ async fn run_reconciler(
     tasks.spawn(record_usage(Arc::clone(&services), context.clone()));
     let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
     tasks.spawn(async move {
-        let work = futures::future::join3(
+        let work = futures::future::join4(
             reconciler.run_schedules(),
             reconciler.run_protection_checks(),
             reconciler.run_silence_checks(),
+            reconciler.run_standby_checks(),
         );
         reconciler.services.shutdown.run_until_cancelled(Box::pin(work)).await;
     });

@@ -48,6 +48,8 @@ struct Shared {
     latest: Mutex<LatestStatuses>,
     /// The instances whose QEMU does not answer, with the message that replaces their own.
     unresponsive: Mutex<BTreeMap<Uuid, &'static str>>,
+    /// Why running instances could not fail over. A status without a message of its own gets this one.
+    failover_warnings: Mutex<BTreeMap<Uuid, String>>,
     /// Notified of an update that can be batched.
     changed: Notify,
     /// Notified of an update that must be written immediately.
@@ -86,6 +88,14 @@ impl Reports {
         }
     }
 
+    pub(crate) fn set_failover_warnings(&self, warnings: BTreeMap<Uuid, String>) {
+        let mut current = self.0.failover_warnings.lock();
+        if *current != warnings {
+            *current = warnings;
+            self.0.changed.notify_one();
+        }
+    }
+
     pub(crate) fn is_unresponsive(&self, instance: Uuid) -> bool {
         self.0.unresponsive.lock().contains_key(&instance)
     }
@@ -93,6 +103,14 @@ impl Reports {
     /// Returns the statuses to store.
     fn current(&self) -> LatestStatuses {
         let mut statuses = self.0.latest.lock().clone();
+        for (id, warning) in self.0.failover_warnings.lock().iter() {
+            if let Some(Some(guest)) = statuses.get_mut(id)
+                && guest.state == GuestState::Running
+                && guest.reason.is_empty()
+            {
+                guest.reason.clone_from(warning);
+            }
+        }
         for (id, reason) in self.0.unresponsive.lock().iter() {
             if let Some(Some(guest)) = statuses.get_mut(id) {
                 guest.is_unresponsive = true;
@@ -144,7 +162,7 @@ impl Reports {
         loop {
             let batch = next_batch(&self.current(), &stored, unix_ms());
             if !batch.is_empty() {
-                commit_batch(node, &batch, store).await?;
+                commit_or_use_reserve(node, &batch, &mut stored, store).await?;
                 mark_stored(&mut stored, batch);
                 continue;
             }
@@ -208,9 +226,32 @@ fn next_batch(
     latest.iter().filter_map(stamp_if_changed).take(RECORDS_MAX).collect()
 }
 
+/// Commits a batch. If a full database refuses it, the updates in it still pass, because `vm stop` waits for one.
+async fn commit_or_use_reserve(
+    node: &str,
+    batch: &[(Uuid, Option<GuestRecord>)],
+    stored: &mut StoredStatuses,
+    store: &ServiceStore,
+) -> Result<(), StoreError> {
+    let result = commit_batch(node, batch, None, store).await;
+    if matches!(result, Err(StoreError::NoSpace { .. })) {
+        let updates: Vec<_> = batch.iter().filter(|(id, _)| stored.contains_key(id)).cloned().collect();
+        if !updates.is_empty() {
+            commit_batch(node, &updates, Some(keys::frees_space()), store).await?;
+            let is_complete = updates.len() == batch.len();
+            mark_stored(stored, updates);
+            if is_complete {
+                return Ok(());
+            }
+        }
+    }
+    result
+}
+
 async fn commit_batch(
     node: &str,
     batch: &[(Uuid, Option<GuestRecord>)],
+    also_delete: Option<String>,
     store: &ServiceStore,
 ) -> Result<(), StoreError> {
     let write = |(id, guest): &(Uuid, Option<GuestRecord>)| -> Result<Write, StoreError> {
@@ -220,7 +261,8 @@ async fn commit_batch(
             None => Write::Delete { key },
         })
     };
-    let writes = batch.iter().map(write).collect::<Result<_, _>>()?;
+    let mut writes: Vec<Write> = batch.iter().map(write).collect::<Result<_, _>>()?;
+    writes.extend(also_delete.map(|key| Write::Delete { key }));
     store.commit(Commit { writes, ..Commit::default() }).await?;
     Ok(())
 }

@@ -8,14 +8,16 @@ use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
     config::{check_address, check_writable_dir},
-    feature_level::{INSTANCE_PROTECTION, PROJECT_ISOLATION},
+    feature_level::{FAILOVER_CAPACITY, INSTANCE_PROTECTION, PROJECT_ISOLATION},
 };
 use plasmavmc_proto::{
     FILE_DESCRIPTOR_SET,
     v1::{
-        backups_server::BackupsServer, consoles_server::ConsolesServer, copies_server::CopiesServer,
-        disk_archives_server::DiskArchivesServer, groups_server::GroupsServer, guests_server::GuestsServer,
-        images_server::ImagesServer, imports_server::ImportsServer, instances_server::InstancesServer,
+        backups_server::BackupsServer, catalog_server::CatalogServer, clones_server::ClonesServer,
+        consoles_server::ConsolesServer, copies_server::CopiesServer,
+        disk_archives_server::DiskArchivesServer, failover_server::FailoverServer,
+        groups_server::GroupsServer, guests_server::GuestsServer, images_server::ImagesServer,
+        imports_server::ImportsServer, instances_server::InstancesServer,
         interfaces_server::InterfacesServer, key_pairs_server::KeyPairsServer,
         machines_server::MachinesServer, operations_server::OperationsServer,
         projects_server::ProjectsServer, replicas_server::ReplicasServer, snapshots_server::SnapshotsServer,
@@ -27,6 +29,7 @@ use plasmavmc_proto::{
 use crate::{
     api::{self, Api, Concurrency, DetachedTasks, InstanceLists, InstanceLocation, Peers, ec2::Ec2},
     backups::Targets,
+    catalog::Downloads,
     config::{Config, Ec2Config},
     desired_state::DesiredState,
     editor::Editor,
@@ -51,6 +54,8 @@ const STREAMS: &[&str] = &[
     "/photon.plasmavmc.v1.Transfers/ExportVolume",
     "/photon.plasmavmc.v1.Transfers/CaptureImage",
     "/photon.plasmavmc.v1.Transfers/MoveVolume",
+    "/photon.plasmavmc.v1.Clones/CloneInstance",
+    "/photon.plasmavmc.v1.Catalog/FetchImage",
 ];
 
 /// Long-running RPCs that end by themselves. Their duration depends on the size of the data or on the guest's
@@ -140,7 +145,8 @@ pub(crate) async fn start(
     let isolation = context.feature_gate(PROJECT_ISOLATION);
     let editor = Editor::new(store.clone(), hosts.clone())
         .with_gate(isolation.clone())
-        .with_features(context.feature_gate(INSTANCE_PROTECTION));
+        .with_features(context.feature_gate(INSTANCE_PROTECTION))
+        .with_lifecycle_features(context.feature_gate(FAILOVER_CAPACITY));
     let account = config.images.as_ref().map(|images| ImagesAccount::new(images, config.tls.ca.as_deref()));
     let images = Images::new(account.clone(), &config.data_dir)?;
     if config.images.is_some() {
@@ -173,6 +179,7 @@ pub(crate) async fn start(
         lists: InstanceLists::default(),
         projects,
         images,
+        downloads: Downloads::new(&config.data_dir),
         networks,
         reconciler,
         peers,
@@ -210,6 +217,9 @@ fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
         .service(ImportsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(TransfersServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .service(UsageServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(CatalogServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(ClonesServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
+        .service(FailoverServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(UsagePeersServer::from_arc(Arc::clone(&api)))
         .internal(GuestsServer::from_arc(Arc::clone(&api)).max_decoding_message_size(message_bytes_max))
         .internal(DiskArchivesServer::from_arc(Arc::clone(&api)))

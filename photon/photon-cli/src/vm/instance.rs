@@ -19,6 +19,7 @@ use super::{
     change::NameArgs,
     check_response, details, group,
     hardware::{Devices, Platform},
+    lifecycle::Timing,
     names::Names,
     operation::{self, Wait},
     parse::{self, ExpectedVersion},
@@ -36,6 +37,11 @@ pub(super) struct Update {
     /// Whether to restart the instance on another node if its node fails. Applies from the next start.
     #[arg(long, value_name = "true|false")]
     recovers: Option<bool>,
+    /// Whether to refuse the instance's deletion.
+    #[arg(long, value_name = "true|false")]
+    deletion_protection: Option<bool>,
+    #[command(flatten)]
+    timing: Timing,
     /// Tag; replaces the existing tags. Repeatable; an empty string clears the list.
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse::tag)]
     tags: Vec<(String, String)>,
@@ -103,7 +109,16 @@ pub(super) async fn find(instance: &str, session: &Session) -> Result<Instance> 
 
 /// Updates an instance's name, description, tags, recovery setting or hardware.
 pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
-    let Update { instance, naming: NameArgs { name, description }, recovers, tags, expected, devices } = args;
+    let Update {
+        instance,
+        naming: NameArgs { name, description },
+        recovers,
+        deletion_protection,
+        timing,
+        tags,
+        expected,
+        devices,
+    } = args;
     let request = UpdateInstanceRequest {
         project: session.project(),
         instance: instance.clone(),
@@ -111,6 +126,10 @@ pub(super) async fn update(args: Update, session: &Session) -> Result<()> {
         name,
         description,
         recovers,
+        deletion_protection,
+        shutdown_timeout_s: timing.shutdown_timeout,
+        start_order: timing.start_order,
+        start_delay_s: timing.start_delay,
         hardware: devices.request(&Platform::default()),
         cdrom: devices.cdrom,
         driver_cdrom: devices.driver_cdrom,

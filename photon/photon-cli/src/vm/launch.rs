@@ -14,11 +14,12 @@ use super::{
     Session, check_response,
     hardware::{Devices, Platform},
     instance,
+    lifecycle::Timing,
     operation::{self, Wait},
     parse::{self, format_size},
     ssh, text_file,
 };
-use crate::{connect::PrismNet, failure::Misuse};
+use crate::{connect::PrismNet, failure::Misuse, image::catalog};
 
 /// Size limit for cloud-init user data.
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
@@ -29,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Specification of an instance.
 #[derive(Debug, Args)]
 pub(super) struct Launch {
-    /// Image name or ID, volume:NAME to boot from a volume, or template:NAME to resume from a template.
+    /// Image name or ID, a name from `photon image catalog list`, volume:NAME to boot from a volume, or template:NAME to resume from a template.
     #[arg(value_name = "IMAGE", value_parser = parse::source)]
     source: Source,
     #[command(flatten)]
@@ -62,6 +63,11 @@ pub(super) struct Options {
     /// Create the instance without starting it.
     #[arg(long)]
     off: bool,
+    /// Refuse to delete the instance until this is turned off with `photon vm update`.
+    #[arg(long)]
+    deletion_protection: bool,
+    #[command(flatten)]
+    timing: Timing,
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
@@ -197,6 +203,10 @@ impl Options {
             group: self.placement.group,
             tags: parse::tags(self.tags),
             recovers: self.placement.recovers,
+            shutdown_timeout_s: self.timing.shutdown_timeout,
+            start_order: self.timing.start_order,
+            start_delay_s: self.timing.start_delay,
+            deletion_protection: self.deletion_protection.then_some(true),
             client_token: Uuid::new_v4().to_string(),
             ..base
         })
@@ -218,6 +228,24 @@ pub(super) async fn launch(
     networks: Option<PrismNet>,
 ) -> Result<()> {
     let wait = options.wait();
+    let request = request_with_default_key(base, options, networks).await?;
+    if let Some(Source::Image(image)) = &request.source {
+        catalog::fetch_if_missing(image, session).await?;
+    }
+    let requested_name = request.name.clone();
+    let pending = check_response(create(request, session).await, || match requested_name.as_str() {
+        "" => "the instance was not created".to_owned(),
+        name => format!("instance {name} was not created"),
+    })?;
+    finish(pending, &wait, session).await
+}
+
+/// Builds the create request. It authorizes the key of `photon vm ssh`, unless the options name another or none.
+pub(super) async fn request_with_default_key(
+    base: CreateInstanceRequest,
+    options: Options,
+    networks: Option<PrismNet>,
+) -> Result<CreateInstanceRequest> {
     let allows_key = !options.first_boot.no_key;
     let mut request = options.into_request(base)?;
     let needs_key = allows_key
@@ -227,12 +255,7 @@ pub(super) async fn launch(
     if needs_key && let Some(networks) = networks {
         request.public_key = ssh::default_key(&networks).await.unwrap_or_default();
     }
-    let requested_name = request.name.clone();
-    let pending = check_response(create(request, session).await, || match requested_name.as_str() {
-        "" => "the instance was not created".to_owned(),
-        name => format!("instance {name} was not created"),
-    })?;
-    finish(pending, &wait, session).await
+    Ok(request)
 }
 
 /// Waits for a new instance, and prints it.

@@ -65,6 +65,7 @@ struct NodeRow {
     zone: String,
     capacity: ResourcesRow,
     reserved: ResourcesRow,
+    standby: ResourcesRow,
     instances: u32,
     accelerator: String,
     accelerator_reason: String,
@@ -87,6 +88,7 @@ impl From<Machine> for NodeRow {
             zone: node.zone,
             capacity: node.capacity.into(),
             reserved: node.reserved.into(),
+            standby: node.standby.into(),
             instances: node.instances,
             accelerator: node.accelerator,
             accelerator_reason: node.accelerator_reason,
@@ -121,13 +123,24 @@ impl Row for NodeRow {
                 format_size(total.saturating_mul(unit))
             )
         };
+        let standby = &self.standby;
+        let with_standby = |usage: String, amount: Option<String>| match amount {
+            Some(amount) => format!("{usage}, {amount} for failover"),
+            None => usage,
+        };
         vec![
             self.name.clone(),
             self.zone.clone(),
             self.state().to_owned(),
             self.instances.to_string(),
-            format!("{} of {}", reserved.cpus, capacity.cpus),
-            format_usage(reserved.memory_mib, capacity.memory_mib, MIB),
+            with_standby(
+                format!("{} of {}", reserved.cpus, capacity.cpus),
+                (standby.cpus > 0).then(|| standby.cpus.to_string()),
+            ),
+            with_standby(
+                format_usage(reserved.memory_mib, capacity.memory_mib, MIB),
+                (standby.memory_mib > 0).then(|| format_size(standby.memory_mib.saturating_mul(MIB))),
+            ),
             format_usage(reserved.disk_gib, capacity.disk_gib, GIB),
             self.accelerator.clone(),
             self.accelerator_reason.clone(),

@@ -176,6 +176,7 @@ pub(super) async fn run(command: TemplateCommand, session: &Session) -> Result<(
 
 async fn create(args: Create, session: &Session) -> Result<()> {
     let Create { name, image, cpus, memory, ready, description, wait } = args;
+    image::catalog::fetch_if_missing(&image, session).await?;
     let request = CreateTemplateRequest {
         project: session.project(),
         name: name.clone(),

@@ -15,7 +15,7 @@ const KNOWN_PREFIXES: [&str; 10] = [
 ];
 
 /// Decodes UTF-8 or UTF-16 text and strips the byte order mark. Returns `None` for binary data.
-pub(super) fn decode(data: &[u8]) -> Option<String> {
+pub(crate) fn decode(data: &[u8]) -> Option<String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         char::decode_utf16(rest.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
     };

@@ -44,6 +44,14 @@ pub(super) enum VolumeCommand {
         #[arg(value_parser = parse::disk)]
         size: u64,
     },
+    /// Turn a volume's deletion protection on or off.
+    Update {
+        /// Volume name or ID.
+        volume: String,
+        /// Whether to refuse the volume's deletion, also with its instance.
+        #[arg(long, value_name = "true|false", required = true)]
+        deletion_protection: Option<bool>,
+    },
     /// Attach a volume to an instance, which may be running.
     Attach {
         /// Volume name or ID.
@@ -106,6 +114,9 @@ pub(super) struct Create {
     /// Description.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
+    /// Refuse to delete the volume until this is turned off with `photon vm volume update`.
+    #[arg(long)]
+    deletion_protection: bool,
 }
 
 /// Runs a volume subcommand.
@@ -132,6 +143,17 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
             let response = session.client.volumes().update_volume(session.request(request)).await;
             print(check_response(response, || format!("volume {volume} was not resized"))?, session).await
         }
+        VolumeCommand::Update { volume, deletion_protection } => {
+            let error_context = format!("volume {volume} was not changed");
+            let request = UpdateVolumeRequest {
+                project: session.project(),
+                volume,
+                deletion_protection,
+                ..Default::default()
+            };
+            let response = session.client.volumes().update_volume(session.request(request)).await;
+            print(check_response(response, || error_context)?, session).await
+        }
         VolumeCommand::Attach { volume, instance, wait } => attach(volume, instance, &wait, session).await,
         VolumeCommand::Detach { volume, wait } => detach(&volume, &wait, session).await,
         VolumeCommand::Export { volume, file } => transfer::export(volume, &file, session).await,
@@ -152,7 +174,8 @@ pub(super) async fn run(command: VolumeCommand, session: &Session) -> Result<()>
 }
 
 async fn create(args: Create, session: &Session) -> Result<()> {
-    let Create { name, size, image, pool, tags, description } = args;
+    let Create { name, size, image, pool, tags, description, deletion_protection } = args;
+    image::catalog::fetch_if_missing(&image, session).await?;
     let request = CreateVolumeRequest {
         project: session.project(),
         name: name.clone(),
@@ -160,6 +183,7 @@ async fn create(args: Create, session: &Session) -> Result<()> {
         size_bytes: size.unwrap_or_default(),
         image,
         pool,
+        deletion_protection,
         tags: parse::tags(tags),
         ..Default::default()
     };

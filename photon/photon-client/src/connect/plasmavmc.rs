@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use plasmavmc_proto::v1::{
-    backups_client::BackupsClient, consoles_client::ConsolesClient, groups_client::GroupsClient,
+    backups_client::BackupsClient, catalog_client::CatalogClient, clones_client::ClonesClient,
+    consoles_client::ConsolesClient, failover_client::FailoverClient, groups_client::GroupsClient,
     images_client::ImagesClient, imports_client::ImportsClient, instances_client::InstancesClient,
     interfaces_client::InterfacesClient, key_pairs_client::KeyPairsClient, machines_client::MachinesClient,
     operations_client::OperationsClient, projects_client::ProjectsClient, snapshots_client::SnapshotsClient,
@@ -61,6 +62,18 @@ impl PlasmaVmc {
     /// Returns the client for backups and backup targets.
     pub fn backups(&self) -> BackupsClient<AuthChannel> {
         BackupsClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    pub fn catalog(&self) -> CatalogClient<AuthChannel> {
+        CatalogClient::new(self.channel.clone())
+    }
+
+    pub fn clones(&self) -> ClonesClient<AuthChannel> {
+        ClonesClient::new(self.channel.clone())
+    }
+
+    pub fn failover(&self) -> FailoverClient<AuthChannel> {
+        FailoverClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     pub fn imports(&self) -> ImportsClient<AuthChannel> {

@@ -1,14 +1,24 @@
 //! Moves everything off a compute node.
 
-use anyhow::{Result, bail};
-use plasmavmc_proto::v1::{Instance, MoveInstanceRequest, Volume};
-use tonic::Status;
+use std::time::{Duration, Instant};
 
-use super::Compute;
+use anyhow::{Result, bail, ensure};
+use plasmavmc_proto::v1::{
+    Instance, ListProtectionRequest, MoveInstanceRequest, Protection, ProtectionState, Volume,
+};
+use tokio::time::sleep;
+use tonic::{Code, Status};
+
+use super::{Compute, errors::TRANSLATION};
 use crate::translation::name_or_id;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A drain fails if the copies of replicas make no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(900);
 
 impl Compute<'_> {
     /// Cordons a node, and moves all instances and detached volumes off it, one at a time. Fails if any remain.
+    /// Then waits until the replicas that can move are in sync on other nodes.
     pub async fn drain(self, node: &str) -> Result<()> {
         self.cordon(node, false).await?;
         let mut remaining = Vec::new();
@@ -37,12 +47,68 @@ impl Compute<'_> {
             }
         }
         match remaining.as_slice() {
-            [] => Ok(self.reporter.result(&format!("no instances are left at {node}"))?),
+            [] => {
+                self.wait_for_replicas().await?;
+                Ok(self.reporter.result(&format!("no instances are left at {node}"))?)
+            }
             remaining => bail!(
                 "{} of its instances and volumes are still at node {node}: {}",
                 remaining.len(),
                 remaining.join(", ")
             ),
+        }
+    }
+
+    /// Waits until every instance that could be protected is, and names the others.
+    async fn wait_for_replicas(self) -> Result<()> {
+        let mut last_progress = (Vec::new(), Instant::now());
+        loop {
+            let Some(instances) = self.protection().await? else { return Ok(()) };
+            let with_state = |state| instances.iter().filter(move |instance| instance.state() == state);
+            let describe = |instance: &Protection| {
+                format!("{} to {} ({} %)", instance.name, instance.node, instance.percent)
+            };
+            let pending: Vec<String> = with_state(ProtectionState::Pending).map(describe).collect();
+            if pending.is_empty() {
+                for Protection { name, reason, .. } in with_state(ProtectionState::Unprotected) {
+                    self.reporter.remark(&format!("warning: {name} cannot fail over: {reason}"));
+                }
+                return Ok(());
+            }
+            if pending != last_progress.0 {
+                self.reporter.remark(&format!("copying replicas: {}", pending.join(", ")));
+                last_progress = (pending, Instant::now());
+            }
+            ensure!(
+                last_progress.1.elapsed() < STALL_TIMEOUT,
+                "the replicas of {} make no progress; see: photon vm list",
+                last_progress.0.join(", ")
+            );
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Lists the instances that fail over. Returns `None` while the cloud is not fully upgraded.
+    async fn protection(self) -> Result<Option<Vec<Protection>>> {
+        let mut instances = Vec::new();
+        let mut request = ListProtectionRequest { project: self.project.to_owned(), ..Default::default() };
+        loop {
+            let response = self.client.failover().list_protection(self.client.request(request.clone())).await;
+            if let Err(status) = &response
+                && matches!(status.code(), Code::Unimplemented | Code::FailedPrecondition)
+            {
+                self.reporter.remark(
+                    "replicas are not waited for until all nodes are up and upgraded; see: photon doctor",
+                );
+                return Ok(None);
+            }
+            let page =
+                TRANSLATION.check_response(response, || "the replicas cannot be checked".to_owned())?;
+            instances.extend(page.instances);
+            if page.next_page_token.is_empty() {
+                return Ok(Some(instances));
+            }
+            request.page_token = page.next_page_token;
         }
     }
 }

@@ -10,7 +10,7 @@ import { backups } from "./instances/backups.js";
 import { Images, KeyPairs, PlacementGroups } from "./instances/catalog.js";
 import { Display } from "./instances/display.js";
 import { interfaces } from "./instances/interfaces.js";
-import { launch, listImages } from "./instances/launch.js";
+import { cloneInstance, launch, listImages } from "./instances/launch.js";
 import { deleteInstance, move, power, togglePower } from "./instances/lifecycle.js";
 import { changeCd, editInstance, limitIo, resize } from "./instances/settings.js";
 import { CurrentUsage, instanceCharts } from "./instances/usage.js";
@@ -36,7 +36,7 @@ const COLUMNS = {
 const Instances = () =>
   liveTable(() => vm.list("Instances/ListInstances"), {
     noun: "instances",
-    empty: "Upload an image on the Images tab, then launch an instance from it.",
+    empty: "Launch an instance from a distribution's image, or upload your own on the Images tab.",
     actions: [launch],
     columns: { Name: (row) => link(nameOf(row), "instances/instance", { id: row.id }), State: stateBadge, ...COLUMNS },
     rowActions: (row) => [togglePower(row), deleteInstance(row)],
@@ -76,6 +76,8 @@ function Configuration({ instance }) {
       Firmware: hardware && fromEnum(hardware.firmware, "FIRMWARE"),
       "CPU model": hardware?.cpu_model,
       "Restart after node failure": instance.recovers ? "yes" : "no",
+      "Deletion protection": instance.deletion_protection ? "yes" : "no",
+      "Start order": instance.start_order || "last",
       "Disk IOPS limit": instance.disk_iops || "none",
       "Disk MiB/s limit": instance.disk_mibps || "none",
       "SSH keys": instance.key_pairs.join(", "),
@@ -84,7 +86,7 @@ function Configuration({ instance }) {
       Created: date(instance.created_unix_ms),
       ID: mono(instance.id),
     }),
-    [editInstance(instance), resize(instance), changeCd(instance), limitIo(instance), move(instance)],
+    [editInstance(instance), resize(instance), changeCd(instance), limitIo(instance), move(instance), cloneInstance(instance)],
   );
 }
 

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{file_name, list_dir};
 use crate::guests;
 
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn remove(data_dir: &Path) -> Result<()> {
@@ -51,7 +52,7 @@ fn parent_cgroups(dir: &Path) -> Vec<PathBuf> {
 fn wait_for_exit(has_exited: impl Fn() -> bool) -> Result<()> {
     let started = Instant::now();
     while !has_exited() {
-        ensure!(started.elapsed() < guests::SHUTDOWN_TIMEOUT, "an instance does not exit; check its disk");
+        ensure!(started.elapsed() < EXIT_TIMEOUT, "an instance does not exit; check its disk");
         sleep(POLL_INTERVAL);
     }
     Ok(())

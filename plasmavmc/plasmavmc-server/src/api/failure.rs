@@ -31,6 +31,7 @@ impl From<EditError> for Status {
             | EditError::NodeInUse { .. }
             | EditError::Deleting(_)
             | EditError::NotDeleted
+            | EditError::Protected { .. }
             | EditError::InstanceOff
             | EditError::ShrinkWhileRunning
             | EditError::Moving

@@ -2,6 +2,7 @@
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all};
 use metadata_store::{Record, StoreError, Version};
+use photon_projects::SYSTEM_PROJECT;
 use photon_records::Listed;
 use photon_runtime::{Action, Resource};
 use plasmavmc_proto::v1::{
@@ -271,7 +272,15 @@ impl Images for Api {
     ) -> Result<Response<DeleteImageResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteImageRequest { project, image, expected_version } = request.into_inner();
-        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Image, &image).await?;
+        let ResourceRef { mut project, id } = self.find(&caller, &project, Kind::Image, &image).await?;
+        // No request can name the project that owns the catalog's images.
+        if caller.is_operator()
+            && self.editor.owning_project(id).await.map_err(EditError::from)?.as_deref()
+                == Some(SYSTEM_PROJECT)
+        {
+            caller.require(Action::Write, &Resource::Cluster)?;
+            SYSTEM_PROJECT.clone_into(&mut project);
+        }
         // The data is deleted once no resource is based on the image.
         let change = DeleteImage { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;

@@ -6,7 +6,11 @@
 
 use std::{error::Error as _, time::Duration};
 
-use futures::{FutureExt as _, Stream, StreamExt as _, future::ready, stream};
+use futures::{
+    FutureExt as _, Stream, StreamExt as _,
+    future::ready,
+    stream::{self, BoxStream},
+};
 use photon_runtime::{Action, errors::chain};
 use plasmavmc_proto::v1::{ImportDisksRequest, ImportDisksResponse, ImportSpec, imports_server::Imports};
 use tokio::{runtime::Handle, time::timeout};
@@ -32,7 +36,7 @@ use crate::{
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-type Messages = Streaming<ImportDisksRequest>;
+pub(super) type Messages = BoxStream<'static, Result<ImportDisksRequest, Status>>;
 
 /// A validated import.
 struct Import {
@@ -51,20 +55,33 @@ enum Imported {
 impl Imports for Api {
     async fn import_disks(
         &self,
-        request: Request<Messages>,
+        request: Request<Streaming<ImportDisksRequest>>,
     ) -> Result<Response<ImportDisksResponse>, Status> {
         let credentials = PeerCredentials::from_request(&request);
         let caller = Caller::admit(&request, Action::Write)?;
-        let mut messages = request.into_inner();
+        let mut messages = request.into_inner().boxed();
         let first = next_message(&mut messages).await?;
         let spec = first.spec.filter(|_| first.data.is_empty());
         let spec = spec
             .ok_or_else(|| Status::invalid_argument("spec: the first message must have it, and no data"))?;
+        self.run_import(&caller, credentials, spec, messages).boxed().await.map(Response::new)
+    }
+}
+
+impl Api {
+    /// Runs an import, whose data follows in `messages`.
+    pub(super) async fn run_import(
+        &self,
+        caller: &Caller,
+        credentials: PeerCredentials,
+        spec: ImportSpec,
+        messages: Messages,
+    ) -> Result<ImportDisksResponse, Status> {
         let volumes = spec::imported_volumes(&spec).map_err(EditError::from)?;
         let instance_project = spec.instance.as_ref().map(|instance| instance.project.as_str());
         let volume_project = spec.volume.as_ref().map(|volume| volume.project.as_str());
         let project =
-            self.projects.resolve(&caller, instance_project.or(volume_project).unwrap_or_default()).await?;
+            self.projects.resolve(caller, instance_project.or(volume_project).unwrap_or_default()).await?;
         self.editor.features().require("importing disks").await?;
         let permit = self.concurrency.admit(CallKind::DiskImport, &project)?;
         let mut import = Box::new(Import { project, author: caller.author(), spec, volumes });
@@ -74,7 +91,7 @@ impl Imports for Api {
             Route::Remote(mut peer) => {
                 let request = peer.request(forwarded_messages(import.spec, messages));
                 let response = peer.imports.import_disks(request).await;
-                return Ok(Response::new(response.map_err(|status| peer.map_error(&status))?.into_inner()));
+                return Ok(response.map_err(|status| peer.map_error(&status))?.into_inner());
             }
         };
         // Detached, so that a cancelled call does not leak ports.
@@ -100,11 +117,9 @@ impl Imports for Api {
             }
             Imported::Volume(stored) => response.volume = Some(wire::volume(*stored)),
         }
-        Ok(Response::new(response))
+        Ok(response)
     }
-}
 
-impl Api {
     /// Checks that the import could be committed now, and pins it to the node that it would get.
     async fn choose_node(&self, import: &mut Import) -> Result<(), EditError> {
         let Import { project, author, spec, volumes } = import;
@@ -238,6 +253,6 @@ fn forwarded_messages(spec: ImportSpec, messages: Messages) -> impl Stream<Item 
 async fn next_message(messages: &mut Messages) -> Result<ImportDisksRequest, Status> {
     let stalled =
         |_elapsed| Status::deadline_exceeded(format!("no message for {} s", IDLE_TIMEOUT.as_secs()));
-    let message = timeout(IDLE_TIMEOUT, messages.message()).await.map_err(stalled)??;
+    let message = timeout(IDLE_TIMEOUT, messages.next()).await.map_err(stalled)?.transpose()?;
     message.ok_or_else(|| Status::invalid_argument("the upload ended before its last message"))
 }

@@ -27,8 +27,6 @@ use crate::{
     spec::ImportedVolume,
 };
 
-/// The default time that a guest is given to shut down.
-const DEFAULT_SHUTDOWN_TIMEOUT_S: u32 = 60;
 /// Attempts to create an instance whose generated name is taken by a concurrent request.
 const NAME_ATTEMPTS_MAX: u32 = 10;
 
@@ -133,6 +131,16 @@ impl Api {
         self.submit_change(caller, target, &change).await
     }
 
+    /// Returns the requested time for a shutdown, or else the instance's own.
+    async fn shutdown_timeout_s(&self, target: &ResourceRef, requested: Option<u32>) -> Result<u32, Status> {
+        match requested {
+            Some(timeout_s) => Ok(timeout_s),
+            None => {
+                Ok(self.load_instance(&target.project, target.id).await?.record.lifecycle.shutdown_timeout_s)
+            }
+        }
+    }
+
     /// Builds the response for an instance, including its disk sizes.
     async fn describe_instance(&self, stored: Stored<InstanceRecord>) -> Result<Response<Instance>, Status> {
         let observation = self.guests.observe().await.map_err(EditError::from)?;
@@ -235,8 +243,10 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let StopInstanceRequest { project, instance, patience_s: timeout_s } = request.into_inner();
-        let action = PowerAction::Stop { timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S) };
-        self.set_power(&caller, (&project, &instance), action).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let timeout_s = self.shutdown_timeout_s(&target, timeout_s).await?;
+        let change = SetPower { id: target.id, action: PowerAction::Stop { timeout_s } };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn restart_instance(
@@ -245,8 +255,10 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let RestartInstanceRequest { project, instance, patience_s: timeout_s } = request.into_inner();
-        let action = PowerAction::Restart { timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S) };
-        self.set_power(&caller, (&project, &instance), action).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let timeout_s = self.shutdown_timeout_s(&target, timeout_s).await?;
+        let change = SetPower { id: target.id, action: PowerAction::Restart { timeout_s } };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn pause_instance(
@@ -284,7 +296,7 @@ impl Instances for Api {
             id: target.id,
             node,
             mode,
-            timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S),
+            timeout_s: self.shutdown_timeout_s(&target, timeout_s).await?,
         };
         self.submit_change(&caller, target, &change).await
     }

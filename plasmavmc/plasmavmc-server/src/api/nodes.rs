@@ -33,7 +33,9 @@ impl Machines for Api {
     ) -> Result<Response<ListMachinesResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
         let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let standby = self.editor.hosts().standby(None);
         let to_proto = |(name, host): (&String, &Host)| Machine {
+            standby: Some(wire::resources(standby.get(name).copied().unwrap_or_default())),
             pools: self.storage_pools(name, host),
             ..wire::node(name, host, observation.reported_unix_ms(name))
         };

@@ -11,7 +11,8 @@ use photon_runtime::{
     errors::chain,
 };
 use plasmavmc_proto::v1::{
-    consoles_client::ConsolesClient, imports_client::ImportsClient, transfers_client::TransfersClient,
+    catalog_client::CatalogClient, clones_client::ClonesClient, consoles_client::ConsolesClient,
+    imports_client::ImportsClient, transfers_client::TransfersClient,
 };
 use tonic::{
     Request, Status,
@@ -48,6 +49,8 @@ pub(super) struct PeerCredentials {
 pub(super) struct Peer {
     node: String,
     credentials: ClientTls,
+    pub(super) catalog: CatalogClient<InterceptedService<Channel, BearerToken>>,
+    pub(super) clones: ClonesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) consoles: ConsolesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) imports: ImportsClient<InterceptedService<Channel, BearerToken>>,
     pub(super) transfers: TransfersClient<InterceptedService<Channel, BearerToken>>,
@@ -83,7 +86,9 @@ impl Peers {
             .max_decoding_message_size(RESPONSE_BYTES_MAX);
         let imports = ImportsClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
         let transfers = TransfersClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
-        Ok(Peer { node: node.to_owned(), credentials, consoles, imports, transfers })
+        let catalog = CatalogClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
+        let clones = ClonesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
+        Ok(Peer { node: node.to_owned(), credentials, catalog, clones, consoles, imports, transfers })
     }
 }
 
@@ -117,6 +122,15 @@ impl PeerCredentials {
     pub(super) fn from_request<T>(request: &Request<T>) -> Self {
         let forwarded_to = request.metadata().get(FORWARDED_TO_HEADER).cloned();
         Self { token: bearer_token(request), forwarded_to }
+    }
+
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.forwarded_to.is_some()
+    }
+
+    /// Returns the credentials for another call on the caller's behalf, which may be forwarded in turn.
+    pub(super) fn for_new_call(&self) -> Self {
+        Self { token: self.token.clone(), forwarded_to: None }
     }
 }
 

@@ -29,10 +29,10 @@ use crate::{
 
 const UPDATES_QUEUED: usize = 2;
 
-type Updates = BoxStream<'static, Result<TransferUpdate, Status>>;
+pub(super) type Updates = BoxStream<'static, Result<TransferUpdate, Status>>;
 
 /// Runs `work` until it finishes or the caller disconnects. The last update carries the resulting ID.
-fn stream_transfer<F: Future<Output = Result<Uuid, Status>> + Send + 'static>(
+pub(super) fn stream_transfer<F: Future<Output = Result<Uuid, Status>> + Send + 'static>(
     work: impl FnOnce(mpsc::Sender<TransferUpdate>) -> F,
 ) -> Response<Updates> {
     let (sender, receiver) = mpsc::channel(UPDATES_QUEUED);
@@ -47,13 +47,13 @@ fn stream_transfer<F: Future<Output = Result<Uuid, Status>> + Send + 'static>(
 }
 
 /// Returns a progress callback, which drops updates while the queue is full.
-fn progress(updates: mpsc::Sender<TransferUpdate>) -> impl Fn(u64, u64) {
+pub(super) fn progress(updates: mpsc::Sender<TransferUpdate>) -> impl Fn(u64, u64) {
     move |done_bytes, total_bytes| {
         drop(updates.try_send(TransferUpdate { done_bytes, total_bytes, ..TransferUpdate::default() }))
     }
 }
 
-fn relay_response(
+pub(super) fn relay_response(
     result: Result<Response<Streaming<TransferUpdate>>, Status>,
     peer: &Peer,
 ) -> Result<Response<Updates>, Status> {

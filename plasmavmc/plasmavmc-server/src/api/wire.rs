@@ -38,6 +38,10 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -
         driver_cdrom_image_id: id_or_empty(record.driver_cdrom),
         disk_iops: record.io_limits.iops,
         disk_mibps: record.io_limits.mib_per_s,
+        shutdown_timeout_s: record.lifecycle.shutdown_timeout_s,
+        start_order: record.lifecycle.start_order,
+        start_delay_s: record.lifecycle.start_delay_s,
+        deletion_protection: record.lifecycle.deletion_protection,
         backup_schedule: record.backup_schedule.map(schedule),
         id: id.to_string(),
         project_id: project,
@@ -67,7 +71,7 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -
     }
 }
 
-fn hardware(hardware: Hardware) -> v1::Hardware {
+pub(super) fn hardware(hardware: Hardware) -> v1::Hardware {
     let firmware = match hardware.firmware {
         Firmware::Bios => v1::Firmware::Bios,
         Firmware::Uefi => v1::Firmware::Uefi,
@@ -139,6 +143,7 @@ pub(super) fn volume(stored: Stored<VolumeRecord>) -> v1::Volume {
         copies: record.copies.into_iter().collect(),
         zone: record.zone,
         volume_type: record.volume_type,
+        deletion_protection: record.deletion_protection,
         pool: crate::spec::pool_name(&record.pool).to_owned(),
     }
 }
@@ -263,11 +268,12 @@ pub(super) fn node(name: &str, host: &Host, reported_unix_ms: u64) -> v1::Machin
         is_cordoned: host.is_cordoned,
         is_dead: host.is_dead,
         pools: Vec::new(),
+        standby: None,
         reported_unix_ms: to_i64(reported_unix_ms),
     }
 }
 
-fn resources(Resources { cpus, memory_mib, disk_gib }: Resources) -> v1::Resources {
+pub(super) fn resources(Resources { cpus, memory_mib, disk_gib }: Resources) -> v1::Resources {
     v1::Resources { cpus, memory_mib, disk_gib }
 }
 

@@ -79,6 +79,7 @@ impl Change for DetachVolume {
         let Self { id, volume } = *self;
         let (version, mut record) = transaction.instance(id).await?;
         transaction.ensure_disks_can_change(id, &record).await?;
+        transaction.use_disk_reserve();
         if record.detaching.contains(&volume) {
             return transaction.bump_generation(id, version, record, "detach");
         }
@@ -115,6 +116,7 @@ impl Change for ReleaseVolume {
         if !record.detaching.remove(&self.volume) {
             return Ok(());
         }
+        transaction.use_disk_reserve();
         transaction.free_volume(self.volume, &mut record).await?;
         transaction.replace((Kind::Instance, self.id), version, &record)
     }

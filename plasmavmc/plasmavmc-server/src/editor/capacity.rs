@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use metadata_store::Version;
 use photon_records::read;
-use plasmavmc_placement::{Machine, PlacementRequest, Resources, place_with_pools};
+use plasmavmc_placement::{Machine, PlacementRequest, Refusals, Resources, place_with_pools};
 use uuid::Uuid;
 
 use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    hosts::{NodeChoice, pool_demands, total_reserved},
+    hosts::{NodeChoice, Standby, add_compute, pool_demands, total_reserved},
     metadata::{
         keys,
         records::{HostRecord, InstanceRecord, Power, ReservedRecord},
@@ -34,14 +34,6 @@ impl Change for ReleaseCpus {
         transaction.records.require_unchanged(key, version);
         transaction.reserve_compute(self.id, &record).await
     }
-}
-
-/// Checks that an instance that is off could start on an otherwise idle node. Reservations cover the others.
-pub(super) fn check_cpus(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
-    if record.power == Power::Off && record.cpus > host.capacity.cpus {
-        return Err(format!("it has {} vCPUs, and the instance needs {}", host.capacity.cpus, record.cpus));
-    }
-    Ok(())
 }
 
 impl Transaction<'_, '_> {
@@ -77,13 +69,26 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
+    /// Returns the capacity that a placement of `instance` must leave free on each node.
+    fn standby_capacity(&self, instance: Option<Uuid>) -> BTreeMap<String, Resources> {
+        if self.lifecycle_features.is_open() { self.hosts.standby(instance) } else { BTreeMap::new() }
+    }
+
     /// Chooses a node and records the new reservation on it. The volumes that `add_reservation` adds are
     /// charged to their pools.
-    ///
-    /// The node cache may be stale, so the chosen node is verified against the store, and the whole cache is
-    /// refreshed before giving up.
     pub(super) async fn schedule(
         &mut self,
+        request: &PlacementRequest<'_>,
+        add_reservation: impl Fn(&mut ReservedRecord) + Send,
+    ) -> Result<String, EditError> {
+        self.schedule_with(Standby::Keep, request, add_reservation).await
+    }
+
+    /// The node cache may be stale, so the chosen node is verified against the store, and the whole cache is
+    /// refreshed before giving up.
+    pub(super) async fn schedule_with(
+        &mut self,
+        standby: Standby,
         request: &PlacementRequest<'_>,
         add_reservation: impl Fn(&mut ReservedRecord) + Send,
     ) -> Result<String, EditError> {
@@ -97,10 +102,19 @@ impl Transaction<'_, '_> {
         let salt = rand::random();
         let mut is_refreshed = false;
         loop {
-            let choice = self.hosts.choose_node_for_volumes(&request, &volumes, salt).await?;
+            let kept = match added.instances.keys().next() {
+                Some(instance) if standby == Standby::Keep => self.standby_capacity(Some(*instance)),
+                _ => BTreeMap::new(),
+            };
+            let choice = self.hosts.choose_node_for_volumes(&request, &volumes, &kept, salt).await?;
             let NodeChoice { node, version, reserved, pool_demands: cached_demands } = match choice {
                 Ok(choice) => choice,
-                Err(refusals) if is_refreshed => return Err(refusals.into()),
+                Err(refusals) if is_refreshed => {
+                    let nothing = BTreeMap::new();
+                    let retry =
+                        self.hosts.choose_node_for_volumes(&request, &volumes, &nothing, salt).await?;
+                    return Err(if retry.is_ok() { refusals.due_to_standby() } else { refusals }.into());
+                }
                 Err(_refusals) => {
                     self.hosts.refresh().await?;
                     is_refreshed = true;
@@ -151,6 +165,7 @@ impl Transaction<'_, '_> {
             return Ok(version);
         }
         let volumes = self.increased_volumes(&before, &after).await?;
+        after.standby.retain(|instance, _| after.instances.contains_key(instance));
         after.pools.retain(|volume, _| after.volumes.contains_key(volume));
         after.pools.extend(volumes.pools.clone());
         let total_before = total_reserved(&before);
@@ -167,7 +182,7 @@ impl Transaction<'_, '_> {
         Ok(version)
     }
 
-    /// Checks that a node has the additional resources free. Cordons are ignored.
+    /// Checks that a node has the additional resources free, beyond its standby capacity. Cordons are ignored.
     async fn ensure_capacity(
         &mut self,
         node: &str,
@@ -181,10 +196,14 @@ impl Transaction<'_, '_> {
             read(self.records.store(), &key).await?.ok_or_else(not_found)?;
         let candidate =
             Machine { capacity: host.capacity, reserved: total_reserved(reserved), ..Machine::default() };
-        let nodes = BTreeMap::from([(node.to_owned(), candidate)]);
+        let mut nodes = BTreeMap::from([(node.to_owned(), candidate)]);
         let request = PlacementRequest { resources: additional, ..PlacementRequest::default() };
         let demands = BTreeMap::from([(node.to_owned(), pool_demands(&host, reserved, volumes))]);
         place_with_pools(&nodes, &request, &demands, 0)?;
+        if let Some(kept) = self.standby_capacity(None).remove(node) {
+            nodes.values_mut().for_each(|node| node.reserved = add_compute(node.reserved, kept));
+            place_with_pools(&nodes, &request, &demands, 0).map_err(Refusals::due_to_standby)?;
+        }
         self.records.require_unchanged(key, version);
         Ok(())
     }

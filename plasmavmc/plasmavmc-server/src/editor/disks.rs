@@ -237,8 +237,13 @@ impl Transaction<'_, '_> {
         if let Some(image) = record.image {
             self.release_image_reference(image, id);
         }
-        let nodes: BTreeSet<&String> =
-            record.machine.iter().chain(&record.twin).chain(&record.copies).collect();
+        let nodes: BTreeSet<&String> = record
+            .machine
+            .iter()
+            .chain(&record.twin)
+            .chain(&record.copies)
+            .chain(&record.former_replicas)
+            .collect();
         for node in nodes {
             self.request_file_deletion(id, node).await?;
         }

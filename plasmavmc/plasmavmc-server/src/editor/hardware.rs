@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use plasmavmc_proto::v1::UpdateInstanceRequest;
 use uuid::Uuid;
 
-use super::{
-    EditError, attachments::ensure_not_moving, capacity::check_cpus, disks::Disks, transaction::Transaction,
-};
+use super::{EditError, attachments::ensure_not_moving, disks::Disks, transaction::Transaction};
 use crate::{
     hardware::{Firmware, Hardware, SATA_DISKS_MAX, UEFI_VARIABLES_BYTES, shared_features},
+    hosts::check_node,
     metadata::records::{HostRecord, InstanceRecord, VolumeRecord},
     spec::{self, InvalidField},
 };
@@ -87,6 +86,9 @@ impl Transaction<'_, '_> {
         if !after.io_limits.is_unlimited() && before.is_none_or(|before| before.io_limits.is_unlimited()) {
             self.require_feature("a limit on disk I/O").await?;
         }
+        if !after.lifecycle.is_default() && before.is_none_or(|before| before.lifecycle.is_default()) {
+            self.require_lifecycle_feature("a shutdown timeout, start order or deletion protection").await?;
+        }
         Ok(())
     }
 
@@ -149,12 +151,6 @@ impl Transaction<'_, '_> {
         }
         Ok(())
     }
-}
-
-/// Checks that a node can start the instance.
-pub(super) fn check_node(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
-    check_cpus(record, host)?;
-    record.hardware.as_ref().map_or(Ok(()), |hardware| hardware.check_node(host.capabilities.as_ref()))
 }
 
 /// Rejects incompatible combinations of devices.

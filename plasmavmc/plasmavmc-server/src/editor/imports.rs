@@ -24,6 +24,9 @@ impl Change for ImportVolume<'_> {
     type Output = (String, VolumeRecord);
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        if self.volume.record.deletion_protection {
+            transaction.require_lifecycle_feature("deletion protection").await?;
+        }
         let (id, record) = transaction.add_volume_as(self.volume.id, self.volume.record.clone()).await?;
         let disk_gib = gib(record.size_bytes);
         let request = PlacementRequest {

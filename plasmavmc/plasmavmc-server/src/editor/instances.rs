@@ -10,9 +10,8 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    capacity::check_cpus,
     disks::Disks,
-    hardware::{check_devices, check_node},
+    hardware::check_devices,
     requests::find_by_client_token,
     templates::Origin,
     transaction::{Transaction, check_version},
@@ -20,6 +19,7 @@ use super::{
 use crate::{
     backups::Manifest,
     hardware::Hardware,
+    hosts::{check_cpus, check_node},
     metadata::{
         keys::{self, Kind},
         records::{
@@ -150,6 +150,9 @@ impl Change for UpdateInstance<'_> {
         let mut record = spec::update_instance(request, before.clone(), image.as_ref())?;
         transaction.update_hardware(id, &mut record, request).await?;
         transaction.require_new_settings(Some(&before), &record).await?;
+        if before.lifecycle.deletion_protection && !record.lifecycle.deletion_protection {
+            transaction.use_disk_reserve();
+        }
         if (record.cpus < before.cpus || record.memory_mib < before.memory_mib)
             && !transaction.is_off(id, &before).await?
         {

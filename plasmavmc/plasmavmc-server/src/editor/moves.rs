@@ -10,13 +10,14 @@ use plasmavmc_placement::{PlacementRequest, Resources};
 use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::node_mismatch, hardware::check_node, transaction::Transaction};
+use super::{Change, EditError, disks::node_mismatch, transaction::Transaction};
 use crate::{
+    hosts::{Standby, check_node},
     metadata::{
         keys::{self, Kind},
         records::{
-            DeletionRecord, GroupRecord, GuestRecord, HostRecord, InstanceRecord, LiveMove, ReservedRecord,
-            SnapshotState, VolumeRecord,
+            CordonRecord, DeletionRecord, GroupRecord, GuestRecord, HostRecord, InstanceRecord, LiveMove,
+            ReservedRecord, SnapshotState, VolumeRecord,
         },
     },
     platform::Platform,
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Volume records with the versions at which they were read.
-type Volumes = Vec<(Uuid, Version, VolumeRecord)>;
+pub(super) type Volumes = Vec<(Uuid, Version, VolumeRecord)>;
 
 /// Starts, redirects or cancels an instance's move.
 #[derive(Debug)]
@@ -273,6 +274,7 @@ impl Transaction<'_, '_> {
         node: Option<&str>,
         preferences: &[Option<BTreeSet<String>>],
     ) -> Result<String, EditError> {
+        let is_drain = self.records.peek::<CordonRecord>(&keys::cordon(&record.machine)).await?.is_some();
         let hosts = self.hosts.all().await?;
         let replica_nodes: BTreeSet<String> =
             volumes.iter().filter_map(|(_, _, volume)| volume.twin.clone()).collect();
@@ -292,7 +294,11 @@ impl Transaction<'_, '_> {
             [&replica_nodes, &others].map(|nodes| nodes & set.as_ref().unwrap_or(nodes))
         };
         let choices: Vec<_> = preferences.iter().flat_map(within).collect();
-        for candidates in choices.iter().filter(|candidates| !candidates.is_empty()) {
+        let choices = choices.iter().filter(|candidates| !candidates.is_empty());
+        // A drain is a planned loss of the node, which is what standby capacity is kept for.
+        let mut attempts: Vec<_> = choices.clone().map(|candidates| (Standby::Keep, candidates)).collect();
+        attempts.extend(choices.filter(|_| is_drain).map(|candidates| (Standby::Use, candidates)));
+        for (standby, candidates) in attempts {
             let is_replicated = |volume: &VolumeRecord| {
                 volume.twin.as_ref().is_some_and(|replica_node| candidates.contains(replica_node))
             };
@@ -306,7 +312,7 @@ impl Transaction<'_, '_> {
                 reserved.instances.insert(id, compute);
                 reserved.volumes.extend(&sizes_gib);
             };
-            match self.schedule(&request, add_reservation).await {
+            match self.schedule_with(standby, &request, add_reservation).await {
                 Err(EditError::Unschedulable(refusals)) => {
                     // A set without the requested node yields no reasons, and must not hide the real one.
                     if last_refusals.is_none() || !refusals.reasons().is_empty() {

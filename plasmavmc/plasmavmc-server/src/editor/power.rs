@@ -65,6 +65,9 @@ impl Change for SetPower {
                 "resume"
             }
         };
+        if matches!(self.action, PowerAction::Stop { .. } | PowerAction::Pause) {
+            transaction.use_disk_reserve();
+        }
         transaction.reserve_compute(self.id, &record).await?;
         transaction.bump_generation(self.id, version, record, change)
     }

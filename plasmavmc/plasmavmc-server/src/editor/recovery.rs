@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::{Change, EditError, Stored, transaction::Transaction};
 use crate::{
+    hosts::Standby,
     metadata::{
         keys::{self, Kind},
         leases::LeaseRecord,
@@ -17,6 +18,7 @@ use crate::{
         },
     },
     quota::gib,
+    standby::members_after_failure,
 };
 
 /// Reassigns an instance from a lost node to one that has replicas of all its volumes.
@@ -228,11 +230,14 @@ impl Transaction<'_, '_> {
             Some(group) => Some((group, self.object::<GroupRecord>(Kind::Group, group).await?)),
             None => None,
         };
-        // Members on the lost node do not constrain the placement.
-        let members = group.as_ref().map(|(_, (_, group))| &group.members).into_iter().flatten();
-        let others = members.filter(|(other, node)| **other != id && *node != lost_node);
-        let others: BTreeMap<Uuid, String> = others.map(|(other, node)| (*other, node.clone())).collect();
-        let compute = self.compute_resources(record);
+        // Members that are still on the lost node do not constrain the placement.
+        let members = |group| members_after_failure(group, (id, lost_node), &BTreeMap::new());
+        let others = group.as_ref().map(|(_, (_, group))| members(group)).unwrap_or_default();
+        let (_, source): (_, ReservedRecord) =
+            self.records.peek(&keys::reserved(lost_node)).await?.unwrap_or_default();
+        let compute = source.instances.get(&id).copied().unwrap_or_else(|| self.compute_resources(record));
+        // An instance without data could start anywhere, and must not take the capacity kept for another.
+        let standby_node = source.standby.get(&id).filter(|node| disks.nodes.contains(*node));
         let request = PlacementRequest {
             resources: Resources { disk_gib: disks.new_gib.values().sum(), ..compute },
             machine: None,
@@ -247,7 +252,16 @@ impl Transaction<'_, '_> {
         let node = match &record.destination {
             // The destination of a pending move already has a reservation.
             Some(destination) if disks.nodes.contains(destination) => destination.clone(),
-            _ => self.schedule(&request, add_reservation).await?,
+            _ => {
+                let on_standby =
+                    PlacementRequest { machine: standby_node.map(String::as_str), ..request.clone() };
+                match self.schedule_with(Standby::Use, &on_standby, add_reservation).await {
+                    Err(EditError::Unschedulable(_)) if standby_node.is_some() && disks.nodes.len() > 1 => {
+                        self.schedule_with(Standby::Use, &request, add_reservation).await?
+                    }
+                    result => result?,
+                }
+            }
         };
         if let Some(other) = record.destination.as_ref().filter(|other| **other != node) {
             self.release_reservations(

@@ -34,7 +34,21 @@ impl Change for DeleteInstance {
             return Ok(record);
         }
         check_version(self.expected, version)?;
-        // The report is now stale. Also, a full database only accepts commits that include a deletion.
+        if record.lifecycle.deletion_protection {
+            return Err(EditError::protected(Kind::Instance, self.id, &record.name));
+        }
+        for disk in record.disks.iter().filter(|disk| disk.ends_with_instance) {
+            let key = keys::object(Kind::Volume, transaction.project, disk.volume);
+            let Some((version, volume)) = transaction.records.peek::<VolumeRecord>(&key).await? else {
+                continue;
+            };
+            if volume.deletion_protection {
+                return Err(EditError::protected(Kind::Volume, disk.volume, &volume.name));
+            }
+            transaction.records.require_unchanged(key, version);
+        }
+        transaction.use_disk_reserve();
+        // The report is now stale. An older FlareDB also needs this deletion to accept the commit on a full disk.
         transaction.records.delete_unchecked(keys::guest(&record.machine, self.id));
         transaction.bump_generation(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
     }

@@ -1,11 +1,14 @@
 //! Placement of volume replicas, and tracking of which are in sync.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::node_mismatch, transaction::Transaction};
+use super::{Change, EditError, disks::node_mismatch, standby::with_replica_on, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
@@ -14,7 +17,8 @@ use crate::{
     quota::gib,
 };
 
-/// Chooses a node for a volume's replica, unless the current one is alive and suitable.
+/// Chooses a node for a volume's replica, unless the current one is alive and suitable. This serves moves, and
+/// instances without a standby node, whose data is still worth a copy.
 #[derive(Debug)]
 pub(crate) struct PlaceReplica<'a> {
     pub(crate) id: Uuid,
@@ -67,9 +71,8 @@ impl Change for PlaceReplica<'_> {
         let replica_node = transaction.schedule_replica(id, gib(record.size_bytes), &preferences).await?;
         if let Some(previous) = record.twin.as_ref().filter(|previous| **previous != replica_node) {
             transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;
-            transaction.request_file_deletion(id, previous).await?;
         }
-        let record = VolumeRecord { twin: Some(replica_node), copies: BTreeSet::new(), ..record };
+        let record = with_replica_on(&replica_node, record);
         transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }
@@ -98,7 +101,18 @@ impl Change for SetInSyncReplica<'_> {
         if copies == record.copies {
             return Ok(());
         }
-        transaction.replace((Kind::Volume, id), version, &VolumeRecord { copies, ..record })
+        let mut record = VolumeRecord { copies, ..record };
+        if let Some(replica) = replica {
+            for former in mem::take(&mut record.former_replicas) {
+                if former != replica && former != node {
+                    transaction.request_file_deletion(id, &former).await?;
+                }
+            }
+        } else {
+            // The guest is paused until this is recorded, and cannot even shut down.
+            transaction.use_disk_reserve();
+        }
+        transaction.replace((Kind::Volume, id), version, &record)
     }
 }
 

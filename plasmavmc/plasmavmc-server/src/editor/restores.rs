@@ -11,15 +11,13 @@ use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateVolumeRequest};
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, ImportVolume,
-    attachments::ensure_not_moving,
-    disks::Disks,
-    hardware::{check_devices, check_node},
+    Change, EditError, ImportVolume, attachments::ensure_not_moving, disks::Disks, hardware::check_devices,
     transaction::Transaction,
 };
 use crate::{
     backups::{Description, serial_number},
     hardware::Hardware,
+    hosts::check_node,
     metadata::{
         keys::{self, Kind},
         records::{DiskRecord, GroupRecord, InstanceRecord, NicRecord, ReservedRecord, VolumeRecord},

@@ -151,6 +151,7 @@ impl Change for DeleteSnapshot {
             .read(&keys::object(Kind::Instance, transaction.project, record.instance))
             .await?;
         owner.map_or(Ok(()), |(_, instance)| ensure_not_moving(&instance))?;
+        transaction.use_disk_reserve();
         let stamp = transaction.restamp(&record.stamp);
         let record = SnapshotRecord { state: SnapshotState::Going, stamp, ..record };
         transaction.replace((Kind::Snapshot, self.id), version, &record)

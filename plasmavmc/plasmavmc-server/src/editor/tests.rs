@@ -14,6 +14,7 @@ mod recovery;
 mod removal;
 mod restores;
 mod snapshots;
+mod standby;
 mod templates;
 mod volumes;
 

@@ -28,6 +28,7 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) project: &'a str,
     pub(super) hosts: &'a Hosts,
     pub(super) features: &'a FeatureGate,
+    pub(super) lifecycle_features: &'a FeatureGate,
     author: &'a Author,
     /// The project's usage and quotas, including this change.
     pub(super) usage: QuotaUsage,
@@ -53,6 +54,7 @@ impl<'a, 's> Transaction<'a, 's> {
             project,
             hosts,
             features,
+            lifecycle_features: &editor.lifecycle_features,
             author,
             usage,
             before,
@@ -82,6 +84,17 @@ impl<'a, 's> Transaction<'a, 's> {
     pub(super) async fn require_feature(&self, feature: &str) -> Result<(), EditError> {
         let result = self.features.require(feature).await;
         result.map_err(|status| EditError::NotUpgraded(status.message().to_owned()))
+    }
+
+    /// Like [`Self::require_feature`], for level `FAILOVER_CAPACITY`.
+    pub(super) async fn require_lifecycle_feature(&self, feature: &str) -> Result<(), EditError> {
+        let result = self.lifecycle_features.require(feature).await;
+        result.map_err(|status| EditError::NotUpgraded(status.message().to_owned()))
+    }
+
+    /// Lets a small update commit on a full database, because it is a step toward freeing space.
+    pub(super) fn use_disk_reserve(&mut self) {
+        self.records.delete_unchecked(keys::frees_space());
     }
 
     /// Reads a resource of the project.

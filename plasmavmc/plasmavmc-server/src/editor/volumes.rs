@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
-        keys::Kind,
+        keys::{self, Kind},
         records::{ReservedRecord, VolumeRecord},
     },
     quota::{Quota, gib},
@@ -34,6 +34,9 @@ impl Change for CreateVolume<'_> {
             }
         };
         let record = spec::new_volume(self.request, image.as_ref().map(|(_, record)| record))?;
+        if record.deletion_protection {
+            transaction.require_lifecycle_feature("deletion protection").await?;
+        }
         transaction.add_volume(VolumeRecord { image: image.map(|(id, _)| id), ..record }).await
     }
 }
@@ -54,6 +57,11 @@ impl Change for UpdateVolume<'_> {
         let (version, before): (_, VolumeRecord) =
             transaction.object_at_version(Kind::Volume, id, expected).await?;
         let record = spec::update_volume(request, before.clone())?;
+        if record.deletion_protection && !before.deletion_protection {
+            transaction.protect_volume(&record).await?;
+        } else if before.deletion_protection && !record.deletion_protection {
+            transaction.use_disk_reserve();
+        }
         if record.size_bytes != before.size_bytes {
             transaction.adjust_usage(Quota::VolumeGib, gib(before.size_bytes), gib(record.size_bytes))?;
             transaction.grow(id, &record).await?;
@@ -79,6 +87,9 @@ impl Change for DeleteVolume {
         let id = self.id;
         let (version, record): (_, VolumeRecord) =
             transaction.object_at_version(Kind::Volume, id, self.expected).await?;
+        if record.deletion_protection {
+            return Err(EditError::protected(Kind::Volume, id, &record.name));
+        }
         if let Some(instance) = record.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", instance));
         }
@@ -96,6 +107,16 @@ impl Change for DeleteVolume {
 }
 
 impl Transaction<'_, '_> {
+    /// Checks that a volume can get deletion protection: its instance's deletion has not begun.
+    async fn protect_volume(&mut self, record: &VolumeRecord) -> Result<(), EditError> {
+        self.require_lifecycle_feature("deletion protection").await?;
+        if let Some(instance) = record.instance {
+            let (version, _) = self.instance(instance).await?;
+            self.records.require_unchanged(keys::object(Kind::Instance, self.project, instance), version);
+        }
+        Ok(())
+    }
+
     /// Increases a volume's reservation on all of its current and future nodes, and triggers the resize in
     /// its guest.
     async fn grow(&mut self, id: Uuid, record: &VolumeRecord) -> Result<(), EditError> {

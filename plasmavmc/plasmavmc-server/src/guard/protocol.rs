@@ -31,6 +31,9 @@ pub(crate) struct GuardConfig {
     pub(crate) group: Option<u32>,
     /// The path of the lease file, or `None` if the guest is not leased.
     pub(crate) lease: Option<PathBuf>,
+    /// Whether the process gets its own network and file system.
+    #[serde(default)]
+    pub(crate) uses_namespaces: bool,
 }
 
 /// Why a guest exited.

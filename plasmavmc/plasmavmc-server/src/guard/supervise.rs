@@ -20,7 +20,7 @@ use nix::{
         resource::{Resource, setrlimit},
         signal::{SigHandler, Signal, signal},
     },
-    unistd::{Gid, Uid, close, getpid, getppid, setgroups, setresgid, setresuid, setsid},
+    unistd::{Gid, Uid, close, getpid, getppid, setsid},
 };
 use rustix::{
     fs::{FallocateFlags, FlockOperation, fallocate, fcntl_lock},
@@ -31,6 +31,7 @@ use super::{
     protocol::{ENDED, GUARD, GUEST, GuardConfig, GuestExit, LOG},
     watchdog::Watchdog,
 };
+use crate::confinement::{Confinement, Identity, find_program};
 
 /// The console log's retained size.
 const LOG_RETAINED_BYTES: u64 = 16 << 20;
@@ -132,22 +133,24 @@ fn run(config: &GuardConfig) -> io::Result<GuestExit> {
 }
 
 fn command(config: &GuardConfig) -> io::Result<Command> {
-    let mut command = Command::new(&config.program);
-    command.args(&config.arguments).current_dir("/");
+    let program = find_program(&config.program)?;
+    let mut command = Command::new(&program);
+    command.arg0(&config.program).args(&config.arguments).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     let guard = getpid();
     let lock_file = open(GUEST)?;
-    let user = Uid::from_raw(config.user);
-    let group = Gid::from_raw(config.user);
-    let groups: Vec<Gid> = config.group.into_iter().map(Gid::from_raw).collect();
+    let identity = Identity {
+        user: Uid::from_raw(config.user),
+        group: Gid::from_raw(config.user),
+        groups: config.group.into_iter().map(Gid::from_raw).collect(),
+    };
+    let confinement = Confinement::new(&program, Some(identity), config.uses_namespaces)?;
     let become_guest = move || -> io::Result<()> {
         // A POSIX lock belongs to the process and survives exec.
         fcntl_lock(&lock_file, FlockOperation::NonBlockingLockExclusive)?;
         fcntl_setfd(&lock_file, FdFlags::empty())?;
         setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
-        setgroups(&groups)?;
-        setresgid(group, group, group)?;
-        setresuid(user, user, user)?;
+        confinement.enter()?;
         // Set this last, because changing the UID clears it.
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         // The guard may have died before the parent-death signal was set.

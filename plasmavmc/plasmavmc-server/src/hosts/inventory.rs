@@ -1,6 +1,7 @@
 //! The node inventory, assembled from records.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
@@ -9,8 +10,9 @@ use std::{
 use metadata_store::{Entity, Record, Version, decode};
 use photon_runtime::errors::chain;
 use plasmavmc_placement::{Machine, PlacementRequest, PoolDemand, Refusals, Resources, place_with_pools};
+use uuid::Uuid;
 
-use super::{Host, pool_demands};
+use super::{Host, add_compute, pool_demands, standby_demands};
 use crate::metadata::{
     keys,
     records::{CordonRecord, HostRecord, ReservedRecord},
@@ -21,7 +23,7 @@ use crate::metadata::{
 const LIVENESS_TTL: Duration = Duration::from_millis(100);
 
 /// Versioned records by node name.
-type RecordsByNode<E> = BTreeMap<String, (Version, E)>;
+type RecordsByNode<E> = BTreeMap<String, (Version, Arc<E>)>;
 
 pub(super) struct Inventory {
     hosts: RecordsByNode<HostRecord>,
@@ -89,7 +91,7 @@ impl Inventory {
     pub(super) fn update_reserved(&mut self, node: &str, version: Version, record: ReservedRecord) {
         // A missing record has no version to compare.
         if version == Version::ABSENT || !is_newer(&self.reserved, node, version) {
-            self.reserved.insert(node.to_owned(), (version, record));
+            self.reserved.insert(node.to_owned(), (version, Arc::new(record)));
             self.rebuild_node(node);
         }
     }
@@ -98,6 +100,7 @@ impl Inventory {
         &mut self,
         request: &PlacementRequest<'_>,
         volumes: &ReservedRecord,
+        standby: &BTreeMap<String, Resources>,
         salt: u64,
     ) -> Result<NodeChoice, Refusals> {
         self.refresh_liveness();
@@ -109,7 +112,13 @@ impl Inventory {
                 demands.insert(name.clone(), pool_demands(host, reserved, volumes));
             }
         }
-        let node = place_with_pools(&self.nodes, request, &demands, salt)?;
+        let mut nodes = Cow::Borrowed(&self.nodes);
+        for (name, resources) in standby {
+            if let Some(node) = nodes.to_mut().get_mut(name) {
+                node.reserved = add_compute(node.reserved, *resources);
+            }
+        }
+        let node = place_with_pools(&nodes, request, &demands, salt)?;
         let version = self.hosts.get(&node).map_or(Version::ABSENT, |(version, _)| *version);
         let reserved = self.nodes.get(&node).map(|node| node.reserved).unwrap_or_default();
         let pool_demands = demands.remove(&node).unwrap_or_default();
@@ -117,7 +126,19 @@ impl Inventory {
     }
 
     pub(super) fn reserved(&self, node: &str) -> Option<&ReservedRecord> {
-        self.reserved.get(node).map(|(_, reserved)| reserved)
+        self.reserved.get(node).map(|(_, reserved)| &**reserved)
+    }
+
+    pub(super) fn standby(&self, except: Option<Uuid>) -> BTreeMap<String, Resources> {
+        let mut standby = BTreeMap::<String, Resources>::new();
+        for (_, source) in self.reserved.values() {
+            for (node, demand) in standby_demands(source, except, |node| self.reserved(node)) {
+                let largest = standby.entry(node.to_owned()).or_default();
+                largest.cpus = largest.cpus.max(demand.cpus);
+                largest.memory_mib = largest.memory_mib.max(demand.memory_mib);
+            }
+        }
+        standby
     }
 
     pub(super) fn all(&mut self) -> Arc<BTreeMap<String, Host>> {
@@ -125,10 +146,13 @@ impl Inventory {
         if let Some(snapshot) = &self.snapshot {
             return Arc::clone(snapshot);
         }
-        let host = |(name, (_, record)): (&String, &(Version, HostRecord))| {
+        let host = |(name, (_, record)): (&String, &(Version, Arc<HostRecord>))| {
             let Machine { reserved, is_cordoned, is_dead, .. } = *self.nodes.get(name)?;
-            let instances = self.reserved.get(name).map_or(0, |(_, reserved)| reserved.instances.len());
-            Some((name.clone(), Host { record: record.clone(), reserved, instances, is_cordoned, is_dead }))
+            let reservations =
+                self.reserved.get(name).map(|(_, reserved)| Arc::clone(reserved)).unwrap_or_default();
+            let instances = reservations.instances.len();
+            let record = HostRecord::clone(record);
+            Some((name.clone(), Host { record, reserved, reservations, instances, is_cordoned, is_dead }))
         };
         let snapshot = Arc::new(self.hosts.iter().filter_map(host).collect());
         self.snapshot = Some(Arc::clone(&snapshot));
@@ -188,7 +212,7 @@ fn put<E: Entity>(
     }
     match value.map(|value| decode(key, value)).transpose() {
         Ok(Some(record)) => {
-            records.insert(name.to_owned(), (version, record));
+            records.insert(name.to_owned(), (version, Arc::new(record)));
         }
         Ok(None) => {
             records.remove(name);

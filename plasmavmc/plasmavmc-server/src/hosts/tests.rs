@@ -44,6 +44,7 @@ async fn cache_combines_host_cordon_and_reservations() {
     let expected = Host {
         record: host("b"),
         reserved: Resources { disk_gib: 10, ..compute },
+        reservations: Arc::new(reserved),
         instances: 1,
         is_cordoned: true,
         is_dead: false,
@@ -73,7 +74,9 @@ fn stale_events_do_not_overwrite_newer_reads() {
     inventory.update_reserved("a", Version(5), reserved(4));
     inventory.apply(&keys::reserved("a"), Version(3), Some(&encode(&reserved(1)).unwrap()));
     inventory.apply_listing(keys::RESERVED, Version(4), &[]);
-    let choice = inventory.choose_node(&PlacementRequest::default(), &ReservedRecord::default(), 0).unwrap();
+    let choice = inventory
+        .choose_node(&PlacementRequest::default(), &ReservedRecord::default(), &BTreeMap::new(), 0)
+        .unwrap();
     assert_eq!((choice.version, choice.reserved.cpus), (Version(1), 4));
     inventory.apply(&keys::reserved("a"), Version(6), None);
     assert_eq!(inventory.all()["a"].reserved, Resources::default());

@@ -19,6 +19,7 @@ const SANDBOX: &str = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resour
 /// Machine features that guests do not need.
 const DISABLED_FEATURES: &str = "usb=off,smbus=off,vmport=off,dump-guest-core=off";
 /// The PCI addresses of fixed devices. The root ports for hot-pluggable devices come before them.
+const BALLOON_ADDRESS: &str = "19";
 const VIRTIO_SERIAL_ADDRESS: &str = "1c";
 const RNG_ADDRESS: &str = "1d";
 
@@ -111,6 +112,11 @@ pub(super) fn arguments(record: &Record, accelerator: &Accelerator, files: &File
         args.device(&json!({ "driver": "virtserialport", "chardev": "clone", "name": "photon.clone" }));
     }
     args.device(&json!({ "driver": "virtio-rng-pci", "addr": RNG_ADDRESS }));
+    if spec.has_balloon {
+        args.device(
+            &json!({ "driver": "virtio-balloon-pci", "addr": BALLOON_ADDRESS, "free-page-reporting": true }),
+        );
+    }
     args.0
 }
 

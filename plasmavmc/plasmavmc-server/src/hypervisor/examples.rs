@@ -27,6 +27,7 @@ pub(super) fn guest_spec() -> GuestSpec {
         driver_cdrom: None,
         migration: None,
         has_vhost: false,
+        has_balloon: false,
     }
 }
 

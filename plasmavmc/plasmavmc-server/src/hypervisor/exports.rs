@@ -94,6 +94,7 @@ impl HypervisorInner {
             user: FIRST_USER + u32::from(port),
             group: Some(GROUP),
             lease: None,
+            uses_namespaces: self.confinement_failure.is_none(),
         };
         // Like a guest, the daemon outlives this process.
         let apply_limits = |guard| self.limits.set(id, guard, DAEMON_LIMITS);

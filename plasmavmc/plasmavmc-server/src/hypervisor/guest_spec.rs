@@ -47,6 +47,9 @@ pub(crate) struct GuestSpec {
     /// Whether the network interfaces use vhost-net. Set by the hypervisor.
     #[serde(default)]
     pub(crate) has_vhost: bool,
+    /// Whether the guest has a balloon device, through which it returns free memory to the node.
+    #[serde(default)]
+    pub(crate) has_balloon: bool,
 }
 
 /// How a guest boots.

@@ -50,6 +50,7 @@ impl Fixture {
         let hypervisor = Hypervisor(Arc::new(HypervisorInner {
             capabilities: Capabilities::default(),
             offers_sata_trim: false,
+            confinement_failure: None,
             ovmf_dir: PathBuf::new(),
             qemu,
             machine_types,

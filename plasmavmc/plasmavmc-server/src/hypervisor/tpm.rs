@@ -51,6 +51,7 @@ impl HypervisorInner {
             user: self.users.get_or_assign(spec.id)?,
             group: Some(GROUP),
             lease: None,
+            uses_namespaces: self.confinement_failure.is_none(),
         };
         let apply_limits = |guard| self.limits.set(spec.id, guard, ProcessLimits::for_guest(spec));
         self.guard.start(

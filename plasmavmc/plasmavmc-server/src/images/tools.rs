@@ -1,6 +1,6 @@
 //! Runs external programs on untrusted files in a sandbox.
 //!
-//! A program receives one file as stdin and another as stdout, and needs no others. It runs as a user that
+//! A program receives one file as stdin and another as stdout, and needs no others. It is confined, as a user that
 //! owns nothing, with a cleared environment and limits on memory, time and output size. QEMU's tools require
 //! paths, so they are given `/proc/self/fd` links.
 
@@ -10,19 +10,25 @@ use std::{
     io::{self, ErrorKind},
     os::unix::{
         fs::{PermissionsExt as _, fchown},
-        process::ExitStatusExt as _,
+        process::{CommandExt as _, ExitStatusExt as _},
     },
-    process::{ExitStatus, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
+    path::Path,
+    process::{self, ExitStatus, Stdio},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
 use nix::{
     libc::SIGXFSZ,
     sys::resource::{Resource, getrlimit, rlim_t, setrlimit},
-    unistd::geteuid,
+    unistd::{Gid, Uid, geteuid},
 };
 use tokio::{io::AsyncReadExt as _, process::Command, time::timeout};
+
+use crate::confinement::{Confinement, Identity, find_program};
 
 /// The paths by which QEMU's tools open their stdin and stdout.
 pub(crate) const STDIN: &str = "/proc/self/fd/0";
@@ -112,8 +118,10 @@ impl Tool<'_> {
             Some(file) => file.try_clone().map(Stdio::from),
             None => Ok(Stdio::null()),
         };
-        let mut command = Command::new(self.program);
+        let program = find_program(Path::new(self.program))?;
+        let mut command = Command::new(&program);
         command
+            .arg0(self.program)
             .args(self.arguments)
             .stdin(stdio(self.input)?)
             .stdout(stdio(self.output)?)
@@ -123,9 +131,7 @@ impl Tool<'_> {
         // glibc would reserve 64 MiB of the limited address space for each thread.
         command.env("MALLOC_ARENA_MAX", "1");
         command.current_dir("/").kill_on_drop(true);
-        if geteuid().is_root() {
-            command.uid(next_user()).gid(GROUP);
-        }
+        let confinement = confinement(&program, has_namespaces())?;
         let limits = [
             capped_limit(Resource::RLIMIT_AS, MEMORY_BYTES_MAX)?,
             capped_limit(Resource::RLIMIT_STACK, STACK_BYTES)?,
@@ -133,10 +139,8 @@ impl Tool<'_> {
             capped_limit(Resource::RLIMIT_CORE, 0)?,
         ];
         let apply_limits = move || {
-            limits
-                .iter()
-                .try_for_each(|(resource, max)| setrlimit(*resource, *max, *max))
-                .map_err(io::Error::from)
+            confinement.enter()?;
+            Ok(limits.iter().try_for_each(|(resource, max)| setrlimit(*resource, *max, *max))?)
         };
         // SAFETY: between fork and exec only system calls are made, which neither allocate nor take a lock.
         unsafe { command.pre_exec(apply_limits) };
@@ -170,6 +174,45 @@ pub(crate) fn first_error_line(stderr_text: &str) -> Option<&str> {
 fn capped_limit(resource: Resource, max: u64) -> io::Result<(Resource, rlim_t)> {
     let (_, hard) = getrlimit(resource)?;
     Ok((resource, hard.min(max)))
+}
+
+fn confinement(program: &Path, uses_namespaces: bool) -> io::Result<Confinement> {
+    let identity =
+        || Identity { user: Uid::from_raw(next_user()), group: Gid::from_raw(GROUP), groups: Vec::new() };
+    Confinement::new(program, geteuid().is_root().then(identity), uses_namespaces)
+}
+
+/// Whether tools work in namespaces of their own, which needs root outside a restricted container.
+fn has_namespaces() -> bool {
+    static RESULT: OnceLock<bool> = OnceLock::new();
+    if let Some(result) = RESULT.get() {
+        return *result;
+    }
+    let probe = || -> io::Result<ExitStatus> {
+        let program = find_program(Path::new(QEMU_IMG))?;
+        let confinement = confinement(&program, true)?;
+        let mut command = process::Command::new(program);
+        command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
+        // SAFETY: between fork and exec only system calls are made, which neither allocate nor take a lock.
+        unsafe { command.pre_exec(move || confinement.enter()) };
+        command.status()
+    };
+    match probe() {
+        Ok(status) if status.success() => *RESULT.get_or_init(|| true),
+        // The next run tries again.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::OutOfMemory | ErrorKind::WouldBlock
+            ) =>
+        {
+            false
+        }
+        failure => {
+            tracing::warn!(?failure, "tools share this node's network and file system");
+            *RESULT.get_or_init(|| false)
+        }
+    }
 }
 
 fn next_user() -> u32 {
@@ -212,6 +255,18 @@ mod tests {
                 .all(|line| line.starts_with("PATH=") || ["LC_ALL=C", "MALLOC_ARENA_MAX=1"].contains(&line)),
             "{environment}"
         );
+    }
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn confined_program_has_no_network_and_sees_no_other_files() {
+        let script = "tail -n +3 /proc/net/dev | cut -d: -f1 | grep -v 'tun\\|gre\\|sit\\|tnl\\|vti\\|erspan' | xargs
+            for path in /etc/passwd /var /tmp /run /sys /old/usr /proc/1; do [ ! -e $path ] || echo $path; done
+            if touch /file 2> /dev/null; then echo writable; fi
+            if unshare --user true 2> /dev/null; then echo unshared; fi
+            grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
+        let output = run("sh", &["-c", script], 1 << 20).await.unwrap();
+        assert_eq!(output, "lo\nNoNewPrivs: 1 Seccomp: 2\n");
     }
 
     #[tokio::test]

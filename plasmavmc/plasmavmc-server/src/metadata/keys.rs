@@ -145,6 +145,15 @@ pub(crate) fn deletion(node: &str, volume: Uuid) -> String {
     format!("{}{volume}", deletions(node))
 }
 
+/// Returns a key that is never stored. FlareDB accepts small updates on a full disk if their commit deletes it.
+pub(crate) fn frees_space() -> String {
+    format!("{DELETIONS}frees-space")
+}
+
+pub(crate) fn image_catalog() -> String {
+    format!("{CATALOG}images")
+}
+
 pub(crate) fn node(name: &str) -> String {
     format!("{NODES}{name}")
 }

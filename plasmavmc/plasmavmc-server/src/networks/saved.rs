@@ -40,6 +40,18 @@ impl SavedPort {
         InterfaceSpec { network: self.network.clone(), ..InterfaceSpec::default() }
     }
 
+    /// Returns a request for an interface in the same network and security groups.
+    pub(crate) fn similar_interface(&self) -> Result<InterfaceSpec, Status> {
+        match self.security_groups.clone() {
+            None => Err(Status::unavailable("the instance's security groups cannot be read; try again")),
+            // A request without groups would get the default one, which admits more.
+            Some(groups) if groups.is_empty() => Err(Status::failed_precondition(
+                "an interface of the instance has no security group; name the new instance's networks",
+            )),
+            Some(security_groups) => Ok(InterfaceSpec { security_groups, ..self.interface() }),
+        }
+    }
+
     /// Fills in the settings that `spec` leaves open.
     pub(super) fn complete(&self, spec: &mut PortSpec) {
         if !self.mac.is_empty() && spec.mac_address.is_none() && spec.fixed_ips.is_none() {

@@ -53,6 +53,7 @@ pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
         driver_cdrom: None,
         detaching_nics: Vec::new(),
         io_limits: IoLimits::default(),
+        lifecycle: crate::lifecycle::Lifecycle::default(),
         live_move: None,
         migration: None,
         detaching: [].into(),
@@ -104,6 +105,8 @@ pub(crate) fn volume() -> VolumeRecord {
     VolumeRecord {
         backup: None,
         pool: String::new(),
+        former_replicas: BTreeSet::new(),
+        deletion_protection: false,
         volume_type: String::new(),
         zone: String::new(),
         name: String::new(),

@@ -12,13 +12,15 @@ use metadata_store::{
 };
 use photon_runtime::{aligned_interval, errors::chain};
 use tokio::{task::JoinSet, time::sleep};
+use tonic::Code;
 
 use super::{backoff::Failure, job::NodeServices};
 use crate::{
-    editor::{EndLease, RecoverInstance, Recovery},
+    editor::{EditError, EndLease, RecoverInstance, Recovery},
     hypervisor::since_boot,
     leases::{Observations, RENEW_INTERVAL},
     metadata::{keys, leases::LeaseRecord, records::ReservedRecord},
+    standby::recovery_order,
 };
 
 /// Interval between checks for leases that are no longer renewed.
@@ -156,6 +158,10 @@ async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut vers
     }
 }
 
+fn is_transient(error: &EditError) -> bool {
+    matches!(error, EditError::Commit(error) if matches!(error.code(), Code::Unavailable | Code::Aborted | Code::DeadlineExceeded))
+}
+
 impl NodeServices {
     async fn read_lease(&self, node: &str) -> Result<Option<(Version, LeaseRecord)>, StoreError> {
         photon_records::read(self.editor.store(), &keys::lease(node)).await
@@ -173,7 +179,7 @@ impl NodeServices {
             photon_records::read::<ReservedRecord>(self.editor.store(), &keys::reserved(failed_node)).await?;
         let (reserved, record) = stored.unwrap_or_default();
         let mut last_failure = None;
-        for id in record.instances.keys().copied() {
+        for id in recovery_order(&record) {
             let Some(project) = self.editor.owning_project(id).await? else { continue };
             let change = RecoverInstance { id, lost_node: failed_node, owner: &self.node };
             match self.editor.edit(&project, &self.author, &change).await {
@@ -182,6 +188,8 @@ impl NodeServices {
                 }
                 Ok((Recovery::NotMoved, _)) => {}
                 Ok((Recovery::NotLeaseOwner, _)) => return Ok(true),
+                // The next instances could take this one's capacity.
+                Err(error) if is_transient(&error) => return Err(error.into()),
                 Err(error) => last_failure = Some(Failure::from(error)),
             }
         }

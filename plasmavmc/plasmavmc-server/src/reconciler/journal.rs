@@ -11,6 +11,8 @@ use photon_runtime::WholeFile;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::lifecycle::Lifecycle;
+
 /// The journal's directory, relative to `data_dir`.
 const JOURNAL_DIR: &str = "instances";
 
@@ -29,6 +31,9 @@ pub(super) struct History {
     /// Whether the disks and their replicas are identical: the last guest exited cleanly and none has started
     /// since.
     pub(super) is_clean: bool,
+    /// `photon` reads the shutdown timeout and the order here, because the store may already be down.
+    #[serde(skip_serializing_if = "Lifecycle::is_default")]
+    pub(super) lifecycle: Lifecycle,
 }
 
 /// A directory with one [`History`] file per instance.

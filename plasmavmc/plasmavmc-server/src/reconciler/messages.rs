@@ -70,7 +70,8 @@ pub(super) fn settled(instance: &Instance, observed: &ObservedState) -> GuestRec
         .chain(&record.rollback)
         .find(|(generation, _)| *generation == record.generation)
         .map(|(_, message)| message.clone());
-    GuestRecord { refusal, ..guest_record(observed, record.generation, state, reason) }
+    let percent = observed.replication.percent();
+    GuestRecord { refusal, percent, ..guest_record(observed, record.generation, state, reason) }
 }
 
 /// Returns the status after a step has failed.
@@ -136,6 +137,9 @@ fn wait_reason(record: &InstanceRecord, observed: &ObservedState, now: Instant) 
     }
     if observed.run.is_none() && record.power != Power::Off && record.recovers && !observed.holds_lease {
         return "it is waiting for this node to acquire its lease in the metadata store".to_owned();
+    }
+    if observed.run.is_none() && record.power != Power::Off && observed.is_start_delayed(record) {
+        return "it is waiting for the instances with an earlier start order".to_owned();
     }
     let crash = observed.crash.as_ref();
     crash.map_or_else(String::new, |crash| format!("it is about to be started again: {}", crash.reason))

@@ -33,6 +33,8 @@ pub(super) struct ObservedState {
     pub(super) is_guest_unknown: bool,
     /// Whether this node may run leased guests.
     pub(super) holds_lease: bool,
+    /// Whether instances with an earlier start order have yet to start.
+    pub(super) awaits_turn: bool,
     /// The last committed value of the record's `is_leased`, which the cached record may not show yet.
     pub(super) leased: Option<bool>,
     pub(super) replication: ReplicationState,
@@ -102,6 +104,11 @@ impl ObservedState {
         self.leased.unwrap_or(record.is_leased)
     }
 
+    /// Whether the start order delays the guest. It does not apply to a start that a user has requested.
+    pub(super) fn is_start_delayed(&self, record: &InstanceRecord) -> bool {
+        self.awaits_turn && self.history.generation == record.generation
+    }
+
     /// Returns the image and file for a CD drive, once the image has been fetched.
     pub(super) fn medium(&self, image: Option<Uuid>) -> Option<(Uuid, PathBuf)> {
         let image = image?;
@@ -134,6 +141,7 @@ impl ObservedState {
             driver_cdrom: self.medium(record.driver_cdrom),
             migration: None,
             has_vhost: false,
+            has_balloon: false,
         }
     }
 

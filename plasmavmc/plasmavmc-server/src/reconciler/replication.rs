@@ -239,6 +239,7 @@ mod tests {
             driver_cdrom: None,
             migration: None,
             has_vhost: false,
+            has_balloon: false,
             id: DISK,
             epoch: 1,
             generation: 1,

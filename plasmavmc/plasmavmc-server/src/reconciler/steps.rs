@@ -25,7 +25,7 @@ use crate::{
 
 /// Interval between power button presses. The guest may not have been ready to handle an earlier one.
 const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks of whether the node holds its lease.
+/// Interval between checks of whether the node holds its lease, or whether it is a guest's turn to start.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A guest is not restarted after this many consecutive crashes, each soon after its start.
 pub(super) const CRASHES_MAX: u32 = 5;
@@ -328,7 +328,7 @@ fn plan_stopped(instance: &Instance, observed: &ObservedState, now: Instant) -> 
         .map_or(Duration::ZERO, |crash| crash.remaining_backoff(record.generation, now));
     if !delay.is_zero() {
         Next::Wait(delay)
-    } else if record.recovers && !observed.holds_lease {
+    } else if (record.recovers && !observed.holds_lease) || observed.is_start_delayed(record) {
         Next::Wait(LEASE_POLL_INTERVAL)
     } else {
         single(Step::Start)

@@ -181,5 +181,6 @@ fn guest_spec(
         driver_cdrom: None,
         migration: None,
         has_vhost: false,
+        has_balloon: false,
     }
 }

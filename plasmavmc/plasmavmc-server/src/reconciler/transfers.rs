@@ -27,15 +27,15 @@ use crate::{
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A snapshot that is being read. Once this is dropped, the sweeper deletes the snapshot.
-pub(super) struct TemporarySnapshot {
-    pub(super) id: Uuid,
+pub(crate) struct TemporarySnapshot {
+    pub(crate) id: Uuid,
     /// The instance at the time when the snapshot became ready.
-    pub(super) instance: Arc<Instance>,
+    pub(crate) instance: Arc<Instance>,
     _guards: (Option<Claim>, OwnedSemaphorePermit),
 }
 
 impl Reconciler {
-    pub(super) async fn take_snapshot(
+    pub(crate) async fn take_snapshot(
         &self,
         project: &str,
         instance: Uuid,
@@ -80,7 +80,7 @@ impl Reconciler {
 
     /// Deletes the snapshot. Fails if it was already deleted, because the data read from it may then be
     /// wrong.
-    pub(super) async fn release_snapshot(&self, snapshot: &TemporarySnapshot) -> Result<(), Status> {
+    pub(crate) async fn release_snapshot(&self, snapshot: &TemporarySnapshot) -> Result<(), Status> {
         let Stored::<SnapshotRecord> { project, id, version, record } =
             self.services.editor.find(Kind::Snapshot, snapshot.id).await?;
         if record.state != SnapshotState::Ready {

@@ -99,6 +99,7 @@ impl Worker {
                 continue;
             }
             self.observed.holds_lease = self.services.lease.is_valid();
+            self.observed.awaits_turn = self.services.start_order.must_wait(self.id, Instant::now());
             match next(self.instance.as_deref(), &self.observed, Instant::now()) {
                 Next::Do(steps) => {
                     let awaits_guest =
@@ -149,7 +150,8 @@ impl Worker {
         self.services.metrics.record_exit(&self.observed, now);
     }
 
-    /// Runs one round of a host shutdown: presses the power button of a running guest, and starts no new one.
+    /// Runs one round of a host shutdown: presses the power button of a running guest once those that started later
+    /// have exited, and starts no new one.
     async fn shut_down(&mut self) {
         // Otherwise the next process would treat the exit as the guest's own power-off and leave it off.
         self.observed.history.runs = false;
@@ -158,7 +160,12 @@ impl Worker {
         }
         if let (Some(run), Some(instance)) = (&self.observed.run, &self.instance) {
             let blocking = self.observed.replication.blocking_steps(instance, run);
-            self.run_steps(if blocking.is_empty() { vec![Step::PressPowerButton] } else { blocking }).await;
+            let is_running = |id| self.services.guests.get(id).is_some_and(|guest| !guest.has_exited());
+            if !blocking.is_empty() {
+                self.run_steps(blocking).await;
+            } else if !self.services.start_order.successors(self.id).into_iter().any(is_running) {
+                self.run_steps(vec![Step::PressPowerButton]).await;
+            }
         }
         self.wait(Some(FAST_POLL_INTERVAL)).await;
     }
@@ -203,6 +210,7 @@ impl Worker {
                 // repeating it would lose later writes.
                 self.observed.history.restores = instance.record().restore.map_or(0, |restore| restore.count);
             }
+            self.observed.history.lifecycle = instance.record().lifecycle;
             self.observed.on_desired_change(instance);
         }
         self.instance = desired;
@@ -214,6 +222,7 @@ impl Worker {
         let Some(instance) = self.instance.clone() else { return };
         let record = instance.record();
         self.backoff.reset();
+        self.services.start_order.end_turn(self.id, Instant::now());
         let mut status = messages::settled(&instance, &self.observed);
         if status.reason.is_empty()
             && self.observed.run.is_some()

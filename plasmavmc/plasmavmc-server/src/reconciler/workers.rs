@@ -70,6 +70,7 @@ impl Workers {
             possible_guests: guest_ids.clone(),
             tasks: JoinSet::new(),
         };
+        workers.update_start_order(plan);
         let adoptions = TaskTracker::new();
         for id in guest_ids {
             workers.spawn_worker(id, plan.instances.get(&id).cloned(), Some(&adoptions));
@@ -81,8 +82,14 @@ impl Workers {
         workers
     }
 
+    fn update_start_order(&self, plan: &Plan) {
+        let instances = plan.instances.iter().map(|(id, instance)| (*id, instance.record().lifecycle));
+        self.services.start_order.set_instances(instances);
+    }
+
     /// Sends changed desired states to the workers, and starts workers for new instances.
     pub(super) fn apply_plan(&mut self, plan: &Plan) {
+        self.update_start_order(plan);
         for (id, sender) in &self.senders {
             let instance = plan.instances.get(id);
             sender.send_if_modified(|desired| {

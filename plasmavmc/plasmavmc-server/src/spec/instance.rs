@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     io_limits::IoLimits,
+    lifecycle::{DEFAULT_SHUTDOWN_TIMEOUT_S, Lifecycle},
     metadata::records::{FirstBootRecord, ImageRecord, InstanceRecord, Power, Stamp},
 };
 
@@ -24,8 +25,9 @@ pub(crate) const DISKS_MAX: usize = 16;
 const KEY_PAIRS_MAX: usize = 100;
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const TOKEN_BYTES_MAX: usize = 64;
-const TIMEOUT_S_DEFAULT: u32 = 60;
 const TIMEOUT_S_MAX: u32 = 3_600;
+const START_ORDER_MAX: u32 = 1_000_000;
+const START_DELAY_S_MAX: u32 = 3_600;
 
 /// Builds a new instance's record from the fields that need no lookup. `image` is its source image, if any.
 /// The name may be empty.
@@ -62,6 +64,11 @@ pub(crate) fn new_instance(
         recovers: request.recovers,
         // A new instance can be leased at once, because no unleased guest of it can be running.
         is_leased: request.recovers,
+        lifecycle: merge_lifecycle(
+            [request.shutdown_timeout_s, request.start_order, request.start_delay_s],
+            request.deletion_protection,
+            Lifecycle::default(),
+        )?,
         ..blank()
     })
 }
@@ -80,7 +87,7 @@ fn blank() -> InstanceRecord {
         first_boot: FirstBootRecord::default(),
         power: Power::Off,
         restarts: 0,
-        patience_s: TIMEOUT_S_DEFAULT,
+        patience_s: DEFAULT_SHUTDOWN_TIMEOUT_S,
         restore: None,
         machine: String::new(),
         destination: None,
@@ -99,6 +106,7 @@ fn blank() -> InstanceRecord {
         driver_cdrom: None,
         detaching_nics: Vec::new(),
         io_limits: IoLimits::default(),
+        lifecycle: Lifecycle::default(),
         live_move: None,
         migration: None,
         detaching: BTreeSet::new(),
@@ -128,8 +136,29 @@ pub(crate) fn update_instance(
         recovers: request.recovers.unwrap_or(current.recovers),
         io_limits: merge_io_limits(request.disk_iops, request.disk_mibps, current.io_limits)?,
         tags: request.tags.as_ref().map_or(Ok(current.tags), |requested| validate_tags(&requested.tags))?,
+        lifecycle: merge_lifecycle(
+            [request.shutdown_timeout_s, request.start_order, request.start_delay_s],
+            request.deletion_protection,
+            current.lifecycle,
+        )?,
         ..current
     })
+}
+
+fn merge_lifecycle(
+    [timeout_s, order, delay_s]: [Option<u32>; 3],
+    deletion_protection: Option<bool>,
+    mut lifecycle: Lifecycle,
+) -> Result<Lifecycle, InvalidField> {
+    for (field, requested, value, max) in [
+        ("shutdown_timeout_s", timeout_s, &mut lifecycle.shutdown_timeout_s, TIMEOUT_S_MAX),
+        ("start_order", order, &mut lifecycle.start_order, START_ORDER_MAX),
+        ("start_delay_s", delay_s, &mut lifecycle.start_delay_s, START_DELAY_S_MAX),
+    ] {
+        *value = in_range(field, requested.unwrap_or(*value), 0..=max)?;
+    }
+    lifecycle.deletion_protection = deletion_protection.unwrap_or(lifecycle.deletion_protection);
+    Ok(lifecycle)
 }
 
 fn validate_cpus(requested: u32) -> Result<u32, InvalidField> {
@@ -196,6 +225,9 @@ mod tests {
             (named(&"x".repeat(64)), "name"),
             (named("018f6f8e5c7d7e3a9b1c2d3e4f5a6b7c"), "name"),
             (CreateInstanceRequest { description: long.clone(), ..named("") }, "description"),
+            (CreateInstanceRequest { shutdown_timeout_s: Some(3_601), ..named("") }, "shutdown_timeout_s"),
+            (CreateInstanceRequest { start_order: Some(1_000_001), ..named("") }, "start_order"),
+            (CreateInstanceRequest { start_delay_s: Some(3_601), ..named("") }, "start_delay_s"),
             (CreateInstanceRequest { cpus: 256, ..named("") }, "cpus"),
             (CreateInstanceRequest { memory_mib: 8, ..named("") }, "memory_mib"),
             (CreateInstanceRequest { volumes: vec![String::new(); 16], ..named("") }, "volumes"),

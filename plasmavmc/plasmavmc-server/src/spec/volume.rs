@@ -48,6 +48,7 @@ pub(crate) fn new_volume(
         zone: validate_text("zone", &request.zone)?,
         volume_type: validate_text("volume_type", &request.volume_type)?,
         pool: validate_pool(&request.pool)?,
+        deletion_protection: request.deletion_protection,
         ..VolumeRecord::default()
     })
 }
@@ -72,6 +73,7 @@ pub(crate) fn update_volume(
             .as_deref()
             .map_or(Ok(current.description), |requested| validate_text("description", requested))?,
         size_bytes,
+        deletion_protection: request.deletion_protection.unwrap_or(current.deletion_protection),
         tags: request.tags.as_ref().map_or(Ok(current.tags), |requested| validate_tags(&requested.tags))?,
         volume_type: request
             .volume_type

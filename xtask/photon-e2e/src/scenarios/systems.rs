@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::{
     Run,
     instances::guest::GuestFiles,
+    one_cloud::build_image,
     scripts::script,
     suites::{cached_dir, run_in_dir},
 };
@@ -37,6 +38,23 @@ pub(super) async fn lost_disks_come_back_in_place_and_on_a_new_host(run: Run) ->
 
 pub(super) async fn fencing_time_outlasts_a_short_partition(run: Run) -> Result<()> {
     script(run, "systems/fencing.sh").await
+}
+
+pub(super) async fn one_command_launches_a_confined_guest_from_the_catalog(run: Run) -> Result<()> {
+    build_image(&run)?;
+    script(run, "systems/catalog.sh").await
+}
+
+pub(super) async fn replicas_follow_drains_and_groups_and_instances_fail_over(run: Run) -> Result<()> {
+    script(run, "systems/standby.sh").await
+}
+
+pub(super) async fn guests_clone_return_memory_and_restart_in_order(run: Run) -> Result<()> {
+    with_small_guest(run, "systems/everyday.sh").await
+}
+
+pub(super) async fn full_node_stops_instances_and_deletes_their_data(run: Run) -> Result<()> {
+    script(run, "systems/full_node.sh").await
 }
 
 pub(super) async fn restore_is_applied_before_a_later_move(run: Run) -> Result<()> {

@@ -25,6 +25,9 @@ pub(super) struct Guest {
     pub(super) firmware: Firmware,
     pub(super) has_tpm: bool,
     pub(super) is_windows: bool,
+    pub(super) start_order: Option<u32>,
+    pub(super) start_delay_s: Option<u32>,
+    pub(super) shutdown_timeout_s: Option<u32>,
     /// The lowercase name of the boot disk's controller, such as `sata`, `virtio` or `virtio-scsi`.
     pub(super) controller: String,
     /// The boot disk is first, and UEFI variables are last.
@@ -73,6 +76,9 @@ impl Guest {
             boot_disk.size_bytes = request.disk_bytes;
             request.disk_bytes = 0;
         }
+        request.start_order = request.start_order.or(self.start_order);
+        request.start_delay_s = request.start_delay_s.or(self.start_delay_s);
+        request.shutdown_timeout_s = request.shutdown_timeout_s.or(self.shutdown_timeout_s);
         request.client_token.clear();
         self.complete_interfaces(request);
         let hardware = request.hardware.get_or_insert_default();

@@ -9,6 +9,9 @@ use super::guest::{Guest, Nic, parse_mac, single_line};
 
 /// The size of the variable store with `efitype=4m`. Storage may have padded the EFI disk.
 const UEFI_VARIABLES_BYTES: u64 = 540_672;
+/// The limits of an instance's start order, and of its delay and timeout.
+const START_ORDER_MAX: u32 = 1_000_000;
+const SECONDS_MAX: u32 = 3_600;
 const EFI_DISK: &str = "efidisk0";
 /// In Proxmox's default boot order.
 const BUSES: [&str; 4] = ["ide", "scsi", "virtio", "sata"];
@@ -53,6 +56,7 @@ pub(super) fn parse(config: &str, drives: &BTreeMap<String, u64>) -> Result<Gues
         match split_index(key).0 {
             "net" => add_nic(key, value, &mut guest),
             bus if BUSES.contains(&bus) => review_drive(key, value, drives.contains_key(key), &mut guest),
+            "startup" => add_startup(value, &mut guest),
             "numa" | "balloon" if value == "0" => {}
             "localtime" if (value == "1") == guest.is_windows => {}
             _ if is_among(key, UNLISTED_KEYS) => {}
@@ -125,6 +129,21 @@ fn add_uefi(efi_disk: &str, drives: &BTreeMap<String, u64>, guest: &mut Guest) {
             is_uefi_variables: true,
             ..ImportDisk::default()
         });
+    }
+}
+
+/// Reads `[order=]N,up=SECONDS,down=SECONDS`.
+fn add_startup(value: &str, guest: &mut Guest) {
+    for field in value.split(',') {
+        let (name, digits) = field.split_once('=').unwrap_or(("order", field));
+        match (name, digits.parse::<u32>()) {
+            // Proxmox has an order 0, which here means none.
+            ("order", Ok(order @ ..=START_ORDER_MAX)) => guest.start_order = Some(order.max(1)),
+            ("order", Err(_)) if digits == "any" => {}
+            ("up", Ok(seconds @ ..=SECONDS_MAX)) => guest.start_delay_s = Some(seconds),
+            ("down", Ok(seconds @ ..=SECONDS_MAX)) => guest.shutdown_timeout_s = Some(seconds),
+            _ => guest.omit(&format!("startup: {field}")),
+        }
     }
 }
 

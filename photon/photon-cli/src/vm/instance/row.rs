@@ -18,6 +18,8 @@ use crate::{
     },
 };
 
+const DEFAULT_SHUTDOWN_TIMEOUT_S: u32 = 60;
+
 #[derive(Debug, Serialize)]
 struct AttachedVolumeRow {
     volume_id: String,
@@ -77,6 +79,10 @@ pub(in crate::vm) struct InstanceRow {
     driver_cdrom: String,
     disk_iops: u32,
     disk_mibps: u32,
+    shutdown_timeout_s: u32,
+    start_order: u32,
+    start_delay_s: u32,
+    deletion_protection: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_schedule: Option<ScheduleRow>,
 }
@@ -131,6 +137,10 @@ impl InstanceRow {
             driver_cdrom_image_id: instance.driver_cdrom_image_id,
             disk_iops: instance.disk_iops,
             disk_mibps: instance.disk_mibps,
+            shutdown_timeout_s: instance.shutdown_timeout_s,
+            start_order: instance.start_order,
+            start_delay_s: instance.start_delay_s,
+            deletion_protection: instance.deletion_protection,
             backup_schedule: instance.backup_schedule.map(ScheduleRow::from),
         }
     }
@@ -147,6 +157,19 @@ impl InstanceRow {
         let iops = (self.disk_iops > 0).then(|| format!("{} IOPS", self.disk_iops));
         let bandwidth = (self.disk_mibps > 0).then(|| format!("{} MiB/s", self.disk_mibps));
         iops.into_iter().chain(bandwidth).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Lists the settings for start, shutdown and deletion that differ from the defaults.
+    fn lifecycle(&self) -> String {
+        let settings = [
+            (self.start_order > 0).then(|| format!("start order {}", self.start_order)),
+            (self.start_delay_s > 0).then(|| format!("start delay {} s", self.start_delay_s)),
+            // An older server reports no timeout.
+            (![0, DEFAULT_SHUTDOWN_TIMEOUT_S].contains(&self.shutdown_timeout_s))
+                .then(|| format!("shutdown timeout {} s", self.shutdown_timeout_s)),
+            self.deletion_protection.then(|| "deletion protection".to_owned()),
+        ];
+        settings.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
     fn memory(&self) -> String {
@@ -179,6 +202,7 @@ impl InstanceRow {
             ("cd", self.cdrom.clone()),
             ("driver cd", self.driver_cdrom.clone()),
             ("disk limits", self.io_limits()),
+            ("lifecycle", self.lifecycle()),
             ("backups", self.backup_schedule.as_ref().map(ScheduleRow::summary).unwrap_or_default()),
         ];
         let disks = self.volumes.iter().map(|volume| ("disk", volume.summary(volumes)));

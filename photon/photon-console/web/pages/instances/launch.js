@@ -1,8 +1,8 @@
 // The form that launches an instance, and the fields that other forms share with it.
 
-import { base64, nameOf, net, vm } from "../../lib/api.js";
+import { base64, nameOf, net, UNSCOPED, vm } from "../../lib/api.js";
 import { photon, unit } from "../../lib/command.js";
-import { GIB, toEnum } from "../../lib/format.js";
+import { bytes, GIB, toEnum } from "../../lib/format.js";
 import { requestProject, spansProjects } from "../../lib/state.js";
 import { NAME } from "../../ui/fields.js";
 import { operate } from "./lifecycle.js";
@@ -19,6 +19,47 @@ export async function listImages() {
 
 /** @type {(filter: (image: Vm.Image) => boolean) => () => Promise<string[]>} */
 const imageNames = (filter) => async () => [...new Set((await listImages()).filter(filter).map(nameOf))].sort();
+
+/** An older server has no catalog. */
+const catalogNames = () =>
+  vm.call("Catalog/ListCatalog", UNSCOPED).then(
+    ({ entries }) => entries.map(nameOf),
+    () => /** @type {string[]} */ ([]),
+  );
+
+/** The project's images, followed by those that the cloud would download. */
+async function launchableImages() {
+  const [stored, downloadable] = await Promise.all([imageNames(() => true)(), catalogNames()]);
+  return [...new Set([...stored, ...downloadable])];
+}
+
+/**
+ * Follows a transfer in the task list, and returns the ID of its result.
+ * @type {<Rpc extends "Catalog/FetchImage" | "Clones/CloneInstance">(task: Task, rpc: Rpc, request: Vm.Calls[Rpc]["request"]) => Promise<string>}
+ */
+async function transfer(task, rpc, request) {
+  const last = await vm.stream(rpc, request, ({ done_bytes, total_bytes }) =>
+    task.report(`${bytes(done_bytes)} of ${bytes(total_bytes)}`, Number(done_bytes) / Number(total_bytes)),
+  );
+  if (!last?.result_id) throw new Error("The transfer was interrupted.");
+  return last.result_id;
+}
+
+/** @type {(task: Task, name: string) => Promise<void>} */
+async function fetchIfMissing(task, name) {
+  if (!name.includes(":") || (await listImages()).some((image) => image.name === name)) return;
+  await transfer(task, "Catalog/FetchImage", { name });
+}
+
+/** @type {RowAction<Vm.Instance>} */
+export const cloneInstance = (instance) => ({
+  label: "Clone",
+  subject: nameOf(instance),
+  text: "All disks are copied while the instance keeps running. The clone gets new addresses in the same networks.",
+  fields: [NAME, { name: "off", label: "Do not start it yet", type: "checkbox" }],
+  command: ({ name, off }) => photon("vm clone", [nameOf(instance), name], { off, "no-key": true }),
+  run: ({ name, off }, task) => transfer(task, "Clones/CloneInstance", { instance: instance.id, clone: { name, stays_off: off } }),
+});
 
 export const ISO_IMAGES = imageNames(({ format }) => format === "IMAGE_FORMAT_ISO");
 
@@ -64,7 +105,7 @@ export const launch = {
   label: "Launch instance",
   fields: [
     NAME,
-    { name: "image", label: "Image", required: true, options: imageNames(() => true) },
+    { name: "image", label: "Image", required: true, options: launchableImages, hint: "A distribution's image is downloaded on first use." },
     ...sizeFields(1, 1024),
     { name: "disk", label: "Disk (GiB)", type: "number", hint: "Default: the image's size. Required for an ISO." },
     NETWORK,
@@ -107,8 +148,9 @@ export const launch = {
       "driver-cdrom": driver_cdrom,
       "user-data": user_data && "user-data.txt",
     }),
-  run: async ({ name, image, cpus, group, recovers, network, ...input }, task) =>
-    operate(task, "Instances/CreateInstance", {
+  async run({ name, image, cpus, group, recovers, network, ...input }, task) {
+    await fetchIfMissing(task, image);
+    await operate(task, "Instances/CreateInstance", {
       name,
       image,
       cpus,
@@ -130,5 +172,6 @@ export const launch = {
         nic_model: toEnum(input.nic, "NIC_MODEL"),
         has_tpm: input.tpm,
       },
-    }),
+    });
+  },
 };

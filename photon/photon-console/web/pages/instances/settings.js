@@ -37,6 +37,9 @@ function hardwareSettings(hardware) {
   ];
 }
 
+/** @type {(name: string, label: string, value: number) => Setting} */
+const seconds = (name, label, value) => ({ name, label, value, type: "number", toFlag: (count) => `${count}s`, advanced: true });
+
 /** @type {RowAction<Vm.Instance>} */
 export function editInstance(instance) {
   const tags = Object.entries(instance.tags).map((tag) => tag.join("="));
@@ -51,16 +54,31 @@ export function editInstance(instance) {
       ...listOf(tags.sort(), (items) => ({ tags: Object.fromEntries(items.map(splitTag)) }), lines),
     },
     { name: "recovers", label: "Restart on another node if its node fails", type: "checkbox", value: instance.recovers },
+    { name: "deletion_protection", label: "Protect against deletion", type: "checkbox", value: instance.deletion_protection },
+    {
+      name: "start_order",
+      label: "Start order",
+      type: "number",
+      value: instance.start_order,
+      hint: "After a reboot of its node. 0 starts last.",
+      advanced: true,
+    },
+    seconds("start_delay", "Start delay (s)", instance.start_delay_s),
+    seconds("shutdown_timeout", "Shutdown timeout (s)", instance.shutdown_timeout_s),
     ...(instance.hardware ? hardwareSettings(instance.hardware) : []),
   ];
   /** @param {Values} changes */
-  const send = ({ name, description, tags, recovers, ...hardware }) =>
+  const send = ({ name, description, tags, recovers, deletion_protection, start_order, start_delay, shutdown_timeout, ...hardware }) =>
     vm.call("Instances/UpdateInstance", {
       instance: instance.id,
       name,
       description,
       tags,
       recovers,
+      deletion_protection,
+      start_order,
+      start_delay_s: start_delay,
+      shutdown_timeout_s: shutdown_timeout,
       hardware: Object.keys(hardware).length ? hardware : undefined,
     });
   const text = "Hardware changes apply at the next start.";

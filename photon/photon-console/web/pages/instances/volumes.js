@@ -31,6 +31,12 @@ function volumeActions(row) {
       command: ({ size }) => photon("vm volume grow", [subject, unit(size, "G")]),
       run: ({ size }) => vm.call("Volumes/UpdateVolume", { volume, size_bytes: size * GIB }),
     },
+    {
+      label: row.deletion_protection ? "Allow deletion" : "Protect against deletion",
+      subject,
+      command: () => photon("vm volume update", [subject], { "deletion-protection": [`${!row.deletion_protection}`] }),
+      run: () => vm.call("Volumes/UpdateVolume", { volume, deletion_protection: !row.deletion_protection }),
+    },
     row.instance_id
       ? !row.isBoot && {
           label: "Detach",

@@ -131,7 +131,9 @@ fn edit_error_code(error: &EditError) -> Option<Code> {
         | EditError::InstanceOff
         | EditError::ShrinkWhileRunning
         | EditError::Moving => Code::IncorrectInstanceState,
-        EditError::BootVolume { .. } | EditError::NotInSnapshot { .. } => Code::NotPermitted,
+        EditError::BootVolume { .. } | EditError::Protected { .. } | EditError::NotInSnapshot { .. } => {
+            Code::NotPermitted
+        }
         EditError::Unsupported { .. }
         | EditError::Precondition(_)
         | EditError::NotUpgraded(_)

@@ -124,6 +124,7 @@ mod tests {
         let host = |zone: &str| Host {
             record: HostRecord { zone: zone.to_owned(), ..HostRecord::default() },
             reserved: Resources::default(),
+            reservations: std::sync::Arc::default(),
             instances: 0,
             is_cordoned: false,
             is_dead: false,

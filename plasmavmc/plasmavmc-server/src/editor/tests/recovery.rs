@@ -16,7 +16,7 @@ fn recoverable() -> CreateInstanceRequest {
 
 impl Cloud {
     /// Makes `owner` the holder of a node's lease.
-    async fn set_lease_owner(&self, node: &str, owner: &str) {
+    pub(super) async fn set_lease_owner(&self, node: &str, owner: &str) {
         let value = encode(&LeaseRecord::new(owner)).unwrap();
         let writes = vec![Write::Put { key: keys::lease(node), value }];
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
@@ -150,6 +150,7 @@ async fn replica_placement_prefers_other_zone() {
     assert_eq!((placed.twin.as_deref(), placed.copies.len()), (Some("host-2"), 0));
     let reserved = async |node| cloud.reserved(node).await.volumes.contains_key(&volume);
     assert_eq!([reserved("host-2").await, reserved("host-3").await], [true, false]);
+    assert!(cloud.deletions().await.is_empty(), "the earlier replica stays until the new one is in sync");
     destroy(&editor, "shop", id).await;
     assert_eq!([reserved("host-1").await, reserved("host-2").await], [false, false]);
     let everywhere = ["host-1", "host-2", "host-3"].map(|node| keys::deletion(node, volume));

@@ -84,3 +84,39 @@ async fn deleting_instance_rejects_other_changes() {
     }
     assert_eq!(cloud.records().await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_protection_covers_instances_and_their_volumes() {
+    let cloud = Cloud::new(&["host-1"]).await;
+    let editor = cloud.editor();
+    create_debian_image(&editor, "shop").await;
+    let request = CreateInstanceRequest {
+        name: "db".to_owned(),
+        deletion_protection: Some(true),
+        ..from_image("debian")
+    };
+    let not_upgraded = cloud.editor().with_lifecycle_features(FeatureGate::closed());
+    assert!(launch_error(&not_upgraded, "shop", &request).await.contains("needs all nodes at feature level"));
+    let (id, record) = launch_ok(&editor, "shop", &request).await;
+    let volume = record.disks[0].volume;
+    let protect_volume = async |is_protected| {
+        let request = UpdateVolumeRequest { deletion_protection: Some(is_protected), ..Default::default() };
+        edit(&editor, "shop", &UpdateVolume { id: volume, request: &request }).await
+    };
+    protect_volume(true).await.unwrap();
+    let delete = DeleteInstance { id, expected: Version::ABSENT };
+    assert!(edit_error(&editor, "shop", &delete).await.starts_with("instance db has deletion protection"));
+
+    let request = UpdateInstanceRequest { deletion_protection: Some(false), ..Default::default() };
+    edit(&editor, "shop", &UpdateInstance { id, request: &request }).await.unwrap();
+    let message = format!("volume {volume} has deletion protection; turn that off first");
+    assert_eq!(edit_error(&editor, "shop", &delete).await, message);
+    assert_eq!(
+        edit_error(&editor, "shop", &DeleteVolume { id: volume, expected: Version::ABSENT }).await,
+        message
+    );
+
+    protect_volume(false).await.unwrap();
+    edit(&editor, "shop", &delete).await.unwrap();
+    assert!(matches!(protect_volume(true).await, Err(EditError::Deleting(Kind::Instance))));
+}

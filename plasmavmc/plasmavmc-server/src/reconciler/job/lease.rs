@@ -7,6 +7,7 @@ use tokio::time::timeout;
 use super::{Job, state_changed};
 use crate::{
     editor::SyncLeaseMode,
+    hypervisor::GuestSpec,
     reconciler::{assignment::Assignment, backoff::Failure, observed::StepOutput},
 };
 
@@ -35,7 +36,9 @@ impl Job<'_> {
     /// down or had no lease, and the cached records may not show that yet.
     pub(super) async fn start(self) -> Result<StepOutput, Failure> {
         self.verify_replica_status().await?;
-        let spec = self.observed.guest_spec(self.instance()?);
+        // An older node could not receive a guest that has the device.
+        let has_balloon = self.services.editor.lifecycle_features().is_open();
+        let spec = GuestSpec { has_balloon, ..self.observed.guest_spec(self.instance()?) };
         let read = self.services.read_assignment(self.id);
         let may_start = if spec.is_leased {
             let assignment = read.await?;

@@ -8,11 +8,12 @@ use uuid::Uuid;
 
 use super::{Job, state_changed};
 use crate::{
-    editor::{PlaceReplica, SetInSyncReplica, Stored},
+    editor::{AssignStandby, PlaceReplica, SetInSyncReplica, Stored},
     hypervisor::MirrorState,
     metadata::{keys::Kind, records::VolumeRecord},
     reconciler::{backoff::Failure, observed::StepOutput, steps::Step},
     replicas::OpenReplica,
+    standby::Relocation,
 };
 
 impl Job<'_> {
@@ -119,6 +120,13 @@ impl Job<'_> {
     async fn place_replica(self, id: Uuid) -> Result<String, Failure> {
         let instance = self.instance()?;
         let node = self.services.node.as_str();
+        if instance.record().destination.is_none() {
+            let change = AssignStandby { id: self.id, node, relocation: Relocation::Always };
+            let edit = self.services.editor.edit(instance.project(), &self.services.author, &change);
+            if let (Some(standby_node), _) = Box::pin(edit).await? {
+                return Ok(standby_node);
+            }
+        }
         let other_disks = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
         let mut replica_nodes = other_disks.filter_map(|other| instance.volumes.get(&other)?.twin.as_deref());
         let preferred_node = instance.record().destination.as_deref().or_else(|| replica_nodes.next());

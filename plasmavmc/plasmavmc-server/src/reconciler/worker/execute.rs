@@ -1,6 +1,10 @@
 //! Executes an instance's steps and applies their results to the observed state.
 
-use std::{future::pending, pin::pin, time::Instant};
+use std::{
+    future::pending,
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use futures::{FutureExt as _, future::join_all};
 use photon_runtime::errors::chain;
@@ -104,6 +108,10 @@ impl Worker {
         if let StepOutput::Guest(guest) = &output {
             self.track_guest(guest.clone(), step == Step::Find).await;
         }
+        if step == Step::Start {
+            let delay = Duration::from_secs(self.observed.history.lifecycle.start_delay_s.into());
+            self.services.start_order.end_turn(self.id, Instant::now() + delay);
+        }
         let mirrors = &self.observed.replication.mirrors;
         let is_replica_lost =
             matches!(step, Step::PartCopy(id) if mirrors.get(&id) == Some(&MirrorState::Failed));
@@ -173,6 +181,9 @@ impl Worker {
     fn report_failures(&mut self, failures: Vec<Failure>) {
         let now = Instant::now();
         self.backoff.record_failures(failures, now);
+        if self.backoff.should_report_failure(now) {
+            self.services.start_order.end_turn(self.id, now);
+        }
         if let Some(instance) = &self.instance {
             self.services
                 .reports

@@ -98,3 +98,16 @@ type_tutorial() {
 inside() { photon vm exec "$1" -- sh -ec "$2"; }
 # of INSTANCE FILTER
 of() { photon -o json vm show "$1" | jq -er "$2"; }
+# qemu_of INSTANCE: the PID of its QEMU.
+qemu_of() { pgrep -f "^[^ ]*qemu-system.*guest=$(of "$1" .id)"; }
+
+# Imports the image `writer`: a boot sector that overwrites sector 4 with zeros, prints W and halts.
+import_writer() {
+    printf '\xb8\x01\x03\xb9\x05\x00\xba\x80\x00\xbb\x00\x80\xcd\x13\xb0W\xba\xf8\x03\xee\xf4\xeb\xfd' > writer.raw
+    truncate -s 510 writer.raw
+    printf '\x55\xaa' >> writer.raw
+    truncate -s 2048 writer.raw
+    printf before >> writer.raw
+    truncate -s 1M writer.raw
+    photon image import writer.raw --name writer
+}

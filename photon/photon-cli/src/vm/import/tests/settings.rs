@@ -70,6 +70,28 @@ fn from_ovf(descriptor: &str) -> Guest {
 }
 
 #[test]
+fn proxmox_startup_becomes_order_delay_and_timeout() {
+    for (startup, args, expected) in [
+        ("order=3,up=30,down=300", "", [Some(3), Some(30), Some(300)]),
+        ("0,down=9999", "", [Some(1), None, None]),
+        ("order=3,up=30", "--start-order 7", [Some(7), Some(30), None]),
+    ] {
+        let mut guest = from_proxmox(&format!("startup: {startup}\n{PROXMOX}"));
+        let cli =
+            TestCli::try_parse_from(["import", "file"].into_iter().chain(args.split_whitespace())).unwrap();
+
+        let request = cli.import.into_request(String::new(), &mut guest).unwrap();
+
+        assert_eq!(
+            [request.start_order, request.start_delay_s, request.shutdown_timeout_s],
+            expected,
+            "{startup}"
+        );
+        assert_eq!(guest.not_kept.contains(&"startup: down=9999".to_owned()), startup.contains("9999"));
+    }
+}
+
+#[test]
 fn proxmox_guest_uses_current_settings_and_lists_the_rest() {
     expect![[r#"
         instance: accounts
