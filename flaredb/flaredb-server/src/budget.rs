@@ -76,7 +76,7 @@ impl Budget {
         command: &Command,
     ) -> Result<bool, RequestError> {
         if self.free_space.admit(false).is_err() {
-            return Ok(Effect::estimate(state, namespace.id, command).is_cleanup());
+            return Ok(Effect::estimate(state, namespace.id, command).frees_space());
         }
         let Err(error) = self.check_growth(namespace) else { return Ok(false) };
         let effect = Effect::estimate(state, namespace.id, command);
@@ -153,13 +153,8 @@ pub(crate) fn is_deletion(state: &Region, command: &Command) -> bool {
     match command {
         Command::CasDelete(_) | Command::KvDelete(_) => true,
         Command::CasCommit(commit) => {
-            let deletes = || commit.writes.iter().filter(|write| matches!(write.op, Some(Op::Delete(_))));
-            if deletes().next().is_none() {
-                return false;
-            }
-            let effect = Effect::estimate(state, NamespaceId(commit.namespace_id), command);
-            let is_declared = deletes().any(|write| write.key.ends_with(FREES_SPACE_SUFFIX));
-            effect.is_cleanup() || (is_declared && effect.is_small_update())
+            let has_delete = commit.writes.iter().any(|write| matches!(write.op, Some(Op::Delete(_))));
+            has_delete && Effect::estimate(state, NamespaceId(commit.namespace_id), command).frees_space()
         }
         _ => false,
     }
@@ -180,6 +175,8 @@ struct Effect {
     deleted: usize,
     created: usize,
     changed: usize,
+    /// Whether the write deletes a key that ends with [`FREES_SPACE_SUFFIX`].
+    leads_to_deletions: bool,
 }
 
 impl Effect {
@@ -193,6 +190,7 @@ impl Effect {
             effect.deleted += usize::from(old_value.is_some() && new_value.is_none());
             effect.created += usize::from(old_value.is_none() && new_value.is_some());
             effect.changed += usize::from(old_value.as_deref() != new_value);
+            effect.leads_to_deletions |= new_value.is_none() && key.ends_with(FREES_SPACE_SUFFIX);
         };
         match command {
             Command::CasPut(put) => add(&put.key, Some(&put.value)),
@@ -207,6 +205,11 @@ impl Effect {
             }
         }
         effect
+    }
+
+    /// Whether the write may use the disk's reserve.
+    fn frees_space(&self) -> bool {
+        self.is_cleanup() || (self.leads_to_deletions && self.is_small_update())
     }
 
     /// Whether the write only updates existing records and adds little, as when setting a quota or marking

@@ -31,14 +31,13 @@ refused 'already has an instance' photon vm clone web web
 photon vm clone web copy --memory 128M
 eventually prints 'copy original' inside copy 'echo "$(hostname) $(head -n 1 /dev/vdb)"'
 [[ $(of copy '.interfaces[0].addresses[0]') != "$(of web '.interfaces[0].addresses[0]')" ]]
-groups_of() { photon -o json net port show "$1" | jq -ec .security_group_ids; }
-[[ $(groups_of copy) == "$(groups_of web)" ]]
+photon -o json net port list | jq -e 'map(select(.name == "web" or .name == "copy").security_group_ids) | length == 2 and .[0] == .[1]'
 inside copy 'echo changed | dd of=/dev/vdb conv=fsync'
 prints original inside web 'head -n 1 /dev/vdb'
 photon vm delete copy
 photon vm launch writer uefi --memory 64M --no-network --firmware uefi --off
 photon vm clone uefi uefi-copy --off --disk 2M
-of uefi-copy '.hardware.firmware == "uefi" and .volumes[0].size_bytes == 2097152 and .interfaces == []'
+of uefi-copy '.hardware.firmware == "UEFI" and .volumes[0].size_bytes == 2097152 and .interfaces == []'
 eventually fails prints backup photon vm snapshot list
 
 echo 'These guests ignore the power button, so each takes its whole timeout.' >&2

@@ -12,7 +12,7 @@ photon vm launch writer web --memory 64M --volume data --deletion-protection
 photon vm snapshot create web old
 is_ready() { photon -o json vm snapshot list | jq -e '.[0].state == "READY"'; }
 eventually is_ready
-fallocate -l $(($(df --output=avail -B1 n1 | tail -1) - (100 << 20))) n1/filler
+fallocate -l $(($(df --output=avail -B1 n1 | tail -1) - (40 << 20))) n1/filler
 is_full() { refused 'delete something' photon vm group create "group-$RANDOM" --rule apart; }
 eventually is_full
 
